@@ -1,20 +1,16 @@
 //! `walctl archive`: what is sealed of a log, and what can be done with it.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use crate::support::histories::random_log;
+use crate::support::*;
 use idem_wal::lock::DirLock;
 use idem_wal::recovery::{Ignore, JudgeOptions, Verdict, judge};
 use idem_wal::storage::DiskStorage;
 use serde_json::Value;
-use support::histories::random_log;
-use support::*;
 use tempfile::TempDir;
 
 fn archive(dir: &Path, store: &Path, options: &[&str]) -> Output {

@@ -1,18 +1,14 @@
 //! `walctl archive` where a part of the log is damaged, missing, or was removed before it was copied.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
+use crate::support::histories::records;
+use crate::support::snapshots::{cluster_of, write_snapshot};
+use crate::support::*;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::{Lsn, UnixMs};
-use support::histories::records;
-use support::snapshots::{cluster_of, write_snapshot};
-use support::*;
 
 const HEADER_BYTES: usize = 4096;
 

@@ -1,14 +1,10 @@
 //! `walctl` on a store: the manifest says what was archived, and what is something else is never taken for it.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
+use crate::support::*;
 use serde_json::Value;
-use support::*;
 use tempfile::TempDir;
 
 /// A record of 20000 bytes: three make a segment.

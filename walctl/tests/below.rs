@@ -1,16 +1,12 @@
 //! Log below the snapshots: `verify` says that it leaves it out, and `verify --deep` finds what is wrong with it.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::path::Path;
 
+use crate::support::histories::records;
+use crate::support::snapshots::{cluster_of, write_snapshot};
+use crate::support::*;
 use idem_protocol::snapshot::SnapshotTrailer;
 use serde_json::Value;
-use support::histories::records;
-use support::snapshots::{cluster_of, write_snapshot};
-use support::*;
 
 /// A log of four segments with a snapshot of its end: all but the newest one lie below it.
 fn long() -> TestLog {

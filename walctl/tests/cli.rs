@@ -1,12 +1,8 @@
 //! The command line itself: help, version, refusals, completions and man pages.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::process::Stdio;
 
-use support::*;
+use crate::support::*;
 
 #[test]
 fn help_and_version_are_data() {

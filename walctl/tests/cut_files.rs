@@ -1,13 +1,9 @@
 //! `walctl dump FILE` of what a start has cut off: what is whole in it, and how much is not.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs;
 use std::path::PathBuf;
 
-use support::*;
+use crate::support::*;
 
 /// A log whose end a loss of power left half done, and a start cut off: of three groups the first one is damaged, and no mark
 /// vouches for any.

@@ -1,22 +1,18 @@
 //! `walctl verify --deep`: the life of each key, and snapshots against the log.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::process::Output;
 use std::time::Duration;
 
+use crate::support::histories::{Rng, random_log, records};
+use crate::support::snapshots::{cluster_of, write_snapshot};
+use crate::support::*;
 use idem_protocol::idem::IdemState;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{DeleteReason, Record, SubRecords};
 use idem_protocol::{Deadline, Lsn};
 use idem_wal::lock::DirLock;
 use serde_json::Value;
-use support::histories::{Rng, random_log, records};
-use support::snapshots::{cluster_of, write_snapshot};
-use support::*;
 
 fn verify(log: &TestLog, options: &[&str]) -> Output {
     walctl(&[&["verify", log.path().to_str().unwrap()], options].concat())

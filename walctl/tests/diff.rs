@@ -1,19 +1,15 @@
 //! `walctl diff`: two directories with the same records, and every way of not being that.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::Duration;
 
+use crate::support::histories::{Rng, records};
+use crate::support::snapshots::{cluster_of, write_snapshot};
+use crate::support::*;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_wal::lock::DirLock;
 use serde_json::Value;
-use support::histories::{Rng, records};
-use support::snapshots::{cluster_of, write_snapshot};
-use support::*;
 
 fn diff(a: &Path, b: &Path, options: &[&str]) -> Output {
     let arguments = ["diff", a.to_str().unwrap(), b.to_str().unwrap()];

@@ -1,16 +1,12 @@
 //! `walctl dump`: what it prints, what the filters keep, and how it ends.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};
 use std::os::unix::ffi::OsStrExt;
 use std::process::Stdio;
 
+use crate::support::*;
 use idem_wal::lock::DirLock;
-use support::*;
 
 fn dump(log: &TestLog, options: &[&str]) -> std::process::Output {
     let dir = log.path().to_str().unwrap();

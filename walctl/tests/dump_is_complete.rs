@@ -4,16 +4,12 @@
 //! Method: random logs through the log's own writer, over segments, seals, restarts and groups of any size, beside a list of
 //! what was written that no reader has made.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
+use crate::support::histories::Rng;
+use crate::support::*;
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{DeleteReason, MemberList, Pairs, Record, Strings, SubRecords};
 use idem_protocol::{Deadline, Member, NodeId};
 use serde_json::Value;
-use support::histories::Rng;
-use support::*;
 
 /// A line that has to come.
 #[derive(Debug, PartialEq, Eq)]

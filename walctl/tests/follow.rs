@@ -1,17 +1,13 @@
 //! `walctl dump --follow`: what is written comes, whatever happens to the segments; what is taken back is announced.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs::{self, OpenOptions};
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use support::follow::{Follow, TIMEOUT};
-use support::*;
+use crate::support::follow::{Follow, TIMEOUT};
+use crate::support::*;
 
 /// Three of these fill a segment.
 const VALUE: &[u8] = &[b'v'; 20_000];

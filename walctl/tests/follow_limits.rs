@@ -1,18 +1,14 @@
 //! `walctl dump --follow` with a limit: it ends when nothing that is wanted can come any more, and not before.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
+use crate::support::follow::Follow;
+use crate::support::*;
 use idem_wal::lock::DirLock;
-use support::follow::Follow;
-use support::*;
 
 fn group(log: &mut TestLog, ms: u64, key: &str) {
     log.group(&[(ms, 0, string(key.as_bytes(), b"value"))]);

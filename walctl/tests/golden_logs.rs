@@ -5,22 +5,18 @@
 //! at with everything that looks, and its answers are compared with kept ones (`tests/golden/logs-expected`). With
 //! `IDEM_GOLDEN_WRITE=1` directories and answers are written instead.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::sync::Once;
 
+use crate::support::golden::{self, Files, MADE, WRITE};
+use crate::support::*;
 use idem_engine::Keyspace;
 use idem_engine::digest::digest;
 use idem_protocol::UnixMs;
 use idem_wal::recovery::{Ignore, JudgeOptions, OpenParams, judge, open};
 use idem_wal::storage::DiskStorage;
-use support::golden::{self, Files, MADE, WRITE};
-use support::*;
 
 /// Directory, letter, word, exit code.
 const TABLE: [(&str, &str, &str, i32); 22] = [
@@ -92,7 +88,7 @@ impl Copy {
     fn walctl(&self, command: &str, more: &[&str]) -> Output {
         let mut arguments = vec![command, self.path().to_str().unwrap()];
         arguments.extend(more);
-        golden::output_in_time(support::command(&arguments))
+        golden::output_in_time(crate::support::command(&arguments))
     }
 }
 

@@ -1,24 +1,20 @@
 //! `walctl history`: each kind of event, what is said where the log begins in the middle of a life, and for any log the
 //! events that a state machine of the test's own finds.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use crate::support::histories::{Logged, Model, random_log, records};
+use crate::support::snapshots::{cluster_of, write_snapshot};
+use crate::support::*;
 use idem_protocol::idem::IdemState::{Aborted, Completed, Pending};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{DeleteReason, Pairs, Record, Strings, SubRecords, parse_segment_name};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::lock::DirLock;
 use serde_json::Value;
-use support::histories::{Logged, Model, random_log, records};
-use support::snapshots::{cluster_of, write_snapshot};
-use support::*;
 
 fn history(dir: &Path, key: &str, options: &[&str]) -> Output {
     walctl(&[&["history", dir.to_str().unwrap(), key], options].concat())

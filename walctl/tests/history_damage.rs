@@ -1,17 +1,13 @@
 //! `walctl history` of a damaged log: up to where it was read, and what follows with `--past-damage`.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::path::Path;
 use std::process::Output;
 
+use crate::support::histories::random_log;
+use crate::support::*;
 use idem_protocol::idem::IdemState::{Completed, Pending};
 use idem_protocol::wal::Record;
 use serde_json::Value;
-use support::histories::random_log;
-use support::*;
 
 fn history(dir: &Path, key: &str, options: &[&str]) -> Output {
     walctl(&[&["history", dir.to_str().unwrap(), key], options].concat())

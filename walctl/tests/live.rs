@@ -1,17 +1,13 @@
 //! `walctl dump` on a directory that changes while it is read: a server writes, rotates, and removes what it no longer
 //! needs.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use crate::support::*;
 use idem_wal::lock::DirLock;
-use support::*;
 
 /// Three of these fill a segment, and a dozen the pipe: a dump that nobody reads stands still near its beginning.
 const VALUE: &[u8] = &[b'v'; 20_000];

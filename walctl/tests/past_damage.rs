@@ -1,20 +1,16 @@
 //! `walctl dump --past-damage`: what is left is printed, what is not is named, and both make up the log.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Output;
 use std::time::Duration;
 
+use crate::support::memory::in_little_memory;
+use crate::support::*;
 use idem_protocol::wal::{FrameHeader, SegmentHeader};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::lock::DirLock;
-use support::memory::in_little_memory;
-use support::*;
 
 fn dump(dir: &Path, options: &[&str]) -> Output {
     walctl(

@@ -1,18 +1,14 @@
 //! What `walctl replay` and `walctl restore` say where there is no state to give: the same of the log as `walctl verify`, and
 //! which states there are instead. Each of these is asked for, and so is what lies beside them.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::{Output, Stdio};
 
+use crate::support::histories::{Model, records};
+use crate::support::*;
 use serde_json::Value as Json;
-use support::histories::{Model, records};
-use support::*;
 use tempfile::TempDir;
 
 fn on(command: &str, dir: &Path, more: &[&str]) -> Output {

@@ -1,18 +1,14 @@
 //! `walctl repair` on real directories: what it says, what it refuses, what it does, and that its script takes it back.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use crate::support::repairs::*;
+use crate::support::*;
 use idem_wal::lock::DirLock;
 use serde_json::Value;
-use support::repairs::*;
-use support::*;
 
 fn repair(log: &TestLog, options: &[&str]) -> Output {
     repair_dir(log.path(), options)

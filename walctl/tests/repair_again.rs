@@ -1,16 +1,12 @@
 //! A repair that is taken back, and one that stopped in the middle.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Output;
 
-use support::repairs::*;
-use support::*;
+use crate::support::repairs::*;
+use crate::support::*;
 
 fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();

@@ -1,17 +1,13 @@
 //! The mark of an unfinished repair, what a killed undo leaves, and files that are links.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use support::memory::in_little_memory;
-use support::repairs::*;
-use support::*;
+use crate::support::memory::in_little_memory;
+use crate::support::repairs::*;
+use crate::support::*;
 
 const MARK: &str = "repair.incomplete";
 

@@ -1,16 +1,12 @@
 //! `walctl repair`, the same words on the command line again; and a script that has no room, or whose directory was moved.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use support::repairs::*;
-use support::*;
+use crate::support::repairs::*;
+use crate::support::*;
 
 /// Stands in a backup for as long as nothing was changed.
 const UNBEGUN: &str = "nothing-changed-yet";

@@ -1,21 +1,17 @@
 //! What a repair says of the rest: how far the log went, and what else can be done; and what it does not write.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::process::Output;
 use std::time::{Duration, Instant};
 
+use crate::support::repairs::*;
+use crate::support::snapshots::{cluster_of, write_snapshot};
+use crate::support::*;
 use idem_protocol::Lsn;
 use idem_protocol::snapshot::SnapshotTrailer;
 use serde_json::Value;
-use support::repairs::*;
-use support::snapshots::{cluster_of, write_snapshot};
-use support::*;
 
 /// Small groups in one segment, and a snapshot that ends where the fourth of them does.
 fn with_a_snapshot() -> (TestLog, Vec<Lsn>) {

@@ -1,20 +1,16 @@
 //! `walctl replay`: the state at every position, from whatever snapshot, and what is said where there is none.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::path::Path;
 use std::time::Duration;
 
+use crate::support::histories::{Logged, Model, records};
+use crate::support::*;
 use idem_engine::Keyspace;
 use idem_engine::digest::digest;
 use idem_protocol::wal::Record;
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::lock::DirLock;
 use serde_json::Value as Json;
-use support::histories::{Logged, Model, records};
-use support::*;
 
 fn replay(dir: &Path, more: &[&str]) -> std::process::Output {
     let mut arguments = vec!["replay", dir.to_str().unwrap()];

@@ -1,14 +1,12 @@
 //! `walctl restore`: a directory that starts, holds exactly the state, and is never taken for the one it came from.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use crate::support::histories::{Model, records};
+use crate::support::*;
 use idem_protocol::control::Control;
 use idem_protocol::wal::{EpochReason, Record};
 use idem_protocol::{Lsn, UnixMs};
@@ -16,8 +14,6 @@ use idem_wal::lock::DirLock;
 use idem_wal::recovery::{Ignore, JudgeOptions, OpenParams, judge, open};
 use idem_wal::storage::DiskStorage;
 use serde_json::Value as Json;
-use support::histories::{Model, records};
-use support::*;
 
 fn restore(dir: &Path, into: &Path, more: &[&str]) -> Output {
     let mut arguments = vec!["restore", dir.to_str().unwrap(), "--into", into.to_str().unwrap()];

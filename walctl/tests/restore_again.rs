@@ -1,14 +1,10 @@
 //! `walctl restore` where it cannot be done, or did not come to its end: what is said, and how it is finished.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use support::*;
+use crate::support::*;
 
 fn golden(name: &str) -> tempfile::TempDir {
     let copied = tempfile::tempdir().unwrap();
@@ -16,7 +12,7 @@ fn golden(name: &str) -> tempfile::TempDir {
     copied
 }
 
-use support::golden;
+use crate::support::golden;
 
 #[test]
 fn a_log_without_its_beginning_has_no_state_at_lsn_0() {

@@ -9,14 +9,10 @@
 //! * `<!-- log: rot, clean at /backup/idemd -->` before a block says which of the kept directories (`golden/logs`) stand
 //!   for `/var/lib/idemd` and for other paths. Without it a block goes on with what the block before it left.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use support::golden;
+use crate::support::golden;
 
 /// What a comment that names no other place stands for.
 const DATA: &str = "/var/lib/idemd";
@@ -163,10 +159,10 @@ impl Machine {
         let mut command = Command::new(program);
         command.args(arguments).env_remove("NO_COLOR");
         let output = golden::output_in_time(command);
-        let text = support::stdout(&output) + &support::stderr(&output);
+        let text = crate::support::stdout(&output) + &crate::support::stderr(&output);
         let text = text.replace(self.directory.path().to_str().unwrap(), "");
         let lines = text.lines().map(|line| line.trim_end().to_owned());
-        Ok((lines.collect(), support::code(&output)))
+        Ok((lines.collect(), crate::support::code(&output)))
     }
 }
 

@@ -1,17 +1,13 @@
 //! `walctl snapshot`: what a file holds, wherever it lies, and what is said about one that is damaged.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::path::{Path, PathBuf};
 
+use crate::support::snapshots::write_snapshot;
+use crate::support::*;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::snapshot::{SNAPSHOT_HEADER_BYTES, SnapshotTrailer};
 use idem_protocol::wal::{Pairs, Record};
 use idem_protocol::{ClusterId, Deadline, Epoch, HistoryEntry, Lsn, Member, NodeId, UnixMs};
-use support::snapshots::write_snapshot;
-use support::*;
 use tempfile::TempDir;
 
 /// A snapshot of lsn 4096 with five keys in two databases.

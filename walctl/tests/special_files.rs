@@ -1,17 +1,13 @@
 //! What is no regular file, under the name of one: every command refuses it, names it, and waits for nobody.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::process::Command;
 
+use crate::support::golden::{self, output_in_time};
+use crate::support::*;
 use idem_wal::recovery::{Ignore, JudgeOptions, Row, judge};
 use idem_wal::storage::DiskStorage;
-use support::golden::{self, output_in_time};
-use support::*;
 
 /// Puts something else in the place of a file.
 type Replace = fn(&Path);

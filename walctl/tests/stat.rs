@@ -1,18 +1,14 @@
 //! `walctl stat`: the numbers are those of the records, for any log, and memory is bounded.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::collections::BTreeMap;
 
+use crate::support::memory::in_little_memory;
+use crate::support::snapshots::{cluster_of, write_snapshot};
+use crate::support::*;
 use idem_protocol::Lsn;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::Record;
 use serde_json::Value;
-use support::memory::in_little_memory;
-use support::snapshots::{cluster_of, write_snapshot};
-use support::*;
 
 fn stat(log: &TestLog, options: &[&str]) -> std::process::Output {
     walctl(&[&["stat", log.path().to_str().unwrap()], options].concat())

@@ -1,16 +1,12 @@
 //! What stands under the name of the control file's temporary: a repair takes it away, or says before its first change that it
 //! cannot; and `walctl verify` says what a start will say.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use support::golden;
-use support::*;
+use crate::support::golden;
+use crate::support::*;
 
 /// A kept log without its control file, and something else under its temporary's name.
 fn directory(put: impl FnOnce(&Path)) -> tempfile::TempDir {

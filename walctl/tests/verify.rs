@@ -1,18 +1,14 @@
 //! `walctl verify`: each row of the table by a log that deserves it, and nothing changed by looking.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
-
-mod support;
-
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use crate::support::histories::records;
+use crate::support::snapshots::{cluster_of, write_snapshot};
+use crate::support::*;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_wal::lock::DirLock;
 use serde_json::Value;
-use support::histories::records;
-use support::snapshots::{cluster_of, write_snapshot};
-use support::*;
 
 fn verify(log: &TestLog, options: &[&str]) -> Output {
     let dir = log.path().to_str().unwrap();
