@@ -13,7 +13,7 @@ Examples:
 
 Data goes to stdout, everything else to stderr. NO_COLOR turns colours off.";
 
-/// Looks at the log of an idemd data directory, restores and repairs; changes nothing unasked.
+/// Looks at the log of an idemd data directory, restores and archives it.
 #[derive(Debug, Parser)]
 #[command(name = "walctl", version, after_help = EXAMPLES, arg_required_else_help = true)]
 pub(crate) struct Cli {
@@ -45,8 +45,6 @@ pub(crate) enum Command {
     Diff(cmd::diff::Args),
     /// Copies what is complete of a log to a place where its server does not remove it.
     Archive(cmd::archive::Args),
-    /// Shows what can be done about a damaged data directory, and does it, with a backup.
-    Repair(cmd::repair::Args),
 }
 
 #[cfg(test)]

@@ -36,7 +36,6 @@ const WORDS: &[(&str, Generate)] = &[
     ("man-restore", Generate::Page(Some("restore"))),
     ("man-diff", Generate::Page(Some("diff"))),
     ("man-archive", Generate::Page(Some("archive"))),
-    ("man-repair", Generate::Page(Some("repair"))),
 ];
 
 impl Generate {

@@ -101,7 +101,6 @@ fn run(cli: &Cli) -> Result<Exit, Failure> {
         Some(Command::Restore(args)) => cmd::restore::run(args),
         Some(Command::Diff(args)) => cmd::diff::run(args),
         Some(Command::Archive(args)) => cmd::archive::run(args),
-        Some(Command::Repair(args)) => cmd::repair::run(args),
         None => Err(Failure::usage("a command is needed; walctl --help lists them")),
     }
 }

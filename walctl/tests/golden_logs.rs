@@ -226,7 +226,6 @@ fn everything_that_looks_ends_soon_and_changes_nothing() {
         ("stat", &["--json"]),
         ("replay", &[]),
         ("replay", &["--json", "--key", "order:4711"]),
-        ("repair", &[]),
     ];
     for (name, ..) in TABLE {
         let copy = Copy::of(name);

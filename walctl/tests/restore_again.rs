@@ -1,6 +1,5 @@
 //! `walctl restore` where it cannot be done, or did not come to its end: what is said, and how it is finished.
 
-use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
@@ -45,78 +44,6 @@ fn a_log_without_its_beginning_has_no_state_at_lsn_0() {
     ]);
     assert_eq!(code(&output), 0, "{}", stderr(&output));
     assert_eq!(objects(&output)[0]["keys"], 0);
-}
-
-/// A restore that may make no file longer than so many blocks of the shell's, and is killed for it.
-fn killed(log: &Path, into: &Path, lsn: &str) {
-    let output = Command::new("sh")
-        .args([
-            "-c",
-            "ulimit -f 100; exec \"$0\" \"$@\"",
-            env!("CARGO_BIN_EXE_walctl"),
-            "restore",
-        ])
-        .args([log, Path::new("--into"), into])
-        .args(["--to-lsn", lsn, "--yes"])
-        .output()
-        .unwrap();
-    assert_eq!(output.status.code(), None, "killed: {}", stderr(&output));
-}
-
-#[test]
-fn the_command_that_finishes_an_interrupted_restore_is_shown() {
-    let mut log = TestLog::new(0);
-    log.group(&[(1, 0, string(b"key", b"value"))]);
-    let lsn = log.end().to_string();
-    log.shut_down();
-    let out = tempfile::tempdir().unwrap();
-    let first = out.path().join("it's new");
-    killed(log.path(), &first, &lsn);
-    let mark = fs::read_to_string(first.join("restore.incomplete")).unwrap();
-    assert!(mark.contains("walctl restore "), "{mark}");
-    // It may have been moved since.
-    let into = out.path().join("it's moved");
-    fs::rename(&first, &into).unwrap();
-
-    let verdict = walctl(&["verify", into.to_str().unwrap()]);
-    assert!(
-        stdout(&verdict).contains("the command in that file"),
-        "{}",
-        stdout(&verdict)
-    );
-    let shown = walctl(&["repair", into.to_str().unwrap()]);
-    assert_eq!(code(&shown), 5, "{}", stdout(&shown));
-    let said = stdout(&shown);
-    let command = said
-        .lines()
-        .find_map(|line| line.trim().strip_prefix("walctl restore "))
-        .unwrap_or_else(|| panic!("{said}"));
-    assert!(!said.contains("--into NEW"), "nothing else is of use: {said}");
-    assert_eq!(
-        code(&walctl(&[
-            "repair",
-            into.to_str().unwrap(),
-            "--plan",
-            "control",
-            "--yes"
-        ])),
-        5
-    );
-
-    let script = format!("'{}' restore {command} --yes", env!("CARGO_BIN_EXE_walctl"));
-    let output = Command::new("sh").args(["-c", &script]).output().unwrap();
-    assert_eq!(code(&output), 0, "{script}: {}", stderr(&output));
-    assert_eq!(code(&walctl(&["verify", into.to_str().unwrap()])), 0);
-    assert!(!first.exists());
-
-    // A mark of nobody knows what is still said to be one.
-    fs::write(into.join("restore.incomplete"), b"").unwrap();
-    let shown = walctl(&["repair", into.to_str().unwrap()]);
-    assert!(
-        stdout(&shown).contains("walctl restore SOURCE"),
-        "{}",
-        stdout(&shown)
-    );
 }
 
 /// Runs a script with a file system of 2 MiB at `$1`, which `fill` fills. Nothing where that cannot be had.

@@ -87,7 +87,7 @@ fn a_snapshot_falls_back_to_the_other_one() {
 #[test]
 fn every_command_ends_and_names_the_file() {
     let segment = newest("wal");
-    let commands: [&[&str]; 10] = [
+    let commands: [&[&str]; 9] = [
         &["verify", "DIR"],
         &["verify", "DIR", "--deep"],
         &["dump", "DIR"],
@@ -96,7 +96,6 @@ fn every_command_ends_and_names_the_file() {
         &["stat", "DIR"],
         &["replay", "DIR"],
         &["diff", "DIR", "DIR"],
-        &["repair", "DIR"],
         &[
             "restore",
             "DIR",
@@ -133,7 +132,7 @@ fn the_data_directory_and_a_snapshot_that_is_named_may_be_anything_too() {
         let directory = tempfile::Builder::new().prefix("w").tempdir().unwrap();
         let path = directory.path().join("0.snap");
         replace(&path);
-        for name in ["verify", "dump", "stat", "replay", "repair", "snapshot"] {
+        for name in ["verify", "dump", "stat", "replay", "snapshot"] {
             let output = output_in_time(command(&[name, path.to_str().unwrap()]));
             assert!(
                 (1..=9).contains(&code(&output)),

@@ -32,7 +32,6 @@ use idem_protocol::{Lsn, UnixMs};
 use idem_wal::recovery::{Place, Sink, Until};
 
 pub(crate) use self::rebuild::{Answer, Rebuilt, rebuild};
-pub(crate) use self::span::newest;
 
 /// Any of the databases that a record can name.
 const DATABASES: u16 = 256;

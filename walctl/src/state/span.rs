@@ -173,12 +173,6 @@ pub(super) fn salvage(view: &View, live: bool) -> Salvage {
     }
 }
 
-/// The newest state that a directory can give whose log is refused, and which nobody is writing.
-pub(crate) fn newest(view: &View) -> Option<(Lsn, UnixMs)> {
-    let newest = salvage(view, false).spans.last().map(|span| span.to);
-    newest.filter(|(lsn, _)| *lsn > Lsn::ZERO)
-}
-
 impl Salvage {
     /// Puts one before those that are there, or makes it one with the first of them.
     fn add(&mut self, span: Span) {

@@ -16,7 +16,6 @@ use idem_wal::recovery::restore::Origin;
 use serde::Serialize;
 
 pub(crate) use self::args::Args;
-pub(crate) use self::place::interrupted;
 use crate::confirm;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Out};

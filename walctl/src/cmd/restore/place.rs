@@ -15,19 +15,16 @@ use idem_wal::control::{CONTROL_NAME, CONTROL_SPARE, CONTROL_TEMPORARY};
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use idem_wal::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX};
 use idem_wal::snapshot::SNAPSHOT_TEMPORARY_SUFFIX;
-use idem_wal::storage::durable::{read_exact_or_end, sync_directory, sync_file, write_all_at};
+use idem_wal::storage::durable::{sync_directory, sync_file, write_all_at};
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use crate::claimed;
 use crate::exit::Failure;
-use crate::shell;
 
 /// The file that says that a restore is not finished.
 pub(super) const MARK: &str = idem_wal::recovery::RESTORE_MARK;
 const MARK_TEXT: &str =
     "walctl restore writes here, or was interrupted; what it left may be removed. To finish it:\n";
-/// No command is longer.
-const MARK_BYTES_MAX: usize = 64 << 10;
 
 /// Permissions of a new data directory, as the server makes it.
 const DIR_MODE: u32 = 0o750;
@@ -74,25 +71,6 @@ fn room(storage: &DiskStorage, path: &Path, bytes: u64) -> Result<(), Failure> {
         )));
     }
     Ok(())
-}
-
-/// The words for a directory in which a restore was interrupted: how it is finished. `dir` is the path of `storage`; nothing
-/// without the mark.
-pub(crate) fn interrupted<S: Storage>(storage: &S, dir: &Path) -> Option<String> {
-    let file = storage.open(Dir::Root, MARK).ok()?;
-    let mut bytes = vec![0; MARK_BYTES_MAX];
-    let read = read_exact_or_end(&file, 0, &mut bytes).unwrap_or(0);
-    let text = String::from_utf8_lossy(&bytes[..read]);
-    // The directory may have been moved since.
-    let command = text
-        .strip_prefix(MARK_TEXT)
-        .and_then(|command| command.rsplit_once(INTO))
-        .map_or("walctl restore SOURCE --to-lsn LSN", |(command, _)| command);
-    Some(format!(
-        "a restore into this directory did not come to its end, and no server starts on it. The same one again removes what \
-         was left, and finishes it:\n  {command}{INTO}{}",
-        shell::word(dir)
-    ))
 }
 
 /// What stands before the path of the new directory, which comes last.
