@@ -212,7 +212,7 @@ fn check_server(name: &str, copy: &Copy, letter: &str) {
 
 #[test]
 fn everything_that_looks_ends_soon_and_changes_nothing() {
-    let commands: [(&str, &[&str]); 14] = [
+    let commands: [(&str, &[&str]); 13] = [
         ("verify", &[]),
         ("verify", &["--deep"]),
         ("verify", &["--deep", "--json"]),
