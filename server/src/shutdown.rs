@@ -10,7 +10,7 @@ use std::io;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use idem_wal::housekeeping::Chore;
+use idem_wal::housekeeping::Task;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
@@ -139,7 +139,7 @@ pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
     }
     {
         let mut core = core_loop.shard.core.borrow_mut();
-        core.housekeeping.send(Chore::Stop);
+        core.housekeeping.send(Task::Stop);
         core.commit.shut_down();
     }
     loop {

@@ -16,7 +16,7 @@ use idem_protocol::lsn::Lsn;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_wal::WriteError;
 use idem_wal::control::ControlFile;
-use idem_wal::housekeeping::Chore;
+use idem_wal::housekeeping::Task;
 use idem_wal::snapshot::write::{FinishedSnapshot, SnapshotWriter};
 use idem_wal::storage::DiskStorage;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -273,7 +273,7 @@ async fn take(shard: &Rc<Shard>) -> Result<Lsn, String> {
             end,
         } = finished;
         core.snapshots.publishing = Some((start, sender));
-        core.housekeeping.send(Chore::PublishSnapshot {
+        core.housekeeping.send(Task::PublishSnapshot {
             temporary,
             start,
             end,

@@ -13,7 +13,7 @@ use idem_protocol::resp::Args;
 use idem_protocol::wal::{RawRecord, Record, SEGMENT_HEADER_BYTES};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::batch::{Batch, NotReserved, Spare};
-use idem_wal::recovery::{JudgeOptions, OpenParams, Opened, Place, Sink, judge, open};
+use idem_wal::recovery::{OpenParams, Opened, RecordLocation, Sink, VerifyOptions, open, verify_log};
 use idem_wal::segment::make_spare;
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::{SimDisk, SimStorage, SplitMix};
@@ -81,9 +81,9 @@ fn node() -> Node {
 }
 
 fn start(storage: &SimStorage) -> Opened<SimStorage> {
-    let options = JudgeOptions {
+    let options = VerifyOptions {
         retain_tail: true,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
     let mut chance = SplitMix(7);
     let params = OpenParams {
@@ -95,7 +95,12 @@ fn start(storage: &SimStorage) -> Opened<SimStorage> {
             bytes
         }),
     };
-    open(storage, judge(storage, &options, &mut Replay(node())), params).expect("a new directory opens")
+    open(
+        storage,
+        verify_log(storage, &options, &mut Replay(node())),
+        params,
+    )
+    .expect("a new directory opens")
 }
 
 /// What a start replays.
@@ -110,7 +115,7 @@ impl Sink for Replay {
         self.0.recover(raw.lsn, raw.time, raw.db, item);
     }
 
-    fn record(&mut self, _: Place<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
+    fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
         self.0.recover(raw.end(), raw.time, raw.db, record);
     }
 }
@@ -212,7 +217,7 @@ fn newest(disk: &SimDisk) -> String {
 /// Judges what is on the disk; the number, when a start would serve it.
 fn found(disk: &SimDisk, what: &str) -> Option<Option<Vec<u8>>> {
     let mut replay = Replay(node());
-    let judgement = judge(&disk.storage(), &JudgeOptions::default(), &mut replay);
+    let judgement = verify_log(&disk.storage(), &VerifyOptions::default(), &mut replay);
     if !judgement.verdict.starts() {
         return None;
     }

@@ -335,7 +335,7 @@ impl Batch {
     }
 
     /// Whether the next segment will be needed soon and there is none: the current one is half full.
-    pub fn lacks_spare(&self) -> bool {
+    pub fn needs_spare_soon(&self) -> bool {
         self.spares.is_empty() && self.offset >= self.segment_bytes / 2
     }
 

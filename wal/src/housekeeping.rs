@@ -8,7 +8,7 @@
 //! * A spare is announced when its zeros are synced. A full disk costs nothing but the attempt: the partial file is removed,
 //!   the failure reported, and the same chore may be asked for again.
 //! * A snapshot gets its name only after it is synced (its writer's part) and the log is synced to its end (the caller's
-//!   part: [`Chore::PublishSnapshot`] is sent then). Then, in this order: the directory is synced, the control file names
+//!   part: [`Task::PublishSnapshot`] is sent then). Then, in this order: the directory is synced, the control file names
 //!   it, and only then something older goes.
 //! * Before the log behind the older of two snapshots goes, both have been read to their ends once in this process and found
 //!   valid, or were written by it.
@@ -41,7 +41,7 @@ use crate::storage::{Dir, Storage};
 
 /// What the core loop asks for. Chores are done in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Chore {
+pub enum Task {
     /// Make a spare of this length.
     MakeSpare {
         /// File bytes.
@@ -62,7 +62,7 @@ pub enum Chore {
         end: Lsn,
     },
     /// Another wal-keep-bytes from here on, in bytes.
-    Keep {
+    SetKeepBytes {
         /// Log that is kept behind the end.
         bytes: u64,
     },
@@ -72,7 +72,7 @@ pub enum Chore {
 
 /// What the thread reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ChoreEvent {
+pub enum TaskEvent {
     /// A spare is ready.
     SpareReady(Spare),
     /// It could not be made; nothing is left of it.
@@ -89,7 +89,7 @@ pub enum ChoreEvent {
         /// Segments that went because of it.
         removed_segments: usize,
     },
-    /// A snapshot could not be given its name; another one may be made. No [`ChoreEvent::SnapshotPublished`] follows.
+    /// A snapshot could not be given its name; another one may be made. No [`TaskEvent::SnapshotPublished`] follows.
     SnapshotFailed {
         /// Where replaying it would have begun.
         start: Lsn,
@@ -121,7 +121,7 @@ const REST_MAX: Duration = Duration::from_millis(100);
 /// A running housekeeping thread.
 #[derive(Debug)]
 pub struct Housekeeping {
-    chores: Sender<Chore>,
+    tasks: Sender<Task>,
     hurry: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
@@ -133,10 +133,10 @@ impl Housekeeping {
         storage: S,
         control: ControlFile<S>,
         params: HousekeepingParams,
-        events: impl Fn(ChoreEvent) + Send + 'static,
+        events: impl Fn(TaskEvent) + Send + 'static,
         fatal: impl FnOnce(String) + Send + 'static,
     ) -> io::Result<Housekeeping> {
-        let (chores, inbox) = channel();
+        let (tasks, inbox) = channel();
         let hurry = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&hurry);
         let thread = std::thread::Builder::new()
@@ -148,15 +148,11 @@ impl Housekeeping {
                     fatal(reason);
                 }
             })?;
-        Ok(Housekeeping {
-            chores,
-            hurry,
-            thread,
-        })
+        Ok(Housekeeping { tasks, hurry, thread })
     }
 
     /// Says whether somebody waits, or soon will, for the spare that is being made: it is made without pauses then.
-    pub fn hurry(&self, hurry: bool) {
+    pub fn set_urgent(&self, hurry: bool) {
         // A flag of its own: nothing else is read because of it.
         if self.hurry.swap(hurry, Ordering::Relaxed) != hurry && hurry {
             self.thread.thread().unpark();
@@ -164,14 +160,14 @@ impl Housekeeping {
     }
 
     /// Asks for a chore. Without effect once the thread has ended.
-    pub fn send(&self, chore: Chore) {
-        let _ = self.chores.send(chore);
+    pub fn send(&self, task: Task) {
+        let _ = self.tasks.send(task);
     }
 
     /// Waits until the chores that were asked for are done and the thread has ended.
     pub fn join(self) {
-        self.hurry(true);
-        drop(self.chores);
+        self.set_urgent(true);
+        drop(self.tasks);
         // A panic of the thread has been printed; there is nothing to add here.
         let _ = self.thread.join();
     }
@@ -179,14 +175,14 @@ impl Housekeeping {
 
 fn run<S: Storage>(
     keeper: &mut Housekeeper<S>,
-    inbox: &Receiver<Chore>,
-    events: &dyn Fn(ChoreEvent),
+    inbox: &Receiver<Task>,
+    events: &dyn Fn(TaskEvent),
 ) -> Result<(), String> {
-    while let Ok(chore) = inbox.recv() {
-        if chore == Chore::Stop {
+    while let Ok(task) = inbox.recv() {
+        if task == Task::Stop {
             break;
         }
-        keeper.handle(chore, events)?;
+        keeper.handle(task, events)?;
     }
     Ok(())
 }
@@ -221,16 +217,16 @@ impl<S: Storage> Housekeeper<S> {
     }
 
     /// Does a chore. An error is the reason why the process must end.
-    pub fn handle(&mut self, chore: Chore, events: &dyn Fn(ChoreEvent)) -> Result<(), String> {
-        match chore {
-            Chore::MakeSpare { bytes } => match self.make_spare(bytes) {
-                Ok(spare) => events(ChoreEvent::SpareReady(spare)),
+    pub fn handle(&mut self, task: Task, events: &dyn Fn(TaskEvent)) -> Result<(), String> {
+        match task {
+            Task::MakeSpare { bytes } => match self.make_spare(bytes) {
+                Ok(spare) => events(TaskEvent::SpareReady(spare)),
                 Err(error) => {
                     let reason = may_come_back(error)?.to_string();
-                    events(ChoreEvent::SpareFailed { bytes, reason });
+                    events(TaskEvent::SpareFailed { bytes, reason });
                 }
             },
-            Chore::PublishSnapshot {
+            Task::PublishSnapshot {
                 temporary,
                 start,
                 end,
@@ -239,29 +235,29 @@ impl<S: Storage> Housekeeper<S> {
                     let removed = self.retain(end);
                     let removed_segments = removed.as_ref().copied().unwrap_or(0);
                     let failed = removed.err().map(may_come_back).transpose()?;
-                    events(ChoreEvent::SnapshotPublished {
+                    events(TaskEvent::SnapshotPublished {
                         start,
                         removed_segments,
                     });
                     if let Some(error) = failed {
-                        events(ChoreEvent::Failed {
+                        events(TaskEvent::Failed {
                             what: format!("removing what is no longer needed: {error}"),
                         });
                     }
                 }
                 Err(error) => {
                     let reason = may_come_back(error)?.to_string();
-                    events(ChoreEvent::SnapshotFailed { start, reason });
+                    events(TaskEvent::SnapshotFailed { start, reason });
                 }
             },
-            Chore::Retain { end } => {
+            Task::Retain { end } => {
                 if let Err(error) = self.retain(end) {
                     let what = format!("removing what is no longer needed: {}", may_come_back(error)?);
-                    events(ChoreEvent::Failed { what });
+                    events(TaskEvent::Failed { what });
                 }
             }
-            Chore::Keep { bytes } => self.keep_bytes = bytes,
-            Chore::Stop => {}
+            Task::SetKeepBytes { bytes } => self.keep_bytes = bytes,
+            Task::Stop => {}
         }
         Ok(())
     }
@@ -294,7 +290,7 @@ impl<S: Storage> Housekeeper<S> {
             return Err(WriteError::Retry(error));
         }
         sync_directory(&self.storage, Dir::Snap)?;
-        if !is_in_place(&self.storage, start) {
+        if !is_still_linked(&self.storage, start) {
             return Err(WriteError::Retry(io::Error::other(
                 "snap/ was moved, removed or replaced while the server was using it",
             )));
@@ -316,7 +312,7 @@ impl<S: Storage> Housekeeper<S> {
                 known.insert(start);
             }
             // Log that a restart needs instead of a snapshot which it does not find must stay.
-            good && is_in_place(storage, start)
+            good && is_still_linked(storage, start)
         };
         let inventory = retention::take_inventory(storage, &mut valid, end, self.keep_bytes);
         let removals = retention::plan(&inventory.map_err(WriteError::Retry)?);
@@ -327,11 +323,11 @@ impl<S: Storage> Housekeeper<S> {
 }
 
 /// Whether a restart finds the snapshot that this process knows.
-fn is_in_place<S: Storage>(storage: &S, start: Lsn) -> bool {
+fn is_still_linked<S: Storage>(storage: &S, start: Lsn) -> bool {
     let name = snapshot_name(start);
     let found = storage
         .open(Dir::Snap, &name)
-        .and_then(|file| storage.is_in_place(Dir::Snap, &name, &file, 0));
+        .and_then(|file| storage.is_still_linked(Dir::Snap, &name, &file, 0));
     found.unwrap_or(false)
 }
 

@@ -10,7 +10,7 @@ use idem_protocol::{ClusterId, Deadline, Epoch, Lsn, NodeId, UnixMs};
 
 use crate::batch::{Batch, Group, NotReserved, Position};
 use crate::control::ControlFile;
-use crate::housekeeping::{Chore, ChoreEvent, Housekeeper, HousekeepingParams};
+use crate::housekeeping::{Housekeeper, HousekeepingParams, Task, TaskEvent};
 use crate::segment::create_segment;
 use crate::storage::sim::SimDisk;
 use crate::storage::{Dir, Storage};
@@ -111,12 +111,10 @@ impl<S: Storage> TestLog<S> {
     pub(crate) fn make_spare(&mut self, bytes: u64) {
         let event = std::cell::RefCell::new(None);
         self.keeper
-            .handle(Chore::MakeSpare { bytes }, &|done| {
-                drop(event.replace(Some(done)))
-            })
+            .handle(Task::MakeSpare { bytes }, &|done| drop(event.replace(Some(done))))
             .unwrap();
         match event.into_inner() {
-            Some(ChoreEvent::SpareReady(spare)) => self.batch.spare_ready(spare),
+            Some(TaskEvent::SpareReady(spare)) => self.batch.spare_ready(spare),
             other => panic!("no spare: {other:?}"),
         }
     }

@@ -170,7 +170,7 @@ impl<S: Storage> LogWriter<S> {
         if self.rotation.is_none() {
             self.sync_segment()?;
             // A clean one was looked at when it was synced, perhaps long ago; nobody looks again once it has a successor.
-            self.segment.check_in_place()?;
+            self.segment.check_still_linked()?;
             let header = SegmentHeader {
                 node: self.params.node,
                 cluster: self.params.cluster,
@@ -214,8 +214,10 @@ impl<S: Storage> LogWriter<S> {
 
     /// To be called before anybody is told of what is written and not synced; a sync looks by itself. An error when the log
     /// was taken away under the running server.
-    pub fn check_in_place(&mut self) -> Result<(), FatalError> {
-        let result = self.check_alive().and_then(|()| self.segment.check_in_place());
+    pub fn check_still_linked(&mut self) -> Result<(), FatalError> {
+        let result = self
+            .check_alive()
+            .and_then(|()| self.segment.check_still_linked());
         self.dead |= result.is_err();
         result
     }

@@ -51,30 +51,30 @@ fn newest(disk: &SimDisk) -> String {
 fn check(what: &dyn Fn() -> String, disk: &SimDisk, truth: &Truth) -> Row {
     let before = disk.contents();
     let mut read = Read::default();
-    let judgement = judge_disk(disk, &mut read);
+    let report = judge_disk(disk, &mut read);
     assert_eq!(disk.contents(), before, "{}: judging changed something", what());
-    if judgement.row.refuses() {
-        return judgement.row;
+    if report.row.refuses() {
+        return report.row;
     }
     for (lsn, bytes) in &read.records {
         assert_eq!(truth.records.get(lsn), Some(bytes), "{}: record {lsn}", what());
     }
-    let below = truth.records.range(..judgement.end_lsn).count();
+    let below = truth.records.range(..report.end_lsn).count();
     assert_eq!(
         below,
         read.records.len(),
         "{}: records are missing below the end",
         what()
     );
-    let promised = highest_promise(disk);
+    let known_durable_lsn = highest_promise(disk);
     assert!(
-        promised <= judgement.end_lsn,
-        "{}: {:?} at {}, {promised} is promised",
+        known_durable_lsn <= report.end_lsn,
+        "{}: {:?} at {}, {known_durable_lsn} is promised",
         what(),
-        judgement.row,
-        judgement.end_lsn
+        report.row,
+        report.end_lsn
     );
-    judgement.row
+    report.row
 }
 
 /// Start, write less, crash, three times: what a cut left behind never comes back.
@@ -101,12 +101,12 @@ fn rounds(what: &dyn Fn() -> String, disk: &SimDisk, truth: &Truth) {
             disk.power_loss(&mut |_| 0);
         }
         let mut read = Read::default();
-        let judgement = judge_disk(disk, &mut read);
+        let report = judge_disk(disk, &mut read);
         assert!(
-            !judgement.row.refuses(),
+            !report.row.refuses(),
             "{} round {round}: {:#?}",
             what(),
-            judgement.findings
+            report.findings
         );
         assert_eq!(read.records, truth.records, "{} round {round}", what());
     }
@@ -319,8 +319,8 @@ fn lengths_that_break_readers_in_records_and_frames() {
                     &format!("{what} length {length} in {name}, word"),
                     places,
                     149,
-                    |disk, place| {
-                        disk.overwrite(Dir::Wal, &name, 4096 + place * 4, &u32::to_le_bytes(length));
+                    |disk, location| {
+                        disk.overwrite(Dir::Wal, &name, 4096 + location * 4, &u32::to_le_bytes(length));
                     },
                 );
             }
@@ -411,18 +411,18 @@ fn a_second_failed_start_finds_what_the_first_one_left() {
             let crashed = Node::start(&disk, Policy::Always, 3).is_err();
             disk.power_loss(&mut |_| keep);
             let mut read = Read::default();
-            let judgement = judge_disk(&disk, &mut read);
+            let report = judge_disk(&disk, &mut read);
             assert!(
-                !judgement.row.refuses(),
+                !report.row.refuses(),
                 "after {operations}: {:#?}",
-                judgement.findings
+                report.findings
             );
             for (lsn, bytes) in truth.records.range(..end) {
                 assert_eq!(read.records.get(lsn), Some(bytes), "after {operations}");
             }
             if !crashed {
                 assert!(
-                    judgement.end_lsn > end,
+                    report.end_lsn > end,
                     "EpochStart is on disk after a start that succeeded"
                 );
             }

@@ -15,7 +15,7 @@ mod history;
 use history::{End, Node, Policy, Read, Truth, begin, begin_key, complete, highest_promise, judge_disk};
 use idem_protocol::Lsn;
 use idem_protocol::wal::Opcode;
-use idem_wal::recovery::{Judgement, Row};
+use idem_wal::recovery::{LogReport, Row};
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::{SimDisk, SplitMix};
 
@@ -201,9 +201,9 @@ impl Story {
     }
 }
 
-fn check_verdict(story: &mut Story, judgement: &Judgement, read: &Read, rotten: bool) -> Result<(), String> {
+fn check_verdict(story: &mut Story, report: &LogReport, read: &Read, rotten: bool) -> Result<(), String> {
     let floor = story.truth.kill;
-    let row = judgement.row;
+    let row = report.row;
     if row == Row::New {
         return if floor > Lsn::ZERO {
             Err(format!("taken as new, {floor} was promised"))
@@ -215,7 +215,7 @@ fn check_verdict(story: &mut Story, judgement: &Judgement, read: &Read, rotten: 
         return if rotten {
             Ok(())
         } else {
-            Err(format!("refused: {:?}", judgement.findings))
+            Err(format!("refused: {:?}", report.findings))
         };
     }
     for (lsn, bytes) in &read.records {
@@ -231,18 +231,18 @@ fn check_verdict(story: &mut Story, judgement: &Judgement, read: &Read, rotten: 
             ));
         }
     }
-    if judgement.end_lsn < floor && !rotten {
+    if report.end_lsn < floor && !rotten {
         return Err(format!(
             "row {row:?} ends at {}, {floor} was promised",
-            judgement.end_lsn
+            report.end_lsn
         ));
     }
-    if judgement.end_lsn < floor {
-        let promised = highest_promise(&story.disk);
-        if promised > judgement.end_lsn {
+    if report.end_lsn < floor {
+        let known_durable_lsn = highest_promise(&story.disk);
+        if known_durable_lsn > report.end_lsn {
             return Err(format!(
-                "row {row:?} ends at {}, and {promised} is promised",
-                judgement.end_lsn
+                "row {row:?} ends at {}, and {known_durable_lsn} is promised",
+                report.end_lsn
             ));
         }
     }
@@ -265,15 +265,15 @@ fn run(seed: u64, faults: Faults) -> Result<Vec<char>, String> {
         }
         let mut read = Read::default();
         let before = story.disk.contents();
-        let judgement = judge_disk(&story.disk, &mut read);
-        story.rows.push(judgement.letter());
-        story.starts.insert(judgement.end_lsn);
-        story.note(format!("row {} at {}", judgement.letter(), judgement.end_lsn));
-        check_verdict(&mut story, &judgement, &read, rotten).map_err(|error| told(&story, error))?;
+        let report = judge_disk(&story.disk, &mut read);
+        story.rows.push(report.letter());
+        story.starts.insert(report.end_lsn);
+        story.note(format!("row {} at {}", report.letter(), report.end_lsn));
+        check_verdict(&mut story, &report, &read, rotten).map_err(|error| told(&story, error))?;
         if story.disk.contents() != before {
             return Err(told(&story, "judging changed the directory".into()));
         }
-        if rotten && !judgement.row.refuses() {
+        if rotten && !report.row.refuses() {
             return Ok(story.rows);
         }
         if !rotten {

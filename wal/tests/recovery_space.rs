@@ -12,7 +12,7 @@ mod history;
 
 use history::{Node, Policy, Read, Truth, begin, begin_key, entropy, judge_disk};
 use idem_protocol::UnixMs;
-use idem_wal::recovery::{Ignore, JudgeOptions, OpenError, OpenParams, Row, Verdict, judge, open};
+use idem_wal::recovery::{NullSink, OpenError, OpenParams, Row, Verdict, VerifyOptions, open, verify_log};
 use idem_wal::storage::sim::{SimDisk, SplitMix};
 use idem_wal::storage::{Dir, DiskStorage};
 
@@ -50,18 +50,18 @@ fn full_log(junk: usize) -> SimDisk {
 }
 
 fn open_disk(disk: &SimDisk) -> Result<(), OpenError> {
-    let options = JudgeOptions {
+    let options = VerifyOptions {
         retain_tail: true,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
-    let judgement = judge(&disk.storage(), &options, &mut Ignore);
-    assert!(judgement.verdict.starts());
+    let report = verify_log(&disk.storage(), &options, &mut NullSink);
+    assert!(report.verdict.starts());
     let params = OpenParams {
         now: UnixMs::new(9_999),
         segment_bytes: history::SEGMENT_BYTES,
         entropy: entropy(5),
     };
-    open(&disk.storage(), judgement, params).map(|_| ())
+    open(&disk.storage(), report, params).map(|_| ())
 }
 
 #[test]
@@ -116,9 +116,9 @@ fn a_live_directory_is_vouched_for_up_to_the_newest_mark() {
         panic!("a new directory starts")
     };
     node.note_start(&mut truth, &disk);
-    let options = JudgeOptions {
+    let options = VerifyOptions {
         live: true,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
     for number in 0..40 {
         let key = begin_key(number, 10);
@@ -127,11 +127,11 @@ fn a_live_directory_is_vouched_for_up_to_the_newest_mark() {
         if number % 5 == 0 {
             node.sync(&mut truth).unwrap_or_else(|end| panic!("{end:?}"));
         }
-        let judgement = judge(&disk.storage(), &options, &mut Ignore);
-        assert!(judgement.live);
-        assert_eq!(judgement.verdict, Verdict::Clean);
+        let report = verify_log(&disk.storage(), &options, &mut NullSink);
+        assert!(report.live);
+        assert_eq!(report.verdict, Verdict::Clean);
         assert!(
-            judgement.end_lsn <= node.writer.synced(),
+            report.end_lsn <= node.writer.synced(),
             "only what a sync covered is vouched for"
         );
         // A torn write in progress is no finding.
@@ -148,7 +148,7 @@ fn a_live_directory_is_vouched_for_up_to_the_newest_mark() {
             .rposition(|byte| *byte != 0)
             .unwrap();
         other.change(Dir::Wal, &name, |bytes| bytes[used - 20..].fill(0));
-        let torn = judge(&other.storage(), &options, &mut Ignore);
+        let torn = verify_log(&other.storage(), &options, &mut NullSink);
         if node.writer.synced() < node.writer.written() {
             assert_eq!(torn.verdict, Verdict::Clean, "{:?}", torn.findings);
             assert!(torn.reasons().next().is_none());
@@ -157,7 +157,7 @@ fn a_live_directory_is_vouched_for_up_to_the_newest_mark() {
     // Damage below the newest mark is damage, live or not.
     let name = disk.names(Dir::Wal)[0].clone();
     disk.flip(Dir::Wal, &name, 4096 + 60, 1);
-    assert_eq!(judge(&disk.storage(), &options, &mut Ignore).row, Row::F);
+    assert_eq!(verify_log(&disk.storage(), &options, &mut NullSink).row, Row::F);
     assert_eq!(judge_disk(&disk, &mut Read::default()).row, Row::F);
 }
 
@@ -168,19 +168,19 @@ fn the_copy_of_a_sparse_tail_is_sparse() {
     let directory = tempfile::tempdir().unwrap();
     let storage = DiskStorage::open(directory.path()).unwrap();
     let start = || {
-        let options = JudgeOptions {
+        let options = VerifyOptions {
             retain_tail: true,
-            ..JudgeOptions::default()
+            ..VerifyOptions::default()
         };
-        let judgement = judge(&storage, &options, &mut Ignore);
+        let report = verify_log(&storage, &options, &mut NullSink);
         let params = OpenParams {
             now: UnixMs::new(9_999),
             segment_bytes: history::SEGMENT_BYTES,
             entropy: entropy(5),
         };
-        let row = judgement.row;
-        let end = judgement.end.as_ref().map(|end| end.offset);
-        open(&storage, judgement, params).unwrap();
+        let row = report.row;
+        let end = report.end.as_ref().map(|end| end.offset);
+        open(&storage, report, params).unwrap();
         (row, end)
     };
     assert_eq!(start().0, Row::New);

@@ -14,7 +14,7 @@ use std::os::unix::net::UnixListener;
 use std::path::Path;
 
 use idem_protocol::UnixMs;
-use idem_wal::recovery::{FindingKind, Ignore, JudgeOptions, OpenParams, Row, judge, open};
+use idem_wal::recovery::{FindingKind, NullSink, OpenParams, Row, VerifyOptions, open, verify_log};
 use idem_wal::storage::DiskStorage;
 
 /// Every name that a start clears, or writes into.
@@ -46,18 +46,18 @@ const REMOVABLE: [(&str, Put); 5] = [
 /// One start; what the verdict names beside the log, and what became of it.
 fn start(path: &Path, expected: Row, seed: u8) -> (Vec<String>, Result<(), String>) {
     let storage = DiskStorage::open(path).unwrap();
-    let options = JudgeOptions {
+    let options = VerifyOptions {
         retain_tail: true,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
-    let judgement = judge(&storage, &options, &mut Ignore);
-    assert_eq!(judgement.row, expected);
-    let beside = judgement
+    let report = verify_log(&storage, &options, &mut NullSink);
+    assert_eq!(report.row, expected);
+    let beside = report
         .findings
         .iter()
-        .filter(|finding| finding.kind == FindingKind::Beside)
+        .filter(|finding| finding.kind == FindingKind::Warning)
         .map(|finding| {
-            let place = finding.place.as_ref().unwrap();
+            let place = finding.location.as_ref().unwrap();
             format!("{}: {}", place.dir.join(&place.name), finding.message)
         })
         .collect();
@@ -70,7 +70,7 @@ fn start(path: &Path, expected: Row, seed: u8) -> (Vec<String>, Result<(), Strin
             [count ^ seed; 16]
         }),
     };
-    let opened = open(&storage, judgement, params);
+    let opened = open(&storage, report, params);
     (beside, opened.map(drop).map_err(|error| error.to_string()))
 }
 

@@ -10,7 +10,7 @@ use idem_protocol::Lsn;
 use idem_protocol::wal::{
     HeaderError, SEGMENT_HEADER_BYTES, parse_segment_name, parse_snapshot_name, snapshot_name,
 };
-use idem_wal::reader::{HeaderPage, Stop, snapshot};
+use idem_wal::reader::{FrameError, HeaderPage, snapshot};
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
 use crate::exit::Failure;
@@ -27,7 +27,7 @@ pub(crate) struct LogEnd {
     /// The lsn there.
     pub(crate) lsn: Lsn,
     /// What is there instead of a frame; `None` for a header page that is no header.
-    pub(crate) stop: Option<Stop>,
+    pub(crate) stop: Option<FrameError>,
     /// Segments that follow and were not read.
     pub(crate) segments_left: usize,
 }
@@ -103,7 +103,7 @@ pub(crate) fn what_is_there(
         return Ok(Some("there is no segment of a log here".to_owned()));
     }
     let is_newest = end.segments_left == 0;
-    let what = match look_again(view, end) {
+    let what = match refresh(view, end) {
         // An archive knows better where its log ends, and whether this is it.
         Ok(None) => {
             return Ok(vouched::complaint(view, Some(end.lsn)).map(|complaint| complaint.words));
@@ -122,7 +122,7 @@ pub(crate) fn what_is_there(
 }
 
 /// What is in the place where reading stopped; nothing for the plain end of a log.
-fn look_again(view: &View, end: &LogEnd) -> io::Result<Option<String>> {
+fn refresh(view: &View, end: &LogEnd) -> io::Result<Option<String>> {
     let is_newest = end.segments_left == 0;
     let Some(stop) = end.stop else {
         let file = view.open(Dir::Wal, &end.file)?;
@@ -140,7 +140,7 @@ fn look_again(view: &View, end: &LogEnd) -> io::Result<Option<String>> {
         });
     };
     if is_newest
-        && matches!(stop, Stop::EndOfFile | Stop::NoHeader)
+        && matches!(stop, FrameError::EndOfFile | FrameError::NoHeader)
         && is_zero_from(&view.open(Dir::Wal, &end.file)?, end.offset)?
     {
         return Ok(None);
@@ -149,15 +149,15 @@ fn look_again(view: &View, end: &LogEnd) -> io::Result<Option<String>> {
 }
 
 /// What is there instead of a frame.
-pub(crate) fn describe(stop: Stop) -> String {
+pub(crate) fn describe(stop: FrameError) -> String {
     match stop {
-        Stop::EndOfFile => "the file ends".to_owned(),
-        Stop::NoHeader => "neither a group nor the end of the log".to_owned(),
-        Stop::PayloadOutsideFile(header) => {
+        FrameError::EndOfFile => "the file ends".to_owned(),
+        FrameError::NoHeader => "neither a group nor the end of the log".to_owned(),
+        FrameError::PayloadOutsideFile(header) => {
             format!("a group of {} bytes reaches past the file", header.payload_bytes)
         }
-        Stop::LsnGap(header) => format!("a group of lsn {} is in this place", header.lsn),
-        Stop::Payload(_, error) => format!("a group with a bad record: {error}"),
+        FrameError::LsnGap(header) => format!("a group of lsn {} is in this place", header.lsn),
+        FrameError::Payload(_, error) => format!("a group with a bad record: {error}"),
     }
 }
 

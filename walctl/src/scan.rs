@@ -10,7 +10,7 @@ use std::path::Path;
 use idem_protocol::Lsn;
 use idem_protocol::wal::{BodyError, Record};
 use idem_wal::reader::{
-    Frame, Gap, LogReader, LogRecord, LogStep, Past, Piece, Stop, frame_records, salvage,
+    Frame, FrameError, Gap, LogReader, LogRecord, LogStep, Resync, Salvaged, frame_records, salvage,
 };
 use idem_wal::storage::Dir;
 
@@ -58,7 +58,7 @@ pub(crate) struct Scanned {
 
 impl Scanned {
     /// Whether reading ended before the log does.
-    pub(crate) fn is_cut_short(&self) -> bool {
+    pub(crate) fn is_truncated(&self) -> bool {
         self.complaint.is_some()
     }
 
@@ -234,14 +234,16 @@ impl Scan<'_, '_> {
         if self.past.is_none() {
             return Ok(None);
         }
-        let error = match reader.pass(is_live()?) {
-            Ok(Past::Over) => return Ok(None),
-            Ok(Past::Again) => return Ok(Some(Taken::All)),
-            Ok(Past::Gap(gap)) => {
+        let error = match reader.skip_damage(is_live()?) {
+            Ok(Resync::End) => return Ok(None),
+            Ok(Resync::Retry) => return Ok(Some(Taken::All)),
+            Ok(Resync::Gap(gap)) => {
                 self.gap(&gap)?;
                 return Ok(Some(Taken::All));
             }
-            Ok(Past::Broken { file, frame, stop }) => return self.broken(file, frame, stop).map(Some),
+            Ok(Resync::DamagedFrame { file, frame, stop }) => {
+                return self.broken(file, frame, stop).map(Some);
+            }
             Err(error) => error,
         };
         match self.unreadable(reader, &error)? {
@@ -270,7 +272,7 @@ impl Scan<'_, '_> {
         if self.past.is_none() {
             return Ok(None);
         }
-        let passed = reader.pass_unreadable(error);
+        let passed = reader.skip_unreadable(error);
         let Some(passed) = passed.map_err(Failure::io("reading the log"))? else {
             return Ok(None);
         };
@@ -279,14 +281,14 @@ impl Scan<'_, '_> {
     }
 
     /// A frame that is not whole: its good records are taken, the rest is named.
-    fn broken(&mut self, file: &str, frame: Frame<'_>, stop: Stop) -> Result<Taken, Failure> {
+    fn broken(&mut self, file: &str, frame: Frame<'_>, stop: FrameError) -> Result<Taken, Failure> {
         self.begin(frame.header.lsn)?;
         self.visitor.frame(file, &frame);
         let mut all_good = true;
         let mut end = frame.header.lsn;
         for piece in salvage(&frame.header, frame.payload) {
             match piece {
-                Piece::Record(at, raw) => {
+                Salvaged::Record(at, raw) => {
                     end = raw.end();
                     let offset = frame.records_at() + at as u64;
                     match self.record(&LogRecord { file, offset, raw })? {
@@ -294,7 +296,7 @@ impl Scan<'_, '_> {
                         other => return Ok(other),
                     }
                 }
-                Piece::Bad(bad) => {
+                Salvaged::Damaged(bad) => {
                     all_good = false;
                     if let Some(skipped) = &mut self.past {
                         skipped.bad(file, frame.records_at(), &bad);

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::{BodyError, FRAME_HEADER_BYTES, RecordError};
-use idem_wal::reader::{Bad, Frame, Gap, LogRecord, Stop};
+use idem_wal::reader::{DamagedRange, Frame, FrameError, Gap, LogRecord};
 use idem_wal::storage::Dir;
 
 use crate::exit::Exit;
@@ -78,7 +78,7 @@ impl<'a> Skipped<'a> {
     }
 
     /// A part of a frame; `base` is where the frame's records begin in the file.
-    pub(crate) fn bad(&mut self, file: &str, base: u64, bad: &Bad) {
+    pub(crate) fn bad(&mut self, file: &str, base: u64, bad: &DamagedRange) {
         let what = match bad.error {
             None => "an undamaged record of another lsn".to_owned(),
             Some(RecordError::Crc { expected, found }) => {
@@ -96,7 +96,7 @@ impl<'a> Skipped<'a> {
 
     /// A frame whose records are good, and not those that its header announces: nothing of it is left out, and something may
     /// be missing.
-    pub(crate) fn header(&mut self, file: &str, frame: &Frame<'_>, stop: Stop) {
+    pub(crate) fn header(&mut self, file: &str, frame: &Frame<'_>, stop: FrameError) {
         let bytes = frame.offset..frame.offset + FRAME_HEADER_BYTES as u64;
         let lsn = frame.header.lsn;
         self.range(file, bytes, lsn..lsn, describe(stop));

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::{SEGMENT_HEADER_BYTES, parse_segment_name, parse_snapshot_name};
-use idem_wal::recovery::{Finding, FindingKind, Found, Judgement, Row};
+use idem_wal::recovery::{Finding, FindingKind, Location, LogReport, Row};
 use idem_wal::storage::durable::{read_all, read_exact_or_end};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
@@ -220,7 +220,7 @@ fn remedy(view: &View) -> String {
 
 /// Adds to a judgement what the manifest knows better: segments that are not what was archived, and an end that is none.
 /// With `whole`, also about what was read of log that the judgement did not need.
-pub(crate) fn amend(view: &View, judgement: &mut Judgement, whole: bool) {
+pub(crate) fn amend(view: &View, judgement: &mut LogReport, whole: bool) {
     let Some(vouched) = view.vouched().filter(|_| !judgement.live) else {
         return;
     };
@@ -244,13 +244,13 @@ pub(crate) fn amend(view: &View, judgement: &mut Judgement, whole: bool) {
         let finding = Finding {
             kind: FindingKind::Row(wrong.row),
             message: format!("{}; {}", wrong.words, remedy(view)),
-            place: Some(Found {
+            location: Some(Location {
                 dir: Dir::Wal,
                 name: entry.file.clone(),
                 offset,
             }),
             lsn: Some(if ends_here { end } else { Lsn::new(entry.first_lsn) }),
-            promised: Some(Lsn::new(entry.end_lsn)),
+            known_durable_lsn: Some(Lsn::new(entry.end_lsn)),
             expected_crc: wrong.crc.map(|_| entry.crc),
             found_crc: wrong.crc,
         };
@@ -262,7 +262,7 @@ pub(crate) fn amend(view: &View, judgement: &mut Judgement, whole: bool) {
         return;
     };
     let is_it = |finding: &Finding| {
-        let name = |finding: &Finding| finding.place.as_ref().map(|place| place.name.clone());
+        let name = |finding: &Finding| finding.location.as_ref().map(|place| place.name.clone());
         *row == Row::F && name(finding) == name(first)
     };
     // A file without a good header is said to be missing. It is there.
@@ -290,14 +290,14 @@ fn acquit(
     found: &[(Row, Finding)],
 ) {
     let is_wrong = |entry: &SegmentEntry| {
-        let mut names = found.iter().filter_map(|(_, finding)| finding.place.as_ref());
+        let mut names = found.iter().filter_map(|(_, finding)| finding.location.as_ref());
         names.any(|place| place.name == entry.file)
     };
     for pair in manifest.segments.windows(2) {
         let [entry, next] = pair else { continue };
         if is_wrong(next) && !is_wrong(entry) && vouched.wrong(view, entry, true).is_none() {
             findings.retain(|finding| {
-                let place = finding.place.as_ref();
+                let place = finding.location.as_ref();
                 let is_here = place.is_some_and(|place| place.dir == Dir::Wal && place.name == entry.file);
                 !(is_here && finding.kind == FindingKind::Row(Row::F))
             });

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::support::histories::random_log;
 use crate::support::*;
 use idem_wal::lock::DirLock;
-use idem_wal::recovery::{Ignore, JudgeOptions, Verdict, judge};
+use idem_wal::recovery::{NullSink, Verdict, VerifyOptions, verify_log};
 use idem_wal::storage::DiskStorage;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -118,10 +118,10 @@ fn what_is_archived_reads_like_the_log_and_no_server_takes_it() {
     let output = on("verify", &store, &[]);
     let words = stderr(&output);
     assert!(words.contains(history.to_str().unwrap()), "{words}");
-    let judgement = judge(
+    let judgement = verify_log(
         &DiskStorage::open(&history).unwrap(),
-        &JudgeOptions::default(),
-        &mut Ignore,
+        &VerifyOptions::default(),
+        &mut NullSink,
     );
     assert_eq!(
         judgement.verdict,

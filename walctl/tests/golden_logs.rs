@@ -15,7 +15,7 @@ use crate::support::*;
 use idem_engine::Keyspace;
 use idem_engine::digest::digest;
 use idem_protocol::UnixMs;
-use idem_wal::recovery::{Ignore, JudgeOptions, OpenParams, judge, open};
+use idem_wal::recovery::{NullSink, OpenParams, VerifyOptions, open, verify_log};
 use idem_wal::storage::DiskStorage;
 
 /// Directory, letter, word, exit code.
@@ -177,11 +177,11 @@ fn check_answer(copy: &Copy, file: &str, output: &Output) {
 /// What a start makes of it: the letter, and a refusal or a log that can be written.
 fn check_server(name: &str, copy: &Copy, letter: &str) {
     let storage = DiskStorage::open(copy.path()).unwrap();
-    let options = JudgeOptions {
+    let options = VerifyOptions {
         retain_tail: true,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
-    let judgement = judge(&storage, &options, &mut Ignore);
+    let judgement = verify_log(&storage, &options, &mut NullSink);
     assert_eq!(
         judgement.letter().to_string(),
         letter,

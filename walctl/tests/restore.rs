@@ -11,7 +11,7 @@ use idem_protocol::control::Control;
 use idem_protocol::wal::{EpochReason, Record};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::lock::DirLock;
-use idem_wal::recovery::{Ignore, JudgeOptions, OpenParams, judge, open};
+use idem_wal::recovery::{NullSink, OpenParams, VerifyOptions, open, verify_log};
 use idem_wal::storage::DiskStorage;
 use serde_json::Value as Json;
 
@@ -85,11 +85,11 @@ fn check_directory(source: &Control, into: &Path, told: &Json, lsn: Lsn, model: 
 fn check_goes_on(into: &Path) {
     let end = records(into).last().unwrap().end;
     let storage = DiskStorage::open(into).unwrap();
-    let options = JudgeOptions {
+    let options = VerifyOptions {
         retain_tail: true,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
-    let judgement = judge(&storage, &options, &mut Ignore);
+    let judgement = verify_log(&storage, &options, &mut NullSink);
     let mut salt = 0;
     let params = OpenParams {
         now: UnixMs::new(START_MS + 1_000_000),

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::support::golden::{self, output_in_time};
 use crate::support::*;
-use idem_wal::recovery::{Ignore, JudgeOptions, Row, judge};
+use idem_wal::recovery::{NullSink, Row, VerifyOptions, verify_log};
 use idem_wal::storage::DiskStorage;
 
 /// Puts something else in the place of a file.
@@ -51,10 +51,10 @@ fn a_judged_segment_or_the_control_file_is_a_read_error_to_walctl_and_to_the_ser
         let begin = "wal/00000000000000010981.wal".to_owned();
         for name in ["control".to_owned(), begin, newest("wal")] {
             let directory = directory(&name, replace);
-            let judged = judge(
+            let judged = verify_log(
                 &DiskStorage::open(directory.path()).unwrap(),
-                &JudgeOptions::default(),
-                &mut Ignore,
+                &VerifyOptions::default(),
+                &mut NullSink,
             );
             assert_eq!(judged.row, Row::I, "{kind} as {name}");
             let output = output_in_time(command(&["verify", directory.path().to_str().unwrap(), "--json"]));

@@ -20,7 +20,7 @@
 use std::time::Instant;
 
 use idem_engine::{Changes, EvictionPolicy, Node};
-use idem_wal::housekeeping::Chore;
+use idem_wal::housekeeping::Task;
 
 use super::Core;
 use crate::config::{Options, warnings};
@@ -69,10 +69,10 @@ impl Core {
             self.log.space.forget_failures();
         }
         if new.wal_keep_bytes != old.wal_keep_bytes {
-            self.housekeeping.send(Chore::Keep {
+            self.housekeeping.send(Task::SetKeepBytes {
                 bytes: new.wal_keep_bytes,
             });
-            self.housekeeping.send(Chore::Retain {
+            self.housekeeping.send(Task::Retain {
                 end: self.node.synced(),
             });
         }

@@ -6,7 +6,7 @@
 use std::time::Instant;
 
 use idem_protocol::lsn::Lsn;
-use idem_wal::housekeeping::{Chore, ChoreEvent};
+use idem_wal::housekeeping::{Task, TaskEvent};
 use idem_wal::storage::Storage;
 use idem_wal::thread::WalEvent;
 
@@ -20,7 +20,7 @@ pub enum Event {
     /// The wal thread wrote, synced, sealed, stalled, resumed or closed.
     Wal(WalEvent),
     /// The housekeeping thread made a spare, published a snapshot, or failed to.
-    Chore(ChoreEvent),
+    Task(TaskEvent),
     /// What the log's directory holds, counted by a thread that may wait for the disk.
     LogSize {
         /// Segment files.
@@ -43,7 +43,7 @@ impl Core {
         let now = Instant::now();
         match event {
             Event::Wal(event) => self.wal_event(event),
-            Event::Chore(event) => self.chore_event(event, now),
+            Event::Task(event) => self.chore_event(event, now),
             Event::LogSize { segments, bytes } => self.process.set_log_size(segments, bytes),
             // The loop looks after each event at what is to be done; the signal is its own business.
             Event::Work | Event::Signal => {}
@@ -99,9 +99,9 @@ impl Core {
         self.snapshots.progress.notify_waiters();
     }
 
-    fn chore_event(&mut self, event: ChoreEvent, now: Instant) {
+    fn chore_event(&mut self, event: TaskEvent, now: Instant) {
         match event {
-            ChoreEvent::SpareReady(spare) => {
+            TaskEvent::SpareReady(spare) => {
                 let had_failed = self.log.space.has_failed();
                 self.log.space.ready(spare.bytes);
                 // A small spare says nothing about the large one that could not be made.
@@ -115,7 +115,7 @@ impl Core {
                 self.log_size_wanted = true;
                 self.peers.log_moved();
             }
-            ChoreEvent::SpareFailed { bytes, reason } => {
+            TaskEvent::SpareFailed { bytes, reason } => {
                 if self.log.space.failed(bytes, now) {
                     tracing::error!(
                         "no log space of {bytes} bytes could be made: {reason}; writes that need it are refused (MISCONF) \
@@ -124,7 +124,7 @@ impl Core {
                 }
                 self.peers.log_moved();
             }
-            ChoreEvent::SnapshotPublished {
+            TaskEvent::SnapshotPublished {
                 start,
                 removed_segments,
             } => {
@@ -134,8 +134,8 @@ impl Core {
                 self.snapshots.published(start, Ok(()));
                 self.log_size_wanted = true;
             }
-            ChoreEvent::SnapshotFailed { start, reason } => self.snapshots.published(start, Err(reason)),
-            ChoreEvent::Failed { what } => {
+            TaskEvent::SnapshotFailed { start, reason } => self.snapshots.published(start, Err(reason)),
+            TaskEvent::Failed { what } => {
                 self.client_log
                     .write(ClientLine::SnapshotFailed, now, || tracing::error!("{what}"));
             }
@@ -179,11 +179,11 @@ impl Core {
                 self.log.space.failed(bytes, now);
                 self.peers.log_moved();
             } else {
-                self.housekeeping.send(Chore::MakeSpare { bytes });
+                self.housekeeping.send(Task::MakeSpare { bytes });
             }
         }
         self.housekeeping
-            .hurry(self.log.space.is_waited_for() || self.log.batch.lacks_spare());
+            .set_urgent(self.log.space.is_waited_for() || self.log.batch.needs_spare_soon());
         self.process.log_stalled = self.log.space.is_stalled() || self.log.space.has_failed();
         self.commit.seal_if_due(&mut self.log, self.node.synced(), now);
         if !self.stopping {

@@ -228,7 +228,7 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
         keep_bytes: options.wal_keep_bytes,
         first_spare: FIRST_SPARE,
     };
-    let chore_event = move |event| drop(events.send(Event::Chore(event)));
+    let chore_event = move |event| drop(events.send(Event::Task(event)));
     let housekeeping = Housekeeping::spawn(storage.clone(), control.clone(), params, chore_event, |reason| {
         end_at_once(&reason)
     })

@@ -6,7 +6,9 @@
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::wal::{RawRecord, Record};
-use idem_wal::recovery::{self, Finding, FindingKind, JudgeOptions, Judgement, Place, Sink, Verdict};
+use idem_wal::recovery::{
+    self, Finding, FindingKind, LogReport, RecordLocation, Sink, Verdict, VerifyOptions,
+};
 use idem_wal::storage::DiskStorage;
 
 use super::{Settings, StartError, directory, fill_random};
@@ -57,7 +59,7 @@ impl Sink for Rebuild {
         self.take(raw.lsn, raw, item);
     }
 
-    fn record(&mut self, _: Place<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
+    fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
         self.take(raw.end(), raw, record);
         // A long log of short-lived keys must not need the memory of all of them at once.
         self.since_reclaim += 1;
@@ -72,7 +74,7 @@ pub(super) fn recover(
     storage: &DiskStorage,
     options: &Options,
     settings: &Settings,
-) -> Result<(Node, Judgement), StartError> {
+) -> Result<(Node, LogReport), StartError> {
     let mut seed_bytes = [[0; 8]; 4];
     for bytes in &mut seed_bytes {
         fill_random(bytes)?;
@@ -92,14 +94,14 @@ pub(super) fn recover(
         databases_needed: 0,
         since_reclaim: 0,
     };
-    let judge = JudgeOptions {
+    let judge = VerifyOptions {
         retain_tail: true,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
     // Up to the verdict nothing is changed, so that there is nothing to finish when somebody wants the server to stop.
     let judgement = ending_on_signal(|| {
         tracing::info!("reading the log in {}", options.dir.display());
-        recovery::judge(storage, &judge, &mut rebuild)
+        recovery::verify_log(storage, &judge, &mut rebuild)
     })
     .map_err(|error| StartError::failure(format!("cannot take over signals: {error}")))?;
     check_verdict(&judgement, options)?;
@@ -115,12 +117,12 @@ pub(super) fn recover(
 }
 
 /// Logs what was found, and refuses what cannot be started with.
-fn check_verdict(judgement: &Judgement, options: &Options) -> Result<(), StartError> {
+fn check_verdict(judgement: &LogReport, options: &Options) -> Result<(), StartError> {
     // Beside whatever verdict, a refusal too: a damaged copy that is not needed today is still one copy fewer.
     for finding in judgement
         .findings
         .iter()
-        .filter(|finding| finding.kind == FindingKind::Beside)
+        .filter(|finding| finding.kind == FindingKind::Warning)
     {
         tracing::warn!("{}", describe(finding));
     }
@@ -156,7 +158,7 @@ fn check_verdict(judgement: &Judgement, options: &Options) -> Result<(), StartEr
 }
 
 /// The verdict for a person: what, where, and the command that shows more.
-fn refusal(judgement: &Judgement, options: &Options, by_option: bool) -> String {
+fn refusal(judgement: &LogReport, options: &Options, by_option: bool) -> String {
     use std::fmt::Write;
     let dir = options.dir.display();
     let mut text = format!(
@@ -196,7 +198,7 @@ fn describe(finding: &Finding) -> String {
     use std::fmt::Write;
     let mut text = finding.message.clone();
     let mut add = |part: std::fmt::Arguments<'_>| text.write_fmt(part).expect("a string takes every write");
-    if let Some(place) = &finding.place {
+    if let Some(place) = &finding.location {
         add(format_args!(
             "; file {} offset {}",
             place.dir.join(&place.name),
@@ -206,7 +208,7 @@ fn describe(finding: &Finding) -> String {
     if let Some(lsn) = finding.lsn {
         add(format_args!("; lsn {lsn}"));
     }
-    if let Some(lsn) = finding.promised {
+    if let Some(lsn) = finding.known_durable_lsn {
         add(format_args!("; promised up to lsn {lsn}"));
     }
     if let (Some(expected), Some(found)) = (finding.expected_crc, finding.found_crc) {

@@ -16,15 +16,15 @@ fn new_log() -> (SimDisk, TestLog<SimStorage>) {
     (disk, log)
 }
 
-fn handle(log: &mut TestLog<SimStorage>, chore: Chore) -> Result<Vec<ChoreEvent>, String> {
+fn handle(log: &mut TestLog<SimStorage>, task: Task) -> Result<Vec<TaskEvent>, String> {
     let events = RefCell::new(Vec::new());
     log.keeper
-        .handle(chore, &|event| events.borrow_mut().push(event))?;
+        .handle(task, &|event| events.borrow_mut().push(event))?;
     Ok(events.into_inner())
 }
 
 /// A finished, unpublished snapshot of an empty keyspace at the log's end.
-fn snapshot(disk: &SimDisk, log: &TestLog<SimStorage>) -> Chore {
+fn snapshot(disk: &SimDisk, log: &TestLog<SimStorage>) -> Task {
     let at = log.batch.appended();
     let mut item = Vec::new();
     Record::StringPut {
@@ -42,7 +42,7 @@ fn snapshot(disk: &SimDisk, log: &TestLog<SimStorage>) -> Chore {
         ..SnapshotTrailer::default()
     };
     let finished = writer.finish(&trailer).unwrap();
-    Chore::PublishSnapshot {
+    Task::PublishSnapshot {
         temporary: finished.temporary,
         start: finished.start,
         end: finished.end,
@@ -53,10 +53,10 @@ fn snapshot(disk: &SimDisk, log: &TestLog<SimStorage>) -> Chore {
 fn a_spare_is_zeroed_and_synced_before_it_is_announced() {
     let (disk, mut log) = new_log();
     disk.start_trace();
-    let events = handle(&mut log, Chore::MakeSpare { bytes: 10_000 }).unwrap();
+    let events = handle(&mut log, Task::MakeSpare { bytes: 10_000 }).unwrap();
     assert_eq!(
         events,
-        [ChoreEvent::SpareReady(Spare {
+        [TaskEvent::SpareReady(Spare {
             number: 0,
             bytes: 10_000
         })]
@@ -70,8 +70,8 @@ fn a_spare_is_zeroed_and_synced_before_it_is_announced() {
         ]
     );
     assert_eq!(disk.bytes(Dir::Wal, "spare-0"), Some(vec![0; 10_000]));
-    let events = handle(&mut log, Chore::MakeSpare { bytes: 10 }).unwrap();
-    assert_eq!(events, [ChoreEvent::SpareReady(Spare { number: 1, bytes: 10 })]);
+    let events = handle(&mut log, Task::MakeSpare { bytes: 10 }).unwrap();
+    assert_eq!(events, [TaskEvent::SpareReady(Spare { number: 1, bytes: 10 })]);
 }
 
 #[test]
@@ -79,17 +79,17 @@ fn a_full_disk_costs_nothing_but_the_attempt() {
     let (disk, mut log) = new_log();
     disk.set_space(Some(6000));
     for _ in 0..3 {
-        let events = handle(&mut log, Chore::MakeSpare { bytes: 10_000 }).unwrap();
+        let events = handle(&mut log, Task::MakeSpare { bytes: 10_000 }).unwrap();
         assert!(
-            matches!(events[..], [ChoreEvent::SpareFailed { bytes: 10_000, .. }]),
+            matches!(events[..], [TaskEvent::SpareFailed { bytes: 10_000, .. }]),
             "{events:?}"
         );
         assert_eq!(disk.names(Dir::Wal), [segment_name(Lsn::ZERO)]);
         assert_eq!(disk.storage().available_bytes().unwrap(), 6000);
     }
     disk.set_space(Some(10_000));
-    let events = handle(&mut log, Chore::MakeSpare { bytes: 10_000 }).unwrap();
-    assert!(matches!(events[..], [ChoreEvent::SpareReady(_)]), "{events:?}");
+    let events = handle(&mut log, Task::MakeSpare { bytes: 10_000 }).unwrap();
+    assert!(matches!(events[..], [TaskEvent::SpareReady(_)]), "{events:?}");
 }
 
 #[test]
@@ -97,13 +97,13 @@ fn a_failed_sync_of_any_chore_is_the_end() {
     for nth in 1..=3 {
         let (disk, mut log) = new_log();
         log.write(10).unwrap();
-        let chore = snapshot(&disk, &log);
+        let task = snapshot(&disk, &log);
         disk.fail_sync_at(nth, 1);
-        assert!(handle(&mut log, chore).is_err(), "sync {nth}");
+        assert!(handle(&mut log, task).is_err(), "sync {nth}");
     }
     let (disk, mut log) = new_log();
     disk.fail_sync_at(1, 1);
-    assert!(handle(&mut log, Chore::MakeSpare { bytes: 10 }).is_err());
+    assert!(handle(&mut log, Task::MakeSpare { bytes: 10 }).is_err());
 }
 
 #[test]
@@ -115,13 +115,13 @@ fn publishing_renames_syncs_names_it_in_control_and_only_then_removes() {
             log.write(3900).unwrap();
         }
         log.writer.sync().unwrap();
-        let chore = snapshot(&disk, &log);
+        let task = snapshot(&disk, &log);
         let start = log.batch.appended();
         disk.start_trace();
-        let events = handle(&mut log, chore).unwrap();
+        let events = handle(&mut log, task).unwrap();
         assert_eq!(
             events,
-            [ChoreEvent::SnapshotPublished {
+            [TaskEvent::SnapshotPublished {
                 start,
                 removed_segments
             }],
@@ -151,19 +151,19 @@ fn publication_may_be_interrupted_anywhere() {
             log.write(3900).unwrap();
             log.write(3900).unwrap();
             log.writer.sync().unwrap();
-            let chore = snapshot(&disk, &log);
+            let task = snapshot(&disk, &log);
             if round == 2 {
-                return (disk, log, chore);
+                return (disk, log, task);
             }
-            handle(&mut log, chore).unwrap();
+            handle(&mut log, task).unwrap();
         }
         unreachable!("the last round returns")
     };
     for crash_after in 0.. {
-        let (disk, mut log, chore) = prepared();
+        let (disk, mut log, task) = prepared();
         disk.settle();
         disk.crash_after(crash_after);
-        let done = handle(&mut log, chore).is_ok() && !disk.is_crashed();
+        let done = handle(&mut log, task).is_ok() && !disk.is_crashed();
         for seed in 0..30 {
             let after = SimDisk::from_image(&disk.image());
             after.power_loss_seeded(seed);
@@ -197,10 +197,10 @@ fn a_damaged_snapshot_holds_the_log_that_the_older_ones_need() {
     for _ in 0..2 {
         log.write(3900).unwrap();
         log.write(3900).unwrap();
-        let chore = snapshot(&disk, &log);
+        let task = snapshot(&disk, &log);
         let name = snapshot_name(log.batch.appended());
-        let Chore::PublishSnapshot { temporary, .. } = chore else {
-            panic!("{chore:?}")
+        let Task::PublishSnapshot { temporary, .. } = task else {
+            panic!("{task:?}")
         };
         disk.rename(Dir::Snap, &temporary, &name);
         starts.push(name);
@@ -208,27 +208,27 @@ fn a_damaged_snapshot_holds_the_log_that_the_older_ones_need() {
     disk.flip(Dir::Snap, &starts[0], 50, 1);
     let end = log.batch.appended();
     let before = disk.contents();
-    assert_eq!(handle(&mut log, Chore::Retain { end }).unwrap(), []);
+    assert_eq!(handle(&mut log, Task::Retain { end }).unwrap(), []);
     assert!(disk.contents() == before, "one valid snapshot is not enough");
     disk.flip(Dir::Snap, &starts[0], 50, 1);
-    assert_eq!(handle(&mut log, Chore::Retain { end }).unwrap(), []);
+    assert_eq!(handle(&mut log, Task::Retain { end }).unwrap(), []);
     assert!(disk.names(Dir::Wal).len() < 4 + 1 && !disk.names(Dir::Wal).contains(&segment_name(Lsn::ZERO)));
 }
 
 #[test]
 fn less_log_is_kept_from_when_it_is_said() {
     let (disk, mut log) = new_log();
-    handle(&mut log, Chore::Keep { bytes: 1 << 40 }).unwrap();
+    handle(&mut log, Task::SetKeepBytes { bytes: 1 << 40 }).unwrap();
     for _ in 0..3 {
         log.write(3900).unwrap();
         log.write(3900).unwrap();
         log.writer.sync().unwrap();
-        let chore = snapshot(&disk, &log);
-        let events = handle(&mut log, chore).unwrap();
+        let task = snapshot(&disk, &log);
+        let events = handle(&mut log, task).unwrap();
         assert!(
             matches!(
                 events[..],
-                [ChoreEvent::SnapshotPublished {
+                [TaskEvent::SnapshotPublished {
                     removed_segments: 0,
                     ..
                 }]
@@ -238,36 +238,36 @@ fn less_log_is_kept_from_when_it_is_said() {
     }
     let before = disk.names(Dir::Wal).len();
     let end = log.batch.appended();
-    handle(&mut log, Chore::Retain { end }).unwrap();
+    handle(&mut log, Task::Retain { end }).unwrap();
     assert_eq!(disk.names(Dir::Wal).len(), before);
-    handle(&mut log, Chore::Keep { bytes: 0 }).unwrap();
-    handle(&mut log, Chore::Retain { end }).unwrap();
+    handle(&mut log, Task::SetKeepBytes { bytes: 0 }).unwrap();
+    handle(&mut log, Task::Retain { end }).unwrap();
     assert!(disk.names(Dir::Wal).len() < before);
 }
 
 #[test]
 fn what_cannot_be_published_or_removed_is_reported_and_serving_goes_on() {
     let (disk, mut log) = new_log();
-    let missing = Chore::PublishSnapshot {
+    let missing = Task::PublishSnapshot {
         temporary: "missing".into(),
         start: Lsn::ZERO,
         end: Lsn::ZERO,
     };
     let events = handle(&mut log, missing).unwrap();
     assert!(
-        matches!(events[..], [ChoreEvent::SnapshotFailed { start: Lsn::ZERO, .. }]),
+        matches!(events[..], [TaskEvent::SnapshotFailed { start: Lsn::ZERO, .. }]),
         "{events:?}"
     );
     disk.fail_list(Dir::Wal);
-    let events = handle(&mut log, Chore::Retain { end: Lsn::ZERO }).unwrap();
-    assert!(matches!(events[..], [ChoreEvent::Failed { .. }]), "{events:?}");
+    let events = handle(&mut log, Task::Retain { end: Lsn::ZERO }).unwrap();
+    assert!(matches!(events[..], [TaskEvent::Failed { .. }]), "{events:?}");
     log.write(10).unwrap();
-    let chore = snapshot(&disk, &log);
-    let events = handle(&mut log, chore).unwrap();
+    let task = snapshot(&disk, &log);
+    let events = handle(&mut log, task).unwrap();
     assert!(
         matches!(
             events[..],
-            [ChoreEvent::SnapshotPublished { .. }, ChoreEvent::Failed { .. }]
+            [TaskEvent::SnapshotPublished { .. }, TaskEvent::Failed { .. }]
         ),
         "{events:?}"
     );
@@ -280,12 +280,12 @@ fn a_snapshot_whose_rename_fails_is_removed() {
     log.write(10).unwrap();
     disk.set_space(Some(100_000));
     for _ in 0..3 {
-        let chore = snapshot(&disk, &log);
+        let task = snapshot(&disk, &log);
         assert_eq!(disk.names(Dir::Snap).len(), 1);
         disk.fail_renames(io::ErrorKind::StorageFull);
-        let events = handle(&mut log, chore).unwrap();
+        let events = handle(&mut log, task).unwrap();
         assert!(
-            matches!(events[..], [ChoreEvent::SnapshotFailed { .. }]),
+            matches!(events[..], [TaskEvent::SnapshotFailed { .. }]),
             "{events:?}"
         );
         assert_eq!(disk.names(Dir::Snap), [""; 0]);
@@ -293,10 +293,10 @@ fn a_snapshot_whose_rename_fails_is_removed() {
         assert_eq!(see_control(&disk).newest_snapshot, None);
         disk.heal_writes();
     }
-    let chore = snapshot(&disk, &log);
-    let events = handle(&mut log, chore).unwrap();
+    let task = snapshot(&disk, &log);
+    let events = handle(&mut log, task).unwrap();
     assert!(
-        matches!(events[..], [ChoreEvent::SnapshotPublished { .. }]),
+        matches!(events[..], [TaskEvent::SnapshotPublished { .. }]),
         "{events:?}"
     );
     assert_eq!(disk.names(Dir::Snap), [snapshot_name(log.batch.appended())]);
@@ -318,12 +318,12 @@ fn the_thread_does_its_chores_and_stops() {
         |reason| panic!("{reason}"),
     )
     .unwrap();
-    keeper.send(Chore::MakeSpare { bytes: SEGMENT_BYTES });
-    keeper.send(Chore::Stop);
+    keeper.send(Task::MakeSpare { bytes: SEGMENT_BYTES });
+    keeper.send(Task::Stop);
     let spare = Spare {
         number: 9,
         bytes: SEGMENT_BYTES,
     };
-    assert_eq!(events.iter().collect::<Vec<_>>(), [ChoreEvent::SpareReady(spare)]);
+    assert_eq!(events.iter().collect::<Vec<_>>(), [TaskEvent::SpareReady(spare)]);
     keeper.join();
 }

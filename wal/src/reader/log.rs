@@ -11,11 +11,11 @@
 //!   segment a successor now, it is complete, and what was added to it meanwhile is read before it is left. Without one, that
 //!   place is the end: whatever is appended there later is not waited for.
 //!
-//! After an end, a tool that follows the log looks again ([`LogReader::look_again`]), and one that wants whatever is left of
-//! a damaged log passes the place ([`LogReader::pass`]).
+//! After an end, a tool that follows the log looks again ([`LogReader::refresh`]), and one that wants whatever is left of
+//! a damaged log passes the place ([`LogReader::skip_damage`]).
 
-mod again;
-mod past;
+mod refresh;
+mod resync;
 
 use std::io;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ use idem_protocol::wal::{
     FRAME_HEADER_BYTES, RawRecord, SegmentHeader, parse_segment_name, scan, segment_name,
 };
 
-use super::segment::{Frame, HeaderPage, SegmentReader, Step, Stop};
+use super::segment::{Frame, FrameError, HeaderPage, SegmentReader, Step};
 use crate::storage::{Dir, Storage, StorageFile};
 
-pub use again::Again;
-pub use past::{Gap, Past, Unreadable};
+pub use refresh::Refresh;
+pub use resync::{Gap, Resync, Unreadable};
 
 /// Walks the frames of all segments from a given one on.
 pub struct LogReader<S: Storage> {
@@ -87,7 +87,7 @@ pub enum LogStep<'a> {
         /// The lsn there.
         lsn: Lsn,
         /// What is there instead of a frame; `None` for a header page that is no header.
-        stop: Option<Stop>,
+        stop: Option<FrameError>,
         /// Segments that follow and were not read.
         segments_left: usize,
     },
@@ -155,7 +155,7 @@ impl<S: Storage> LogReader<S> {
             let current = self.current.as_mut().expect("a segment was entered above");
             let offset = current.reader.offset();
             let stop = match current.reader.next_frame()? {
-                Step::Stop(stop) => stop,
+                Step::Invalid(stop) => stop,
                 Step::Frame(frame) => {
                     // Ends the borrow of the failing path; the frame is fetched again from the buffer.
                     let size = frame.bytes.len();
@@ -221,7 +221,7 @@ impl<S: Storage> LogReader<S> {
 
     /// What comes where the current segment has no further frame: nothing, when another segment or another look at this one
     /// may have some. `looked` says whether this place was looked at already with a new list.
-    fn leave(&mut self, stop: Stop, looked: &mut bool) -> io::Result<Option<LogStep<'static>>> {
+    fn leave(&mut self, stop: FrameError, looked: &mut bool) -> io::Result<Option<LogStep<'static>>> {
         self.look_ahead()?;
         let current = self.current.as_ref().expect("the segment that stopped");
         let (begin, lsn) = (current.reader.header().first_lsn, current.reader.lsn());
@@ -247,7 +247,7 @@ impl<S: Storage> LogReader<S> {
         }
         match removed_to {
             // Damage is no end, whatever has gone after it.
-            Some(to) if matches!(stop, Stop::EndOfFile | Stop::NoHeader) => {
+            Some(to) if matches!(stop, FrameError::EndOfFile | FrameError::NoHeader) => {
                 self.from = to;
                 self.current = None;
                 self.removed = false;

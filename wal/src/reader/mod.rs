@@ -17,9 +17,9 @@ pub mod segment;
 pub mod snapshot;
 mod window;
 
-pub use log::{Again, Gap, LogReader, LogRecord, LogStep, Past, Unreadable, frame_records};
-pub use salvage::{Bad, Piece, salvage};
+pub use log::{Gap, LogReader, LogRecord, LogStep, Refresh, Resync, Unreadable, frame_records};
+pub use salvage::{DamagedRange, Salvaged, salvage};
 pub(crate) use search::Search;
-pub use segment::{Frame, HeaderPage, SegmentReader, Step, Stop};
+pub use segment::{Frame, FrameError, HeaderPage, SegmentReader, Step};
 pub use snapshot::{Snapshot, SnapshotProblem};
 pub(crate) use window::out_of_memory;

@@ -16,16 +16,16 @@ const CHECKS_MAX: usize = 16;
 
 /// A part of a frame's payload.
 #[derive(Clone, Copy, Debug)]
-pub enum Piece<'a> {
+pub enum Salvaged<'a> {
     /// A good record, and its offset in the payload.
     Record(usize, RawRecord<'a>),
     /// What is none.
-    Bad(Bad),
+    Damaged(DamagedRange),
 }
 
 /// Bytes of a payload that are no good record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bad {
+pub struct DamagedRange {
     /// Where they begin in the payload.
     pub offset: usize,
     /// Where they end, as far as the payload is there.
@@ -39,7 +39,7 @@ pub struct Bad {
 }
 
 /// Walks the payload of `header`, which may be cut short. The pieces follow one another without a gap.
-pub fn salvage<'a>(header: &FrameHeader, payload: &'a [u8]) -> impl Iterator<Item = Piece<'a>> {
+pub fn salvage<'a>(header: &FrameHeader, payload: &'a [u8]) -> impl Iterator<Item = Salvaged<'a>> {
     let header = *header;
     let mut offset = 0;
     let mut budget = payload.len().saturating_mul(CHECKS_MAX);
@@ -53,13 +53,13 @@ pub fn salvage<'a>(header: &FrameHeader, payload: &'a [u8]) -> impl Iterator<Ite
         let error = match good_at(payload, begin, lsn(begin)) {
             Ok(record) => {
                 offset += record.bytes.len();
-                return Some(Piece::Record(begin, record));
+                return Some(Salvaged::Record(begin, record));
             }
             Err(error) => error,
         };
         let end = next_good(payload, begin, &mut budget, &lsn);
         offset = end.unwrap_or(whole);
-        Some(Piece::Bad(Bad {
+        Some(Salvaged::Damaged(DamagedRange {
             offset: begin,
             end: end.unwrap_or(payload.len()),
             from: lsn(begin),

@@ -34,7 +34,7 @@ impl HeaderPage {
     }
 
     /// True when exactly one copy is good, or the two differ: worth a word to the operator, no reason to refuse.
-    pub fn is_half(&self) -> bool {
+    pub fn has_bad_copy(&self) -> bool {
         self.header().is_ok() && self.first != self.second
     }
 
@@ -74,7 +74,7 @@ impl Frame<'_> {
 
 /// Why there is no valid frame at the place where the reader stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stop {
+pub enum FrameError {
     /// Fewer bytes than a frame header are left in the file.
     EndOfFile,
     /// No frame header: zeros, or anything else.
@@ -87,11 +87,11 @@ pub enum Stop {
     Payload(FrameHeader, PayloadError),
 }
 
-impl Stop {
+impl FrameError {
     /// The checksum that a bad record has written and that of its bytes, when they are what is wrong.
     pub fn crcs(&self) -> Option<(u32, u32)> {
         match self {
-            Stop::Payload(
+            FrameError::Payload(
                 _,
                 PayloadError::Record {
                     error: RecordError::Crc { expected, found },
@@ -109,7 +109,7 @@ pub enum Step<'a> {
     /// A frame; the reader stands behind it.
     Frame(Frame<'a>),
     /// None; the reader stays.
-    Stop(Stop),
+    Invalid(FrameError),
 }
 
 /// Bytes that tell a frame from any other in its place: its header, and that of its first record, whose checksum covers
@@ -131,7 +131,7 @@ const AHEAD_BYTES: usize = 1 << 20;
 /// What a payload is that was read through.
 enum Ahead {
     Good,
-    Bad(PayloadError),
+    DamagedRange(PayloadError),
     /// The file ends before it does.
     Outside,
 }
@@ -185,43 +185,43 @@ impl<F: StorageFile> SegmentReader<F> {
     /// The frame at this place, if a valid one is there: good header, the expected lsn, exactly its records.
     pub fn next_frame(&mut self) -> io::Result<Step<'_>> {
         if self.window.left() < FRAME_HEADER_BYTES as u64 {
-            return Ok(Step::Stop(Stop::EndOfFile));
+            return Ok(Step::Invalid(FrameError::EndOfFile));
         }
         let Some(header) = FrameHeader::decode(self.window.peek(FRAME_HEADER_BYTES)?, self.header.salt)
         else {
-            return Ok(Step::Stop(Stop::NoHeader));
+            return Ok(Step::Invalid(FrameError::NoHeader));
         };
         let whole = FRAME_HEADER_BYTES as u64 + u64::from(header.payload_bytes);
         if whole > self.window.left() {
-            return Ok(Step::Stop(Stop::PayloadOutsideFile(header)));
+            return Ok(Step::Invalid(FrameError::PayloadOutsideFile(header)));
         }
         if header.lsn != self.lsn {
-            return Ok(Step::Stop(Stop::LsnGap(header)));
+            return Ok(Step::Invalid(FrameError::LsnGap(header)));
         }
-        let outside = Stop::PayloadOutsideFile(header);
+        let outside = FrameError::PayloadOutsideFile(header);
         let Ok(whole) = usize::try_from(whole) else {
-            return Ok(Step::Stop(outside));
+            return Ok(Step::Invalid(outside));
         };
         let Ok(padded) = usize::try_from(header.frame_bytes()) else {
-            return Ok(Step::Stop(outside));
+            return Ok(Step::Invalid(outside));
         };
         if whole > BEGIN_BYTES {
             match self.check_ahead(&header, whole)? {
                 Ahead::Good => self.window.reserve(padded)?,
-                Ahead::Bad(error) => return Ok(Step::Stop(Stop::Payload(header, error))),
-                Ahead::Outside => return Ok(Step::Stop(outside)),
+                Ahead::DamagedRange(error) => return Ok(Step::Invalid(FrameError::Payload(header, error))),
+                Ahead::Outside => return Ok(Step::Invalid(outside)),
             }
         }
         let offset = self.window.offset();
         let bytes = self.window.peek(padded)?;
         if bytes.len() < whole {
-            return Ok(Step::Stop(outside));
+            return Ok(Step::Invalid(outside));
         }
         if let Err(error) = check_payload(&header, &bytes[FRAME_HEADER_BYTES..whole]) {
-            return Ok(Step::Stop(Stop::Payload(header, error)));
+            return Ok(Step::Invalid(FrameError::Payload(header, error)));
         }
         let Some(end) = header.end() else {
-            return Ok(Step::Stop(Stop::LsnGap(header)));
+            return Ok(Step::Invalid(FrameError::LsnGap(header)));
         };
         self.lsn = end;
         let passed = bytes.len();
@@ -255,12 +255,12 @@ impl<F: StorageFile> SegmentReader<F> {
                 return Ok(Ahead::Outside);
             }
             if let Err(error) = check.feed(&chunk[..read]) {
-                return Ok(Ahead::Bad(error));
+                return Ok(Ahead::DamagedRange(error));
             }
             at += read as u64;
             left -= read;
         }
-        Ok(check.finish().map_or_else(Ahead::Bad, |()| Ahead::Good))
+        Ok(check.finish().map_or_else(Ahead::DamagedRange, |()| Ahead::Good))
     }
 
     /// Whether the frame that was read last stands in `file` in the same place. A log that was cut below it and written on
@@ -370,7 +370,7 @@ impl<F: StorageFile> SegmentReader<F> {
     /// Goes on behind a place that is no valid frame, for somebody who wants to know what else is damaged: behind the frame
     /// whose header alone is good, else at the next header that can be one of this log. False, and the reader stays, when
     /// there is none.
-    pub fn pass_damage(&mut self) -> io::Result<bool> {
+    pub fn skip_damage(&mut self) -> io::Result<bool> {
         let header = FrameHeader::decode(self.window.peek(FRAME_HEADER_BYTES)?, self.header.salt);
         let here = header.filter(|header| header.lsn == self.lsn && is_possible(header));
         if let Some(header) = here

@@ -68,7 +68,7 @@ impl Row {
     }
 
     /// True for the rows that cut the log at L.
-    pub const fn cuts(self) -> bool {
+    pub const fn truncates(self) -> bool {
         matches!(self, Row::C | Row::D | Row::E)
     }
 }
@@ -103,7 +103,7 @@ pub struct Evidence {
     /// A successor's header has another CRC than the record bytes before it.
     pub successor_crc_differs: bool,
     /// A witness promises more than lsn(L).
-    pub promised_more: bool,
+    pub durable_beyond_end: bool,
     /// A frame header after L begins at lsn(L): a synced seal is missing.
     pub seal_missing: bool,
     /// The newest segment has no good header copy and more than zeros after its header page.
@@ -128,7 +128,7 @@ impl Evidence {
             Row::F => {
                 self.has_successor
                     || self.successor_crc_differs
-                    || self.promised_more
+                    || self.durable_beyond_end
                     || self.seal_missing
                     || self.header_lost
                     || matches!(self.clean, CleanMark::Above)
@@ -163,7 +163,7 @@ mod tests {
                 impossible: bits & 8 != 0,
                 has_successor: bits & 16 != 0,
                 successor_crc_differs: bits & 32 != 0,
-                promised_more: bits & 64 != 0,
+                durable_beyond_end: bits & 64 != 0,
                 seal_missing: bits & 128 != 0,
                 header_lost: bits & 256 != 0,
                 witnesses: bits & 512 != 0,
@@ -190,7 +190,7 @@ mod tests {
         let broken_promises = [
             e.has_successor,
             e.successor_crc_differs,
-            e.promised_more,
+            e.durable_beyond_end,
             e.seal_missing,
             e.header_lost,
             e.clean == CleanMark::Above,
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn a_row_that_refuses_never_cuts() {
         for row in Row::ORDER {
-            assert!(!(row.refuses() && row.cuts()), "{row:?}");
+            assert!(!(row.refuses() && row.truncates()), "{row:?}");
         }
     }
 }

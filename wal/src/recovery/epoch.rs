@@ -13,8 +13,8 @@ use idem_protocol::control::Control;
 use idem_protocol::wal::{EpochReason, Record, Salt};
 use idem_protocol::{Epoch, HistoryEntry, Lsn, NodeId};
 
-use super::judgement::Judgement;
 use super::open::{OpenError, OpenParams, Opened};
+use super::report::LogReport;
 use crate::batch::{Batch, GROUP_BYTES_MAX, NotReserved, Position, Spare};
 use crate::control::ControlFile;
 use crate::segment::make_spare;
@@ -83,13 +83,13 @@ pub(super) fn first_spare<S: Storage>(
     }
 }
 
-pub(super) fn next_epoch(control: &Control, judgement: &Judgement) -> u64 {
+pub(super) fn next_epoch(control: &Control, report: &LogReport) -> u64 {
     let known = control
         .history
         .iter()
-        .chain(&judgement.epochs)
+        .chain(&report.epochs)
         .map(|entry| entry.epoch.number);
-    let end = judgement.end.as_ref().map(|end| end.epoch.number);
+    let end = report.end.as_ref().map(|end| end.epoch.number);
     known
         .chain(end)
         .chain([control.promised_epoch])

@@ -9,9 +9,9 @@ use idem_protocol::wal::{
 use idem_protocol::{ClusterId, Lsn, NodeId};
 
 use super::cases::Row;
-use super::judge::Sink;
-use super::judgement::{Finding, FindingKind};
-use super::until::Until;
+use super::report::{Finding, FindingKind};
+use super::target::RecoveryTarget;
+use super::verify::Sink;
 use crate::control::CONTROL_BYTES_MAX;
 use crate::reader::{HeaderPage, Snapshot, SnapshotProblem, snapshot};
 use crate::storage::{Dir, Storage, StorageFile, durable};
@@ -159,7 +159,7 @@ pub(super) fn read_snapshots<S: Storage>(
     storage: &S,
     starts: &[Lsn],
     excluded: &[Lsn],
-    until: Until,
+    until: RecoveryTarget,
     cluster: Option<ClusterId>,
     all: bool,
     sink: &mut dyn Sink,
@@ -170,7 +170,7 @@ pub(super) fn read_snapshots<S: Storage>(
         if excluded.contains(start) {
             let message = "the log contradicts this snapshot; it is not used";
             result.findings.push(
-                Finding::new(FindingKind::Beside, message)
+                Finding::new(FindingKind::Warning, message)
                     .at(Dir::Snap, &name, 0)
                     .lsn(*start),
             );
@@ -196,7 +196,7 @@ pub(super) fn read_snapshots<S: Storage>(
         };
         match read {
             Ok(None) => {}
-            Ok(Some(snapshot)) if !until.holds(snapshot.trailer.end_lsn, snapshot.trailer.log_time) => {
+            Ok(Some(snapshot)) if !until.includes(snapshot.trailer.end_lsn, snapshot.trailer.log_time) => {
                 if result.used.is_none() {
                     sink.reset();
                 }
@@ -207,7 +207,7 @@ pub(super) fn read_snapshots<S: Storage>(
             Err(problem) => {
                 let (kind, offset) = match &problem {
                     SnapshotProblem::Damaged { offset, .. } | SnapshotProblem::Unreadable { offset, .. } => {
-                        (FindingKind::Beside, *offset)
+                        (FindingKind::Warning, *offset)
                     }
                     SnapshotProblem::NewerFormat(_) | SnapshotProblem::OtherCluster(_) => {
                         (FindingKind::Row(Row::H), 0)

@@ -1,6 +1,6 @@
 //! What a start makes of the log it finds: the verdict, and what follows from it.
 //!
-//! One function, [`judge`], reads a directory and answers with a lettered row of a table. The server, `walctl verify` and
+//! One function, [`verify_log`], reads a directory and answers with a lettered row of a table. The server, `walctl verify` and
 //! the tests call the same function. It changes nothing. [`open`] then does what the row says (cut, write again, sync) and
 //! leaves a log that can be written; it is only reached with a verdict that starts the server.
 //!
@@ -36,21 +36,24 @@
 
 pub mod cases;
 mod epoch;
+mod evidence;
 mod inventory;
-mod judge;
-mod judgement;
 mod open;
-mod pass;
-mod repair;
+mod prepare;
+mod report;
 pub mod restore;
+mod scan;
 mod tail;
-mod until;
-mod witness;
+mod target;
+mod verify;
 
 pub use cases::Row;
-pub use judge::{Ignore, JudgeOptions, Place, REPAIR_MARK, RESTORE_MARK, Sink, judge, judge_until};
-pub use judgement::{
-    Finding, FindingKind, Found, Judgement, LogEnd, SegmentSummary, SnapshotSummary, UnjudgedSegment, Verdict,
-};
 pub use open::{OpenError, OpenParams, Opened, open};
-pub use until::Until;
+pub use report::{
+    Finding, FindingKind, Location, LogEnd, LogReport, SegmentSummary, SkippedSegment, SnapshotSummary,
+    Verdict,
+};
+pub use target::RecoveryTarget;
+pub use verify::{
+    NullSink, REPAIR_MARK, RESTORE_MARK, RecordLocation, Sink, VerifyOptions, verify_log, verify_log_until,
+};

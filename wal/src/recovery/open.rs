@@ -13,8 +13,8 @@ use idem_protocol::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
 
 use super::cases::Row;
 use super::epoch::{Resume, first_spare, merged_history, next_epoch, open_epoch, salt};
-use super::judgement::{Judgement, Verdict};
-use super::repair;
+use super::prepare;
+use super::report::{LogReport, Verdict};
 use crate::batch::{Batch, Position};
 use crate::control::ControlFile;
 use crate::error::{FatalError, WriteError};
@@ -110,21 +110,21 @@ impl OpenError {
     }
 }
 
-/// Carries out what the verdict asks for and opens an epoch. `judgement` was made with `retain_tail`, of this directory, by
+/// Carries out what the verdict asks for and opens an epoch. `report` was made with `retain_tail`, of this directory, by
 /// the process that holds its lock.
 pub fn open<S: Storage>(
     storage: &S,
-    judgement: Judgement,
+    report: LogReport,
     mut params: OpenParams,
 ) -> Result<Opened<S>, OpenError> {
-    if !judgement.verdict.starts() || judgement.live {
-        return Err(OpenError::Refused(judgement.verdict));
+    if !report.verdict.starts() || report.live {
+        return Err(OpenError::Refused(report.verdict));
     }
     let mut notes: Vec<String> = Vec::new();
-    let (control, position) = if judgement.row == Row::New {
+    let (control, position) = if report.row == Row::New {
         make_directory(storage, &mut params, &mut notes)?
     } else {
-        take_over(storage, &judgement, &params, &mut notes)?
+        take_over(storage, &report, &params, &mut notes)?
     };
     open_epoch(storage, control, position, EpochReason::Start, params, notes)
 }
@@ -143,7 +143,7 @@ fn make_directory<S: Storage>(
     }
     sync_directory(storage, Dir::Root)?;
     notes.extend(
-        repair::remove_leftovers(storage)?
+        prepare::remove_leftovers(storage)?
             .into_iter()
             .map(|name| format!("removed the leftover {name}")),
     );
@@ -193,20 +193,20 @@ fn make_directory<S: Storage>(
 
 fn take_over<S: Storage>(
     storage: &S,
-    judgement: &Judgement,
+    report: &LogReport,
     params: &OpenParams,
     notes: &mut Vec<String>,
 ) -> Result<(ControlFile<S>, Resume), OpenError> {
-    let end = judgement.end.as_ref().expect("a log that starts has an end");
+    let end = report.end.as_ref().expect("a log that starts has an end");
     let tail = end
         .tail
         .as_ref()
         .expect("the log was judged with its tail retained");
-    let found = judgement
+    let found = report
         .control
         .clone()
         .expect("a log that starts has a control file");
-    let lsn = judgement.end_lsn;
+    let lsn = report.end_lsn;
 
     // A file that was cut within the zeros after its last frame gets them back: the next frame begins behind them.
     let offset = padded(end.offset);
@@ -218,7 +218,7 @@ fn take_over<S: Storage>(
         holds_record: lsn > end.segment_first,
         last_seal: end.last_seal,
         last_record_crc: end.last_record_crc,
-        log_time: judgement.log_time,
+        log_time: report.log_time,
     };
 
     // Only files are judged: an empty directory that somebody tidied away is made again.
@@ -230,38 +230,38 @@ fn take_over<S: Storage>(
     }
     // What takes space comes first.
     notes.extend(
-        repair::remove_leftovers(storage)?
+        prepare::remove_leftovers(storage)?
             .into_iter()
             .map(|name| format!("removed the leftover {name}")),
     );
     let spare = first_spare(storage, position, params.segment_bytes)?;
-    repair::probe_control_space(storage, &found)?;
-    if judgement.row.cuts() {
-        let copy = repair::copy_cut(storage, lsn, end, tail, params.now)?;
+    prepare::probe_control_space(storage, &found)?;
+    if report.row.truncates() {
+        let copy = prepare::copy_cut(storage, lsn, end, tail, params.now)?;
         notes.push(format!("what follows lsn {lsn} was copied to wal/{copy} and cut"));
     }
-    if let Some(unborn) = &judgement.aside {
+    if let Some(unborn) = &report.aside {
         let first = idem_protocol::wal::parse_segment_name(unborn).unwrap_or(lsn);
-        let aside = repair::move_aside(storage, unborn, first, params.now)?;
+        let aside = prepare::move_aside(storage, unborn, first, params.now)?;
         notes.push(format!(
             "the newest segment wal/{unborn} holds nothing; it is wal/{aside} now"
         ));
     }
     notes.extend(
-        repair::prune_cuts(storage)?
+        prepare::prune_cuts(storage)?
             .into_iter()
             .map(|name| format!("removed the oldest copy {name}")),
     );
 
     // After row A the last thing that process did was a sync of the seal behind these bytes, and it succeeded.
-    if judgement.row != Row::A {
-        repair::rewrite_tail(storage, end, tail)?;
+    if report.row != Row::A {
+        prepare::rewrite_tail(storage, end, tail)?;
     }
-    repair::complete_padding(storage, end)?;
-    repair::sync_accepted(storage, judgement)?;
+    prepare::complete_padding(storage, end)?;
+    prepare::sync_accepted(storage, report)?;
 
     let control = ControlFile::adopt(storage.clone(), found);
-    let next = next_epoch(&control.read(), judgement);
+    let next = next_epoch(&control.read(), report);
     let bytes = control.read().encode().len() as u64;
     control
         .try_update(|control| {
@@ -269,7 +269,7 @@ fn take_over<S: Storage>(
             control.promised_epoch = next;
             control.promised_node = control.node;
             control.newest_segment = Some(end.segment_first);
-            control.history = merged_history(&control.history, &judgement.epochs, lsn);
+            control.history = merged_history(&control.history, &report.epochs, lsn);
         })
         .map_err(|error| OpenError::write("the control file", bytes, error))?;
 

@@ -42,15 +42,15 @@ pub(crate) struct TailImage {
 }
 
 impl TailImage {
-    /// Takes a valid frame; `witnessed` is the highest promise known so far. An error when there is no memory for it.
+    /// Takes a valid frame; `known_durable_lsn` is the highest promise known so far. An error when there is no memory for it.
     pub(crate) fn push_frame(
         &mut self,
         lsn: Lsn,
         offset: u64,
         bytes: &[u8],
-        witnessed: Lsn,
+        known_durable_lsn: Lsn,
     ) -> io::Result<()> {
-        self.drop_below(witnessed);
+        self.drop_below(known_durable_lsn);
         self.frames.push_back(HeldFrame {
             lsn,
             offset,
@@ -60,8 +60,12 @@ impl TailImage {
     }
 
     /// A frame whose begin is witnessed stays, with everything after it; what begins below the highest witness goes.
-    pub(crate) fn drop_below(&mut self, witnessed: Lsn) {
-        while self.frames.front().is_some_and(|frame| frame.lsn < witnessed) {
+    pub(crate) fn drop_below(&mut self, known_durable_lsn: Lsn) {
+        while self
+            .frames
+            .front()
+            .is_some_and(|frame| frame.lsn < known_durable_lsn)
+        {
             self.frames.pop_front();
         }
     }

@@ -117,18 +117,18 @@ impl<S: Storage> ActiveSegment<S> {
     /// Syncs what was written. After an error the process ends: nobody syncs this file again.
     pub(crate) fn sync(&mut self) -> Result<(), FatalError> {
         sync_file(&self.storage, &self.file, Dir::Wal, &self.name)?;
-        self.check_in_place()?;
+        self.check_still_linked()?;
         self.dirty = false;
         Ok(())
     }
 
     /// A restart finds by name what this process writes through its descriptor. When the two part (a log that was removed,
     /// cut, or replaced by a copy, under the running server) nothing more may be told: the process ends.
-    pub(crate) fn check_in_place(&self) -> Result<(), FatalError> {
+    pub(crate) fn check_still_linked(&self) -> Result<(), FatalError> {
         let what = || format!("looking at {}", self.storage.describe(Dir::Wal, &self.name));
         let in_place = self
             .storage
-            .is_in_place(Dir::Wal, &self.name, &self.file, self.at.bytes);
+            .is_still_linked(Dir::Wal, &self.name, &self.file, self.at.bytes);
         if in_place.map_err(|error| FatalError::new(what(), error))? {
             return Ok(());
         }

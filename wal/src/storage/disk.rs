@@ -286,7 +286,7 @@ impl Storage for DiskStorage {
         }
     }
 
-    fn is_in_place(&self, dir: Dir, name: &str, file: &DiskFile, bytes: u64) -> io::Result<bool> {
+    fn is_still_linked(&self, dir: Dir, name: &str, file: &DiskFile, bytes: u64) -> io::Result<bool> {
         // By the whole path below the data directory, so that a replaced `wal` is noticed as well as a replaced file.
         match FileId::of_path(&self.handles.root, &dir.join(name)) {
             Ok((named, length)) if named == file.id => return Ok(length >= bytes),

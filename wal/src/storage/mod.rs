@@ -96,7 +96,7 @@ pub trait Storage: Clone + Send + Sync + 'static {
     fn create_dir(&self, dir: Dir) -> io::Result<()>;
     /// Whether the open `file` is still what the data directory has under this name, with at least so many bytes. Somebody who
     /// removes, replaces or cuts files of a running server takes away what it has told.
-    fn is_in_place(&self, dir: Dir, name: &str, file: &Self::File, bytes: u64) -> io::Result<bool> {
+    fn is_still_linked(&self, dir: Dir, name: &str, file: &Self::File, bytes: u64) -> io::Result<bool> {
         let _ = (dir, name, file, bytes);
         Ok(true)
     }

@@ -46,10 +46,10 @@ fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
                     let spare = RefCell::new(None);
                     let made = |event| drop(spare.replace(Some(event)));
                     keeper
-                        .handle(crate::housekeeping::Chore::MakeSpare { bytes }, &made)
+                        .handle(crate::housekeeping::Task::MakeSpare { bytes }, &made)
                         .unwrap();
                     match spare.into_inner() {
-                        Some(crate::housekeeping::ChoreEvent::SpareReady(spare)) => batch.spare_ready(spare),
+                        Some(crate::housekeeping::TaskEvent::SpareReady(spare)) => batch.spare_ready(spare),
                         other => panic!("{other:?}"),
                     }
                     continue;

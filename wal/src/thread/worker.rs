@@ -173,7 +173,9 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
             Policy::Always if group.followed => None,
             Policy::Always => Some(self.timed_sync()?),
             Policy::Everysec | Policy::No => {
-                self.writer.check_in_place().map_err(|fatal| fatal.to_string())?;
+                self.writer
+                    .check_still_linked()
+                    .map_err(|fatal| fatal.to_string())?;
                 if self.policy == Policy::Everysec {
                     let now = (self.clock)();
                     self.unsynced_since.get_or_insert(now);

@@ -15,8 +15,10 @@ use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::batch::{Batch, Group, NotReserved};
 use idem_wal::control::ControlFile;
 use idem_wal::error::WriteError;
-use idem_wal::housekeeping::{Chore, ChoreEvent, Housekeeper, HousekeepingParams};
-use idem_wal::recovery::{JudgeOptions, Judgement, OpenError, OpenParams, Opened, Place, Sink, judge, open};
+use idem_wal::housekeeping::{Housekeeper, HousekeepingParams, Task, TaskEvent};
+use idem_wal::recovery::{
+    LogReport, OpenError, OpenParams, Opened, RecordLocation, Sink, VerifyOptions, open, verify_log,
+};
 use idem_wal::snapshot::SnapshotWriter;
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::{SimDisk, SimStorage, SplitMix, is_crash};
@@ -41,7 +43,7 @@ impl Sink for Read {
         self.items += 1;
     }
 
-    fn record(&mut self, _: Place<'_>, raw: &RawRecord<'_>, _: &Record<'_>) {
+    fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, _: &Record<'_>) {
         self.records.insert(raw.lsn, raw.bytes.to_vec());
     }
 }
@@ -80,7 +82,7 @@ pub enum End {
     /// A sync failed: the process ended.
     SyncFailed,
     /// The start refused.
-    Refused(Box<Judgement>),
+    Refused(Box<LogReport>),
     /// The disk said something else.
     Disk(String),
 }
@@ -100,7 +102,7 @@ pub struct Node {
     pub control: ControlFile<SimStorage>,
     pub keeper: Housekeeper<SimStorage>,
     pub policy: Policy,
-    pub judgement: Judgement,
+    pub report: LogReport,
     pub read: Read,
     pub time: u64,
     storage: SimStorage,
@@ -119,36 +121,36 @@ pub fn entropy(seed: u64) -> Box<dyn FnMut() -> [u8; 16] + Send> {
     })
 }
 
-pub fn judge_disk(disk: &SimDisk, read: &mut Read) -> Judgement {
-    let options = JudgeOptions {
+pub fn judge_disk(disk: &SimDisk, read: &mut Read) -> LogReport {
+    let options = VerifyOptions {
         retain_tail: true,
         all_snapshots: true,
         live: false,
     };
-    judge(&disk.storage(), &options, read)
+    verify_log(&disk.storage(), &options, read)
 }
 
 impl Node {
     pub fn start(disk: &SimDisk, policy: Policy, seed: u64) -> Result<Node, End> {
         let storage = disk.storage();
         let mut read = Read::default();
-        let options = JudgeOptions {
+        let options = VerifyOptions {
             retain_tail: true,
-            ..JudgeOptions::default()
+            ..VerifyOptions::default()
         };
-        let judgement = judge(&storage, &options, &mut read);
+        let report = verify_log(&storage, &options, &mut read);
         if disk.is_crashed() {
             return Err(End::Crash);
         }
-        if !judgement.verdict.starts() {
-            return Err(End::Refused(Box::new(judgement)));
+        if !report.verdict.starts() {
+            return Err(End::Refused(Box::new(report)));
         }
         let params = OpenParams {
             now: UnixMs::new(1_000),
             segment_bytes: SEGMENT_BYTES,
             entropy: entropy(seed),
         };
-        let opened = open(&storage, judgement.clone(), params).map_err(|error| match error {
+        let opened = open(&storage, report.clone(), params).map_err(|error| match error {
             OpenError::Io { source, .. } | OpenError::NoSpace { source, .. } if is_crash(&source) => {
                 End::Crash
             }
@@ -174,7 +176,7 @@ impl Node {
             control,
             keeper,
             policy,
-            judgement,
+            report,
             read,
             time: log_time.get(),
             storage,
@@ -187,7 +189,7 @@ impl Node {
     pub fn note_start(&self, truth: &mut Truth, disk: &SimDisk) {
         let mut read = Read::default();
         judge_disk(disk, &mut read);
-        truth.cut(self.judgement.end_lsn);
+        truth.cut(self.report.end_lsn);
         truth.records.extend(read.records);
         truth.kill = self.batch.appended();
         truth.power = self.batch.appended();
@@ -195,7 +197,7 @@ impl Node {
 
     fn fetch_spare(&mut self, bytes: u64) -> Result<(), End> {
         let events = RefCell::new(Vec::new());
-        let result = self.keeper.handle(Chore::MakeSpare { bytes }, &|event| {
+        let result = self.keeper.handle(Task::MakeSpare { bytes }, &|event| {
             events.borrow_mut().push(event)
         });
         let crashed = self.storage.is_crashed();
@@ -204,7 +206,7 @@ impl Node {
         }
         for event in events.into_inner() {
             match event {
-                ChoreEvent::SpareReady(spare) => self.batch.spare_ready(spare),
+                TaskEvent::SpareReady(spare) => self.batch.spare_ready(spare),
                 _ if crashed => return Err(End::Crash),
                 other => return Err(End::Disk(format!("{other:?}"))),
             }
@@ -286,17 +288,15 @@ impl Node {
                 self.finished = Some(finished);
                 return Ok(());
             }
-            let chore = Chore::PublishSnapshot {
+            let task = Task::PublishSnapshot {
                 temporary: finished.temporary,
                 start: finished.start,
                 end: finished.end,
             };
             let failed = RefCell::new(false);
-            let result = self.keeper.handle(chore, &|event| {
-                *failed.borrow_mut() |= matches!(
-                    event,
-                    ChoreEvent::Failed { .. } | ChoreEvent::SnapshotFailed { .. }
-                );
+            let result = self.keeper.handle(task, &|event| {
+                *failed.borrow_mut() |=
+                    matches!(event, TaskEvent::Failed { .. } | TaskEvent::SnapshotFailed { .. });
             });
             if self.storage.is_crashed() {
                 return Err(End::Crash);

@@ -136,11 +136,11 @@ pub(crate) fn set_control(disk: &SimDisk, change: impl FnOnce(&mut Control)) {
 pub(crate) fn expect(what: &str, disk: &SimDisk, truth: &Truth, row: Row) {
     let before = disk.contents();
     let mut read = Read::default();
-    let judgement = judge_disk(disk, &mut read);
-    assert_eq!(judgement.row, row, "{what}: {:#?}", judgement.findings);
+    let report = judge_disk(disk, &mut read);
+    assert_eq!(report.row, row, "{what}: {:#?}", report.findings);
     assert_eq!(disk.contents(), before, "{what}: judging changed something");
-    if row.refuses() || row.cuts() {
-        assert!(judgement.reasons().next().is_some(), "{what}: no reason is given");
+    if row.refuses() || row.truncates() {
+        assert!(report.reasons().next().is_some(), "{what}: no reason is given");
     }
     let started = Node::start(disk, Policy::Always, 99);
     assert_eq!(started.is_ok(), !row.refuses(), "{what}");
@@ -148,8 +148,8 @@ pub(crate) fn expect(what: &str, disk: &SimDisk, truth: &Truth, row: Row) {
         assert_eq!(disk.contents(), before, "{what}: a refusal changed something");
         return;
     }
-    for (lsn, bytes) in truth.records.range(..judgement.end_lsn) {
-        if judgement
+    for (lsn, bytes) in truth.records.range(..report.end_lsn) {
+        if report
             .snapshot
             .as_ref()
             .is_none_or(|snapshot| *lsn >= snapshot.start)
@@ -175,7 +175,7 @@ pub(crate) fn expect(what: &str, disk: &SimDisk, truth: &Truth, row: Row) {
         again.row,
         again.findings
     );
-    assert!(again.end_lsn > judgement.end_lsn, "{what}: EpochStart is on disk");
+    assert!(again.end_lsn > report.end_lsn, "{what}: EpochStart is on disk");
 }
 
 pub(crate) fn case(what: &str, clean: bool, row: Row, damage: impl FnOnce(&SimDisk)) {

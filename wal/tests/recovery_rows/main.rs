@@ -10,8 +10,8 @@
 #[path = "../history/mod.rs"]
 mod history;
 
-mod beside;
 mod logs;
 mod refused;
 mod started;
 mod times;
+mod warnings;

@@ -221,9 +221,9 @@ fn i_a_read_fails() {
         let (disk, truth) = log(false);
         let name = pick(&disk);
         disk.fail_reads(dir, &name);
-        let judgement = judge_disk(&disk, &mut Read::default());
-        assert_eq!(judgement.row, Row::I, "{name}: {:#?}", judgement.findings);
-        assert_eq!(judgement.verdict, Verdict::IoError);
+        let report = judge_disk(&disk, &mut Read::default());
+        assert_eq!(report.row, Row::I, "{name}: {:#?}", report.findings);
+        assert_eq!(report.verdict, Verdict::IoError);
         assert!(Node::start(&disk, Policy::Always, 1).is_err());
         let _ = truth;
     };
@@ -329,11 +329,11 @@ fn g_the_mark_of_a_change_that_is_not_finished() {
         let (at, _) = frames(&disk, &newest(&disk))[1];
         disk.flip(Dir::Wal, &newest(&disk), at + 50, 1);
         expect("a mark and rot", &disk, &truth, Row::F);
-        let judgement = judge_disk(&disk, &mut Read::default());
-        let beside = judgement
+        let report = judge_disk(&disk, &mut Read::default());
+        let beside = report
             .findings
             .iter()
-            .filter(|finding| finding.kind == FindingKind::Beside);
+            .filter(|finding| finding.kind == FindingKind::Warning);
         assert_eq!(
             beside.filter(|finding| finding.message.starts_with(mark)).count(),
             1
@@ -352,8 +352,8 @@ fn f_a_lost_header_is_a_finding_of_its_own_segment() {
     let bits: &[(usize, &[u8])] = &[(60, b"?"), (2108, b"?")];
     for (what, changes) in [("zeros", zeros), ("a byte of each copy", bits)] {
         for lost in [0, 1] {
-            for promised in [false, true] {
-                let what = format!("{what}, segment {lost}, a promise beside the log: {promised}");
+            for known_durable_lsn in [false, true] {
+                let what = format!("{what}, segment {lost}, a promise beside the log: {known_durable_lsn}");
                 let (disk, truth) = log(false);
                 let names = segments(&disk);
                 let (name, end) = (names[lost].clone(), end(&disk));
@@ -361,7 +361,7 @@ fn f_a_lost_header_is_a_finding_of_its_own_segment() {
                 for (at, bytes) in changes {
                     disk.overwrite(Dir::Wal, &name, *at, bytes);
                 }
-                if promised {
+                if known_durable_lsn {
                     set_control(&disk, |control| {
                         let mut entry = control.history[0];
                         entry.first_lsn = end;
@@ -369,21 +369,25 @@ fn f_a_lost_header_is_a_finding_of_its_own_segment() {
                     });
                 }
                 expect(&what, &disk, &truth, Row::F);
-                let judgement = judge_disk(&disk, &mut Read::default());
-                assert_eq!(judgement.end_lsn, first, "{what}");
-                for reason in judgement.reasons() {
-                    let place = reason.place.as_ref().unwrap();
-                    assert_eq!((&place.name, place.offset), (&name, 0), "{what}: {reason:?}");
+                let report = judge_disk(&disk, &mut Read::default());
+                assert_eq!(report.end_lsn, first, "{what}");
+                for reason in report.reasons() {
+                    let location = reason.location.as_ref().unwrap();
+                    assert_eq!(
+                        (&location.name, location.offset),
+                        (&name, 0),
+                        "{what}: {reason:?}"
+                    );
                     assert_eq!(reason.lsn, Some(first), "{what}: {reason:?}");
                 }
-                let reason = judgement.reasons().next().unwrap();
+                let reason = report.reasons().next().unwrap();
                 assert!(reason.message.contains("both copies"), "{what}: {reason:?}");
                 assert_ne!(reason.expected_crc, reason.found_crc, "{what}");
-                let unread: Vec<&String> = judgement.unread_segments.iter().map(|one| &one.name).collect();
+                let unread: Vec<&String> = report.unread_segments.iter().map(|one| &one.name).collect();
                 assert_eq!(unread, names[lost..].iter().collect::<Vec<_>>(), "{what}");
-                let of = |segment: &idem_wal::recovery::UnjudgedSegment| segment.sealed.map(|(end, _)| end);
+                let of = |segment: &idem_wal::recovery::SkippedSegment| segment.sealed.map(|(end, _)| end);
                 assert_eq!(
-                    of(&judgement.unread_segments[0]),
+                    of(&report.unread_segments[0]),
                     Some(header(&disk, &names[lost + 1]).first_lsn),
                     "{what}"
                 );

@@ -3,7 +3,7 @@
 use crate::history::{Node, Policy, Truth, begin, begin_key};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::{LogReader, LogStep, frame_records};
-use idem_wal::recovery::{Ignore, JudgeOptions, Judgement, judge};
+use idem_wal::recovery::{LogReport, NullSink, VerifyOptions, verify_log};
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimDisk;
 
@@ -19,15 +19,15 @@ fn ends(disk: &SimDisk) -> Vec<(Lsn, UnixMs)> {
     found
 }
 
-fn check(what: &str, judgement: &Judgement, first: Lsn, ends: &[(Lsn, UnixMs)]) {
+fn check(what: &str, report: &LogReport, first: Lsn, ends: &[(Lsn, UnixMs)]) {
     let read = ends
         .iter()
-        .rfind(|(end, _)| *end <= judgement.end_lsn && *end > first);
+        .rfind(|(end, _)| *end <= report.end_lsn && *end > first);
     let expected = read.map_or(UnixMs::ZERO, |(_, time)| *time);
     assert_eq!(
-        judgement.log_time, expected,
+        report.log_time, expected,
         "{what}: {:?} at {}",
-        judgement.row, judgement.end_lsn
+        report.row, report.end_lsn
     );
 }
 
@@ -35,7 +35,7 @@ fn check(what: &str, judgement: &Judgement, first: Lsn, ends: &[(Lsn, UnixMs)]) 
 fn it_is_the_time_of_the_last_record_before_the_damage() {
     let (whole, _) = log_with_snapshots();
     let ends = ends(&whole);
-    let sound = judge(&whole.storage(), &JudgeOptions::default(), &mut Ignore);
+    let sound = verify_log(&whole.storage(), &VerifyOptions::default(), &mut NullSink);
     let (first, snapshot) = (sound.segments[0].first, sound.snapshot.clone().unwrap());
     check("undamaged", &sound, first, &ends);
     let mut below = 0;
@@ -43,8 +43,8 @@ fn it_is_the_time_of_the_last_record_before_the_damage() {
         for (at, frame) in frames(&whole, name) {
             let disk = SimDisk::from_image(&whole.image());
             disk.flip(Dir::Wal, name, at + 4, 1);
-            let judgement = judge(&disk.storage(), &JudgeOptions::default(), &mut Ignore);
-            check(&format!("{name} at {at}"), &judgement, first, &ends);
+            let report = verify_log(&disk.storage(), &VerifyOptions::default(), &mut NullSink);
+            check(&format!("{name} at {at}"), &report, first, &ends);
             below += u32::from(frame.lsn < snapshot.end);
         }
     }
@@ -59,9 +59,9 @@ fn of_a_live_directory_it_is_the_time_of_what_is_vouched_for() {
         panic!("a new directory starts")
     };
     node.note_start(&mut truth, &disk);
-    let options = JudgeOptions {
+    let options = VerifyOptions {
         live: true,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
     let mut behind = 0;
     for number in 0..30 {
@@ -71,9 +71,9 @@ fn of_a_live_directory_it_is_the_time_of_what_is_vouched_for() {
         if number % 7 == 0 {
             node.sync(&mut truth).unwrap_or_else(|end| panic!("{end:?}"));
         }
-        let (judgement, ends) = (judge(&disk.storage(), &options, &mut Ignore), ends(&disk));
-        check(&number.to_string(), &judgement, Lsn::ZERO, &ends);
-        behind += u32::from(judgement.end_lsn < ends.last().unwrap().0);
+        let (report, ends) = (verify_log(&disk.storage(), &options, &mut NullSink), ends(&disk));
+        check(&number.to_string(), &report, Lsn::ZERO, &ends);
+        behind += u32::from(report.end_lsn < ends.last().unwrap().0);
     }
     assert!(behind > 10, "{behind}");
 }

@@ -5,7 +5,7 @@
 //!
 //! Invariants
 //! * A snapshot is fuzzy and stands for no state before its end, so an earlier state is never read from it: an older one is
-//!   used, or the log from lsn 0 ([`idem_wal::recovery::judge_until`]). One that ends where it starts is exact, and needs no
+//!   used, or the log from lsn 0 ([`idem_wal::recovery::verify_log_until`]). One that ends where it starts is exact, and needs no
 //!   log ([`sound`]).
 //! * Only sound records count. A target before the damage is rebuilt, and the damage is a note beside it; one at or after
 //!   it is refused with the verdict. Of a live directory only what a sync has covered counts.
@@ -29,7 +29,7 @@ use idem_engine::keyspace::EntryRef;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::recovery::{Place, Sink, Until};
+use idem_wal::recovery::{RecordLocation, RecoveryTarget, Sink};
 
 pub(crate) use self::rebuild::{Answer, Rebuilt, rebuild};
 
@@ -197,7 +197,7 @@ impl State {
 /// Feeds a state with what is within the limit.
 struct Feed<'o> {
     state: State,
-    until: Until,
+    until: RecoveryTarget,
     observer: &'o mut dyn Observer,
     /// The first record that was left out: where it begins and ends.
     left_out: Option<(Lsn, Lsn)>,
@@ -217,8 +217,8 @@ impl Sink for Feed<'_> {
         self.state.take_item(raw, item);
     }
 
-    fn record(&mut self, _: Place<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
-        if self.left_out.is_some() || !self.until.takes(raw) {
+    fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
+        if self.left_out.is_some() || !self.until.includes_record(raw) {
             self.left_out.get_or_insert((raw.lsn, raw.end()));
             return;
         }

@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::recovery::{Ignore, JudgeOptions, Judgement, Until, Verdict, judge, judge_until};
+use idem_wal::recovery::{
+    LogReport, NullSink, RecoveryTarget, Verdict, VerifyOptions, verify_log, verify_log_until,
+};
 
 use super::refusal::{self, Refusal};
 use super::sound::{first_damage, sound_to};
@@ -34,7 +36,7 @@ pub(crate) struct Rebuilt {
     pub(crate) state: State,
     /// The verdict on everything that was read, from the snapshot to the end of the log. It may refuse what follows the
     /// target.
-    pub(crate) judgement: Judgement,
+    pub(crate) judgement: LogReport,
     /// The time that was asked for, when the log has no record of it or later.
     quiet_since: Option<UnixMs>,
     /// From here on the state has only the log's time from records that nothing says to be on disk ([`REST`]).
@@ -65,7 +67,7 @@ impl Rebuilt {
         }
         if let Some(target) = self.quiet_since {
             // What a start cuts off may have been on its way to become a record.
-            let nothing = if judgement.row.cuts() {
+            let nothing = if judgement.row.truncates() {
                 "the log has no record"
             } else {
                 "nothing was written"
@@ -85,7 +87,7 @@ impl Rebuilt {
                 None => "the records are good, and something beside them is not".to_owned(),
             };
             notes.push(format!("{what}: {letter} {word}: {reason}"));
-        } else if judgement.row.cuts() {
+        } else if judgement.row.truncates() {
             notes.push(format!(
                 "{letter} {word}: what follows lsn {} is no part of the log",
                 judgement.end_lsn
@@ -98,7 +100,11 @@ impl Rebuilt {
 /// The state at `until`. `observer` sees each record on its way in; when reading begins anew it is told.
 ///
 /// A position within a record is an error that names the positions around it.
-pub(crate) fn rebuild(view: &View, until: Until, observer: &mut dyn Observer) -> Result<Answer, Failure> {
+pub(crate) fn rebuild(
+    view: &View,
+    until: RecoveryTarget,
+    observer: &mut dyn Observer,
+) -> Result<Answer, Failure> {
     let mut limit = until;
     let (mut attempts, mut waits) = (ATTEMPTS, WAITS);
     let mut rest: Option<(Lsn, Instant)> = None;
@@ -106,9 +112,9 @@ pub(crate) fn rebuild(view: &View, until: Until, observer: &mut dyn Observer) ->
         // Before reading: what is written later is later.
         let now = now();
         let live = view.is_live()?;
-        let options = JudgeOptions {
+        let options = VerifyOptions {
             live,
-            ..JudgeOptions::default()
+            ..VerifyOptions::default()
         };
         observer.reset();
         let mut feed = Feed {
@@ -118,7 +124,7 @@ pub(crate) fn rebuild(view: &View, until: Until, observer: &mut dyn Observer) ->
             left_out: None,
             changed_to: Lsn::ZERO,
         };
-        let mut judgement = judge_until(view, &options, limit, &mut feed);
+        let mut judgement = verify_log_until(view, &options, limit, &mut feed);
         vouched::amend(view, &mut judgement, false);
         let Feed {
             mut state,
@@ -154,7 +160,7 @@ pub(crate) fn rebuild(view: &View, until: Until, observer: &mut dyn Observer) ->
             Settled::State(rebuilt) => return Ok(Answer::State(rebuilt)),
             Settled::Anew => limit = until,
             // What is being written is no state yet: the same again, up to the mark.
-            Settled::Again(mark) => limit = Until::Lsn(mark),
+            Settled::Again(mark) => limit = RecoveryTarget::Lsn(mark),
             Settled::Wait(_) | Settled::Rest { .. } if waits > 0 => {
                 if let Settled::Rest { end, .. } = settled
                     && rest.is_none_or(|(known, _)| known != end)
@@ -167,7 +173,9 @@ pub(crate) fn rebuild(view: &View, until: Until, observer: &mut dyn Observer) ->
                 continue;
             }
             // It goes on and on: what lies below the mark is the state of a moment, too.
-            Settled::Rest { mark, .. } if !matches!(until, Until::Lsn(_)) => limit = Until::Lsn(mark),
+            Settled::Rest { mark, .. } if !matches!(until, RecoveryTarget::Lsn(_)) => {
+                limit = RecoveryTarget::Lsn(mark)
+            }
             Settled::Wait(mark) | Settled::Rest { mark, .. } => {
                 return Err(Failure::usage(still_unsynced(until, mark)));
             }
@@ -192,7 +200,7 @@ fn now() -> UnixMs {
     UnixMs::new(ms.min(UnixMs::MAX.get()))
 }
 
-fn still_unsynced(until: Until, mark: Lsn) -> String {
+fn still_unsynced(until: RecoveryTarget, mark: Lsn) -> String {
     format!(
         "the log does not say yet that {} is on disk; --to-lsn {mark} is. Try again in a moment (with appendfsync no: after the \
          server has stopped)",
@@ -203,7 +211,7 @@ fn still_unsynced(until: Until, mark: Lsn) -> String {
 /// One reading of the directory.
 struct Reading {
     state: State,
-    judgement: Judgement,
+    judgement: LogReport,
     sound_to: Lsn,
     /// The first record beyond the limit: where it begins and ends.
     left_out: Option<(Lsn, Lsn)>,
@@ -232,11 +240,11 @@ enum Settled {
         mark: Lsn,
         end: Lsn,
     },
-    Outside(Box<Judgement>),
+    Outside(Box<LogReport>),
 }
 
 impl Reading {
-    fn settle(self, until: Until) -> Result<Settled, Failure> {
+    fn settle(self, until: RecoveryTarget) -> Result<Settled, Failure> {
         let (lsn, mark) = (self.state.lsn(), self.sound_to);
         let refuses = self.judgement.row.refuses();
         let only_times = self.only_times_follow();
@@ -245,15 +253,15 @@ impl Reading {
         let rest = Settled::Rest { mark, end: lsn };
         let mut quiet_since = None;
         let reached = match until {
-            Until::End if !refuses && lsn > sound_to => {
+            RecoveryTarget::End if !refuses && lsn > sound_to => {
                 return Ok(if only_times {
                     rest
                 } else {
                     Settled::Again(sound_to)
                 });
             }
-            Until::End => !refuses,
-            Until::Lsn(target) => {
+            RecoveryTarget::End => !refuses,
+            RecoveryTarget::Lsn(target) => {
                 if let Some((begin, end)) = self.left_out
                     && begin < target
                     && target < end
@@ -269,7 +277,7 @@ impl Reading {
                 // Reading nothing is no proof that there was nothing.
                 lsn == target && lsn <= sound_to && (lsn > Lsn::ZERO || self.is_from_the_beginning)
             }
-            Until::Time(target) if !refuses && lsn > sound_to && !self.is_to_come(target) => {
+            RecoveryTarget::Time(target) if !refuses && lsn > sound_to && !self.is_to_come(target) => {
                 let is_due = target <= self.judgement.log_time || self.is_past(target);
                 return Ok(if only_times && is_due {
                     rest
@@ -279,7 +287,7 @@ impl Reading {
             }
             // Only a later record says that no further one of the wanted time follows; or the sound end of the log, when
             // the time has come and gone without one.
-            Until::Time(target) => {
+            RecoveryTarget::Time(target) => {
                 let closed = match self.left_out {
                     Some((begin, _)) => !refuses || begin < sound_to,
                     None if refuses => false,
@@ -333,13 +341,18 @@ impl Reading {
 
 /// Why the target was not reached: the log's verdict, or a target that it does not reach; nothing when the directory has
 /// changed since and is to be read again.
-fn outside(view: &View, until: Until, live: bool, read: &Judgement) -> Result<Option<Refusal>, Failure> {
+fn outside(
+    view: &View,
+    until: RecoveryTarget,
+    live: bool,
+    read: &LogReport,
+) -> Result<Option<Refusal>, Failure> {
     // Reading from an older snapshot, or from 0, may have missed what the log need not have any more.
-    let options = JudgeOptions {
+    let options = VerifyOptions {
         live,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
-    let mut plain = judge(view, &options, &mut Ignore);
+    let mut plain = verify_log(view, &options, &mut NullSink);
     vouched::amend(view, &mut plain, false);
     let damaged =
         |judgement, is_whole, salvage: Salvage| Refusal::damaged(view, judgement, is_whole, salvage);

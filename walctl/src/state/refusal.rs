@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use idem_protocol::Lsn;
-use idem_wal::recovery::{Judgement, Until};
+use idem_wal::recovery::{LogReport, RecoveryTarget};
 use idem_wal::storage::{Dir, Storage};
 use serde::Serialize;
 
@@ -71,7 +71,7 @@ impl From<&Span> for Range {
 impl Refusal {
     /// The verdict refuses the log, and the target is not before the damage. `is_whole` is the verdict of `walctl verify`;
     /// another one is on more of the log, which only an earlier state needs.
-    pub(super) fn damaged(view: &View, judgement: &Judgement, is_whole: bool, salvage: Salvage) -> Refusal {
+    pub(super) fn damaged(view: &View, judgement: &LogReport, is_whole: bool, salvage: Salvage) -> Refusal {
         let (letter, word) = (judgement.letter(), judgement.verdict.word());
         let part = if is_whole {
             "the log"
@@ -80,7 +80,7 @@ impl Refusal {
         };
         let mut reasons: Vec<String> = judgement
             .reasons()
-            .map(|finding| match &finding.place {
+            .map(|finding| match &finding.location {
                 Some(place) if !place.name.is_empty() => {
                     format!("{}: {}", place.dir.join(&place.name), finding.message)
                 }
@@ -125,7 +125,7 @@ impl Refusal {
     }
 
     /// The log does not reach the target.
-    pub(super) fn outside(view: &View, until: Until, end: Lsn, span: Option<Span>) -> Refusal {
+    pub(super) fn outside(view: &View, until: RecoveryTarget, end: Lsn, span: Option<Span>) -> Refusal {
         let is_archive = is_archive(view);
         let mut reasons = Vec::new();
         let target = words(until);
@@ -133,13 +133,13 @@ impl Refusal {
             Some(span) => {
                 let Span { from, to, .. } = span;
                 let is_later = match until {
-                    Until::Time(time) => time > span.last_time(),
-                    Until::Lsn(lsn) => lsn > to.0,
-                    Until::End => false,
+                    RecoveryTarget::Time(time) => time > span.last_time(),
+                    RecoveryTarget::Lsn(lsn) => lsn > to.0,
+                    RecoveryTarget::End => false,
                 };
                 if is_later && is_archive {
                     reasons.push("the log went on after what is archived of it".to_owned());
-                    if matches!(until, Until::Time(_)) && from.1 <= span.last_time() {
+                    if matches!(until, RecoveryTarget::Time(_)) && from.1 <= span.last_time() {
                         reasons.push(format!(
                             "perhaps within the millisecond of lsn {}: up to --to-time {}, it is known to be complete",
                             to.0,
@@ -267,11 +267,11 @@ fn range(span: &Span) -> String {
 }
 
 /// A target as a person would call it.
-pub(super) fn words(until: Until) -> String {
+pub(super) fn words(until: RecoveryTarget) -> String {
     match until {
-        Until::End => "the end of the log".to_owned(),
-        Until::Lsn(lsn) => format!("lsn {lsn}"),
-        Until::Time(time) => Time::from(time).to_string(),
+        RecoveryTarget::End => "the end of the log".to_owned(),
+        RecoveryTarget::Lsn(lsn) => format!("lsn {lsn}"),
+        RecoveryTarget::Time(time) => Time::from(time).to_string(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::parse_segment_name;
-use idem_wal::recovery::{Finding, FindingKind, Judgement, SnapshotSummary};
+use idem_wal::recovery::{Finding, FindingKind, LogReport, SnapshotSummary};
 use idem_wal::storage::Dir;
 
 /// Whether a snapshot is the exact state at its end all by itself: nothing was written between its start and its end. Any
@@ -13,7 +13,7 @@ pub(super) fn is_exact(snapshot: &SnapshotSummary) -> bool {
 
 /// Up to where nothing speaks against what was read: the log's end, or the first place that a refusing row names; and at
 /// least the end of an exact snapshot, which needs no log.
-pub(super) fn sound_to(judgement: &Judgement) -> Lsn {
+pub(super) fn sound_to(judgement: &LogReport) -> Lsn {
     let damage = first_damage(judgement);
     let log = damage.map_or(judgement.end_lsn, |lsn| lsn.min(judgement.end_lsn));
     let exact = judgement.snapshot.as_ref().filter(|snapshot| is_exact(snapshot));
@@ -21,14 +21,14 @@ pub(super) fn sound_to(judgement: &Judgement) -> Lsn {
 }
 
 /// The first place in the log that a refusing row names.
-pub(super) fn first_damage(judgement: &Judgement) -> Option<Lsn> {
+pub(super) fn first_damage(judgement: &LogReport) -> Option<Lsn> {
     judgement.findings.iter().filter_map(place).min()
 }
 
 /// Where a refusing finding begins to hold in the log; nothing for one about the files beside it.
 fn place(finding: &Finding) -> Option<Lsn> {
     let refuses = matches!(finding.kind, FindingKind::Row(row) if row.refuses());
-    let place = finding.place.as_ref();
+    let place = finding.location.as_ref();
     let in_wal = place.filter(|place| place.dir == Dir::Wal);
     // One without a place in the segment speaks of all of it.
     let segment = in_wal
@@ -43,19 +43,19 @@ fn place(finding: &Finding) -> Option<Lsn> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use idem_wal::recovery::{Found, Row};
+    use idem_wal::recovery::{Location, Row};
 
     fn check(kind: FindingKind, found: Option<(Dir, &str, u64)>, lsn: Option<u64>, expected: Option<u64>) {
         let finding = Finding {
             kind,
             message: String::new(),
-            place: found.map(|(dir, name, offset)| Found {
+            location: found.map(|(dir, name, offset)| Location {
                 dir,
                 name: name.to_owned(),
                 offset,
             }),
             lsn: lsn.map(Lsn::new),
-            promised: None,
+            known_durable_lsn: None,
             expected_crc: None,
             found_crc: None,
         };
@@ -97,6 +97,11 @@ mod tests {
             Some(900),
             None,
         );
-        check(FindingKind::Beside, Some((Dir::Wal, segment, 0)), Some(900), None);
+        check(
+            FindingKind::Warning,
+            Some((Dir::Wal, segment, 0)),
+            Some(900),
+            None,
+        );
     }
 }

@@ -9,7 +9,7 @@ use std::io;
 use idem_protocol::wal::{RawRecord, Record, parse_segment_name, parse_snapshot_name, segment_name};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::{HeaderPage, LogReader, LogStep, frame_records, snapshot};
-use idem_wal::recovery::{JudgeOptions, Judgement, Place, Sink, Until, judge_until};
+use idem_wal::recovery::{LogReport, RecordLocation, RecoveryTarget, Sink, VerifyOptions, verify_log_until};
 use idem_wal::storage::{Dir, Storage};
 
 use super::refusal;
@@ -39,17 +39,17 @@ impl Span {
     }
 
     /// Whether the target lies in it.
-    pub(super) fn holds(&self, until: Until) -> bool {
+    pub(super) fn holds(&self, until: RecoveryTarget) -> bool {
         match until {
-            Until::End => true,
-            Until::Lsn(lsn) => self.from.0 <= lsn && lsn <= self.to.0,
-            Until::Time(time) => self.from.1 <= time && time <= self.last_time(),
+            RecoveryTarget::End => true,
+            RecoveryTarget::Lsn(lsn) => self.from.0 <= lsn && lsn <= self.to.0,
+            RecoveryTarget::Time(time) => self.from.1 <= time && time <= self.last_time(),
         }
     }
 }
 
 /// Looks where the log and the snapshots begin; nothing when there is no state at all.
-pub(super) fn span(view: &View, judgement: &Judgement) -> Result<Option<Span>, Failure> {
+pub(super) fn span(view: &View, judgement: &LogReport) -> Result<Option<Span>, Failure> {
     let from = earliest(view).map_err(Failure::io("looking where the log begins"))?;
     let to = (sound_to(judgement), judgement.log_time);
     let is_closed = !refusal::is_archive(view);
@@ -132,15 +132,15 @@ pub(super) struct Salvage {
 
 /// Reads from each snapshot, newest first, and at last from lsn 0.
 pub(super) fn salvage(view: &View, live: bool) -> Salvage {
-    let options = JudgeOptions {
+    let options = VerifyOptions {
         live,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
     let mut found = Salvage::default();
-    let mut until = Until::End;
+    let mut until = RecoveryTarget::End;
     loop {
         let mut probe = Probe::default();
-        let mut judgement = judge_until(view, &options, until, &mut probe);
+        let mut judgement = verify_log_until(view, &options, until, &mut probe);
         vouched::amend(view, &mut judgement, false);
         let sound = sound_to(&judgement);
         if probe.last.is_some_and(|(end, _)| end > sound) {
@@ -148,7 +148,7 @@ pub(super) fn salvage(view: &View, live: bool) -> Salvage {
                 limit: Some(sound),
                 ..Probe::default()
             };
-            judge_until(view, &options, until, &mut probe);
+            verify_log_until(view, &options, until, &mut probe);
         }
         let from = match &judgement.snapshot {
             Some(snapshot) => (snapshot.end, snapshot.trailer.log_time),
@@ -167,7 +167,7 @@ pub(super) fn salvage(view: &View, live: bool) -> Salvage {
             .snapshot
             .and_then(|snapshot| snapshot.end.get().checked_sub(1));
         match older {
-            Some(limit) => until = Until::Lsn(Lsn::new(limit)),
+            Some(limit) => until = RecoveryTarget::Lsn(Lsn::new(limit)),
             None => return found,
         }
     }
@@ -205,7 +205,7 @@ impl Sink for Probe {
 
     fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &Record<'_>) {}
 
-    fn record(&mut self, _: Place<'_>, raw: &RawRecord<'_>, _: &Record<'_>) {
+    fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, _: &Record<'_>) {
         if self.limit.is_none_or(|limit| raw.end() <= limit) {
             self.first.get_or_insert(raw.time);
             self.last = Some((raw.end(), raw.time));

@@ -23,7 +23,7 @@ use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::{DeleteReason, Pairs, Record, Strings, SubRecords};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use idem_wal::batch::{NotReserved, Spare};
-use idem_wal::recovery::{Ignore, JudgeOptions, OpenParams, Opened, judge, open};
+use idem_wal::recovery::{NullSink, OpenParams, Opened, VerifyOptions, open, verify_log};
 use idem_wal::segment::make_spare;
 use idem_wal::storage::DiskStorage;
 use tempfile::TempDir;
@@ -70,12 +70,12 @@ impl TestLog {
     /// Starts as a server does: judge, cut what is to be cut, open an epoch.
     pub fn reopen(&mut self) {
         self.opened = None;
-        let options = JudgeOptions {
+        let options = VerifyOptions {
             retain_tail: true,
             all_snapshots: false,
             live: false,
         };
-        let judgement = judge(&self.storage, &options, &mut Ignore);
+        let judgement = verify_log(&self.storage, &options, &mut NullSink);
         let mut next = self.seed;
         let params = OpenParams {
             now: UnixMs::new(START_MS + self.now_ms),

@@ -32,18 +32,18 @@ fn frame() -> (FrameHeader, Vec<u8>, Vec<usize>) {
 }
 
 /// The offsets of the good records, after checking that the pieces add up.
-fn good(header: &FrameHeader, payload: &[u8]) -> (Vec<usize>, Vec<Bad>) {
+fn good(header: &FrameHeader, payload: &[u8]) -> (Vec<usize>, Vec<DamagedRange>) {
     let (mut at, mut records, mut bad) = (0, Vec::new(), Vec::new());
     let mut lsn = header.lsn;
     for piece in salvage(header, payload) {
         match piece {
-            Piece::Record(offset, raw) => {
+            Salvaged::Record(offset, raw) => {
                 assert_eq!((offset, raw.lsn), (at, lsn));
                 at += raw.bytes.len();
                 lsn = raw.end();
                 records.push(offset);
             }
-            Piece::Bad(piece) => {
+            Salvaged::Damaged(piece) => {
                 assert_eq!((piece.offset, piece.from), (at, lsn));
                 assert!(piece.to > piece.from && piece.end >= piece.offset, "{piece:?}");
                 at = piece.end;

@@ -8,7 +8,7 @@ use idem_protocol::{Deadline, Epoch, HistoryEntry};
 
 use super::*;
 use crate::error::WriteError;
-use crate::recovery::{JudgeOptions, Judgement, Place, Row, Sink, Verdict, judge, open};
+use crate::recovery::{LogReport, RecordLocation, Row, Sink, Verdict, VerifyOptions, open, verify_log};
 use crate::storage::sim::{SimDisk, SimStorage};
 
 fn origin(lsn: u64) -> Origin {
@@ -91,35 +91,35 @@ impl Sink for Seen {
         self.items += 1;
     }
 
-    fn record(&mut self, _: Place<'_>, _: &idem_protocol::wal::RawRecord<'_>, record: &Record<'_>) {
+    fn record(&mut self, _: RecordLocation<'_>, _: &idem_protocol::wal::RawRecord<'_>, record: &Record<'_>) {
         self.records.push(format!("{record:?}"));
     }
 }
 
-fn judged(disk: &SimDisk) -> (Judgement, Seen) {
-    let options = JudgeOptions {
+fn judged(disk: &SimDisk) -> (LogReport, Seen) {
+    let options = VerifyOptions {
         retain_tail: true,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
     let mut seen = Seen::default();
-    let judgement = judge(&disk.storage(), &options, &mut seen);
-    (judgement, seen)
+    let report = verify_log(&disk.storage(), &options, &mut seen);
+    (report, seen)
 }
 
 /// The restore is there as a whole, and a server goes on in it.
 fn check_whole(disk: &SimDisk, origin: &Origin) {
-    let (judgement, seen) = judged(disk);
-    assert_eq!(judgement.verdict, Verdict::Clean, "{:?}", judgement.findings);
+    let (report, seen) = judged(disk);
+    assert_eq!(report.verdict, Verdict::Clean, "{:?}", report.findings);
     assert_eq!((seen.items, seen.records.len()), (2, 1));
     assert!(seen.records[0].contains("Restore"), "{}", seen.records[0]);
-    let control = judgement.control.clone().unwrap();
+    let control = report.control.clone().unwrap();
     assert_eq!(control.promised_epoch, 10);
     assert_eq!(control.history.len(), origin.history.len() + 1);
-    let opened = open(&disk.storage(), judgement, params(9000)).unwrap();
+    let opened = open(&disk.storage(), report, params(9000)).unwrap();
     assert_eq!(opened.epoch.number, 11);
     assert_eq!(opened.log_time, UnixMs::new(9000));
-    let (judgement, seen) = judged(disk);
-    assert_eq!(judgement.row, Row::B);
+    let (report, seen) = judged(disk);
+    assert_eq!(report.row, Row::B);
     assert_eq!((seen.items, seen.records.len()), (2, 2));
 }
 
@@ -150,8 +150,8 @@ fn interrupted_anywhere_it_is_refused_or_whole() {
             if seed > 0 {
                 after.power_loss_seeded(seed);
             }
-            let (judgement, _) = judged(&after);
-            match judgement.verdict {
+            let (report, _) = judged(&after);
+            match report.verdict {
                 Verdict::Hole => {
                     assert!(!done, "operation {operation}, seed {seed}");
                     refused += 1;
@@ -183,9 +183,9 @@ fn without_space_it_says_so_and_makes_no_log() {
             }
             Err(error) => panic!("{space} bytes: {error}"),
         }
-        let (judgement, _) = judged(&disk);
+        let (report, _) = judged(&disk);
         assert!(
-            matches!(judgement.verdict, Verdict::New | Verdict::Hole),
+            matches!(report.verdict, Verdict::New | Verdict::Hole),
             "{space} bytes"
         );
     }

@@ -64,7 +64,7 @@ fn a_file_that_was_taken_away_is_noticed() {
     storage.create_dir(Dir::Wal).unwrap();
     let file = storage.create(Dir::Wal, "a").unwrap();
     let (wal, aside) = (directory.path().join("wal"), directory.path().join("aside"));
-    let in_place = || storage.is_in_place(Dir::Wal, "a", &file, 3).unwrap();
+    let in_place = || storage.is_still_linked(Dir::Wal, "a", &file, 3).unwrap();
     assert!(!in_place(), "it is too short");
     file.write_at(0, b"abc").unwrap();
     assert!(in_place());

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use idem_protocol::wal::{FRAME_HEADER_BYTES, RawRecord, Record, scan};
 use idem_protocol::{Epoch, Lsn};
-use idem_wal::reader::{Frame, LogReader, LogStep, Past, Piece, salvage};
+use idem_wal::reader::{Frame, LogReader, LogStep, Resync, Salvaged, salvage};
 use idem_wal::storage::Dir;
 use serde_json::Value;
 
@@ -190,7 +190,7 @@ impl Side {
                 },
                 Err(error) => {
                     let lsn = self.reader.lsn();
-                    let passed = self.reader.pass_unreadable(&error).map_err(failed())?;
+                    let passed = self.reader.skip_unreadable(&error).map_err(failed())?;
                     let Some(passed) = passed else {
                         return Err(failed()(error));
                     };
@@ -220,18 +220,22 @@ impl Side {
             self.damage = Some(Damage { lsn: end.lsn, exit });
         }
         let live = self.view.is_live()?;
-        let broken = match self.reader.pass(live).map_err(Failure::io("reading the log"))? {
-            Past::Again => return Ok(()),
-            Past::Over => {
+        let broken = match self
+            .reader
+            .skip_damage(live)
+            .map_err(Failure::io("reading the log"))?
+        {
+            Resync::Retry => return Ok(()),
+            Resync::End => {
                 self.end = Some(end.lsn);
                 return Ok(());
             }
-            Past::Gap(gap) => {
+            Resync::Gap(gap) => {
                 let to = gap.to;
                 self.leap(to);
                 return Ok(());
             }
-            Past::Broken { frame, .. } => pieces(&frame),
+            Resync::DamagedFrame { frame, .. } => pieces(&frame),
         };
         let (runs, after) = broken;
         self.runs.extend(runs);
@@ -347,7 +351,9 @@ impl Side {
 fn pieces(frame: &Frame<'_>) -> (Vec<Run>, Lsn) {
     let mut runs: Vec<Run> = Vec::new();
     for piece in salvage(&frame.header, frame.payload) {
-        let Piece::Record(at, raw) = piece else { continue };
+        let Salvaged::Record(at, raw) = piece else {
+            continue;
+        };
         let ends = |run: &Run| run.lsn.plus(length(run.bytes.len()));
         match runs.last_mut().filter(|run| ends(run) == raw.lsn) {
             Some(run) => run.bytes.extend_from_slice(raw.bytes),

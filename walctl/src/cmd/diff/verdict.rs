@@ -4,8 +4,8 @@ use std::io;
 use std::path::Path;
 
 use idem_protocol::Lsn;
-use idem_wal::reader::Stop;
-use idem_wal::recovery::{Ignore, JudgeOptions, Judgement, judge};
+use idem_wal::reader::FrameError;
+use idem_wal::recovery::{LogReport, NullSink, VerifyOptions, verify_log};
 use idem_wal::storage::{Dir, Storage};
 
 use crate::exit::{Exit, Failure};
@@ -56,19 +56,19 @@ pub(super) fn of_unreadable(view: &View, path: &Path, error: &io::Error) -> Resu
     })
 }
 
-fn verdict(view: &View) -> Result<Judgement, Failure> {
-    let options = JudgeOptions {
+fn verdict(view: &View) -> Result<LogReport, Failure> {
+    let options = VerifyOptions {
         live: view.is_live()?,
-        ..JudgeOptions::default()
+        ..VerifyOptions::default()
     };
-    let mut judgement = judge(view, &options, &mut Ignore);
+    let mut judgement = verify_log(view, &options, &mut NullSink);
     vouched::amend(view, &mut judgement, false);
     Ok(judgement)
 }
 
 /// Whether the segment ends plainly, and the one that follows is missing.
 fn is_missing(view: &View, end: &LogEnd) -> bool {
-    let is_plain = matches!(end.stop, Some(Stop::EndOfFile | Stop::NoHeader));
+    let is_plain = matches!(end.stop, Some(FrameError::EndOfFile | FrameError::NoHeader));
     let rest_is_zero = || {
         let file = view.open(Dir::Wal, &end.file)?;
         log_end::is_zero_from(&file, end.offset)
@@ -77,6 +77,6 @@ fn is_missing(view: &View, end: &LogEnd) -> bool {
 }
 
 /// Whether the verdict was about this place. The one of a live directory vouches for less than was read.
-fn is_end(judgement: &Judgement, lsn: Lsn) -> bool {
+fn is_end(judgement: &LogReport, lsn: Lsn) -> bool {
     judgement.end_lsn == lsn || judgement.live && judgement.end_lsn <= lsn
 }

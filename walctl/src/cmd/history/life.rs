@@ -91,7 +91,7 @@ impl<'a> Life<'a> {
         let (keyspace, key) = (&self.keyspace, &self.args.key.0);
         let seen = self.databases.iter().filter(|(_, known)| known.is_seen);
         let holds = seen.map(|(db, _)| (*db, keyspace.get(*db, key)));
-        let place = if scanned.is_cut_short() {
+        let place = if scanned.is_truncated() {
             "where reading stopped, before the end of the log"
         } else {
             "at the end of the log"

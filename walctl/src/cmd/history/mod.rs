@@ -56,7 +56,7 @@ fn explain_nothing(args: &Args, scanned: &Scanned) {
         None => "any database".to_owned(),
     };
     let end = scanned.end;
-    let read = match (scanned.is_cut_short(), scanned.has_skipped()) {
+    let read = match (scanned.is_truncated(), scanned.has_skipped()) {
         (true, _) => format!(" up to lsn {end}; reading stopped there, before the end of the log"),
         (false, true) => format!(" in what could be read up to lsn {end}"),
         (false, false) => String::new(),

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::recovery::Until;
+use idem_wal::recovery::RecoveryTarget;
 
 use crate::parse::{self, Bytes};
 
@@ -76,11 +76,11 @@ pub(crate) struct Args {
 
 impl Args {
     /// The target.
-    pub(super) fn until(&self) -> Until {
+    pub(super) fn until(&self) -> RecoveryTarget {
         match (self.to_lsn, self.to_time) {
-            (Some(lsn), _) => Until::Lsn(lsn),
-            (None, Some(time)) => Until::Time(time),
-            (None, None) => Until::End,
+            (Some(lsn), _) => RecoveryTarget::Lsn(lsn),
+            (None, Some(time)) => RecoveryTarget::Time(time),
+            (None, None) => RecoveryTarget::End,
         }
     }
 }

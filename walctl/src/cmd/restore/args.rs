@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::recovery::Until;
+use idem_wal::recovery::RecoveryTarget;
 
 use crate::args_common::{Consent, Form};
 use crate::exit::Failure;
@@ -93,12 +93,12 @@ impl Args {
     }
 
     /// The target.
-    pub(super) fn until(&self) -> Until {
+    pub(super) fn until(&self) -> RecoveryTarget {
         match (self.to_lsn, self.to_time) {
-            (Some(lsn), _) => Until::Lsn(lsn),
-            (None, Some(time)) => Until::Time(time),
+            (Some(lsn), _) => RecoveryTarget::Lsn(lsn),
+            (None, Some(time)) => RecoveryTarget::Time(time),
             // The group has one of the two.
-            (None, None) => Until::End,
+            (None, None) => RecoveryTarget::End,
         }
     }
 }

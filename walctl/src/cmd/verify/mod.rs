@@ -18,7 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use idem_wal::control::CONTROL_NAME;
-use idem_wal::recovery::{Finding, FindingKind, Ignore, JudgeOptions, Judgement, Verdict, judge};
+use idem_wal::recovery::{Finding, FindingKind, LogReport, NullSink, Verdict, VerifyOptions, verify_log};
 use idem_wal::storage::Storage;
 
 pub(crate) use self::args::Args;
@@ -38,7 +38,7 @@ pub(crate) fn run(args: &Args) -> Result<Exit, Failure> {
     let starts = judgement.verdict.starts();
     let below = args
         .deep
-        .then(|| deep::below::read(&view, &judgement.unjudged_segments));
+        .then(|| deep::below::read(&view, &judgement.skipped_segments));
     let deep = (args.deep && starts)
         .then(|| deep::run(&view, judgement.end_lsn, live))
         .transpose()?;
@@ -89,7 +89,7 @@ fn is_archived(dir: &Path) -> bool {
 
 /// An archived log reads like a data directory, and is none: the checksums that vouch for its files are in the manifest, and
 /// the way to a server leads over a restore.
-fn say_what_it_is(dir: &Path, judgement: &Judgement) {
+fn say_what_it_is(dir: &Path, judgement: &LogReport) {
     let store = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
     let (dir, store) = (dir.display(), store.unwrap_or(Path::new(".")).display());
     eprintln!(
@@ -101,15 +101,15 @@ fn say_what_it_is(dir: &Path, judgement: &Judgement) {
     );
 }
 
-fn judge_view(view: &View) -> Result<(Judgement, bool), Failure> {
+fn judge_view(view: &View) -> Result<(LogReport, bool), Failure> {
     let mut live = view.is_live()?;
     loop {
-        let options = JudgeOptions {
+        let options = VerifyOptions {
             retain_tail: false,
             all_snapshots: true,
             live,
         };
-        let mut judgement = judge(view, &options, &mut Ignore);
+        let mut judgement = verify_log(view, &options, &mut NullSink);
         vouched::amend(view, &mut judgement, false);
         if !live && judgement.verdict != Verdict::Clean && view.is_live()? {
             live = true;
@@ -125,21 +125,21 @@ fn judge_view(view: &View) -> Result<(Judgement, bool), Failure> {
 /// Takes back what stands beside the verdict about files that are gone by now: their server needs them no more.
 fn forget_removed<S: Storage>(storage: &S, findings: &mut Vec<Finding>) {
     findings.retain(|finding| {
-        let Some(place) = finding.place.as_ref().filter(|place| !place.name.is_empty()) else {
+        let Some(place) = finding.location.as_ref().filter(|place| !place.name.is_empty()) else {
             return true;
         };
         let is_gone = || {
             let error = storage.open(place.dir, &place.name).err();
             error.is_some_and(|error| error.kind() == io::ErrorKind::NotFound)
         };
-        finding.kind != FindingKind::Beside || !is_gone()
+        finding.kind != FindingKind::Warning || !is_gone()
     });
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use idem_wal::recovery::{Found, Row};
+    use idem_wal::recovery::{Location, Row};
     use idem_wal::storage::{Dir, DiskStorage};
 
     #[test]
@@ -151,21 +151,21 @@ mod tests {
         let finding = |kind, message: &str, name: Option<&str>| Finding {
             kind,
             message: message.to_owned(),
-            place: name.map(|name| Found {
+            location: name.map(|name| Location {
                 dir: Dir::Snap,
                 name: name.to_owned(),
                 offset: 0,
             }),
             lsn: None,
-            promised: None,
+            known_durable_lsn: None,
             expected_crc: None,
             found_crc: None,
         };
         let mut findings = vec![
-            finding(FindingKind::Beside, "damaged", Some("there")),
-            finding(FindingKind::Beside, "removed", Some("gone")),
-            finding(FindingKind::Beside, "of a directory", Some("")),
-            finding(FindingKind::Beside, "of none", None),
+            finding(FindingKind::Warning, "damaged", Some("there")),
+            finding(FindingKind::Warning, "removed", Some("gone")),
+            finding(FindingKind::Warning, "of a directory", Some("")),
+            finding(FindingKind::Warning, "of none", None),
             finding(FindingKind::Row(Row::G), "a reason", Some("gone")),
         ];
         forget_removed(&storage, &mut findings);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use idem_protocol::Lsn;
 use idem_protocol::wal::{FRAME_HEADER_BYTES, RawRecord, SegmentHeader, parse_segment_name, segment_name};
 use idem_wal::reader::{
-    Frame, Gap, HeaderPage, LogReader, LogRecord, LogStep, Past, Piece, frame_records, salvage,
+    Frame, Gap, HeaderPage, LogReader, LogRecord, LogStep, Resync, Salvaged, frame_records, salvage,
 };
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
@@ -139,10 +139,10 @@ impl CutWalk<'_> {
                 LogStep::Frame { frame, .. } => self.frame(frame)?,
                 // There is one segment, and it stays.
                 LogStep::Removed { .. } => Printed::All,
-                LogStep::End { .. } => match reader.pass(false).map_err(Failure::io(self.name))? {
-                    Past::Over => break,
-                    Past::Again => Printed::All,
-                    Past::Gap(gap) => {
+                LogStep::End { .. } => match reader.skip_damage(false).map_err(Failure::io(self.name))? {
+                    Resync::End => break,
+                    Resync::Retry => Printed::All,
+                    Resync::Gap(gap) => {
                         self.skipped.gap(&Gap {
                             file: self.name.to_owned(),
                             offset: in_file(gap.offset),
@@ -151,7 +151,7 @@ impl CutWalk<'_> {
                         });
                         Printed::All
                     }
-                    Past::Broken { frame, .. } => self.broken(frame)?,
+                    Resync::DamagedFrame { frame, .. } => self.broken(frame)?,
                 },
             };
             if printed == Printed::Closed {
@@ -190,14 +190,14 @@ impl CutWalk<'_> {
         let mut due = self.due(&frame);
         for piece in salvage(&frame.header, frame.payload) {
             match piece {
-                Piece::Record(at, raw) => {
+                Salvaged::Record(at, raw) => {
                     let offset = frame.records_at() + at as u64;
                     self.take(offset, raw.bytes.len());
                     if self.record(offset, &raw, &mut due)? == Printed::Closed {
                         return Ok(Printed::Closed);
                     }
                 }
-                Piece::Bad(bad) => self.skipped.bad(self.name, in_file(frame.records_at()), &bad),
+                Salvaged::Damaged(bad) => self.skipped.bad(self.name, in_file(frame.records_at()), &bad),
             }
         }
         Ok(Printed::All)

@@ -17,7 +17,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use idem_protocol::wal::{Opcode, RawRecord, parse_segment_name};
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::reader::{Again, Frame, LogReader, Stop as NoFrame, frame_records};
+use idem_wal::reader::{Frame, FrameError, LogReader, Refresh, frame_records};
 use idem_wal::storage::{Dir, Storage};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
@@ -164,7 +164,7 @@ impl Follower {
         if !view.is_live()? {
             return Ok(true);
         }
-        let is_plain = matches!(end.stop, Some(NoFrame::EndOfFile | NoFrame::NoHeader));
+        let is_plain = matches!(end.stop, Some(FrameError::EndOfFile | FrameError::NoHeader));
         let is_quiet = self.is_covered || (late_ms > LATE_UNCOVERED_MS && self.place.seen >= LOOKS_UNCOVERED);
         Ok(is_plain && is_quiet)
     }
@@ -295,14 +295,14 @@ impl Follower {
 
     /// Looks at the end of the log again. When it is another log than the one that was read, `reader` becomes one that
     /// begins where the two part; the inner error is a log that has nothing to do with it.
-    pub(super) fn look_again(
+    pub(super) fn refresh(
         &mut self,
         view: &View,
         reader: &mut LogReader<View>,
     ) -> Result<Result<Option<Back>, String>, Failure> {
         let failed = || Failure::io("reading the log");
         let cluster = reader.header().map(|header| header.cluster);
-        if reader.look_again().map_err(failed())? == Again::Same {
+        if reader.refresh().map_err(failed())? == Refresh::Unchanged {
             return Ok(Ok(None));
         }
         let begin = self.trail.begin();

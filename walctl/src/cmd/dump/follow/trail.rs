@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::RawRecord;
-use idem_wal::reader::{LogReader, LogStep, Past, frame_records};
+use idem_wal::reader::{LogReader, LogStep, Resync, frame_records};
 
 use crate::exit::Failure;
 use crate::view::View;
@@ -77,8 +77,8 @@ impl Trail {
             follows = false;
             if !past_damage
                 || matches!(
-                    reader.pass(true).map_err(Failure::io("reading the log"))?,
-                    Past::Over
+                    reader.skip_damage(true).map_err(Failure::io("reading the log"))?,
+                    Resync::End
                 )
             {
                 return Ok(agreed.unwrap_or(begin));

@@ -7,7 +7,7 @@
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::BodyError;
-use idem_wal::reader::{Frame, LogRecord, Piece, Stop, frame_records, salvage};
+use idem_wal::reader::{Frame, FrameError, LogRecord, Salvaged, frame_records, salvage};
 use idem_wal::storage::Dir;
 
 use super::{Ended, Walk};
@@ -76,19 +76,19 @@ impl Walk<'_> {
         &mut self,
         file: &str,
         frame: Frame<'_>,
-        stop: Stop,
+        stop: FrameError,
     ) -> Result<Option<Ended>, Failure> {
         let mut due = self.due(file, &frame);
         let mut all_good = true;
         for piece in salvage(&frame.header, frame.payload) {
             match piece {
-                Piece::Record(at, raw) => {
+                Salvaged::Record(at, raw) => {
                     let offset = frame.records_at() + at as u64;
                     if let Some(ended) = self.record(LogRecord { file, offset, raw }, &mut due)? {
                         return Ok(Some(ended));
                     }
                 }
-                Piece::Bad(bad) => {
+                Salvaged::Damaged(bad) => {
                     all_good = false;
                     if let Some(skipped) = &mut self.skipped {
                         skipped.bad(file, frame.records_at(), &bad);

@@ -7,7 +7,7 @@ mod frames;
 use std::io;
 
 use idem_protocol::Lsn;
-use idem_wal::reader::{LogReader, LogStep, Past};
+use idem_wal::reader::{LogReader, LogStep, Resync};
 
 use super::Args;
 use super::filter::Filter;
@@ -228,7 +228,7 @@ impl<'a> Walk<'a> {
         if found.is_elsewhere {
             return Ok(None);
         }
-        match follower.look_again(&self.view, reader)? {
+        match follower.refresh(&self.view, reader)? {
             Ok(None) => Ok(None),
             Ok(Some(back)) => {
                 if let Some(words) = back.words {
@@ -246,16 +246,16 @@ impl<'a> Walk<'a> {
         if self.skipped.is_none() {
             return Ok(Passed::Not);
         }
-        let error = match reader.pass(live) {
-            Ok(Past::Over) => return Ok(Passed::Not),
-            Ok(Past::Again) => return Ok(Passed::On),
-            Ok(Past::Gap(gap)) => {
+        let error = match reader.skip_damage(live) {
+            Ok(Resync::End) => return Ok(Passed::Not),
+            Ok(Resync::Retry) => return Ok(Passed::On),
+            Ok(Resync::Gap(gap)) => {
                 if let Some(skipped) = &mut self.skipped {
                     skipped.gap(&gap);
                 }
                 return Ok(Passed::On);
             }
-            Ok(Past::Broken { file, frame, stop }) => {
+            Ok(Resync::DamagedFrame { file, frame, stop }) => {
                 return Ok(match self.broken(file, frame, stop)? {
                     Some(ended) => Passed::Ended(ended),
                     None => Passed::On,
@@ -274,7 +274,7 @@ impl<'a> Walk<'a> {
         let Some(skipped) = &mut self.skipped else {
             return Ok(Passed::Not);
         };
-        let passed = reader.pass_unreadable(error);
+        let passed = reader.skip_unreadable(error);
         let Some(passed) = passed.map_err(Failure::io("reading the log"))? else {
             return Ok(Passed::Not);
         };

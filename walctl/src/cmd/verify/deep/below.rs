@@ -10,8 +10,8 @@ use std::io;
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::{FRAME_HEADER_BYTES, HeaderError, scan};
-use idem_wal::reader::{Frame, HeaderPage, SegmentReader, Step, Stop};
-use idem_wal::recovery::{Finding, FindingKind, Found, UnjudgedSegment};
+use idem_wal::reader::{Frame, FrameError, HeaderPage, SegmentReader, Step};
+use idem_wal::recovery::{Finding, FindingKind, Location, SkippedSegment};
 use idem_wal::storage::{Dir, Storage};
 
 use super::SHOWN_MAX;
@@ -40,21 +40,21 @@ struct Damage {
 }
 
 impl Below {
-    fn add(&mut self, segment: &UnjudgedSegment, damage: Damage) {
+    fn add(&mut self, segment: &SkippedSegment, damage: Damage) {
         self.count += 1;
         if self.findings.len() == SHOWN_MAX {
             return;
         }
         self.findings.push(Finding {
-            kind: FindingKind::Beside,
+            kind: FindingKind::Warning,
             message: damage.message,
-            place: Some(Found {
+            location: Some(Location {
                 dir: Dir::Wal,
                 name: segment.name.clone(),
                 offset: damage.offset,
             }),
             lsn: Some(damage.lsn),
-            promised: None,
+            known_durable_lsn: None,
             expected_crc: damage.crcs.map(|(expected, _)| expected),
             found_crc: damage.crcs.map(|(_, found)| found),
         });
@@ -62,7 +62,7 @@ impl Below {
 }
 
 /// Reads them all. Memory is that of the largest group, and of at most [`SHOWN_MAX`] findings.
-pub(in crate::cmd::verify) fn read(view: &View, segments: &[UnjudgedSegment]) -> Below {
+pub(in crate::cmd::verify) fn read(view: &View, segments: &[SkippedSegment]) -> Below {
     let mut below = Below::default();
     for segment in segments {
         let read = view
@@ -87,7 +87,7 @@ pub(in crate::cmd::verify) fn read(view: &View, segments: &[UnjudgedSegment]) ->
     below
 }
 
-fn read_one(below: &mut Below, segment: &UnjudgedSegment, file: ViewFile) -> io::Result<()> {
+fn read_one(below: &mut Below, segment: &SkippedSegment, file: ViewFile) -> io::Result<()> {
     let at_front = |message: String| Damage {
         offset: 0,
         lsn: segment.first,
@@ -120,7 +120,7 @@ fn read_one(below: &mut Below, segment: &UnjudgedSegment, file: ViewFile) -> io:
                 take(below, segment, &frame);
                 continue;
             }
-            Step::Stop(stop) => stop,
+            Step::Invalid(stop) => stop,
         };
         let damage = |what: String| Damage {
             offset,
@@ -128,7 +128,7 @@ fn read_one(below: &mut Below, segment: &UnjudgedSegment, file: ViewFile) -> io:
             message: what,
             crcs: stop.crcs(),
         };
-        let is_plain = matches!(stop, Stop::EndOfFile | Stop::NoHeader);
+        let is_plain = matches!(stop, FrameError::EndOfFile | FrameError::NoHeader);
         match segment.sealed {
             Some((end, expected)) if is_plain && lsn == end => {
                 let found = crc.finalize();
@@ -144,7 +144,7 @@ fn read_one(below: &mut Below, segment: &UnjudgedSegment, file: ViewFile) -> io:
             }
             // Where it ends is not known: whatever stands behind this place tells that it is not here.
             None if is_plain => {
-                if !reader.pass_damage()? {
+                if !reader.skip_damage()? {
                     return Ok(());
                 }
                 below.add(segment, damage(log_end::describe(stop)));
@@ -163,7 +163,7 @@ fn read_one(below: &mut Below, segment: &UnjudgedSegment, file: ViewFile) -> io:
                     None => what,
                 };
                 below.add(segment, damage(message));
-                if !reader.pass_damage()? {
+                if !reader.skip_damage()? {
                     return Ok(());
                 }
             }
@@ -173,7 +173,7 @@ fn read_one(below: &mut Below, segment: &UnjudgedSegment, file: ViewFile) -> io:
 }
 
 /// Counts the records of a good group, and looks whether each of them says something.
-fn take(below: &mut Below, segment: &UnjudgedSegment, frame: &Frame<'_>) {
+fn take(below: &mut Below, segment: &SkippedSegment, frame: &Frame<'_>) {
     for (at, raw) in scan::records(frame.payload) {
         below.records += 1;
         if let Err(error) = raw.decode() {

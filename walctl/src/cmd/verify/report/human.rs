@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use idem_protocol::wal::SEGMENT_HEADER_BYTES;
-use idem_wal::recovery::{Finding, FindingKind, Judgement, Row, SegmentSummary, UnjudgedSegment, Verdict};
+use idem_wal::recovery::{Finding, FindingKind, LogReport, Row, SegmentSummary, SkippedSegment, Verdict};
 use idem_wal::storage::Dir;
 
 use super::{Report, Where, shown};
@@ -217,7 +217,7 @@ fn judged_row(segment: &SegmentSummary) -> [String; 8] {
     ]
 }
 
-fn unjudged_row(segment: &UnjudgedSegment) -> [String; 8] {
+fn unjudged_row(segment: &SkippedSegment) -> [String; 8] {
     let or_unknown = |number: Option<u64>| number.map_or_else(|| "?".to_owned(), |number| number.to_string());
     [
         Dir::Wal.join(&segment.name),
@@ -232,8 +232,8 @@ fn unjudged_row(segment: &UnjudgedSegment) -> [String; 8] {
 }
 
 /// What there is in each segment, oldest first.
-fn write_segments(out: &mut Out, judgement: &Judgement) -> io::Result<()> {
-    let unjudged = judgement.unjudged_segments.iter().map(unjudged_row);
+fn write_segments(out: &mut Out, judgement: &LogReport) -> io::Result<()> {
+    let unjudged = judgement.skipped_segments.iter().map(unjudged_row);
     let judged = judgement.segments.iter().map(judged_row);
     let unread = judgement.unread_segments.iter().map(unjudged_row);
     let rows: Vec<([String; 8], &str)> = unjudged
@@ -262,7 +262,7 @@ fn write_segments(out: &mut Out, judgement: &Judgement) -> io::Result<()> {
 
 /// Says that some of them were left out, and what looks at them.
 fn write_unjudged(out: &mut Out, report: &Report<'_>) -> io::Result<()> {
-    let (are, they) = match report.judgement.unjudged_segments.len() {
+    let (are, they) = match report.judgement.skipped_segments.len() {
         0 => return Ok(()),
         1 => ("1 segment lies".to_owned(), "it is"),
         count => (format!("{count} segments lie"), "they are"),

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use idem_wal::recovery::{Finding, FindingKind, UnjudgedSegment};
+use idem_wal::recovery::{Finding, FindingKind, SkippedSegment};
 use idem_wal::storage::Dir;
 use serde::Serialize;
 
@@ -81,8 +81,8 @@ struct UnjudgedLine {
     file_bytes: Option<u64>,
 }
 
-impl From<&UnjudgedSegment> for UnjudgedLine {
-    fn from(segment: &UnjudgedSegment) -> Self {
+impl From<&SkippedSegment> for UnjudgedLine {
+    fn from(segment: &SkippedSegment) -> Self {
         UnjudgedLine {
             file: Dir::Wal.join(&segment.name),
             first_lsn: segment.first.get(),
@@ -155,7 +155,7 @@ fn is_false(value: &bool) -> bool {
 fn letter(finding: &Finding) -> Option<char> {
     match finding.kind {
         FindingKind::Row(row) => Some(row.letter()),
-        FindingKind::Beside => None,
+        FindingKind::Warning => None,
     }
 }
 
@@ -226,7 +226,7 @@ pub(in crate::cmd::verify) fn print(out: &mut Out, report: &Report<'_>) -> io::R
             })
             .collect(),
         not_judged: judgement
-            .unjudged_segments
+            .skipped_segments
             .iter()
             .map(UnjudgedLine::from)
             .collect(),

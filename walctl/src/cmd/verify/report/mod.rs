@@ -5,7 +5,7 @@ mod json;
 
 use std::path::Path;
 
-use idem_wal::recovery::{Finding, FindingKind, Judgement};
+use idem_wal::recovery::{Finding, FindingKind, LogReport};
 use serde::Serialize;
 
 pub(super) use self::human::print as human;
@@ -16,7 +16,7 @@ use super::deep::{Below, Deep};
 pub(super) struct Report<'a> {
     /// As it was given.
     pub(super) dir: &'a Path,
-    pub(super) judgement: &'a Judgement,
+    pub(super) judgement: &'a LogReport,
     pub(super) live: bool,
     /// Whether it is a history in a store: a copy that no server uses.
     pub(super) archived: bool,
@@ -46,16 +46,16 @@ pub(super) struct Where {
 impl From<&Finding> for Where {
     fn from(finding: &Finding) -> Self {
         Where {
-            file: finding.place.as_ref().map(|place| {
+            file: finding.location.as_ref().map(|place| {
                 let file = place.dir.join(&place.name);
                 match file.trim_end_matches('/') {
                     "" => ".".to_owned(),
                     path => path.to_owned(),
                 }
             }),
-            offset: finding.place.as_ref().map(|place| place.offset),
+            offset: finding.location.as_ref().map(|place| place.offset),
             lsn: finding.lsn.map(idem_protocol::Lsn::get),
-            promised_lsn: finding.promised.map(idem_protocol::Lsn::get),
+            promised_lsn: finding.known_durable_lsn.map(idem_protocol::Lsn::get),
             expected_crc: finding.expected_crc,
             found_crc: finding.found_crc,
         }
@@ -64,9 +64,9 @@ impl From<&Finding> for Where {
 
 /// What is worth showing: reasons of the deciding row first, then what stands beside it, then reasons for other refusals.
 /// A row that only cuts says the same as the deciding one in other words.
-fn shown(judgement: &Judgement) -> impl Iterator<Item = &Finding> {
+fn shown(judgement: &LogReport) -> impl Iterator<Item = &Finding> {
     let matters = |finding: &&Finding| match finding.kind {
-        FindingKind::Beside => true,
+        FindingKind::Warning => true,
         FindingKind::Row(row) => row == judgement.row || row.refuses(),
     };
     judgement.findings.iter().filter(matters)

@@ -10,7 +10,7 @@ use idem_protocol::wal::{HeaderError, segment_name};
 
 use super::LogReader;
 use crate::reader::segment::is_possible;
-use crate::reader::{Frame, HeaderPage, Step, Stop};
+use crate::reader::{Frame, FrameError, HeaderPage, Step};
 use crate::storage::{Storage, StorageFile};
 
 /// What was passed over.
@@ -27,7 +27,7 @@ pub struct Gap {
     /// The lsn from which the log goes on; below `from` when the log goes back.
     pub to: Lsn,
     /// What is there instead of a frame; `None` for a header page that is no header, and for what cannot be read.
-    pub stop: Option<Stop>,
+    pub stop: Option<FrameError>,
     /// What the system said of the first bytes in it that it does not hand over.
     pub error: Option<String>,
 }
@@ -43,30 +43,30 @@ pub struct Unreadable {
 
 /// How reading goes on after an end.
 #[derive(Debug)]
-pub enum Past<'a> {
+pub enum Resync<'a> {
     /// At another place.
     Gap(Gap),
     /// With a frame whose header is good, and its records are not all.
-    Broken {
+    DamagedFrame {
         /// Name of the segment.
         file: &'a str,
         /// The frame; its payload may be cut short by the end of the file.
         frame: Frame<'a>,
         /// What was wrong with it.
-        stop: Stop,
+        stop: FrameError,
     },
     /// At the same place: a writer has finished there meanwhile.
-    Again,
+    Retry,
     /// Not at all: no frame follows.
-    Over,
+    End,
 }
 
 impl<S: Storage> LogReader<S> {
     /// To be called after an end. With `live`, the end of the newest segment may be in the middle of being written: what is
     /// there is passed only when a later frame stands behind it.
-    pub fn pass(&mut self, live: bool) -> io::Result<Past<'_>> {
+    pub fn skip_damage(&mut self, live: bool) -> io::Result<Resync<'_>> {
         if self.current.is_none() {
-            return Ok(self.pass_segment()?.map_or(Past::Over, Past::Gap));
+            return Ok(self.pass_segment()?.map_or(Resync::End, Resync::Gap));
         }
         let next = self.next.as_ref().map(|next| next.first);
         let current = self.current.as_mut().expect("looked at above");
@@ -77,14 +77,14 @@ impl<S: Storage> LogReader<S> {
         // Frames are written one after another. When a later one stands, or a later segment, this place is finished; what was
         // seen of it may be from before.
         let stop = match current.reader.next_frame()? {
-            Step::Stop(stop) => stop,
+            Step::Invalid(stop) => stop,
             Step::Frame(_) => {
                 current.reader.go_to(offset, lsn)?;
-                return Ok(Past::Again);
+                return Ok(Resync::Retry);
             }
         };
         if live && next.is_none() && later.is_none() {
-            return Ok(Past::Over);
+            return Ok(Resync::End);
         }
         let gap = |end: u64, to: Lsn| Gap {
             file: current.name.clone(),
@@ -96,10 +96,10 @@ impl<S: Storage> LogReader<S> {
             error: error.clone(),
         };
         let here = match stop {
-            Stop::Payload(header, _) | Stop::PayloadOutsideFile(header) | Stop::LsnGap(header) => {
-                is_possible(&header).then_some(header.lsn)
-            }
-            Stop::EndOfFile | Stop::NoHeader => None,
+            FrameError::Payload(header, _)
+            | FrameError::PayloadOutsideFile(header)
+            | FrameError::LsnGap(header) => is_possible(&header).then_some(header.lsn),
+            FrameError::EndOfFile | FrameError::NoHeader => None,
         };
         if let Some(ahead) = here.filter(|here| *here > lsn) {
             let gap = Gap {
@@ -107,31 +107,31 @@ impl<S: Storage> LogReader<S> {
                 ..gap(offset, ahead)
             };
             current.reader.go_to(offset, ahead)?;
-            return Ok(Past::Gap(gap));
+            return Ok(Resync::Gap(gap));
         }
         if here != Some(lsn) {
             if let Some((at, header)) = later {
                 let gap = gap(at, header.lsn);
                 current.reader.go_to(at, header.lsn)?;
-                return Ok(Past::Gap(gap));
+                return Ok(Resync::Gap(gap));
             }
             let Some(next) = next else {
-                return Ok(Past::Over);
+                return Ok(Resync::End);
             };
             let gap = gap(current.reader.file_bytes().max(offset), next);
             self.from = next;
             self.current = None;
-            return Ok(Past::Gap(gap));
+            return Ok(Resync::Gap(gap));
         }
         let current = self.current.as_mut().expect("it is still being read");
         Ok(match current.reader.take_unchecked()? {
-            Some(frame) => Past::Broken {
+            Some(frame) => Resync::DamagedFrame {
                 file: &current.name,
                 frame,
                 stop,
             },
             // It was there a moment ago.
-            None => Past::Again,
+            None => Resync::Retry,
         })
     }
 
@@ -166,7 +166,7 @@ impl<S: Storage> LogReader<S> {
     /// To be called after a step or a look past damage failed with an error of the system: goes on behind what cannot be
     /// read, within the segment where a later frame can be, else with the next segment. Nothing when it is no part of the log
     /// that cannot be read (the list of segments), or when it can be now.
-    pub fn pass_unreadable(&mut self, error: &io::Error) -> io::Result<Option<Unreadable>> {
+    pub fn skip_unreadable(&mut self, error: &io::Error) -> io::Result<Option<Unreadable>> {
         let error = Some(error.to_string());
         if let Some(current) = &mut self.current {
             let (offset, lsn) = (current.reader.offset(), current.reader.lsn());

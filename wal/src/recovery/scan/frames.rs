@@ -7,12 +7,12 @@ use idem_protocol::{HistoryEntry, Lsn};
 
 use super::checks::unread;
 use super::{Pass, Reached, Unvouched};
-use crate::reader::{Frame, SegmentReader, Step, Stop};
+use crate::reader::{Frame, FrameError, SegmentReader, Step};
 use crate::recovery::cases::Row;
 use crate::recovery::inventory::SegmentFile;
-use crate::recovery::judge::{Place, Sink, later};
-use crate::recovery::judgement::{Finding, FindingKind, SegmentSummary};
+use crate::recovery::report::{Finding, FindingKind, SegmentSummary};
 use crate::recovery::tail::TailImage;
+use crate::recovery::verify::{RecordLocation, Sink, later};
 use crate::storage::{Dir, Storage};
 
 impl<S: Storage> Pass<'_, S> {
@@ -74,7 +74,7 @@ impl<S: Storage> Pass<'_, S> {
             let mut last_seal = false;
             let stop = loop {
                 match reader.next_frame().map_err(failed)? {
-                    Step::Stop(stop) => break stop,
+                    Step::Invalid(stop) => break stop,
                     Step::Frame(frame) => {
                         self.take_frame(&name, &frame, start, sink);
                         crc.update(frame.payload);
@@ -136,7 +136,9 @@ impl<S: Storage> Pass<'_, S> {
                     .into_iter()
                     .nth(index)
                     .flatten()
-                    .filter(|(first, _)| *first == lsn && matches!(stop, Stop::EndOfFile | Stop::NoHeader))
+                    .filter(|(first, _)| {
+                        *first == lsn && matches!(stop, FrameError::EndOfFile | FrameError::NoHeader)
+                    })
                     .map(|(_, name)| name),
                 tail,
             });
@@ -146,7 +148,7 @@ impl<S: Storage> Pass<'_, S> {
 
     pub(super) fn take_frame(&mut self, name: &str, frame: &Frame<'_>, start: Lsn, sink: &mut dyn Sink) {
         let header = &frame.header;
-        let place = Place {
+        let location = RecordLocation {
             file: name,
             offset: frame.offset,
         };
@@ -179,7 +181,7 @@ impl<S: Storage> Pass<'_, S> {
                 self.vouched_time = frame.time;
             }
         }
-        sink.frame(place, header);
+        sink.frame(location, header);
         for (at, raw) in scan::records(frame.payload) {
             let offset = frame.offset + (FRAME_HEADER_BYTES + at) as u64;
             let here = |row: Row, message: String| {
@@ -208,7 +210,7 @@ impl<S: Storage> Pass<'_, S> {
                         });
                     }
                     if raw.lsn >= start {
-                        sink.record(Place { file: name, offset }, &raw, &record);
+                        sink.record(RecordLocation { file: name, offset }, &raw, &record);
                     }
                 }
                 Err(BodyError::UnknownOpcode(opcode)) => {

@@ -13,18 +13,18 @@ use idem_protocol::{Epoch, HistoryEntry, Lsn, UnixMs};
 
 use super::cases::{Evidence, Row};
 use super::inventory::{self, ControlFound, SegmentFile, Snapshots};
-use super::judge::{JudgeOptions, Sink, later};
-use super::judgement::{
-    Finding, FindingKind, Judgement, LogEnd, SegmentSummary, SnapshotSummary, UnjudgedSegment,
+use super::report::{
+    Finding, FindingKind, LogEnd, LogReport, SegmentSummary, SkippedSegment, SnapshotSummary,
 };
 use super::tail::TailImage;
-use super::until::Until;
-use crate::reader::{SegmentReader, Stop, snapshot};
+use super::target::RecoveryTarget;
+use super::verify::{Sink, VerifyOptions, later};
+use crate::reader::{FrameError, SegmentReader, snapshot};
 use crate::storage::{Dir, Storage};
 
 /// What a reading ends with.
 pub(super) enum Outcome {
-    Judged(Box<Judgement>),
+    Judged(Box<LogReport>),
     /// The log has another record where this snapshot ends: read again without it.
     SnapshotContradicted(Lsn),
 }
@@ -32,8 +32,8 @@ pub(super) enum Outcome {
 /// The state of one reading.
 pub(super) struct Pass<'a, S: Storage> {
     storage: &'a S,
-    options: &'a JudgeOptions,
-    until: Until,
+    options: &'a VerifyOptions,
+    until: RecoveryTarget,
     excluded: &'a [Lsn],
     evidence: Evidence,
     findings: Vec<Finding>,
@@ -41,9 +41,9 @@ pub(super) struct Pass<'a, S: Storage> {
     epochs: Vec<HistoryEntry>,
     records: u64,
     /// Segments wholly below the snapshot.
-    unjudged: Vec<UnjudgedSegment>,
+    unjudged: Vec<SkippedSegment>,
     /// Segments behind the one with L.
-    unread: VecDeque<UnjudgedSegment>,
+    unread: VecDeque<SkippedSegment>,
     /// Of a live directory: each frame above the highest mark so far.
     unvouched: VecDeque<Unvouched>,
     /// Of a live directory: the time of the newest record below it.
@@ -86,14 +86,19 @@ struct Reached<S: Storage> {
     is_newest: bool,
     segment_crc: u32,
     last_seal: bool,
-    stop: Option<Stop>,
+    stop: Option<FrameError>,
     /// The next segment, when the log reads up to its first lsn and its header is lost.
     lost_next: Option<String>,
     tail: Option<TailImage>,
 }
 
 impl<'a, S: Storage> Pass<'a, S> {
-    pub(super) fn new(storage: &'a S, options: &'a JudgeOptions, until: Until, excluded: &'a [Lsn]) -> Self {
+    pub(super) fn new(
+        storage: &'a S,
+        options: &'a VerifyOptions,
+        until: RecoveryTarget,
+        excluded: &'a [Lsn],
+    ) -> Self {
         Pass {
             storage,
             options,
@@ -170,7 +175,7 @@ impl<'a, S: Storage> Pass<'a, S> {
             !starts.is_empty() || !strange_snapshots.is_empty(),
         ) {
             Ok(true) if strange.is_empty() => {
-                return Outcome::Judged(Box::new(self.judgement(Row::New, None, Lsn::ZERO)));
+                return Outcome::Judged(Box::new(self.report(Row::New, None, Lsn::ZERO)));
             }
             Ok(_) => {}
             Err(error) => self.read_failed("the only segment", Dir::Wal, &segments[0].name, &error),
@@ -184,7 +189,7 @@ impl<'a, S: Storage> Pass<'a, S> {
             self.note(Row::G, finding.at(Dir::Wal, &name, 0));
         }
         for name in strange_snapshots {
-            let finding = Finding::new(FindingKind::Beside, "not the name of a snapshot; it is not used");
+            let finding = Finding::new(FindingKind::Warning, "not the name of a snapshot; it is not used");
             self.findings.push(finding.at(Dir::Snap, &name, 0));
         }
         let identity = inventory::identity(&found, &segments);
@@ -200,7 +205,7 @@ impl<'a, S: Storage> Pass<'a, S> {
             sink,
         );
         for finding in std::mem::take(&mut snapshots.findings) {
-            if finding.kind == FindingKind::Beside {
+            if finding.kind == FindingKind::Warning {
                 self.findings.push(finding);
             } else {
                 self.note(Row::H, finding);
@@ -278,38 +283,38 @@ impl<'a, S: Storage> Pass<'a, S> {
         {
             let name = idem_protocol::wal::snapshot_name(stale.start);
             let finding = Finding::new(
-                FindingKind::Beside,
+                FindingKind::Warning,
                 "the log contradicts this snapshot; it would not be used",
             );
             self.findings.push(finding.at(Dir::Snap, &name, 0).lsn(stale.end));
         }
         let row = self.evidence.classify();
-        let mut judgement = self.judgement(row, end, lsn);
-        judgement.control = control;
-        judgement.aside = aside;
-        judgement.snapshot = snapshots.used.map(|used| SnapshotSummary {
+        let mut report = self.report(row, end, lsn);
+        report.control = control;
+        report.aside = aside;
+        report.snapshot = snapshots.used.map(|used| SnapshotSummary {
             name: used.name,
             start: used.header.start_lsn,
             end: used.trailer.end_lsn,
             items: used.items,
             trailer: used.trailer,
         });
-        Outcome::Judged(Box::new(judgement))
+        Outcome::Judged(Box::new(report))
     }
 
-    fn judgement(self, row: Row, end: Option<LogEnd>, end_lsn: Lsn) -> Judgement {
+    fn report(self, row: Row, end: Option<LogEnd>, end_lsn: Lsn) -> LogReport {
         let mut findings = self.findings;
         findings.sort_by_key(|finding| finding.kind != FindingKind::Row(row));
         // A snapshot's time is that of its end. A log that does not reach it is as old as its own last record.
         let base_time = self.base.filter(|(end, _)| *end <= end_lsn).map(|(_, time)| time);
-        Judgement {
+        LogReport {
             verdict: row.into(),
             row,
             live: false,
             end_lsn,
             log_time: later(self.read_time, base_time.unwrap_or_default()),
             records: self.records,
-            unjudged_segments: self.unjudged,
+            skipped_segments: self.unjudged,
             unread_segments: self.unread.into(),
             findings,
             segments: self.segments,

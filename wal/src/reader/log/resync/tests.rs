@@ -4,7 +4,7 @@ use idem_protocol::wal::{SEGMENT_HEADER_BYTES, segment_name};
 
 use super::*;
 use crate::reader::log::LogStep;
-use crate::reader::{Piece, frame_records, salvage};
+use crate::reader::{Salvaged, frame_records, salvage};
 use crate::storage::sim::{SimDisk, SimStorage};
 use crate::storage::{Dir, Storage};
 use crate::testing::{TestLog, see_log};
@@ -43,15 +43,15 @@ fn read(storage: &SimStorage, live: bool) -> Read {
             LogStep::Removed { .. } => panic!("nothing is removed here"),
             LogStep::End { .. } => {}
         }
-        match reader.pass(live).unwrap() {
-            Past::Over => return read,
-            Past::Again => panic!("nobody writes here"),
-            Past::Gap(gap) => read.gaps.push((gap.from, gap.to)),
-            Past::Broken { frame, .. } => {
+        match reader.skip_damage(live).unwrap() {
+            Resync::End => return read,
+            Resync::Retry => panic!("nobody writes here"),
+            Resync::Gap(gap) => read.gaps.push((gap.from, gap.to)),
+            Resync::DamagedFrame { frame, .. } => {
                 for piece in salvage(&frame.header, frame.payload) {
                     match piece {
-                        Piece::Record(_, raw) => read.records.push((raw.lsn, raw.end())),
-                        Piece::Bad(bad) => read.gaps.push((bad.from, bad.to)),
+                        Salvaged::Record(_, raw) => read.records.push((raw.lsn, raw.end())),
+                        Salvaged::Damaged(bad) => read.gaps.push((bad.from, bad.to)),
                     }
                 }
             }
@@ -219,7 +219,7 @@ fn what_cannot_be_read_is_passed_segment_by_segment() {
                 Ok(LogStep::Removed { .. }) => panic!("nothing is removed here"),
                 Ok(LogStep::End { .. }) => break,
                 Err(error) => {
-                    let passed = reader.pass_unreadable(&error).unwrap().unwrap();
+                    let passed = reader.skip_unreadable(&error).unwrap().unwrap();
                     assert!(passed.gap.error.is_some());
                     files.push(passed.gap.file.clone());
                     if passed.gap.from < passed.gap.to {

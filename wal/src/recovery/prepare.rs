@@ -9,8 +9,8 @@ use idem_protocol::control::Control;
 use idem_protocol::wal::padded;
 use idem_protocol::{Lsn, UnixMs};
 
-use super::judgement::{Finding, FindingKind, Judgement, LogEnd};
 use super::open::OpenError;
+use super::report::{Finding, FindingKind, LogEnd, LogReport};
 use super::tail::TailImage;
 use crate::control::{CONTROL_NAME, CONTROL_SPARE, CONTROL_TEMPORARY};
 use crate::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX};
@@ -99,7 +99,7 @@ pub(super) fn obstacles<S: Storage>(storage: &S) -> Vec<Finding> {
             } else {
                 format!("{what}: a start fails, because this name is for a temporary file; move it away")
             };
-            found.push(Finding::new(FindingKind::Beside, message).at(dir, &name, 0));
+            found.push(Finding::new(FindingKind::Warning, message).at(dir, &name, 0));
         }
     }
     found
@@ -232,15 +232,15 @@ pub(crate) fn complete_padding<S: Storage>(storage: &S, end: &LogEnd) -> Result<
 }
 
 /// Syncs everything that the verdict accepted: whatever follows may vouch for it.
-pub(crate) fn sync_accepted<S: Storage>(storage: &S, judgement: &Judgement) -> Result<(), OpenError> {
-    for segment in &judgement.segments {
+pub(crate) fn sync_accepted<S: Storage>(storage: &S, report: &LogReport) -> Result<(), OpenError> {
+    for segment in &report.segments {
         let what = || format!("opening {}", storage.describe(Dir::Wal, &segment.name));
         let file = storage
             .open_write(Dir::Wal, &segment.name)
             .map_err(|error| OpenError::io(what(), error))?;
         sync_file(storage, &file, Dir::Wal, &segment.name)?;
     }
-    if let Some(snapshot) = &judgement.snapshot {
+    if let Some(snapshot) = &report.snapshot {
         // A copied directory may have it in the cache only, and the log before it is gone.
         let what = || format!("opening {}", storage.describe(Dir::Snap, &snapshot.name));
         let file = storage

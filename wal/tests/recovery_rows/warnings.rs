@@ -25,17 +25,17 @@ fn a_damaged_snapshot_falls_back_to_the_other_one() {
         let names = snapshots(&disk);
         assert_eq!(names.len(), 2);
         disk.change(Dir::Snap, &names[1], damage);
-        let judgement = judge_disk(&disk, &mut Read::default());
+        let report = judge_disk(&disk, &mut Read::default());
         assert_eq!(
-            judgement.snapshot.as_ref().map(|used| used.name.clone()),
+            report.snapshot.as_ref().map(|used| used.name.clone()),
             Some(names[0].clone()),
             "{what}"
         );
         assert!(
-            judgement
+            report
                 .findings
                 .iter()
-                .any(|finding| finding.kind == FindingKind::Beside)
+                .any(|finding| finding.kind == FindingKind::Warning)
         );
         expect(&format!("{what} of the newer snapshot"), &disk, &truth, Row::B);
     }
@@ -56,11 +56,8 @@ fn a_snapshot_of_another_history_is_not_used() {
         let crc = crc32fast::hash(&bytes[..length]);
         bytes[length..].copy_from_slice(&crc.to_le_bytes());
     });
-    let judgement = judge_disk(&disk, &mut Read::default());
-    assert_ne!(
-        judgement.snapshot.as_ref().map(|used| used.name.clone()),
-        Some(name)
-    );
+    let report = judge_disk(&disk, &mut Read::default());
+    assert_ne!(report.snapshot.as_ref().map(|used| used.name.clone()), Some(name));
     expect("a contradicted snapshot", &disk, &truth, Row::B);
 }
 
@@ -74,7 +71,7 @@ fn a_newest_segment_that_was_cut_short_is_named() {
             .filter(|finding| finding.message.contains("cut short"));
         short
             .next()
-            .is_some_and(|finding| finding.kind == FindingKind::Beside)
+            .is_some_and(|finding| finding.kind == FindingKind::Warning)
     };
     for clean in [false, true] {
         let (disk, _) = log(clean);
@@ -112,16 +109,16 @@ fn a_gap_below_the_snapshot_is_named() {
     disk.settle();
     disk.kill();
     let gap = |disk: &SimDisk| {
-        let judgement = judge_disk(disk, &mut Read::default());
-        let found = judgement
+        let report = judge_disk(disk, &mut Read::default());
+        let found = report
             .findings
             .iter()
             .any(|finding| finding.message.contains("is missing"));
-        (judgement.row, found)
+        (report.row, found)
     };
     assert!(segments(&disk).len() > 3, "{:?}", segments(&disk));
     assert_eq!(gap(&disk), (Row::B, false));
-    assert!(judge_disk(&disk, &mut Read::default()).unjudged_segments.len() >= 2);
+    assert!(judge_disk(&disk, &mut Read::default()).skipped_segments.len() >= 2);
     disk.remove(Dir::Wal, &segments(&disk)[1]);
     assert_eq!(gap(&disk), (Row::B, true));
 }
@@ -131,12 +128,12 @@ fn one_good_header_copy_is_enough() {
     for copy in [0, 2048] {
         let (disk, truth) = log(false);
         disk.flip(Dir::Wal, &newest(&disk), copy + 60, 1);
-        let judgement = judge_disk(&disk, &mut Read::default());
+        let report = judge_disk(&disk, &mut Read::default());
         assert!(
-            judgement
+            report
                 .findings
                 .iter()
-                .any(|finding| finding.kind == FindingKind::Beside)
+                .any(|finding| finding.kind == FindingKind::Warning)
         );
         expect("one bad header copy", &disk, &truth, Row::B);
     }

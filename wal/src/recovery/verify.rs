@@ -4,15 +4,15 @@ use idem_protocol::wal::{FrameHeader, RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
 
 use super::cases::Row;
-use super::judgement::{Finding, FindingKind, Judgement};
-use super::pass::{Outcome, Pass};
-use super::repair;
-use super::until::Until;
+use super::prepare;
+use super::report::{Finding, FindingKind, LogReport};
+use super::scan::{Outcome, Pass};
+use super::target::RecoveryTarget;
 use crate::storage::{Dir, Storage};
 
 /// How to judge.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct JudgeOptions {
+pub struct VerifyOptions {
     /// Keep what [`open`](super::open) has to write again. Costs memory for the unwitnessed end of the log.
     pub retain_tail: bool,
     /// Read every snapshot to its end, also those that are not needed.
@@ -23,7 +23,7 @@ pub struct JudgeOptions {
 
 /// Where a record or a frame lies.
 #[derive(Clone, Copy, Debug)]
-pub struct Place<'a> {
+pub struct RecordLocation<'a> {
     /// Name of the segment.
     pub file: &'a str,
     /// Offset in it.
@@ -37,21 +37,21 @@ pub trait Sink {
     /// An item of the snapshot that reading begins with.
     fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &Record<'_>);
     /// A record at or above the snapshot's start.
-    fn record(&mut self, at: Place<'_>, raw: &RawRecord<'_>, record: &Record<'_>);
+    fn record(&mut self, at: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>);
     /// A valid frame of a judged segment, before its records.
-    fn frame(&mut self, at: Place<'_>, header: &FrameHeader) {
+    fn frame(&mut self, at: RecordLocation<'_>, header: &FrameHeader) {
         let _ = (at, header);
     }
 }
 
 /// Takes nothing: for those who want only the verdict.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Ignore;
+pub struct NullSink;
 
-impl Sink for Ignore {
+impl Sink for NullSink {
     fn reset(&mut self) {}
     fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &Record<'_>) {}
-    fn record(&mut self, _: Place<'_>, _: &RawRecord<'_>, _: &Record<'_>) {}
+    fn record(&mut self, _: RecordLocation<'_>, _: &RawRecord<'_>, _: &Record<'_>) {}
 }
 
 /// A file of this name stands in the data directory while `walctl restore` makes it.
@@ -79,51 +79,49 @@ const LIVE_ATTEMPTS: usize = 5;
 ///
 /// Reads only, through `storage`. Memory is bounded by the largest frame, and with `retain_tail` by the end of the newest
 /// segment that no witness vouches for.
-pub fn judge<S: Storage>(storage: &S, options: &JudgeOptions, sink: &mut dyn Sink) -> Judgement {
-    judge_until(storage, options, Until::End, sink)
+pub fn verify_log<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut dyn Sink) -> LogReport {
+    verify_log_until(storage, options, RecoveryTarget::End, sink)
 }
 
-/// As [`judge`], for an earlier state: reading begins with the newest valid snapshot that ends within `until`, or at lsn 0.
+/// As [`verify_log`], for an earlier state: reading begins with the newest valid snapshot that ends within `until`, or at lsn 0.
 /// A snapshot is no state before its end, so a newer one cannot be gone back from; it is read and stays a witness.
 ///
 /// The verdict is on all that is read, from that start to the end of the log, and the sink gets all of it: what is beyond
 /// `until` is the sink's to leave out. `HOLE` may only mean that the log does not reach back far enough for this state.
-pub fn judge_until<S: Storage>(
+pub fn verify_log_until<S: Storage>(
     storage: &S,
-    options: &JudgeOptions,
-    until: Until,
+    options: &VerifyOptions,
+    until: RecoveryTarget,
     sink: &mut dyn Sink,
-) -> Judgement {
+) -> LogReport {
     let attempts = if options.live { LIVE_ATTEMPTS } else { 1 };
-    let mut judgement = judge_once(storage, options, until, sink);
+    let mut report = judge_once(storage, options, until, sink);
     for _ in 1..attempts {
         // Files go and grow while a live directory is read in pieces; what is really damaged is so the next time too.
-        if !judgement.row.refuses() {
+        if !report.row.refuses() {
             break;
         }
         sink.reset();
-        judgement = judge_once(storage, options, until, sink);
+        report = judge_once(storage, options, until, sink);
     }
-    if options.live && !judgement.row.refuses() && judgement.row != Row::New {
-        vouch(&mut judgement);
+    if options.live && !report.row.refuses() && report.row != Row::New {
+        vouch(&mut report);
     }
-    judgement.findings.extend(repair::obstacles(storage));
+    report.findings.extend(prepare::obstacles(storage));
     for (row, message) in half_done(storage) {
-        if judgement.row.refuses() {
+        if report.row.refuses() {
             // Nothing starts anyway; that somebody was in the middle of it may be why.
             if row == Row::G {
-                judgement
-                    .findings
-                    .push(Finding::new(FindingKind::Beside, message));
+                report.findings.push(Finding::new(FindingKind::Warning, message));
             }
             continue;
         }
         let finding = Finding::new(FindingKind::Row(row), message);
-        judgement.findings.insert(0, finding);
-        judgement.row = row;
-        judgement.verdict = row.into();
+        report.findings.insert(0, finding);
+        report.row = row;
+        report.verdict = row.into();
     }
-    judgement
+    report
 }
 
 /// What the marks say that are there; or that it is not known which are.
@@ -139,34 +137,34 @@ fn half_done<S: Storage>(storage: &S) -> Vec<(Row, String)> {
 }
 
 /// Takes back what a live directory's verdict cannot know: only what a sync had covered is vouched for.
-fn vouch(judgement: &mut Judgement) {
-    let witnessed = judgement.end.as_ref().map_or(Lsn::ZERO, |end| end.witnessed);
-    let unvouched = judgement.end.as_ref().map_or(0, |end| end.unvouched_records);
-    judgement.live = true;
-    judgement.records -= unvouched;
-    judgement.end_lsn = witnessed.min(judgement.end_lsn);
-    let vouched = judgement.end.as_ref().map(|end| end.vouched_time);
-    let snapshot = judgement.snapshot.as_ref().map(|used| used.trailer.log_time);
-    judgement.log_time = vouched.max(snapshot).unwrap_or_default();
-    judgement.row = Row::B;
-    judgement.verdict = Row::B.into();
-    judgement
+fn vouch(report: &mut LogReport) {
+    let known_durable_lsn = report.end.as_ref().map_or(Lsn::ZERO, |end| end.known_durable_lsn);
+    let unvouched = report.end.as_ref().map_or(0, |end| end.unvouched_records);
+    report.live = true;
+    report.records -= unvouched;
+    report.end_lsn = known_durable_lsn.min(report.end_lsn);
+    let vouched = report.end.as_ref().map(|end| end.vouched_time);
+    let snapshot = report.snapshot.as_ref().map(|used| used.trailer.log_time);
+    report.log_time = vouched.max(snapshot).unwrap_or_default();
+    report.row = Row::B;
+    report.verdict = Row::B.into();
+    report
         .findings
-        .retain(|finding| finding.kind == FindingKind::Beside);
+        .retain(|finding| finding.kind == FindingKind::Warning);
 }
 
 fn judge_once<S: Storage>(
     storage: &S,
-    options: &JudgeOptions,
-    until: Until,
+    options: &VerifyOptions,
+    until: RecoveryTarget,
     sink: &mut dyn Sink,
-) -> Judgement {
+) -> LogReport {
     // A snapshot that the log contradicts is found out only when the log has been read up to its end. There are at most
     // as many rounds as snapshots.
     let mut excluded: Vec<Lsn> = Vec::new();
     loop {
         match Pass::new(storage, options, until, &excluded).run(sink) {
-            Outcome::Judged(judgement) => return *judgement,
+            Outcome::Judged(report) => return *report,
             Outcome::SnapshotContradicted(start) => {
                 assert!(
                     !excluded.contains(&start),

@@ -5,12 +5,12 @@ use idem_protocol::control::Control;
 use idem_protocol::wal::FRAME_HEADER_BYTES;
 
 use super::{Pass, Reached};
-use crate::reader::{SegmentReader, Stop};
+use crate::reader::{FrameError, SegmentReader};
 use crate::recovery::cases::{CleanMark, Row};
+use crate::recovery::evidence::{self, After};
 use crate::recovery::inventory::{CONTROL_NAME, Snapshots};
-use crate::recovery::judgement::{CUT_SHORT, Finding, FindingKind, LogEnd};
+use crate::recovery::report::{CUT_SHORT, Finding, FindingKind, LogEnd};
 use crate::recovery::tail::TailImage;
-use crate::recovery::witness::{self, After};
 use crate::storage::{Dir, Storage};
 
 impl<S: Storage> Pass<'_, S> {
@@ -21,8 +21,8 @@ impl<S: Storage> Pass<'_, S> {
         let Some(reader) = &reached.reader else { return };
         let left = reader.file_bytes().saturating_sub(reached.offset);
         let no_room = !reached.last_seal && left < FRAME_HEADER_BYTES as u64;
-        if no_room || matches!(reached.stop, Some(Stop::PayloadOutsideFile(_))) {
-            let finding = Finding::new(FindingKind::Beside, CUT_SHORT);
+        if no_room || matches!(reached.stop, Some(FrameError::PayloadOutsideFile(_))) {
+            let finding = Finding::new(FindingKind::Warning, CUT_SHORT);
             self.findings.push(
                 finding
                     .at(Dir::Wal, &reached.segment.name, reader.file_bytes())
@@ -52,7 +52,7 @@ impl<S: Storage> Pass<'_, S> {
                 format!("the log ends here, though a later segment exists: {what}"),
             );
         }
-        if let Some(Stop::LsnGap(header)) = reached.stop {
+        if let Some(FrameError::LsnGap(header)) = reached.stop {
             self.evidence.impossible = true;
             let message = format!("a frame of lsn {} where {} belongs", header.lsn, reached.lsn);
             self.reason_at(&reached, Row::J, message);
@@ -60,7 +60,7 @@ impl<S: Storage> Pass<'_, S> {
         let mut tail = reached.tail.take();
         let mut promises: Vec<(Lsn, String)> = Vec::new();
         if let Some(reader) = reached.reader.as_mut() {
-            match witness::search(reader, tail.as_mut()) {
+            match evidence::search(reader, tail.as_mut()) {
                 Ok(after) => promises.extend(self.take_after(&reached, after)),
                 Err(error) => {
                     self.read_failed("the rest of a segment", Dir::Wal, &reached.segment.name, &error)
@@ -80,28 +80,32 @@ impl<S: Storage> Pass<'_, S> {
             }));
             promises.extend(self.take_clean_mark(control.clean_end, reached.lsn));
         }
-        let highest = promises.into_iter().max_by_key(|(promised, _)| *promised);
-        if let Some((promised, witness)) = &highest
-            && *promised > reached.lsn
+        let highest = promises
+            .into_iter()
+            .max_by_key(|(known_durable_lsn, _)| *known_durable_lsn);
+        if let Some((known_durable_lsn, witness)) = &highest
+            && *known_durable_lsn > reached.lsn
         {
-            self.evidence.promised_more = true;
+            self.evidence.durable_beyond_end = true;
             let lost = reached.lost_next.as_deref();
             let what = lost.map_or_else(
                 || describe(&reached.stop),
                 |_| "the header of the next segment is damaged".to_owned(),
             );
             let message = format!(
-                "the log ends at {} ({what}), and {witness} promises {promised}",
+                "the log ends at {} ({what}), and {witness} promises {known_durable_lsn}",
                 reached.lsn
             );
             let reason = self.reason_at(&reached, Row::F, message);
-            reason.promised = Some(*promised);
+            reason.known_durable_lsn = Some(*known_durable_lsn);
             if let Some(lost) = lost {
                 *reason = reason.clone().at(Dir::Wal, lost, 0);
             }
         }
-        let witnessed = highest.map_or(self.mark, |(promised, _)| self.mark.max(promised));
-        self.log_end(reached, tail, witnessed)
+        let known_durable_lsn = highest.map_or(self.mark, |(known_durable_lsn, _)| {
+            self.mark.max(known_durable_lsn)
+        });
+        self.log_end(reached, tail, known_durable_lsn)
     }
 
     /// A reason that speaks of L.
@@ -131,7 +135,7 @@ impl<S: Storage> Pass<'_, S> {
                     "{what}; later frames stand intact, the first at offset {}",
                     first.offset
                 );
-                self.reason_at(reached, Row::D, message).promised = Some(first.header.synced);
+                self.reason_at(reached, Row::D, message).known_durable_lsn = Some(first.header.synced);
             }
             None if after.junk => {
                 for row in [Row::C, Row::E] {
@@ -141,10 +145,10 @@ impl<S: Storage> Pass<'_, S> {
             None => {}
         }
         after.highest.map(|highest| {
-            let place = Dir::Wal.join(&reached.segment.name);
+            let location = Dir::Wal.join(&reached.segment.name);
             (
                 highest.header.synced,
-                format!("the frame at {place}+{}", highest.offset),
+                format!("the frame at {location}+{}", highest.offset),
             )
         })
     }
@@ -167,13 +171,20 @@ impl<S: Storage> Pass<'_, S> {
     }
 
     /// L, and what a writer needs to go on there.
-    fn log_end(&self, reached: Reached<S>, mut tail: Option<TailImage>, witnessed: Lsn) -> Option<LogEnd> {
+    fn log_end(
+        &self,
+        reached: Reached<S>,
+        mut tail: Option<TailImage>,
+        known_durable_lsn: Lsn,
+    ) -> Option<LogEnd> {
         let header = reached.segment.header()?;
         if let Some(tail) = tail.as_mut() {
-            tail.drop_below(witnessed);
+            tail.drop_below(known_durable_lsn);
         }
         // The witnesses beside the log may vouch for more than its last mark.
-        let vouched = self.unvouched.partition_point(|frame| frame.end <= witnessed);
+        let vouched = self
+            .unvouched
+            .partition_point(|frame| frame.end <= known_durable_lsn);
         let vouched_time = match vouched.checked_sub(1) {
             Some(last) => self.unvouched[last].time,
             None => self.vouched_time,
@@ -191,29 +202,29 @@ impl<S: Storage> Pass<'_, S> {
             epoch: self.epoch,
             unvouched_records: unvouched.map(|frame| frame.records).sum(),
             vouched_time,
-            witnessed,
+            known_durable_lsn,
             tail,
         })
     }
 }
 
 /// What is at L instead of a frame, in words.
-fn describe(stop: &Option<Stop>) -> String {
+fn describe(stop: &Option<FrameError>) -> String {
     match stop {
         None => "no header".to_owned(),
-        Some(Stop::EndOfFile) => "the file ends".to_owned(),
-        Some(Stop::NoHeader) => "no frame header".to_owned(),
-        Some(Stop::PayloadOutsideFile(header)) => {
+        Some(FrameError::EndOfFile) => "the file ends".to_owned(),
+        Some(FrameError::NoHeader) => "no frame header".to_owned(),
+        Some(FrameError::PayloadOutsideFile(header)) => {
             format!("a frame of {} bytes reaches past the file", header.payload_bytes)
         }
-        Some(Stop::LsnGap(header)) => format!("a frame of lsn {}", header.lsn),
-        Some(Stop::Payload(_, error)) => format!("a frame with a bad record: {error}"),
+        Some(FrameError::LsnGap(header)) => format!("a frame of lsn {}", header.lsn),
+        Some(FrameError::Payload(_, error)) => format!("a frame with a bad record: {error}"),
     }
 }
 
 /// The two checksums of a bad record, for the finding that speaks of it.
-fn with_crcs(finding: &mut Finding, stop: &Option<Stop>) {
-    if let Some((expected, found)) = stop.as_ref().and_then(Stop::crcs) {
+fn with_crcs(finding: &mut Finding, stop: &Option<FrameError>) {
+    if let Some((expected, found)) = stop.as_ref().and_then(FrameError::crcs) {
         finding.expected_crc = Some(expected);
         finding.found_crc = Some(found);
     }

@@ -5,7 +5,7 @@ use idem_protocol::{Lsn, UnixMs};
 
 /// A limit in the stream of records. Neither lsns nor times ever go back, so what is within it is always a beginning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Until {
+pub enum RecoveryTarget {
     /// The end of the log.
     #[default]
     End,
@@ -15,19 +15,19 @@ pub enum Until {
     Time(UnixMs),
 }
 
-impl Until {
+impl RecoveryTarget {
     /// Whether what ends at `end`, and whose newest record is of `time`, is within the limit.
-    pub fn holds(self, end: Lsn, time: UnixMs) -> bool {
+    pub fn includes(self, end: Lsn, time: UnixMs) -> bool {
         match self {
-            Until::End => true,
-            Until::Lsn(limit) => end <= limit,
-            Until::Time(limit) => time <= limit,
+            RecoveryTarget::End => true,
+            RecoveryTarget::Lsn(limit) => end <= limit,
+            RecoveryTarget::Time(limit) => time <= limit,
         }
     }
 
     /// Whether a record is within the limit, whole.
-    pub fn takes(self, raw: &RawRecord<'_>) -> bool {
-        self.holds(raw.end(), raw.time)
+    pub fn includes_record(self, raw: &RawRecord<'_>) -> bool {
+        self.includes(raw.end(), raw.time)
     }
 }
 
@@ -37,15 +37,22 @@ mod tests {
 
     #[test]
     fn a_limit_is_an_end_position_or_a_time_that_still_belongs_to_it() {
-        let (lsn, time) = (|n| Until::Lsn(Lsn::new(n)), |n| Until::Time(UnixMs::new(n)));
+        let (lsn, time) = (
+            |n| RecoveryTarget::Lsn(Lsn::new(n)),
+            |n| RecoveryTarget::Time(UnixMs::new(n)),
+        );
         for (until, expected) in [
-            (Until::End, true),
+            (RecoveryTarget::End, true),
             (lsn(99), false),
             (lsn(100), true),
             (time(6), false),
             (time(7), true),
         ] {
-            assert_eq!(until.holds(Lsn::new(100), UnixMs::new(7)), expected, "{until:?}");
+            assert_eq!(
+                until.includes(Lsn::new(100), UnixMs::new(7)),
+                expected,
+                "{until:?}"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The answer of [`judge`](super::judge): the row, where the log ends, and everything that a person or [`open`](super::open)
+//! The answer of [`verify_log`](super::verify_log): the row, where the log ends, and everything that a person or [`open`](super::open)
 //! needs to know about it.
 
 use idem_protocol::control::Control;
@@ -80,7 +80,7 @@ pub enum FindingKind {
     /// A reason for this row, whether or not it became the verdict.
     Row(Row),
     /// Worth knowing, beside any verdict: a damaged second snapshot, one bad header copy, leftovers.
-    Beside,
+    Warning,
 }
 
 /// What is found beside the verdict on a newest segment whose end is gone.
@@ -89,7 +89,7 @@ pub(super) const CUT_SHORT: &str = "the newest segment ends where it cannot: it 
 
 /// A file and a place in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct Location {
     /// The directory.
     pub dir: Dir,
     /// The file's name; empty for the directory itself.
@@ -106,11 +106,11 @@ pub struct Finding {
     /// In words.
     pub message: String,
     /// Where.
-    pub place: Option<Found>,
+    pub location: Option<Location>,
     /// The position in the log.
     pub lsn: Option<Lsn>,
     /// A position that was promised.
-    pub promised: Option<Lsn>,
+    pub known_durable_lsn: Option<Lsn>,
     /// The checksum that should be there.
     pub expected_crc: Option<u32>,
     /// The checksum of what is there.
@@ -122,16 +122,16 @@ impl Finding {
         Finding {
             kind,
             message: message.into(),
-            place: None,
+            location: None,
             lsn: None,
-            promised: None,
+            known_durable_lsn: None,
             expected_crc: None,
             found_crc: None,
         }
     }
 
     pub(crate) fn at(mut self, dir: Dir, name: &str, offset: u64) -> Self {
-        self.place = Some(Found {
+        self.location = Some(Location {
             dir,
             name: name.to_owned(),
             offset,
@@ -175,7 +175,7 @@ pub struct SegmentSummary {
 /// A segment that was not read: it lies wholly below the snapshot that reading began with, or behind a place where reading
 /// stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnjudgedSegment {
+pub struct SkippedSegment {
     /// Its name.
     pub name: String,
     /// Its first lsn, by its name.
@@ -223,7 +223,7 @@ pub struct LogEnd {
     /// The epoch of the last EpochStart below L.
     pub epoch: Epoch,
     /// The highest promise of any witness, the marks of valid frames included.
-    pub witnessed: Lsn,
+    pub known_durable_lsn: Lsn,
     /// Of a live directory: records that no promise covers yet.
     pub(crate) unvouched_records: u64,
     /// Of a live directory: the time of the newest record that one covers.
@@ -234,7 +234,7 @@ pub struct LogEnd {
 
 /// The verdict with all that belongs to it.
 #[derive(Clone, Debug)]
-pub struct Judgement {
+pub struct LogReport {
     /// In a word.
     pub verdict: Verdict,
     /// The row.
@@ -248,10 +248,10 @@ pub struct Judgement {
     /// Records in valid frames of judged segments.
     pub records: u64,
     /// Segments that lie wholly below the snapshot, oldest first.
-    pub unjudged_segments: Vec<UnjudgedSegment>,
+    pub skipped_segments: Vec<SkippedSegment>,
     /// Segments that a start would have to read and that the reading did not reach, oldest first: those behind L, and the
     /// one that L is in when it cannot be read at all.
-    pub unread_segments: Vec<UnjudgedSegment>,
+    pub unread_segments: Vec<SkippedSegment>,
     /// Everything that was found, reasons of the row first.
     pub findings: Vec<Finding>,
     /// The judged segments.
@@ -268,9 +268,9 @@ pub struct Judgement {
     pub(crate) aside: Option<String>,
 }
 
-impl Judgement {
+impl LogReport {
     /// Whether the newest segment lost its end: how far the log went, nobody knows then.
-    pub fn is_cut_short(&self) -> bool {
+    pub fn is_truncated(&self) -> bool {
         self.findings.iter().any(|finding| finding.message == CUT_SHORT)
     }
 

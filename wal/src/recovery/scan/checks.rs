@@ -9,7 +9,7 @@ use super::{Pass, SnapshotEnd};
 use crate::reader::Snapshot;
 use crate::recovery::cases::Row;
 use crate::recovery::inventory::{self, CONTROL_NAME, ControlFound, SegmentFile, Snapshots};
-use crate::recovery::judgement::{Finding, FindingKind, UnjudgedSegment};
+use crate::recovery::report::{Finding, FindingKind, SkippedSegment};
 use crate::storage::{Dir, Storage};
 
 impl<S: Storage> Pass<'_, S> {
@@ -67,9 +67,9 @@ impl<S: Storage> Pass<'_, S> {
                         let finding = Finding::new(FindingKind::Row(Row::H), message);
                         self.note(Row::H, finding.at(Dir::Wal, &segment.name, 0));
                     }
-                    if page.is_half() {
+                    if page.has_bad_copy() {
                         let finding = Finding::new(
-                            FindingKind::Beside,
+                            FindingKind::Warning,
                             "only one copy of the segment's header is good",
                         );
                         self.findings.push(finding.at(Dir::Wal, &segment.name, 0));
@@ -95,7 +95,7 @@ impl<S: Storage> Pass<'_, S> {
         let zero = inventory::is_zero_from(self.storage, &name, SEGMENT_HEADER_BYTES as u64);
         if zero.map_err(|error| (name.clone(), error))? {
             let finding = Finding::new(
-                FindingKind::Beside,
+                FindingKind::Warning,
                 "the newest segment was being made; it holds nothing",
             );
             self.findings.push(finding.at(Dir::Wal, &name, 0));
@@ -212,7 +212,7 @@ impl<S: Storage> Pass<'_, S> {
                      would need it",
                     before.name
                 );
-                let finding = Finding::new(FindingKind::Beside, message);
+                let finding = Finding::new(FindingKind::Warning, message);
                 self.findings
                     .push(finding.at(Dir::Wal, &segment.name, 0).lsn(segment.first));
             }
@@ -249,11 +249,11 @@ impl<S: Storage> Pass<'_, S> {
 }
 
 /// Segments as they are known without reading their frames.
-pub(super) fn unread(segments: &[SegmentFile]) -> impl Iterator<Item = UnjudgedSegment> {
+pub(super) fn unread(segments: &[SegmentFile]) -> impl Iterator<Item = SkippedSegment> {
     segments.iter().enumerate().map(|(index, segment)| {
         let next = segments.get(index + 1).and_then(SegmentFile::header);
         let named = next.and_then(|header| header.predecessor);
-        UnjudgedSegment {
+        SkippedSegment {
             name: segment.name.clone(),
             first: segment.first,
             sealed: named
