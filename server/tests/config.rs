@@ -266,7 +266,7 @@ fn refused_contradictions() {
 
 #[test]
 fn options_of_later_versions_are_refused_in_words() {
-    for (name, _) in config::absent::ABSENT {
+    for (name, _) in config::unsupported::UNSUPPORTED {
         check_refused(
             None,
             &[&format!("--{name}"), "1"],
@@ -341,7 +341,7 @@ fn help_shows_every_option_with_its_default() {
             row.name
         );
     }
-    for (name, _) in config::absent::ABSENT {
+    for (name, _) in config::unsupported::UNSUPPORTED {
         assert!(!help.contains(&format!("--{name} ")), "{name} is offered");
     }
 }

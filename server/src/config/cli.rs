@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use clap::{Arg, ArgAction, Command, value_parser};
 
 use super::ConfigError;
-use super::absent::ABSENT;
+use super::unsupported::UNSUPPORTED;
 use super::options::Options;
 use super::table::{Kind, OPTIONS};
-use super::words::{Offering, words};
+use super::choices::{SuggestChoices, choices};
 
 /// What can be generated with `--generate`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum Generate {
     Man,
 }
 
-/// The words of `--generate`, as they are typed.
+/// The choices of `--generate`, as they are typed.
 const GENERATE: &[(&str, Generate)] = &[
     (
         "completions-bash",
@@ -62,7 +62,7 @@ pub fn command() -> Command {
         let mut arg = Arg::new(row.name)
             .long(row.name)
             .value_name(row.value)
-            .value_parser(Offering(words(row)))
+            .value_parser(SuggestChoices(choices(row)))
             .allow_negative_numbers(true)
             .help(format!("{} [default: {}]", row.help, row.default));
         if row.kind == Kind::Switch {
@@ -73,7 +73,7 @@ pub fn command() -> Command {
         }
         command = command.arg(arg);
     }
-    for (name, _) in ABSENT {
+    for (name, _) in UNSUPPORTED {
         // Known to the parser only to be refused with a sentence that says why; `num_args` takes whatever follows.
         command = command.arg(
             Arg::new(*name)
@@ -119,7 +119,7 @@ impl Flags {
     /// where it is to be printed.
     ///
     /// # Errors
-    /// Unknown flags and missing values, in clap's words.
+    /// Unknown flags and missing values, in clap's choices.
     pub fn parse<I, T>(arguments: I) -> Result<Flags, clap::Error>
     where
         I: IntoIterator<Item = T>,
@@ -149,7 +149,7 @@ impl Flags {
     /// # Errors
     /// A value that is none, or an option that this version does not have.
     pub fn apply(&self, options: &mut Options) -> Result<(), ConfigError> {
-        for (name, feature) in ABSENT {
+        for (name, feature) in UNSUPPORTED {
             if self.matches.contains_id(name) {
                 return Err(ConfigError::new(format!(
                     "--{name}: this version does not have {feature}; remove the option"

@@ -15,7 +15,7 @@ use rustix::fs::{Mode, OFlags, open};
 use toml_edit::{Document, Item, Value};
 
 use super::ConfigError;
-use super::absent::absent;
+use super::unsupported::missing_feature;
 use super::options::Options;
 use super::table::option;
 
@@ -74,7 +74,7 @@ pub fn apply_text(name: &str, text: &str, options: &mut Options) -> Result<(), C
             .and_then(toml_edit::Key::span)
             .map_or(1, |span| line_of(text, span.start));
         let here = |what: String| ConfigError::new(format!("{name}:{line}: {key}: {what}"));
-        if let Some(feature) = absent(key) {
+        if let Some(feature) = missing_feature(key) {
             return Err(here(format!(
                 "this version does not have {feature}; remove the option"
             )));

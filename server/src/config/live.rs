@@ -19,7 +19,7 @@ use std::rc::Rc;
 use idem_engine::{Changes, Deed};
 use idem_protocol::command::errors::Text;
 
-use super::absent::absent;
+use super::unsupported::missing_feature;
 use super::options::Options;
 use super::rewrite::rewrite;
 use super::settings::{fact, settings};
@@ -135,7 +135,7 @@ impl Configuration {
                 if is.as_bytes() != *value {
                     return Err(failed(&typed, "can't set immutable config"));
                 }
-            } else if let Some(feature) = absent(&lower) {
+            } else if let Some(feature) = missing_feature(&lower) {
                 return Err(failed(&typed, &format!("this version does not have {feature}")));
             } else {
                 return Err(

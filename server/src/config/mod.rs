@@ -5,7 +5,7 @@
 //! Nothing here looks at the machine (no directory, no socket), but for [`rewrite`]: a configuration can be judged without
 //! being run.
 
-pub mod absent;
+pub mod unsupported;
 pub mod cli;
 pub mod file;
 pub mod live;
@@ -15,7 +15,7 @@ pub mod settings;
 pub mod size;
 pub mod table;
 mod values;
-pub mod words;
+pub mod choices;
 
 use std::fmt;
 
@@ -25,7 +25,7 @@ pub use options::{DebugAccess, FsyncPolicy, LogFormat, LogLevel, Options};
 pub use settings::settings;
 
 use idem_engine::EvictionPolicy;
-use size::spell_size;
+use size::format_size;
 
 /// A configuration that cannot be started with: one sentence that names the option. Exit code 2.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -144,5 +144,5 @@ pub fn warnings(options: &Options) -> Vec<String> {
 const MAXMEMORY_LEAST_USEFUL: u64 = 64 << 10;
 
 fn spell(bytes: usize) -> String {
-    u64::try_from(bytes).map_or_else(|_| bytes.to_string(), spell_size)
+    u64::try_from(bytes).map_or_else(|_| bytes.to_string(), format_size)
 }

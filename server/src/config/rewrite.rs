@@ -25,7 +25,7 @@ use toml_edit::{Document, Item, Value};
 use super::ConfigError;
 use super::file::{apply_text, irregular, read};
 use super::options::Options;
-use super::size::{parse_size, spell_size};
+use super::size::{parse_size, format_size};
 use super::table::{Kind, OptionRow};
 
 /// Stands above what came to the end of a file.
@@ -121,7 +121,7 @@ fn spell(kind: Kind, value: &str) -> String {
         Kind::Number => value.to_owned(),
         Kind::Switch => (value == "yes").to_string(),
         Kind::Size => {
-            let spelled = parse_size(value).map_or_else(|_| value.to_owned(), spell_size);
+            let spelled = parse_size(value).map_or_else(|_| value.to_owned(), format_size);
             let plain = spelled.bytes().all(|byte| byte.is_ascii_digit());
             if plain { spelled } else { quoted(&spelled) }
         }

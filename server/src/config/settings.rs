@@ -7,7 +7,7 @@ use super::options::Options;
 use super::table::OPTIONS;
 
 /// Names of Redis's options whose value is a fact about this server.
-const FACTS: [(&str, &str); 2] = [
+const FIXED: [(&str, &str); 2] = [
     // There is a log, always.
     ("appendonly", "yes"),
     // Snapshots are made by the size of the log, never by the number of changes in a time.
@@ -16,7 +16,7 @@ const FACTS: [(&str, &str); 2] = [
 
 /// The name and the value of such a fact.
 pub fn fact(name: &str) -> Option<(&'static str, &'static str)> {
-    FACTS.into_iter().find(|(known, _)| *known == name)
+    FIXED.into_iter().find(|(known, _)| *known == name)
 }
 
 /// Names and values, by name.
@@ -24,7 +24,7 @@ pub fn settings(options: &Options) -> Vec<(&'static str, String)> {
     let mut all: Vec<(&'static str, String)> = OPTIONS
         .iter()
         .map(|row| (row.name, (row.get)(options)))
-        .chain(FACTS.map(|(name, value)| (name, value.to_owned())))
+        .chain(FIXED.map(|(name, value)| (name, value.to_owned())))
         .collect();
     // Redis answers absolute paths: who asks for the directory wants to find it.
     if let Ok(dir) = std::path::absolute(&options.dir)

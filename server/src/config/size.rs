@@ -36,7 +36,7 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 }
 
 /// The shortest spelling of a size that [`parse_size`] reads back to the same number.
-pub fn spell_size(bytes: u64) -> String {
+pub fn format_size(bytes: u64) -> String {
     for (unit, shift) in [("gb", 30), ("mb", 20), ("kb", 10)] {
         if bytes != 0 && bytes.is_multiple_of(1 << shift) {
             return format!("{}{unit}", bytes >> shift);
@@ -47,7 +47,7 @@ pub fn spell_size(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{parse_size, spell_size};
+    use super::{parse_size, format_size};
 
     fn check(text: &str, expected: Option<u64>) {
         assert_eq!(parse_size(text).ok(), expected, "{text:?}");
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn a_size_is_spelled_as_it_is_read() {
         for bytes in [0, 1, 1023, 1024, 1 << 20, (1 << 20) + 1, 64 << 20, 3 << 30] {
-            assert_eq!(parse_size(&spell_size(bytes)), Ok(bytes));
+            assert_eq!(parse_size(&format_size(bytes)), Ok(bytes));
         }
     }
 }

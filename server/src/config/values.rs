@@ -3,18 +3,18 @@
 //! Each setter leaves its target alone when the text is no value, and answers a sentence without the option's name.
 
 use super::options::{DebugAccess, FsyncPolicy, LogFormat, LogLevel};
-use super::size::{parse_size, spell_size};
+use super::size::{parse_size, format_size};
 
-/// The values of an option that is one of a few words, as they are typed.
-pub(super) type Words<T> = &'static [(&'static str, T)];
+/// The values of an option that is one of a few choices, as they are typed.
+pub(super) type Choices<T> = &'static [(&'static str, T)];
 
-pub(super) const FSYNC_POLICIES: Words<FsyncPolicy> = &[
+pub(super) const FSYNC_POLICIES: Choices<FsyncPolicy> = &[
     ("always", FsyncPolicy::Always),
     ("everysec", FsyncPolicy::Everysec),
     ("no", FsyncPolicy::No),
 ];
 
-pub(super) const LOG_LEVELS: Words<LogLevel> = &[
+pub(super) const LOG_LEVELS: Choices<LogLevel> = &[
     ("error", LogLevel::Error),
     ("warn", LogLevel::Warn),
     ("info", LogLevel::Info),
@@ -22,9 +22,9 @@ pub(super) const LOG_LEVELS: Words<LogLevel> = &[
     ("trace", LogLevel::Trace),
 ];
 
-pub(super) const LOG_FORMATS: Words<LogFormat> = &[("text", LogFormat::Text), ("json", LogFormat::Json)];
+pub(super) const LOG_FORMATS: Choices<LogFormat> = &[("text", LogFormat::Text), ("json", LogFormat::Json)];
 
-pub(super) const DEBUG_ACCESSES: Words<DebugAccess> = &[
+pub(super) const DEBUG_ACCESSES: Choices<DebugAccess> = &[
     ("no", DebugAccess::No),
     ("local", DebugAccess::Local),
     ("yes", DebugAccess::Yes),
@@ -55,32 +55,32 @@ pub(super) fn set_size<T: TryFrom<u64>>(
     if bytes < least || bytes > most {
         return Err(format!(
             "`{text}` is not between {} and {}",
-            spell_size(least),
-            spell_size(most)
+            format_size(least),
+            format_size(most)
         ));
     }
     *target = T::try_from(bytes).map_err(|_| format!("`{text}` is too large for this machine"))?;
     Ok(())
 }
 
-pub(super) fn set_word<T: Copy>(target: &mut T, text: &str, words: Words<T>) -> Result<(), String> {
-    let found = words.iter().find(|(word, _)| *word == text);
+pub(super) fn set_choice<T: Copy>(target: &mut T, text: &str, choices: Choices<T>) -> Result<(), String> {
+    let found = choices.iter().find(|(word, _)| *word == text);
     let (_, value) = found.ok_or_else(|| {
-        let all: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
+        let all: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
         format!("`{text}` is none of {}", all.join(", "))
     })?;
     *target = *value;
     Ok(())
 }
 
-pub(super) fn spell_word<T: PartialEq>(words: Words<T>, value: T) -> String {
-    words
+pub(super) fn format_choice<T: PartialEq>(choices: Choices<T>, value: T) -> String {
+    choices
         .iter()
         .find(|(_, known)| *known == value)
         .map_or_else(String::new, |(word, _)| (*word).to_owned())
 }
 
-pub(super) fn spell_switch(on: bool) -> String {
+pub(super) fn format_switch(on: bool) -> String {
     if on { "yes" } else { "no" }.to_owned()
 }
 

@@ -3,7 +3,7 @@
 use idem_engine::EvictionPolicy;
 
 use super::{Kind, OptionRow};
-use crate::config::values::{set_number, set_size, set_switch, set_word, spell_switch};
+use crate::config::values::{set_number, set_size, set_switch, set_choice, format_switch};
 
 pub(super) const MAXMEMORY: OptionRow = OptionRow {
     name: "maxmemory",
@@ -24,7 +24,7 @@ pub(super) const MAXMEMORY_POLICY: OptionRow = OptionRow {
            allkeys-lru, volatile-lru, allkeys-random, volatile-random",
     kind: Kind::Text,
     at_run_time: true,
-    set: |options, text| set_word(&mut options.maxmemory_policy, text, &EvictionPolicy::ALL),
+    set: |options, text| set_choice(&mut options.maxmemory_policy, text, &EvictionPolicy::ALL),
     get: |options| options.maxmemory_policy.name().to_owned(),
 };
 
@@ -47,5 +47,5 @@ pub(super) const IDEM_EVICTABLE: OptionRow = OptionRow {
     kind: Kind::Switch,
     at_run_time: true,
     set: |options, text| set_switch(&mut options.idem_evictable, text),
-    get: |options| spell_switch(options.idem_evictable),
+    get: |options| format_switch(options.idem_evictable),
 };

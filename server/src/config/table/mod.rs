@@ -2,13 +2,13 @@
 //!
 //! Flags, the configuration file, CONFIG, `--help`, completions and the man page are all made from these rows, so that they
 //! cannot disagree. The rows are in files by what they are about; [`OPTIONS`] has them in the order of the help. Names that
-//! this version knows and has not are in [`absent`](super::absent).
+//! this version knows and has not are in [`absent`](super::unsupported).
 
 mod clients;
-mod log;
+mod wal;
 mod memory;
-mod place;
-mod watching;
+mod startup;
+mod diagnostics;
 
 use super::options::Options;
 
@@ -47,11 +47,11 @@ pub struct OptionRow {
 
 /// All options of this version, in the order of the help.
 pub const OPTIONS: &[OptionRow] = &[
-    place::BIND,
-    place::PORT,
-    place::DIR,
-    log::APPENDFSYNC,
-    place::DATABASES,
+    startup::BIND,
+    startup::PORT,
+    startup::DIR,
+    wal::APPENDFSYNC,
+    startup::DATABASES,
     clients::PROTO_MAX_BULK_LEN,
     memory::MAXMEMORY,
     memory::MAXMEMORY_POLICY,
@@ -62,17 +62,17 @@ pub const OPTIONS: &[OptionRow] = &[
     clients::CLIENT_OUTPUT_BUFFER_LIMIT,
     clients::CLIENT_QUERY_BUFFER_LIMIT,
     clients::CLIENT_BUFFERS_TOTAL,
-    log::WAL_SEGMENT_BYTES,
-    log::WAL_KEEP_BYTES,
-    log::SNAPSHOT_WAL_BYTES,
-    watching::LOG_LEVEL,
-    watching::LOG_FORMAT,
-    watching::SLOWLOG_LOG_SLOWER_THAN,
-    watching::SLOWLOG_MAX_LEN,
-    watching::LATENCY_MONITOR_THRESHOLD,
-    log::STRICT_RECOVERY,
-    place::PROTECTED_MODE,
-    watching::ENABLE_DEBUG_COMMAND,
+    wal::WAL_SEGMENT_BYTES,
+    wal::WAL_KEEP_BYTES,
+    wal::SNAPSHOT_WAL_BYTES,
+    diagnostics::LOG_LEVEL,
+    diagnostics::LOG_FORMAT,
+    diagnostics::SLOWLOG_LOG_SLOWER_THAN,
+    diagnostics::SLOWLOG_MAX_LEN,
+    diagnostics::LATENCY_MONITOR_THRESHOLD,
+    wal::STRICT_RECOVERY,
+    startup::PROTECTED_MODE,
+    diagnostics::ENABLE_DEBUG_COMMAND,
 ];
 
 /// The row of the option called `name`.
@@ -83,7 +83,7 @@ pub fn option(name: &str) -> Option<&'static OptionRow> {
 #[cfg(test)]
 mod tests {
     use super::{OPTIONS, Options, option};
-    use crate::config::absent::ABSENT;
+    use crate::config::unsupported::UNSUPPORTED;
 
     #[test]
     fn every_row_spells_the_default() {
@@ -126,7 +126,7 @@ mod tests {
         let mut names: Vec<&str> = OPTIONS
             .iter()
             .map(|row| row.name)
-            .chain(ABSENT.iter().map(|row| row.0))
+            .chain(UNSUPPORTED.iter().map(|row| row.0))
             .collect();
         let count = names.len();
         names.sort_unstable();

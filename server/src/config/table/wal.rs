@@ -1,7 +1,7 @@
 //! Rows: the log and its snapshots.
 
 use super::{Kind, OptionRow};
-use crate::config::values::{FSYNC_POLICIES, set_size, set_switch, set_word, spell_switch, spell_word};
+use crate::config::values::{FSYNC_POLICIES, set_size, set_switch, set_choice, format_switch, format_choice};
 
 pub(super) const APPENDFSYNC: OptionRow = OptionRow {
     name: "appendfsync",
@@ -11,8 +11,8 @@ pub(super) const APPENDFSYNC: OptionRow = OptionRow {
            last second), no (the kernel decides)",
     kind: Kind::Text,
     at_run_time: true,
-    set: |options, text| set_word(&mut options.appendfsync, text, FSYNC_POLICIES),
-    get: |options| spell_word(FSYNC_POLICIES, options.appendfsync),
+    set: |options, text| set_choice(&mut options.appendfsync, text, FSYNC_POLICIES),
+    get: |options| format_choice(FSYNC_POLICIES, options.appendfsync),
 };
 
 pub(super) const WAL_SEGMENT_BYTES: OptionRow = OptionRow {
@@ -57,5 +57,5 @@ pub(super) const STRICT_RECOVERY: OptionRow = OptionRow {
     kind: Kind::Switch,
     at_run_time: false,
     set: |options, text| set_switch(&mut options.strict_recovery, text),
-    get: |options| spell_switch(options.strict_recovery),
+    get: |options| format_switch(options.strict_recovery),
 };

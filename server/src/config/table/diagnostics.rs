@@ -1,7 +1,7 @@
 //! Rows: what the server tells about itself, and DEBUG.
 
 use super::{Kind, OptionRow};
-use crate::config::values::{DEBUG_ACCESSES, LOG_FORMATS, LOG_LEVELS, set_number, set_word, spell_word};
+use crate::config::values::{DEBUG_ACCESSES, LOG_FORMATS, LOG_LEVELS, set_number, set_choice, format_choice};
 
 /// What Redis takes at most, a signed number.
 const SLOW_MAX: u64 = i64::MAX as u64;
@@ -13,8 +13,8 @@ pub(super) const LOG_LEVEL: OptionRow = OptionRow {
     help: "How much is logged: error, warn, info, debug, trace",
     kind: Kind::Text,
     at_run_time: true,
-    set: |options, text| set_word(&mut options.log_level, text, LOG_LEVELS),
-    get: |options| spell_word(LOG_LEVELS, options.log_level),
+    set: |options, text| set_choice(&mut options.log_level, text, LOG_LEVELS),
+    get: |options| format_choice(LOG_LEVELS, options.log_level),
 };
 
 pub(super) const LOG_FORMAT: OptionRow = OptionRow {
@@ -24,8 +24,8 @@ pub(super) const LOG_FORMAT: OptionRow = OptionRow {
     help: "Form of a log line on stderr: text or json",
     kind: Kind::Text,
     at_run_time: false,
-    set: |options, text| set_word(&mut options.log_format, text, LOG_FORMATS),
-    get: |options| spell_word(LOG_FORMATS, options.log_format),
+    set: |options, text| set_choice(&mut options.log_format, text, LOG_FORMATS),
+    get: |options| format_choice(LOG_FORMATS, options.log_format),
 };
 
 pub(super) const SLOWLOG_LOG_SLOWER_THAN: OptionRow = OptionRow {
@@ -82,6 +82,6 @@ pub(super) const ENABLE_DEBUG_COMMAND: OptionRow = OptionRow {
            machine), yes (everybody)",
     kind: Kind::Text,
     at_run_time: false,
-    set: |options, text| set_word(&mut options.enable_debug_command, text, DEBUG_ACCESSES),
-    get: |options| spell_word(DEBUG_ACCESSES, options.enable_debug_command),
+    set: |options, text| set_choice(&mut options.enable_debug_command, text, DEBUG_ACCESSES),
+    get: |options| format_choice(DEBUG_ACCESSES, options.enable_debug_command),
 };

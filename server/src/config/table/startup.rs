@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::{Kind, OptionRow};
-use crate::config::values::{set_number, set_switch, spell_switch};
+use crate::config::values::{set_number, set_switch, format_switch};
 
 pub(super) const BIND: OptionRow = OptionRow {
     name: "bind",
@@ -69,5 +69,5 @@ pub(super) const PROTECTED_MODE: OptionRow = OptionRow {
     kind: Kind::Switch,
     at_run_time: false,
     set: |options, text| set_switch(&mut options.protected_mode, text),
-    get: |options| spell_switch(options.protected_mode),
+    get: |options| format_switch(options.protected_mode),
 };

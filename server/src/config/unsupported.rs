@@ -4,7 +4,7 @@
 //! and ignored would be a promise that nobody keeps.
 
 /// Options of the operators' page that this version has not, each with what it would belong to.
-pub const ABSENT: &[(&str, &str)] = &[
+pub const UNSUPPORTED: &[(&str, &str)] = &[
     ("replicaof", "replication"),
     ("force-replicaof", "replication"),
     ("sync-replicas", "replication"),
@@ -33,8 +33,8 @@ pub const ABSENT: &[(&str, &str)] = &[
 ];
 
 /// What the option `name` would belong to, when this version has not got it.
-pub fn absent(name: &str) -> Option<&'static str> {
-    ABSENT
+pub fn missing_feature(name: &str) -> Option<&'static str> {
+    UNSUPPORTED
         .iter()
         .find(|(absent, _)| *absent == name)
         .map(|(_, feature)| *feature)

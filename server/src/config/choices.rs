@@ -1,4 +1,4 @@
-//! The values of options that are one of a few words, for shells that complete them and for the help.
+//! The values of options that are one of a few choices, for shells that complete them and for the help.
 //!
 //! Only offered, never judged by: what is accepted, and what is said about the rest, is with the option's row. A test holds
 //! the two together.
@@ -7,8 +7,8 @@ use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 
 use super::table::{Kind, OptionRow};
 
-/// The words that the option takes; none for one that takes anything else.
-pub fn words(row: &OptionRow) -> &'static [&'static str] {
+/// The choices that the option takes; none for one that takes anything else.
+pub fn choices(row: &OptionRow) -> &'static [&'static str] {
     match row.name {
         "appendfsync" => &["always", "everysec", "no"],
         "maxmemory-policy" => &[
@@ -29,9 +29,9 @@ pub fn words(row: &OptionRow) -> &'static [&'static str] {
 
 /// Takes any text, and tells a shell which ones make sense.
 #[derive(Clone, Debug)]
-pub(super) struct Offering(pub(super) &'static [&'static str]);
+pub(super) struct SuggestChoices(pub(super) &'static [&'static str]);
 
-impl TypedValueParser for Offering {
+impl TypedValueParser for SuggestChoices {
     type Value = String;
 
     fn parse_ref(
@@ -53,7 +53,7 @@ impl TypedValueParser for Offering {
 
 #[cfg(test)]
 mod tests {
-    use super::words;
+    use super::choices;
     use crate::config::Options;
     use crate::config::table::OPTIONS;
 
@@ -63,7 +63,7 @@ mod tests {
             let mut options = Options::default();
             // A path may be called that.
             let refused = (row.set)(&mut options, "neither").err().unwrap_or_default();
-            let offered = words(row);
+            let offered = choices(row);
             let expected = match refused.split_once(" is none of ") {
                 Some((_, all)) => all.split(", ").collect(),
                 None if refused.contains("neither yes nor no") => vec!["yes", "no"],
