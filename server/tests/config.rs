@@ -1,9 +1,6 @@
-//! What a configuration gives, and what is refused and in which words: one table through one function.
+//! Parsing and validation of flags and the configuration file.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -11,7 +8,7 @@ use std::time::Duration;
 
 use idem_server::config::{self, Flags, FsyncPolicy, LogFormat, LogLevel, Options, file};
 
-/// Loads with `file` (when there is one) and `flags`; the error's text when it is refused.
+/// Loads the options from the contents of a file and from flags.
 fn load(file: Option<&str>, flags: &[&str]) -> Result<Options, String> {
     let mut arguments = vec!["idemd".to_owned()];
     let mut kept = None;
@@ -153,7 +150,7 @@ fn file_and_flags() {
             o.snapshot_wal_bytes = 8192;
         },
     );
-    // Only what holds in the end is judged: the flag mends what the file alone would contradict.
+    // Only the final options are validated: the flag resolves the file's contradiction.
     check(
         Some("proto-max-bulk-len = \"64mb\"\n"),
         &["--client-query-buffer-limit", "64mb"],
@@ -223,7 +220,7 @@ fn refused_flags() {
     check_refused(
         None,
         &["--slowlog-log-slower-than", "-2"],
-        &["--slowlog-log-slower-than", "nor -1"],
+        &["--slowlog-log-slower-than", ", or -1"],
     );
     check_refused(
         None,
@@ -265,7 +262,7 @@ fn refused_contradictions() {
 }
 
 #[test]
-fn options_of_later_versions_are_refused_in_words() {
+fn unsupported_options_name_the_missing_feature() {
     for (name, _) in config::unsupported::UNSUPPORTED {
         check_refused(
             None,
@@ -288,6 +285,17 @@ fn options_of_later_versions_are_refused_in_words() {
             &[name, "this version does not have", ":1:"],
         );
     }
+    for (flag, feature) in [
+        ("--cluster-nodes", "clustering"),
+        ("--announce", "clustering"),
+        ("--witness", "clustering"),
+        ("--member-timeout-ms", "clustering"),
+        ("--failover-timeout-ms", "clustering"),
+        ("--unixsocket", "Unix sockets"),
+        ("--unixsocketperm", "Unix sockets"),
+    ] {
+        check_refused(None, &[flag, "1"], &[flag, feature]);
+    }
     check_refused(
         None,
         &["--replicaof", "127.0.0.1", "6379"],
@@ -305,7 +313,7 @@ fn refused_files() {
     );
     check_refused(Some("config = \"x\"\n"), &[], &["config", "unknown option"]);
     check_refused(Some("port = 1\nport = 2\n"), &[], &["port"]);
-    check_refused(Some("port = 1.5\n"), &[], &["port", "whole number"]);
+    check_refused(Some("port = 1.5\n"), &[], &["port", "an integer"]);
     check_refused(Some("port = -1\n"), &[], &["port", "0 to 65535"]);
     check_refused(Some("port = [1]\n"), &[], &["port"]);
     check_refused(Some("[server]\nport = 1\n"), &[], &["server", "unknown option"]);
@@ -319,7 +327,7 @@ fn refused_files() {
 }
 
 #[test]
-fn a_refused_file_says_where() {
+fn file_errors_name_the_line() {
     let mut options = Options::default();
     let error = file::apply_text("f.toml", "port = 1\ntimeout = \"x\"\n", &mut options)
         .unwrap_err()
@@ -347,7 +355,7 @@ fn help_shows_every_option_with_its_default() {
 }
 
 #[test]
-fn the_memory_limit() {
+fn memory_options_and_their_warnings() {
     use idem_engine::{EvictionPolicy, MemoryLimit};
 
     check(None, &["--maxmemory", "64mb"], |o| o.maxmemory = 64 << 20);
@@ -390,18 +398,18 @@ fn the_memory_limit() {
             idem_evictable: true,
         }
     );
-    // Said at the start, and only where it has an effect.
+    // The eviction warning appears only when eviction can happen.
     let warned = |flags: &[&str], words: &str| {
         let warnings = config::warnings(&load(None, flags).unwrap());
         warnings.iter().any(|warning| warning.contains(words))
     };
-    let can_go = "records of IDEM are evicted";
-    assert!(warned(&flags, can_go));
-    assert!(!warned(&flags[..4], can_go));
-    assert!(!warned(&flags[2..], can_go));
-    assert!(!warned(&["--maxmemory", "1mb", "--idem-evictable"], can_go));
+    let evicted = "IDEM records are evicted";
+    assert!(warned(&flags, evicted));
+    assert!(!warned(&flags[..4], evicted));
+    assert!(!warned(&flags[2..], evicted));
+    assert!(!warned(&["--maxmemory", "1mb", "--idem-evictable"], evicted));
 
-    // Without a limit there is nothing that these could do.
+    // These options have no effect without a limit.
     let (policy, evictable) = (
         "maxmemory-policy has no effect without maxmemory",
         "idem-evictable has no effect without maxmemory",

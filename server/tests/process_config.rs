@@ -1,9 +1,6 @@
-//! What the real binary says about its options, and DEBUG where it is allowed.
+//! CONFIG GET and `enable-debug-command`, tested on the real binary.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod support;
 
@@ -14,7 +11,7 @@ use idem_server::config::Options;
 use idem_server::config::table::OPTIONS;
 use support::{Client, Server, encode};
 
-/// The answer of CONFIG GET with these patterns.
+/// Sends CONFIG GET with these patterns.
 fn config_get(client: &mut Client, patterns: &[&str]) -> BTreeMap<String, String> {
     let mut words: Vec<&[u8]> = vec![b"CONFIG", b"GET"];
     words.extend(patterns.iter().map(|pattern| pattern.as_bytes()));
@@ -23,9 +20,9 @@ fn config_get(client: &mut Client, patterns: &[&str]) -> BTreeMap<String, String
     (0..count / 2).map(|_| (client.bulk(), client.bulk())).collect()
 }
 
-/// Each option under its name, with what was given; and what is shown can be given again.
+/// Each reported value must also be valid input for its option.
 #[test]
-fn every_option_is_shown_as_it_was_given() {
+fn config_get_reports_every_option() {
     let dir = tempfile::tempdir().unwrap();
     let given = [
         "--appendfsync",
@@ -48,7 +45,7 @@ fn every_option_is_shown_as_it_was_given() {
     assert_eq!(
         all.len(),
         OPTIONS.len() + 2,
-        "and two facts that Redis has as options"
+        "all options, plus appendonly and save"
     );
     let check = |name: &str, expected: &str| {
         assert_eq!(all.get(name).map(String::as_str), Some(expected), "{name}");
@@ -71,7 +68,6 @@ fn every_option_is_shown_as_it_was_given() {
     );
 }
 
-/// Nobody may, unless the operator says so.
 #[test]
 fn debug_is_refused_by_default() {
     let dir = tempfile::tempdir().unwrap();
@@ -83,10 +79,9 @@ fn debug_is_refused_by_default() {
     client.check("PING", "+PONG\r\n");
 }
 
-/// While it sleeps nobody is served, behind it in the pipeline neither; afterwards everything goes on, and nobody was
-/// dropped.
+/// The sleep also delays the rest of its own pipeline. No client is disconnected.
 #[test]
-fn a_sleep_stops_everybody_for_its_time() {
+fn debug_sleep_blocks_all_clients() {
     const SLEEP: Duration = Duration::from_millis(1000);
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &["--enable-debug-command", "local"]);
@@ -97,7 +92,7 @@ fn a_sleep_stops_everybody_for_its_time() {
     pipeline.extend(encode(&[b"GET", b"k"]));
     sleeper.send(&pipeline);
     server.logged("DEBUG SLEEP");
-    // Between the line and the sleep lies nothing that takes time.
+    // The server starts to sleep immediately after this log line.
     let asked = Instant::now();
     other.check("PING", "+PONG\r\n");
     let waited = asked.elapsed();

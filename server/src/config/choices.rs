@@ -1,13 +1,12 @@
-//! The values of options that are one of a few choices, for shells that complete them and for the help.
+//! The values of enumerated options, for shell completions and `--help`.
 //!
-//! Only offered, never judged by: what is accepted, and what is said about the rest, is with the option's row. A test holds
-//! the two together.
+//! The option's setter does the validation. A test checks that both agree.
 
 use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 
 use super::table::{Kind, OptionRow};
 
-/// The choices that the option takes; none for one that takes anything else.
+/// The values that the option accepts; empty if it is not enumerated.
 pub fn choices(row: &OptionRow) -> &'static [&'static str] {
     match row.name {
         "appendfsync" => &["always", "everysec", "no"],
@@ -27,7 +26,7 @@ pub fn choices(row: &OptionRow) -> &'static [&'static str] {
     }
 }
 
-/// Takes any text, and tells a shell which ones make sense.
+/// A clap parser that suggests choices but accepts any string.
 #[derive(Clone, Debug)]
 pub(super) struct SuggestChoices(pub(super) &'static [&'static str]);
 
@@ -58,13 +57,13 @@ mod tests {
     use crate::config::table::OPTIONS;
 
     #[test]
-    fn what_is_offered_is_what_is_taken() {
+    fn suggested_choices_match_the_accepted_values() {
         for row in OPTIONS {
             let mut options = Options::default();
-            // A path may be called that.
+            // `dir` accepts any name, so there may be no error.
             let refused = (row.set)(&mut options, "neither").err().unwrap_or_default();
             let offered = choices(row);
-            let expected = match refused.split_once(" is none of ") {
+            let expected = match refused.split_once(" is not one of ") {
                 Some((_, all)) => all.split(", ").collect(),
                 None if refused.contains("neither yes nor no") => vec!["yes", "no"],
                 None => Vec::new(),

@@ -1,17 +1,17 @@
-//! The command line, made from the rows of [`OPTIONS`]: parsing, help, completions and man page are one definition.
+//! The command line. The parser, help, completions and man page are all generated from [`OPTIONS`].
 
 use std::io::Write;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, Command, value_parser};
 
-use super::ConfigError;
-use super::unsupported::UNSUPPORTED;
+use super::choices::{SuggestChoices, choices};
+use super::error::ConfigError;
 use super::options::Options;
 use super::table::{Kind, OPTIONS};
-use super::choices::{SuggestChoices, choices};
+use super::unsupported::UNSUPPORTED;
 
-/// What can be generated with `--generate`.
+/// An output of `--generate`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Generate {
     /// A completion script for this shell.
@@ -20,7 +20,7 @@ pub enum Generate {
     Man,
 }
 
-/// The choices of `--generate`, as they are typed.
+/// The values of `--generate`.
 const GENERATE: &[(&str, Generate)] = &[
     (
         "completions-bash",
@@ -56,7 +56,7 @@ pub fn command() -> Command {
                 .long("config")
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
-                .help("TOML file with options of the same names; a flag wins over the file [default: none]"),
+                .help("Read options from this TOML file; flags override the file [default: none]"),
         );
     for row in OPTIONS {
         let mut arg = Arg::new(row.name)
@@ -74,7 +74,7 @@ pub fn command() -> Command {
         command = command.arg(arg);
     }
     for (name, _) in UNSUPPORTED {
-        // Known to the parser only to be refused with a sentence that says why; `num_args` takes whatever follows.
+        // The parser accepts the flag with any values, so that `Flags::apply` can name the missing feature.
         command = command.arg(
             Arg::new(*name)
                 .long(*name)
@@ -90,7 +90,7 @@ pub fn command() -> Command {
             .value_parser(clap::builder::PossibleValuesParser::new(
                 GENERATE.iter().map(|(word, _)| *word),
             ))
-            .help("Writes shell completions or the man page to stdout, and ends"),
+            .help("Print shell completions or the man page to stdout and exit"),
     )
 }
 
@@ -101,10 +101,11 @@ fn after_help() -> String {
         .map(|row| row.name)
         .collect();
     format!(
-        "Sizes are written as Redis writes them: 1000, 64kb, 16mb, 1gb. While the server runs, CONFIG SET changes every \
-         option but {}; CONFIG REWRITE writes what was changed into the file of --config. Prints one line on stdout when \
-         it is ready; everything else goes to stderr. Exit codes: 0 clean stop, 1 failure at run time, 2 usage or \
-         configuration, 3 data directory refused by recovery, 4 data directory locked by another process.",
+        "Sizes use Redis's units: 1000, 64kb, 16mb, 1gb.\n\n\
+         CONFIG SET changes options at run time, except: {}. CONFIG REWRITE saves the changes to the --config file.\n\n\
+         The server prints one line to stdout when it is ready. All other output goes to stderr.\n\n\
+         Exit codes: 0 clean shutdown, 1 failure at run time, 2 usage or configuration error, 3 data directory \
+         refused by recovery, 4 data directory locked by another process.",
         fixed.join(", ")
     )
 }
@@ -115,11 +116,10 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// Parses `arguments`, the program's name first. Help and version come back as an error of clap's, which knows
-    /// where it is to be printed.
+    /// Parses `arguments`, which start with the program name.
     ///
     /// # Errors
-    /// Unknown flags and missing values, in clap's choices.
+    /// A flag is unknown or lacks its value. clap also reports `--help` and `--version` as errors.
     pub fn parse<I, T>(arguments: I) -> Result<Flags, clap::Error>
     where
         I: IntoIterator<Item = T>,
@@ -130,7 +130,7 @@ impl Flags {
         })
     }
 
-    /// What is to be generated instead of serving.
+    /// The value of `--generate`.
     pub fn generate(&self) -> Option<Generate> {
         let word = self.matches.get_one::<String>("generate")?;
         GENERATE
@@ -144,10 +144,10 @@ impl Flags {
         self.matches.get_one::<PathBuf>("config")
     }
 
-    /// Sets in `options` what the flags say.
+    /// Applies the flags to `options`.
     ///
     /// # Errors
-    /// A value that is none, or an option that this version does not have.
+    /// A value is invalid, or an option is unsupported.
     pub fn apply(&self, options: &mut Options) -> Result<(), ConfigError> {
         for (name, feature) in UNSUPPORTED {
             if self.matches.contains_id(name) {
@@ -166,10 +166,10 @@ impl Flags {
     }
 }
 
-/// Writes what `--generate` asked for.
+/// Writes a completion script or the man page.
 ///
 /// # Errors
-/// The output is closed.
+/// Writing to `out` fails.
 pub fn generate(what: Generate, out: &mut dyn Write) -> std::io::Result<()> {
     let mut buffer = Vec::new();
     match what {

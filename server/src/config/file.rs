@@ -1,11 +1,10 @@
-//! The configuration file: TOML, `option = value` lines with the names of the command line.
+//! The configuration file: TOML `option = value` lines, with the same names as the flags.
 //!
-//! Values may be strings, whole numbers, or true and false for yes and no; each goes through the very setter that the
-//! flag goes through. Tables have no meaning and are refused: a setting under a forgotten `[section]` would otherwise
-//! be one that silently is not set.
+//! Values are strings, integers or booleans, and use the same setters as the flags. Tables are rejected, because an
+//! option under a `[section]` would otherwise be ignored.
 //!
-//! It is read again by a server that runs (`CONFIG REWRITE`), while everybody waits. So only a regular file is read, and a
-//! bounded one: a pipe could be waited for forever, a device never ends.
+//! `CONFIG REWRITE` reads the file while all clients wait. The file must therefore be a small regular file: reading a
+//! pipe or a device might never finish.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -14,80 +13,76 @@ use std::path::Path;
 use rustix::fs::{Mode, OFlags, open};
 use toml_edit::{Document, Item, Value};
 
-use super::ConfigError;
-use super::unsupported::missing_feature;
+use super::error::ConfigError;
 use super::options::Options;
 use super::table::option;
+use super::unsupported::missing_feature;
 
-/// What a configuration file may have, in bytes: all options are a hundredth of it.
+/// Size limit of a configuration file. A file with every option needs under 1% of it.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Reads `path` and sets in `options` what it says.
+/// Applies the file at `path` to `options`.
 ///
 /// # Errors
-/// The file cannot be read, is no TOML, or holds an unknown, absent, doubled or invalid option; the message names file,
-/// line and option.
+/// The file is unreadable or invalid TOML, or an option is unknown, unsupported, repeated or invalid. The message names
+/// the file, line and option.
 pub fn load_file(path: &Path, options: &mut Options) -> Result<(), ConfigError> {
     let text =
         read(path).map_err(|error| ConfigError::new(format!("--config: {}: {error}", path.display())))?;
     apply_text(&path.display().to_string(), &text, options)
 }
 
-/// The text of the file at `path`, or of the one that a link there leads to.
+/// Reads the file at `path`, following symbolic links.
 ///
 /// # Errors
-/// It cannot be read, is no regular file, is longer than [`FILE_BYTES_MAX`], or no UTF-8.
+/// The file is unreadable, not a regular file, larger than [`FILE_BYTES_MAX`], or not UTF-8.
 pub(super) fn read(path: &Path) -> io::Result<String> {
-    // Without NONBLOCK opening a pipe waits for somebody to write to it.
+    // Without NONBLOCK, opening a pipe blocks until it has a writer.
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = File::from(rustix::io::retry_on_intr(|| open(path, flags, Mode::empty()))?);
     if !file.metadata()?.is_file() {
-        return Err(irregular());
+        return Err(io::Error::other("is not a regular file"));
     }
     let mut text = String::new();
-    // One byte more, because the length may be another one than it was a moment ago, and files of /proc say that it is zero.
+    // The size in the metadata is unreliable: the file may grow, and files in /proc report zero.
     file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
     if u64::try_from(text.len()).unwrap_or(u64::MAX) > FILE_BYTES_MAX {
         return Err(io::Error::other(format!(
-            "has more than {FILE_BYTES_MAX} bytes, which is no configuration"
+            "exceeds the limit of {FILE_BYTES_MAX} bytes"
         )));
     }
     Ok(text)
 }
 
-/// The error about what is no regular file.
-pub(super) fn irregular() -> io::Error {
-    io::Error::other("is not a regular file")
-}
-
-/// [`load_file`] on the text of a file called `name`.
+/// Applies the contents of a configuration file to `options`. Errors refer to the file as `name`.
 ///
 /// # Errors
-/// As [`load_file`], without the reading.
+/// See [`load_file`].
 pub fn apply_text(name: &str, text: &str, options: &mut Options) -> Result<(), ConfigError> {
-    let document = Document::parse(text)
-        .map_err(|error| ConfigError::new(format!("{name}: not TOML: {}", error.to_string().trim_end())))?;
+    let document = Document::parse(text).map_err(|error| {
+        ConfigError::new(format!("{name}: invalid TOML: {}", error.to_string().trim_end()))
+    })?;
     for (key, item) in document.as_table().iter() {
         let line = document
             .as_table()
             .key(key)
             .and_then(toml_edit::Key::span)
             .map_or(1, |span| line_of(text, span.start));
-        let here = |what: String| ConfigError::new(format!("{name}:{line}: {key}: {what}"));
+        let error = |what: String| ConfigError::new(format!("{name}:{line}: {key}: {what}"));
         if let Some(feature) = missing_feature(key) {
-            return Err(here(format!(
+            return Err(error(format!(
                 "this version does not have {feature}; remove the option"
             )));
         }
-        let row = option(key).ok_or_else(|| here("unknown option".to_owned()))?;
+        let row = option(key).ok_or_else(|| error("unknown option".to_owned()))?;
         let value = value_text(item)
-            .ok_or_else(|| here("the value has to be a string, a whole number, true or false".to_owned()))?;
-        (row.set)(options, &value).map_err(here)?;
+            .ok_or_else(|| error("the value must be a string, an integer or a boolean".to_owned()))?;
+        (row.set)(options, &value).map_err(error)?;
     }
     Ok(())
 }
 
-/// The text that would follow the flag for this value.
+/// Converts a TOML value to its command-line form.
 fn value_text(item: &Item) -> Option<String> {
     match item.as_value()? {
         Value::String(text) => Some(text.value().clone()),
@@ -116,7 +111,6 @@ mod tests {
     use super::{FILE_BYTES_MAX, load_file};
     use crate::config::Options;
 
-    /// Neither waits for a pipe, nor for the end of what has none.
     #[test]
     fn only_a_regular_file_of_bounded_length_is_read() {
         let dir = tempfile::tempdir().unwrap();
@@ -140,9 +134,6 @@ mod tests {
         symlink("long", at("to-long")).unwrap();
         check(&at("to-long"), "");
         std::fs::write(at("longer"), "#".repeat(longest + 1)).unwrap();
-        check(
-            &at("longer"),
-            "has more than 1048576 bytes, which is no configuration",
-        );
+        check(&at("longer"), "exceeds the limit of 1048576 bytes");
     }
 }

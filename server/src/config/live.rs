@@ -19,12 +19,13 @@ use std::rc::Rc;
 use idem_engine::{Changes, Deed};
 use idem_protocol::command::errors::Text;
 
-use super::unsupported::missing_feature;
+use super::error::ConfigError;
 use super::options::Options;
 use super::rewrite::rewrite;
 use super::settings::{fact, settings};
 use super::table::{OptionRow, option};
-use super::{ConfigError, check};
+use super::unsupported::missing_feature;
+use super::validate::check;
 
 /// A value of more bytes than this is none of any option.
 const VALUE_BYTES_MAX: usize = 4096;

@@ -7,14 +7,14 @@ use std::time::Duration;
 use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Thresholds};
 use idem_wal::thread::Policy;
 
-/// When the log is synced; what a reply means under each is in `docs/durability.md`.
+/// When the server syncs the log. `docs/durability.md` states the guarantee of each policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FsyncPolicy {
     /// Before every reply that reveals a change.
     Always,
     /// At least every 500 ms.
     Everysec,
-    /// Never by us; the kernel decides.
+    /// The kernel decides.
     No,
 }
 
@@ -38,35 +38,35 @@ impl From<FsyncPolicy> for Durability {
     }
 }
 
-/// Who may use DEBUG.
+/// Which clients may use DEBUG.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DebugAccess {
-    /// Nobody.
+    /// No client.
     No,
-    /// Clients of this machine.
+    /// Clients on a loopback address.
     Local,
-    /// Everybody.
+    /// All clients.
     Yes,
 }
 
 impl DebugAccess {
-    /// Whether a client at `address` may.
+    /// Whether a client at `address` may use DEBUG.
     pub fn allows(self, address: IpAddr) -> bool {
         match self {
             DebugAccess::No => false,
-            // A client of this machine can come as an IPv4 address in IPv6.
+            // A local client can have an IPv4-mapped IPv6 address.
             DebugAccess::Local => address.to_canonical().is_loopback(),
             DebugAccess::Yes => true,
         }
     }
 }
 
-/// How much is logged to stderr.
+/// The lowest severity that is logged to stderr.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogLevel {
-    /// Only what a person has to look at.
+    /// Failures that need an operator.
     Error,
-    /// Also what may become that.
+    /// Also conditions that may lead to failures.
     Warn,
     /// Also starts, stops, snapshots, dropped clients.
     Info,
@@ -76,21 +76,21 @@ pub enum LogLevel {
     Trace,
 }
 
-/// The form of a log line.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// The settings of one server, complete and checked one by one (what contradicts what is in `check`).
+/// The settings of one server. Each value is valid on its own; [`check`](super::check) validates combinations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Address to listen on.
     pub bind: IpAddr,
-    /// Port to listen on; 0 = any free one, printed in the ready line.
+    /// Port to listen on; 0 = any free port, printed in the ready line.
     pub port: u16,
     /// Data directory.
     pub dir: PathBuf,
@@ -100,17 +100,17 @@ pub struct Options {
     pub databases: u16,
     /// Longest argument in bytes, 1kb to 256mb.
     pub proto_max_bulk_len: usize,
-    /// Bytes that the data may take; 0 = no limit.
+    /// Memory limit for data in bytes; 0 = no limit.
     pub maxmemory: u64,
-    /// What is done when it takes them.
+    /// The behaviour at `maxmemory`.
     pub maxmemory_policy: EvictionPolicy,
-    /// Keys compared for each that is evicted, 1 to 64.
+    /// Keys sampled per eviction, 1 to 64.
     pub maxmemory_samples: usize,
     /// Whether IDEM records may be evicted.
     pub idem_evictable: bool,
-    /// Clients at one time, at least 1.
+    /// Maximum number of connected clients, at least 1.
     pub maxclients: usize,
-    /// An idle client is closed after this; zero = never.
+    /// Idle time after which a client is closed; zero = never.
     pub timeout: Duration,
     /// Bytes that may wait to be sent to one client.
     pub client_output_buffer_limit: usize,
@@ -120,25 +120,25 @@ pub struct Options {
     pub client_buffers_total: usize,
     /// Length of a new segment file, its header included.
     pub wal_segment_bytes: u64,
-    /// Log kept behind the snapshot.
+    /// Bytes of log to retain before the snapshot.
     pub wal_keep_bytes: u64,
-    /// Log after which a snapshot starts.
+    /// Bytes of new log that trigger a snapshot.
     pub snapshot_wal_bytes: u64,
-    /// How much is logged.
+    /// The lowest severity that is logged.
     pub log_level: LogLevel,
-    /// The form of a log line.
+    /// The format of log lines.
     pub log_format: LogFormat,
-    /// A command that took so many microseconds is in the slow log; none = no slow log.
+    /// Slow log threshold in microseconds; `None` disables the slow log.
     pub slowlog_usec: Option<u64>,
-    /// Commands that the slow log keeps.
+    /// Maximum number of slow log entries.
     pub slowlog_max_len: usize,
-    /// What took so many milliseconds is a latency event; 0 = none is kept.
+    /// Latency monitor threshold in milliseconds; 0 disables the monitor.
     pub latency_monitor_ms: u64,
-    /// Refuse a log whose tail is junk that nothing vouches for (row E of `docs/recovery.md`).
+    /// Refuse to start on an UNPROVEN_TAIL (row E of `docs/recovery.md`).
     pub strict_recovery: bool,
-    /// Refuse to listen beyond this machine.
+    /// Refuse to bind to a non-loopback address.
     pub protected_mode: bool,
-    /// Who may use DEBUG.
+    /// Which clients may use DEBUG.
     pub enable_debug_command: DebugAccess,
 }
 
@@ -185,7 +185,7 @@ impl Options {
         }
     }
 
-    /// The four options of the memory limit, as the node takes them.
+    /// The memory options, as the engine's type.
     pub fn memory_limit(&self) -> MemoryLimit {
         MemoryLimit {
             bytes: self.maxmemory,

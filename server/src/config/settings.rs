@@ -1,32 +1,29 @@
-//! What `CONFIG GET` shows: every option under its name, with its value as one would type it.
-//!
-//! Beside the options two names of Redis that are none here. Clients and monitors ask for them to learn whether data
-//! survives a restart, and take an empty answer for a server that they do not know.
+//! The names and values that `CONFIG GET` shows.
 
 use super::options::Options;
 use super::table::OPTIONS;
 
-/// Names of Redis's options whose value is a fact about this server.
+/// Redis options with a fixed value here. Clients and monitoring tools read them to learn whether data is persistent.
 const FIXED: [(&str, &str); 2] = [
-    // There is a log, always.
+    // The log cannot be disabled.
     ("appendonly", "yes"),
-    // Snapshots are made by the size of the log, never by the number of changes in a time.
+    // Log growth triggers snapshots, not a number of changes per interval.
     ("save", ""),
 ];
 
-/// The name and the value of such a fact.
+/// The name and value of a fixed Redis option.
 pub fn fact(name: &str) -> Option<(&'static str, &'static str)> {
     FIXED.into_iter().find(|(known, _)| *known == name)
 }
 
-/// Names and values, by name.
+/// All names and values, sorted by name.
 pub fn settings(options: &Options) -> Vec<(&'static str, String)> {
     let mut all: Vec<(&'static str, String)> = OPTIONS
         .iter()
         .map(|row| (row.name, (row.get)(options)))
         .chain(FIXED.map(|(name, value)| (name, value.to_owned())))
         .collect();
-    // Redis answers absolute paths: who asks for the directory wants to find it.
+    // Redis also reports an absolute path.
     if let Ok(dir) = std::path::absolute(&options.dir)
         && let Some((_, value)) = all.iter_mut().find(|(name, _)| *name == "dir")
     {
@@ -42,7 +39,7 @@ mod tests {
     use crate::config::Options;
 
     #[test]
-    fn names_come_once_in_order_and_sizes_in_bytes() {
+    fn names_are_unique_and_sorted_and_sizes_are_in_bytes() {
         let all = settings(&Options::default());
         assert!(all.is_sorted_by(|a, b| a.0 < b.0), "{all:?}");
         let check = |name: &str, expected: &str| {

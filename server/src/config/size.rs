@@ -1,11 +1,13 @@
-//! Sizes as Redis writes them in its configuration: `64mb`, `1gb`, `1000`, `5k`.
+//! Sizes in Redis's notation: `64mb`, `1gb`, `1000`, `5k`.
 //!
-//! `k`, `m`, `g` are powers of 1000; `kb`, `mb`, `gb` are powers of 1024; case does not matter. A sign,
-//! blanks, a fraction or an overflow are refused: a limit that is not the one that was typed shows itself on the worst
-//! day.
+//! `k`, `m` and `g` are powers of 1000; `kb`, `mb` and `gb` are powers of 1024. Units are case-insensitive.
 
-/// The size in bytes that `text` says, or a sentence saying what is wrong with it.
+/// Parses a size into bytes.
+///
+/// # Errors
+/// `text` has a sign, a space, a fraction or an unknown unit, or overflows `u64`.
 pub fn parse_size(text: &str) -> Result<u64, String> {
+    let invalid = || format!("`{text}` is not a size (examples: 1000, 64kb, 16mb, 1gb)");
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
     let factor: u64 = match unit.to_ascii_lowercase().as_str() {
@@ -16,16 +18,10 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
         "mb" => 1 << 20,
         "g" => 1_000_000_000,
         "gb" => 1 << 30,
-        _ => {
-            return Err(format!(
-                "`{text}` is not a size (examples: 1000, 64kb, 16mb, 1gb)"
-            ));
-        }
+        _ => return Err(invalid()),
     };
     if number.is_empty() {
-        return Err(format!(
-            "`{text}` is not a size (examples: 1000, 64kb, 16mb, 1gb)"
-        ));
+        return Err(invalid());
     }
     let number: u64 = number
         .parse()
@@ -35,7 +31,7 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
         .ok_or_else(|| format!("`{text}` is too large for a size"))
 }
 
-/// The shortest spelling of a size that [`parse_size`] reads back to the same number.
+/// Formats a size with the largest binary unit that divides it.
 pub fn format_size(bytes: u64) -> String {
     for (unit, shift) in [("gb", 30), ("mb", 20), ("kb", 10)] {
         if bytes != 0 && bytes.is_multiple_of(1 << shift) {
@@ -47,7 +43,7 @@ pub fn format_size(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{parse_size, format_size};
+    use super::{format_size, parse_size};
 
     fn check(text: &str, expected: Option<u64>) {
         assert_eq!(parse_size(text).ok(), expected, "{text:?}");
@@ -72,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_size() {
+    fn invalid_sizes_are_rejected() {
         for text in [
             "", " ", "mb", "-1", "+1", "1 mb", " 1", "1.5gb", "1tb", "1mbb", "0x10", "1e3", "٣",
         ] {
@@ -81,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_size_is_spelled_as_it_is_read() {
+    fn sizes_round_trip() {
         for bytes in [0, 1, 1023, 1024, 1 << 20, (1 << 20) + 1, 64 << 20, 3 << 30] {
             assert_eq!(parse_size(&format_size(bytes)), Ok(bytes));
         }

@@ -1,25 +1,20 @@
-//! Options that are known by name and not there: `docs/operations.md` names them, their features belong to later versions.
+//! Options of features that do not exist yet.
 //!
-//! They are refused with a sentence, at the start and by CONFIG SET, wherever they are given. An option that is accepted
-//! and ignored would be a promise that nobody keeps.
+//! The server rejects them at startup and in CONFIG SET. Ignoring one would let the operator rely on a missing feature.
 
-/// Options of the operators' page that this version has not, each with what it would belong to.
+/// Each unsupported option, with the feature that it needs.
 pub const UNSUPPORTED: &[(&str, &str)] = &[
     ("replicaof", "replication"),
-    ("force-replicaof", "replication"),
-    ("sync-replicas", "replication"),
-    ("sync-replicas-timeout-ms", "replication"),
-    ("promotion-timeout-ms", "replication"),
-    ("min-replicas-to-write", "replication"),
-    ("min-replicas-max-lag", "replication"),
     ("replica-priority", "replication"),
     ("replica-announce-ip", "replication"),
     ("replica-announce-port", "replication"),
-    ("replica-serve-stale-data", "replication"),
-    ("replica-read-max-lag-ms", "replication"),
     ("primaryuser", "replication"),
     ("primaryauth", "replication"),
-    ("wal-pin-bytes", "replication"),
+    ("cluster-nodes", "clustering"),
+    ("announce", "clustering"),
+    ("witness", "clustering"),
+    ("member-timeout-ms", "clustering"),
+    ("failover-timeout-ms", "clustering"),
     ("users-file", "users"),
     ("requirepass", "users"),
     ("aclfile", "users"),
@@ -29,13 +24,15 @@ pub const UNSUPPORTED: &[(&str, &str)] = &[
     ("tls-ca-cert-file", "TLS"),
     ("tls-auth-clients", "TLS"),
     ("tls-replication", "TLS"),
+    ("unixsocket", "Unix sockets"),
+    ("unixsocketperm", "Unix sockets"),
     ("metrics-port", "a metrics port"),
 ];
 
-/// What the option `name` would belong to, when this version has not got it.
+/// The feature that the option `name` needs, if the option is unsupported.
 pub fn missing_feature(name: &str) -> Option<&'static str> {
     UNSUPPORTED
         .iter()
-        .find(|(absent, _)| *absent == name)
+        .find(|(option, _)| *option == name)
         .map(|(_, feature)| *feature)
 }

@@ -1,11 +1,11 @@
-//! Texts to values, and back: what the setters of the [table](super::table) are made of.
+//! Parsers and formatters for the [option table](super::table).
 //!
-//! Each setter leaves its target alone when the text is no value, and answers a sentence without the option's name.
+//! On invalid input, a setter leaves its target unchanged. Its error message omits the option's name.
 
 use super::options::{DebugAccess, FsyncPolicy, LogFormat, LogLevel};
-use super::size::{parse_size, format_size};
+use super::size::{format_size, parse_size};
 
-/// The values of an option that is one of a few choices, as they are typed.
+/// The names and values of an enumerated option.
 pub(super) type Choices<T> = &'static [(&'static str, T)];
 
 pub(super) const FSYNC_POLICIES: Choices<FsyncPolicy> = &[
@@ -30,33 +30,33 @@ pub(super) const DEBUG_ACCESSES: Choices<DebugAccess> = &[
     ("yes", DebugAccess::Yes),
 ];
 
-pub(super) fn set_number<T>(target: &mut T, text: &str, least: T, most: T) -> Result<(), String>
+pub(super) fn set_number<T>(target: &mut T, text: &str, min: T, max: T) -> Result<(), String>
 where
     T: std::str::FromStr + PartialOrd + std::fmt::Display,
 {
-    // `parse` takes a leading plus; an operator who types one means something else.
+    // `parse` alone would accept a leading plus sign.
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse::<T>() {
-        Ok(number) if digits && number >= least && number <= most => {
+        Ok(number) if digits && number >= min && number <= max => {
             *target = number;
             Ok(())
         }
-        _ => Err(format!("`{text}` is not a whole number from {least} to {most}")),
+        _ => Err(format!("`{text}` is not an integer from {min} to {max}")),
     }
 }
 
 pub(super) fn set_size<T: TryFrom<u64>>(
     target: &mut T,
     text: &str,
-    least: u64,
-    most: u64,
+    min: u64,
+    max: u64,
 ) -> Result<(), String> {
     let bytes = parse_size(text)?;
-    if bytes < least || bytes > most {
+    if bytes < min || bytes > max {
         return Err(format!(
             "`{text}` is not between {} and {}",
-            format_size(least),
-            format_size(most)
+            format_size(min),
+            format_size(max)
         ));
     }
     *target = T::try_from(bytes).map_err(|_| format!("`{text}` is too large for this machine"))?;
@@ -67,7 +67,7 @@ pub(super) fn set_choice<T: Copy>(target: &mut T, text: &str, choices: Choices<T
     let found = choices.iter().find(|(word, _)| *word == text);
     let (_, value) = found.ok_or_else(|| {
         let all: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
-        format!("`{text}` is none of {}", all.join(", "))
+        format!("`{text}` is not one of {}", all.join(", "))
     })?;
     *target = *value;
     Ok(())

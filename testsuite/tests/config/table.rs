@@ -221,14 +221,14 @@ fn nonsense_changes_nothing() {
             vec![("proto-max-bulk-len", "40mb"), ("timeout", "1")],
             frame(
                 "proto-max-bulk-len",
-                "proto-max-bulk-len (40mb) is above client-query-buffer-limit (32mb): such an argument could never arrive",
+                "proto-max-bulk-len (40mb) is above client-query-buffer-limit (32mb); lower the first or raise the second",
             ),
         ),
         (
             vec![("timeout", "1"), ("client-query-buffer-limit", "1mb")],
             frame(
                 "client-query-buffer-limit",
-                "proto-max-bulk-len (16mb) is above client-query-buffer-limit (1mb): such an argument could never arrive",
+                "proto-max-bulk-len (16mb) is above client-query-buffer-limit (1mb); lower the first or raise the second",
             ),
         ),
         (

@@ -1,8 +1,8 @@
-//! Rows: what clients may take.
+//! Limits for clients.
 
 use std::time::Duration;
 
-use super::{Kind, OptionRow};
+use super::row::{Kind, OptionRow};
 use crate::config::values::{set_number, set_size};
 
 /// A bound for sums of buffer sizes, so that they never overflow.
@@ -12,7 +12,7 @@ pub(super) const PROTO_MAX_BULK_LEN: OptionRow = OptionRow {
     name: "proto-max-bulk-len",
     value: "SIZE",
     default: "16mb",
-    help: "Longest argument of a command (1kb to 256mb); a result of IDEM stays within 4 MiB",
+    help: "Maximum size of a command argument (1kb to 256mb); IDEM results are also limited to 4 MiB",
     kind: Kind::Size,
     at_run_time: true,
     set: |options, text| set_size(&mut options.proto_max_bulk_len, text, 1 << 10, 256 << 20),
@@ -23,7 +23,7 @@ pub(super) const MAXCLIENTS: OptionRow = OptionRow {
     name: "maxclients",
     value: "COUNT",
     default: "10000",
-    help: "Clients at one time; one more is told so and closed",
+    help: "Maximum number of connected clients; further connections get an error and are closed",
     kind: Kind::Number,
     at_run_time: true,
     set: |options, text| set_number(&mut options.maxclients, text, 1, 1_000_000),
@@ -34,8 +34,8 @@ pub(super) const TIMEOUT: OptionRow = OptionRow {
     name: "timeout",
     value: "SECONDS",
     default: "0",
-    help: "Close a client that was idle for so long; 0 = never. A command that stays unfinished for 60 s closes \
-           its client in any case",
+    help: "Close clients that are idle for this many seconds; 0 = never. A client with a partial command older \
+           than 60 s is always closed",
     kind: Kind::Number,
     at_run_time: true,
     set: |options, text| {
@@ -51,7 +51,7 @@ pub(super) const CLIENT_OUTPUT_BUFFER_LIMIT: OptionRow = OptionRow {
     name: "client-output-buffer-limit",
     value: "SIZE",
     default: "64mb",
-    help: "Replies that may wait for one client; a client with more is dropped",
+    help: "Maximum size of unsent replies per client; a client that exceeds it is disconnected",
     kind: Kind::Size,
     at_run_time: true,
     set: |options, text| {
@@ -69,7 +69,7 @@ pub(super) const CLIENT_QUERY_BUFFER_LIMIT: OptionRow = OptionRow {
     name: "client-query-buffer-limit",
     value: "SIZE",
     default: "32mb",
-    help: "Bytes of a client's unfinished command; a client with more is dropped",
+    help: "Maximum size of a partial command per client; a client that exceeds it is disconnected",
     kind: Kind::Size,
     at_run_time: true,
     set: |options, text| {
@@ -87,7 +87,7 @@ pub(super) const CLIENT_BUFFERS_TOTAL: OptionRow = OptionRow {
     name: "client-buffers-total",
     value: "SIZE",
     default: "1gb",
-    help: "Buffers of all clients together; beyond it the client with the largest is dropped",
+    help: "Maximum size of all client buffers; above it, the client that uses the most is disconnected",
     kind: Kind::Size,
     at_run_time: true,
     set: |options, text| set_size(&mut options.client_buffers_total, text, 1 << 20, BUFFER_BYTES_MAX),

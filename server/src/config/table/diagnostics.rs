@@ -1,16 +1,16 @@
-//! Rows: what the server tells about itself, and DEBUG.
+//! Options for logging, the slow log, the latency monitor and DEBUG.
 
-use super::{Kind, OptionRow};
-use crate::config::values::{DEBUG_ACCESSES, LOG_FORMATS, LOG_LEVELS, set_number, set_choice, format_choice};
+use super::row::{Kind, OptionRow};
+use crate::config::values::{DEBUG_ACCESSES, LOG_FORMATS, LOG_LEVELS, format_choice, set_choice, set_number};
 
-/// What Redis takes at most, a signed number.
-const SLOW_MAX: u64 = i64::MAX as u64;
+/// Redis stores these thresholds as signed integers.
+const THRESHOLD_MAX: u64 = i64::MAX as u64;
 
 pub(super) const LOG_LEVEL: OptionRow = OptionRow {
     name: "log-level",
     value: "LEVEL",
     default: "info",
-    help: "How much is logged: error, warn, info, debug, trace",
+    help: "Lowest severity to log",
     kind: Kind::Text,
     at_run_time: true,
     set: |options, text| set_choice(&mut options.log_level, text, LOG_LEVELS),
@@ -21,7 +21,7 @@ pub(super) const LOG_FORMAT: OptionRow = OptionRow {
     name: "log-format",
     value: "FORMAT",
     default: "text",
-    help: "Form of a log line on stderr: text or json",
+    help: "Format of log lines on stderr",
     kind: Kind::Text,
     at_run_time: false,
     set: |options, text| set_choice(&mut options.log_format, text, LOG_FORMATS),
@@ -32,7 +32,7 @@ pub(super) const SLOWLOG_LOG_SLOWER_THAN: OptionRow = OptionRow {
     name: "slowlog-log-slower-than",
     value: "MICROSECONDS",
     default: "10000",
-    help: "A command that took so long is kept for SLOWLOG GET; 0 keeps all, -1 none",
+    help: "Record commands that take at least this long in SLOWLOG; 0 records all, -1 disables it",
     kind: Kind::Number,
     at_run_time: true,
     set: |options, text| {
@@ -41,7 +41,7 @@ pub(super) const SLOWLOG_LOG_SLOWER_THAN: OptionRow = OptionRow {
             return Ok(());
         }
         let mut usec = 0;
-        set_number(&mut usec, text, 0, SLOW_MAX).map_err(|reason| format!("{reason}, nor -1"))?;
+        set_number(&mut usec, text, 0, THRESHOLD_MAX).map_err(|reason| format!("{reason}, or -1"))?;
         options.slowlog_usec = Some(usec);
         Ok(())
     },
@@ -56,7 +56,7 @@ pub(super) const SLOWLOG_MAX_LEN: OptionRow = OptionRow {
     name: "slowlog-max-len",
     value: "COUNT",
     default: "128",
-    help: "How many slow commands are kept (0 to 100000), some 5 kB each at the most",
+    help: "Maximum number of SLOWLOG entries (0 to 100000); each uses up to 5 kB",
     kind: Kind::Number,
     at_run_time: true,
     set: |options, text| set_number(&mut options.slowlog_max_len, text, 0, 100_000),
@@ -67,10 +67,10 @@ pub(super) const LATENCY_MONITOR_THRESHOLD: OptionRow = OptionRow {
     name: "latency-monitor-threshold",
     value: "MILLISECONDS",
     default: "0",
-    help: "A command or a sync that took so long is an event of LATENCY; 0 = none is kept",
+    help: "Record commands and syncs that take at least this long in LATENCY; 0 disables it",
     kind: Kind::Number,
     at_run_time: true,
-    set: |options, text| set_number(&mut options.latency_monitor_ms, text, 0, SLOW_MAX),
+    set: |options, text| set_number(&mut options.latency_monitor_ms, text, 0, THRESHOLD_MAX),
     get: |options| options.latency_monitor_ms.to_string(),
 };
 
@@ -78,8 +78,7 @@ pub(super) const ENABLE_DEBUG_COMMAND: OptionRow = OptionRow {
     name: "enable-debug-command",
     value: "NO|LOCAL|YES",
     default: "no",
-    help: "Who may use DEBUG, which can stop the server for half a minute: no (nobody), local (clients on this \
-           machine), yes (everybody)",
+    help: "Allow DEBUG, which can block the server for 30 s; local allows only clients on this machine",
     kind: Kind::Text,
     at_run_time: false,
     set: |options, text| set_choice(&mut options.enable_debug_command, text, DEBUG_ACCESSES),

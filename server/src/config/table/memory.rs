@@ -1,15 +1,15 @@
-//! Rows: what the data may take, and who goes when it is too much.
+//! Options for the memory limit and eviction.
 
 use idem_engine::EvictionPolicy;
 
-use super::{Kind, OptionRow};
-use crate::config::values::{set_number, set_size, set_switch, set_choice, format_switch};
+use super::row::{Kind, OptionRow};
+use crate::config::values::{format_switch, set_choice, set_number, set_size, set_switch};
 
 pub(super) const MAXMEMORY: OptionRow = OptionRow {
     name: "maxmemory",
     value: "SIZE",
     default: "0",
-    help: "Most memory that the data may take; 0 = no limit. Clients' buffers do not count",
+    help: "Memory limit for data, excluding client buffers; 0 = no limit",
     kind: Kind::Size,
     at_run_time: true,
     set: |options, text| set_size(&mut options.maxmemory, text, 0, 1 << 50),
@@ -20,8 +20,7 @@ pub(super) const MAXMEMORY_POLICY: OptionRow = OptionRow {
     name: "maxmemory-policy",
     value: "POLICY",
     default: "noeviction",
-    help: "What is done at maxmemory: noeviction (what would write is refused), or keys are evicted: volatile-ttl, \
-           allkeys-lru, volatile-lru, allkeys-random, volatile-random",
+    help: "Behaviour at maxmemory: noeviction rejects writes; the other policies evict keys",
     kind: Kind::Text,
     at_run_time: true,
     set: |options, text| set_choice(&mut options.maxmemory_policy, text, &EvictionPolicy::ALL),
@@ -32,7 +31,7 @@ pub(super) const MAXMEMORY_SAMPLES: OptionRow = OptionRow {
     name: "maxmemory-samples",
     value: "COUNT",
     default: "5",
-    help: "How many keys are compared for each that is evicted (1 to 64)",
+    help: "Number of keys to sample per eviction (1 to 64)",
     kind: Kind::Number,
     at_run_time: true,
     set: |options, text| set_number(&mut options.maxmemory_samples, text, 1, 64),
@@ -43,7 +42,7 @@ pub(super) const IDEM_EVICTABLE: OptionRow = OptionRow {
     name: "idem-evictable",
     value: "YES|NO",
     default: "no",
-    help: "Let IDEM records be evicted like other keys; an operation whose record went can be acquired again",
+    help: "Allow eviction of IDEM records; an operation whose record was evicted can run again",
     kind: Kind::Switch,
     at_run_time: true,
     set: |options, text| set_switch(&mut options.idem_evictable, text),

@@ -1,49 +1,16 @@
-//! Every option of `idemd`, once: a row gives its name, default, help, how a text sets it and how it is shown.
+//! The option table: one row per option, with its name, default, help, setter and getter.
 //!
-//! Flags, the configuration file, CONFIG, `--help`, completions and the man page are all made from these rows, so that they
-//! cannot disagree. The rows are in files by what they are about; [`OPTIONS`] has them in the order of the help. Names that
-//! this version knows and has not are in [`absent`](super::unsupported).
+//! Flags, the configuration file, CONFIG, `--help`, completions and the man page all use these rows. Options of missing
+//! features are in [`unsupported`](super::unsupported).
 
 mod clients;
-mod wal;
-mod memory;
-mod startup;
 mod diagnostics;
+mod memory;
+mod row;
+mod startup;
+mod wal;
 
-use super::options::Options;
-
-/// What kind of value an option has: how it is written in the configuration file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// A string: a name, an address, one of a few words.
-    Text,
-    /// A whole number.
-    Number,
-    /// Bytes, with a unit where that is shorter: a string.
-    Size,
-    /// Yes or no. On the command line `--name` alone means yes, in the file it is `true` or `false`.
-    Switch,
-}
-
-/// One option: everything that is known about it.
-pub struct OptionRow {
-    /// Name on the command line (after `--`), in the file and for CONFIG.
-    pub name: &'static str,
-    /// What stands for the value in the help.
-    pub value: &'static str,
-    /// The default as one would type it; a test holds it equal to [`Options::default`].
-    pub default: &'static str,
-    /// One or two sentences.
-    pub help: &'static str,
-    /// What its values are.
-    pub kind: Kind,
-    /// CONFIG SET may change it. The others are looked at once, at the start, or what they say cannot be undone.
-    pub at_run_time: bool,
-    /// Sets it from text; the error is a sentence without the option's name.
-    pub set: fn(&mut Options, &str) -> Result<(), String>,
-    /// Its value as text that `set` takes; sizes in bytes, as Redis prints them.
-    pub get: fn(&Options) -> String,
-}
+pub use row::{Kind, OptionRow};
 
 /// All options of this version, in the order of the help.
 pub const OPTIONS: &[OptionRow] = &[
@@ -82,11 +49,12 @@ pub fn option(name: &str) -> Option<&'static OptionRow> {
 
 #[cfg(test)]
 mod tests {
-    use super::{OPTIONS, Options, option};
+    use super::{OPTIONS, option};
+    use crate::config::Options;
     use crate::config::unsupported::UNSUPPORTED;
 
     #[test]
-    fn every_row_spells_the_default() {
+    fn documented_defaults_match_the_real_defaults() {
         for row in OPTIONS {
             let mut options = Options::default();
             (row.set)(&mut options, row.default).unwrap();
@@ -94,9 +62,8 @@ mod tests {
         }
     }
 
-    /// What CONFIG GET shows can be typed again and means the same.
     #[test]
-    fn every_value_is_spelled_as_it_is_read() {
+    fn values_round_trip() {
         for row in OPTIONS {
             let values = [
                 row.default,
@@ -122,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_there_or_absent_and_only_once() {
+    fn option_names_are_unique() {
         let mut names: Vec<&str> = OPTIONS
             .iter()
             .map(|row| row.name)

@@ -1,16 +1,16 @@
-//! Rows: where the server is, and what it opens at the start. None of them can change while it runs.
+//! Options for the listener and the data directory. They cannot change at run time.
 
 use std::path::PathBuf;
 
-use super::{Kind, OptionRow};
-use crate::config::values::{set_number, set_switch, format_switch};
+use super::row::{Kind, OptionRow};
+use crate::config::values::{format_switch, set_number, set_switch};
 
 pub(super) const BIND: OptionRow = OptionRow {
     name: "bind",
     value: "ADDRESS",
     default: "127.0.0.1",
-    help: "IP address to listen on. One that other machines can reach needs --protected-mode no, because this \
-           version has neither users nor TLS",
+    help: "IP address to listen on. A non-loopback address needs --protected-mode no, because this version has \
+           no authentication or TLS",
     kind: Kind::Text,
     at_run_time: false,
     set: |options, text| {
@@ -26,7 +26,7 @@ pub(super) const PORT: OptionRow = OptionRow {
     name: "port",
     value: "PORT",
     default: "6379",
-    help: "TCP port; 0 takes any free one, which the ready line names",
+    help: "TCP port; 0 picks a free port and prints it in the ready line",
     kind: Kind::Number,
     at_run_time: false,
     set: |options, text| set_number(&mut options.port, text, 0, u16::MAX),
@@ -37,12 +37,12 @@ pub(super) const DIR: OptionRow = OptionRow {
     name: "dir",
     value: "DIR",
     default: "./idem-data",
-    help: "Data directory; created when it is missing, and locked while the server runs",
+    help: "Data directory; created if missing, and locked while the server runs",
     kind: Kind::Text,
     at_run_time: false,
     set: |options, text| {
         if text.is_empty() {
-            return Err("an empty path names no directory".to_owned());
+            return Err("the path must not be empty".to_owned());
         }
         options.dir = PathBuf::from(text);
         Ok(())
@@ -54,7 +54,7 @@ pub(super) const DATABASES: OptionRow = OptionRow {
     name: "databases",
     value: "COUNT",
     default: "16",
-    help: "Number of databases (1 to 256); a log that has records for more is refused",
+    help: "Number of databases (1 to 256); startup fails if the log uses more",
     kind: Kind::Number,
     at_run_time: false,
     set: |options, text| set_number(&mut options.databases, text, 1, 256),
@@ -65,7 +65,7 @@ pub(super) const PROTECTED_MODE: OptionRow = OptionRow {
     name: "protected-mode",
     value: "YES|NO",
     default: "yes",
-    help: "Refuse to listen on an address that other machines can reach",
+    help: "Refuse to listen on a non-loopback address",
     kind: Kind::Switch,
     at_run_time: false,
     set: |options, text| set_switch(&mut options.protected_mode, text),

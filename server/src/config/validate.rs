@@ -1,0 +1,93 @@
+//! Checks that involve more than one option.
+
+use idem_engine::EvictionPolicy;
+
+use super::error::ConfigError;
+use super::options::Options;
+use super::size::format_size;
+
+/// Checks that the options do not contradict each other.
+///
+/// # Errors
+/// The message names the conflicting options.
+pub fn check(options: &Options) -> Result<(), ConfigError> {
+    if options.proto_max_bulk_len > options.client_query_buffer_limit {
+        return Err(ConfigError::new(format!(
+            "proto-max-bulk-len ({}) is above client-query-buffer-limit ({}); lower the first or raise the second",
+            format_bytes(options.proto_max_bulk_len),
+            format_bytes(options.client_query_buffer_limit),
+        )));
+    }
+    if options.protected_mode && !options.bind.is_loopback() {
+        return Err(ConfigError::new(format!(
+            "bind ({}): other machines could reach this server, and this version has no authentication or TLS. Bind to a \
+             loopback address, or pass --protected-mode no if the network is trusted",
+            options.bind,
+        )));
+    }
+    Ok(())
+}
+
+/// Log messages for settings that are valid but probably unintended.
+pub fn warnings(options: &Options) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if options.proto_max_bulk_len > options.client_output_buffer_limit {
+        warnings.push(format!(
+            "client-output-buffer-limit ({}) is below proto-max-bulk-len ({}): a client that reads a larger value is \
+             disconnected",
+            format_bytes(options.client_output_buffer_limit),
+            format_bytes(options.proto_max_bulk_len),
+        ));
+    }
+    let longest = options
+        .client_output_buffer_limit
+        .max(options.client_query_buffer_limit);
+    if options.client_buffers_total < longest {
+        warnings.push(format!(
+            "client-buffers-total ({}) is below the per-client limit ({}): a client can be disconnected before it \
+             reaches its own limit",
+            format_bytes(options.client_buffers_total),
+            format_bytes(longest),
+        ));
+    }
+    if options.maxmemory != 0 && options.maxmemory < MAXMEMORY_WARN_BELOW {
+        warnings.push(format!(
+            "maxmemory is only {} bytes; check for a missing unit such as mb",
+            options.maxmemory
+        ));
+    }
+    let evicts = options.maxmemory_policy != EvictionPolicy::NoEviction;
+    if options.idem_evictable && evicts && options.maxmemory != 0 {
+        warnings.push(
+            "idem-evictable: IDEM records are evicted at maxmemory, so an operation can run twice".to_owned(),
+        );
+    }
+    let without_effect = [
+        (evicts, "maxmemory-policy"),
+        (options.idem_evictable, "idem-evictable"),
+    ];
+    for (given, name) in without_effect {
+        if given && options.maxmemory == 0 {
+            warnings.push(format!(
+                "{name} has no effect without maxmemory: memory use is unlimited"
+            ));
+        }
+    }
+    if options.idem_evictable && !evicts && options.maxmemory != 0 {
+        warnings.push("idem-evictable has no effect with maxmemory-policy noeviction".to_owned());
+    }
+    if !options.bind.is_loopback() {
+        warnings.push(format!(
+            "listening on {} with protected mode off: any client that reaches this port can read and change all data",
+            options.bind
+        ));
+    }
+    warnings
+}
+
+/// Below this limit, the server would reject almost every write.
+const MAXMEMORY_WARN_BELOW: u64 = 64 << 10;
+
+fn format_bytes(bytes: usize) -> String {
+    u64::try_from(bytes).map_or_else(|_| bytes.to_string(), format_size)
+}
