@@ -1,9 +1,9 @@
 //! File descriptors: room for all clients and for the log, or fewer clients. What they are for is in
-//! [`places`](crate::places).
+//! [`connection_limits`](crate::connection_limits).
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::places::{Bounds, descriptors_allowed};
+use crate::connection_limits::{Bounds, descriptors_allowed};
 
 /// Raises the limit of open files for `maxclients` clients as far as it goes; how many clients it then allows, 1 or more.
 pub(crate) fn clients_allowed(maxclients: usize) -> usize {

@@ -6,11 +6,11 @@
 //!
 //! Invariants
 //! * A message waits for what its publisher had been promised when it was published: it is marked with that position, as
-//!   if it were a reply ([`Replies`]).
+//!   if it were a reply ([`OutputBuffer`]).
 //! * The bytes of one message are kept once for all who get it, until they take it up. They are counted in full for each
 //!   of them all the same: the moment at which all take it up is not the server's to choose.
 //!
-//! Deliberately absent: limits. Who delivers, and who takes up, compares [`Inbox::bytes`] with them.
+//! Deliberately absent: limits. Who delivers, and who takes up, compares [`PubSubQueue::bytes`] with them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -18,7 +18,7 @@ use std::rc::Rc;
 
 use idem_protocol::lsn::Lsn;
 
-use crate::replies::Replies;
+use crate::output_buffer::OutputBuffer;
 
 /// What a message takes beside its bytes: its place in a queue that grows by doubling.
 const PLACE_BYTES: usize = 2 * size_of::<Delivery>();
@@ -39,23 +39,23 @@ struct Delivery {
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct Inbox {
+pub struct PubSubQueue {
     waiting: RefCell<VecDeque<Delivery>>,
     bytes: Cell<usize>,
 }
 
-/// How far [`Inbox::pour`] came.
+/// How far [`PubSubQueue::drain`] came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Poured {
+pub enum Drained {
     /// Nothing is left.
     All,
     /// The replies have to be sent first.
     Full,
     /// It was enough for one turn.
-    Turn,
+    Yield,
 }
 
-impl Inbox {
+impl PubSubQueue {
     /// What a message of so many bytes is counted as.
     pub fn cost(frame_bytes: usize) -> usize {
         frame_bytes + PLACE_BYTES
@@ -63,7 +63,7 @@ impl Inbox {
 
     /// Puts a message behind those that wait.
     pub fn push(&self, frame: &Rc<[u8]>, lsn: Lsn) {
-        self.bytes.set(self.bytes.get() + Inbox::cost(frame.len()));
+        self.bytes.set(self.bytes.get() + PubSubQueue::cost(frame.len()));
         self.waiting.borrow_mut().push_back(Delivery {
             frame: Rc::clone(frame),
             lsn,
@@ -87,35 +87,35 @@ impl Inbox {
     }
 
     /// Moves messages behind the replies, in order, while less than `unsent_bytes_max` of these are unsent.
-    pub fn pour(&self, replies: &mut Replies, unsent_bytes_max: usize) -> Poured {
+    pub fn drain(&self, output: &mut OutputBuffer, unsent_bytes_max: usize) -> Drained {
         let mut waiting = self.waiting.borrow_mut();
         let mut poured = 0;
         loop {
             if waiting.is_empty() {
                 waiting.shrink_to(PLACES_KEPT);
-                return Poured::All;
+                return Drained::All;
             }
-            if replies.unsent_bytes() > unsent_bytes_max {
-                return Poured::Full;
+            if output.unsent_bytes() > unsent_bytes_max {
+                return Drained::Full;
             }
             if poured > POURED_BYTES_MAX {
-                return Poured::Turn;
+                return Drained::Yield;
             }
             let Some(Delivery { frame, lsn }) = waiting.pop_front() else {
-                return Poured::All;
+                return Drained::All;
             };
-            replies.buffer().extend_from_slice(&frame);
-            replies.mark(lsn);
+            output.buffer().extend_from_slice(&frame);
+            output.mark(lsn);
             poured += frame.len();
-            self.bytes.set(self.bytes.get() - Inbox::cost(frame.len()));
+            self.bytes.set(self.bytes.get() - PubSubQueue::cost(frame.len()));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Inbox, POURED_BYTES_MAX, Poured};
-    use crate::replies::Replies;
+    use super::{Drained, POURED_BYTES_MAX, PubSubQueue};
+    use crate::output_buffer::OutputBuffer;
     use idem_protocol::lsn::Lsn;
     use std::rc::Rc;
 
@@ -125,50 +125,50 @@ mod tests {
 
     #[test]
     fn a_message_leaves_in_its_place_and_behind_what_it_depends_on() {
-        let (inbox, mut replies) = (Inbox::default(), Replies::default());
+        let (inbox, mut output) = (PubSubQueue::default(), OutputBuffer::default());
         inbox.push(&frame(b"first"), Lsn::new(10));
         inbox.push(&frame(b"second"), Lsn::ZERO);
-        assert_eq!(inbox.bytes(), Inbox::cost(5) + Inbox::cost(6));
-        assert_eq!(inbox.pour(&mut replies, 1000), Poured::All);
+        assert_eq!(inbox.bytes(), PubSubQueue::cost(5) + PubSubQueue::cost(6));
+        assert_eq!(inbox.drain(&mut output, 1000), Drained::All);
         assert!(inbox.is_empty());
-        replies.buffer().extend_from_slice(b"reply");
-        replies.mark(Lsn::ZERO);
-        replies.release(Lsn::new(9));
-        assert_eq!(replies.sendable(), b"");
-        assert_eq!(replies.waits_for(), Some(Lsn::new(10)));
-        replies.release(Lsn::new(10));
-        assert_eq!(replies.sendable(), b"firstsecondreply");
+        output.buffer().extend_from_slice(b"reply");
+        output.mark(Lsn::ZERO);
+        output.release(Lsn::new(9));
+        assert_eq!(output.sendable(), b"");
+        assert_eq!(output.waits_for(), Some(Lsn::new(10)));
+        output.release(Lsn::new(10));
+        assert_eq!(output.sendable(), b"firstsecondreply");
     }
 
     /// A client that reads nothing holds no more than the bound and one message in its replies; the rest waits here.
     #[test]
     fn pouring_stops_when_nothing_is_sent() {
-        let (inbox, mut replies) = (Inbox::default(), Replies::default());
+        let (inbox, mut output) = (PubSubQueue::default(), OutputBuffer::default());
         for _ in 0..10 {
             inbox.push(&frame(&[7; 100]), Lsn::ZERO);
         }
-        assert_eq!(inbox.pour(&mut replies, 250), Poured::Full);
-        assert_eq!(replies.unsent_bytes(), 300);
-        assert_eq!(inbox.bytes(), 7 * Inbox::cost(100));
-        assert_eq!(inbox.pour(&mut replies, 250), Poured::Full);
-        replies.release(Lsn::ZERO);
-        replies.sent(300);
-        assert_eq!(inbox.pour(&mut replies, 10_000), Poured::All);
-        assert_eq!((replies.unsent_bytes(), inbox.bytes()), (700, 0));
+        assert_eq!(inbox.drain(&mut output, 250), Drained::Full);
+        assert_eq!(output.unsent_bytes(), 300);
+        assert_eq!(inbox.bytes(), 7 * PubSubQueue::cost(100));
+        assert_eq!(inbox.drain(&mut output, 250), Drained::Full);
+        output.release(Lsn::ZERO);
+        output.sent(300);
+        assert_eq!(inbox.drain(&mut output, 10_000), Drained::All);
+        assert_eq!((output.unsent_bytes(), inbox.bytes()), (700, 0));
     }
 
     #[test]
     fn pouring_ends_a_turn() {
-        let (inbox, mut replies) = (Inbox::default(), Replies::default());
+        let (inbox, mut output) = (PubSubQueue::default(), OutputBuffer::default());
         let large = frame(&vec![0; POURED_BYTES_MAX]);
         for _ in 0..3 {
             inbox.push(&large, Lsn::ZERO);
         }
-        assert_eq!(inbox.pour(&mut replies, usize::MAX), Poured::Turn);
-        assert_eq!(inbox.bytes(), Inbox::cost(large.len()));
+        assert_eq!(inbox.drain(&mut output, usize::MAX), Drained::Yield);
+        assert_eq!(inbox.bytes(), PubSubQueue::cost(large.len()));
         inbox.clear();
         assert!(inbox.is_empty());
-        assert_eq!(inbox.pour(&mut replies, usize::MAX), Poured::All);
-        assert_eq!(replies.unsent_bytes(), 2 * large.len());
+        assert_eq!(inbox.drain(&mut output, usize::MAX), Drained::All);
+        assert_eq!(output.unsent_bytes(), 2 * large.len());
     }
 }

@@ -10,10 +10,10 @@
 //!
 //! # Invariants
 //!
-//! 1. A reply leaves only when the barrier has passed what it reveals ([`replies`], [`conn`]).
+//! 1. A reply leaves only when the barrier has passed what it reveals ([`output_buffer`], [`conn`]).
 //! 2. Waiting and changing never mix: the core is never borrowed across an await.
-//! 3. No client waits for another client, and none makes the server hold more memory ([`peers`]) or
-//!    more descriptors ([`places`]) than its limits say.
+//! 3. No client waits for another client, and none makes the server hold more memory ([`clients`]) or
+//!    more descriptors ([`connection_limits`]) than its limits say.
 //! 4. A failed sync ends the process at once ([`exit::end_at_once`]).
 //! 5. Nothing on disk is touched before the configuration is known to be good and the port is ours ([`startup`]).
 //!
@@ -24,26 +24,26 @@
 
 #![forbid(unsafe_code)]
 
+pub mod client;
+pub mod clients;
 pub mod clock;
 pub mod config;
 pub mod conn;
+pub mod connection_limits;
 pub mod core;
 mod descriptors;
 pub mod exit;
-pub mod facts;
 pub mod inbox;
-pub mod input;
 pub mod listener;
 pub mod logging;
-pub mod peer;
-pub mod peers;
-pub mod places;
+pub mod output_buffer;
 pub mod postman;
 pub mod procfs;
-pub mod replies;
+pub mod query_buffer;
 pub mod shutdown;
 pub mod snapshotter;
 pub mod socket;
 pub mod startup;
+pub mod stats;
 pub mod stopwatch;
-pub mod turn;
+pub mod time_slice;

@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::client::Endpoint;
 use crate::conn;
 use crate::core::Shard;
-use crate::peer::Endpoint;
 use crate::socket;
 
 /// Connections that the kernel keeps for us between two accepts.
@@ -94,21 +94,21 @@ pub async fn accept(shard: Rc<Shard>, listener: TcpListener) {
 }
 
 /// Serves it, or tells it that there is no room, or closes it, so that what is open stays within the bounds of
-/// [`places`](crate::places).
+/// [`connection_limits`](crate::connection_limits).
 fn take(shard: &Rc<Shard>, stream: TcpStream, address: SocketAddr) {
     let mut core = shard.core.borrow_mut();
-    let socket = match shard.places.serve(stream) {
+    let socket = match shard.connection_limits.serve(stream) {
         Ok(socket) => socket,
         Err(stream) => {
-            core.process.count_rejected();
+            core.stats.count_rejected();
             core.client_log.refused(address, shard.options.get().maxclients);
-            if let Some(socket) = shard.places.refuse(stream) {
+            if let Some(socket) = shard.connection_limits.refuse(stream) {
                 tokio::task::spawn_local(socket::refuse(socket));
             }
             return;
         }
     };
-    core.process.count_accepted();
+    core.stats.count_accepted();
     // Replies are small and awaited; a peer that vanished is found out by the kernel. Neither is worth a connection.
     let _ = socket.stream.set_nodelay(true);
     let keepalive = TcpKeepalive::new()
@@ -120,6 +120,6 @@ fn take(shard: &Rc<Shard>, stream: TcpStream, address: SocketAddr) {
         local: socket.stream.local_addr().ok(),
         descriptor: socket.stream.as_raw_fd(),
     };
-    let peer = core.peers.add(endpoint, Instant::now());
-    tokio::task::spawn_local(conn::serve(Rc::clone(shard), socket, peer));
+    let client = core.clients.add(endpoint, Instant::now());
+    tokio::task::spawn_local(conn::serve(Rc::clone(shard), socket, client));
 }

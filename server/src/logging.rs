@@ -14,8 +14,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
+use crate::client::{Client, DropReason};
 use crate::config::{LogFormat, LogLevel};
-use crate::peer::{DropReason, Peer};
 
 /// How much the installed logger lets through. The default has no logger to tell: in a program that embeds a shard and has
 /// a logger of its own, `log-level` is that program's business.
@@ -194,15 +194,15 @@ impl ClientLog {
     }
 
     /// A client is closed for what it sent.
-    pub fn mistake(&mut self, peer: &Peer, text: &str) {
+    pub fn mistake(&mut self, client: &Client, text: &str) {
         self.write(ClientLine::Mistake, Instant::now(), || {
-            tracing::info!(id = peer.id, address = %peer.address, "closing client: {text}");
+            tracing::info!(id = client.id, address = %client.address, "closing client: {text}");
         });
     }
 
     /// A client was dropped.
-    pub fn dropped(&mut self, peer: &Peer, reason: DropReason) {
-        let Peer { id, address, .. } = peer;
+    pub fn dropped(&mut self, client: &Client, reason: DropReason) {
+        let Client { id, address, .. } = client;
         let now = Instant::now();
         if reason == DropReason::Http {
             self.write(

@@ -13,7 +13,7 @@ use crate::core::Shard;
 pub async fn run(shard: Rc<Shard>) {
     loop {
         shard.mail.notified().await;
-        while shard.core.borrow_mut().peers.hand_out() {
+        while shard.core.borrow_mut().clients.hand_out() {
             tokio::task::yield_now().await;
         }
     }

@@ -15,9 +15,9 @@ use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
+use crate::client::DropReason;
 use crate::core::CoreLoop;
 use crate::exit::Exit;
-use crate::peer::DropReason;
 
 /// For how long clients may take their last replies.
 const GRACE: Duration = Duration::from_secs(5);
@@ -112,17 +112,22 @@ pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
     tracing::info!("stopping: answering what is in flight");
     core_loop.shard.begin_stop();
     let mut patience = Instant::now() + GRACE;
-    while has_peers(core_loop) && Instant::now() < patience {
-        core_loop.shard.core.borrow_mut().set_patience(patience);
+    while has_clients(core_loop) && Instant::now() < patience {
+        core_loop.shard.core.borrow_mut().set_shutdown_deadline(patience);
         if core_loop.turn().await {
             tracing::warn!("second signal: not waiting for clients any more");
             patience = Instant::now();
         }
     }
-    core_loop.shard.core.borrow().peers.drop_all(DropReason::Stopping);
+    core_loop
+        .shard
+        .core
+        .borrow()
+        .clients
+        .drop_all(DropReason::Stopping);
     let patience = Instant::now() + DROP_WITHIN;
-    core_loop.shard.core.borrow_mut().set_patience(patience);
-    while has_peers(core_loop) && Instant::now() < patience {
+    core_loop.shard.core.borrow_mut().set_shutdown_deadline(patience);
+    while has_clients(core_loop) && Instant::now() < patience {
         core_loop.turn().await;
     }
 
@@ -130,8 +135,8 @@ pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
 
     tracing::info!("stopping: syncing and sealing the log");
     let patience = Instant::now() + CLOSE_WITHIN;
-    core_loop.shard.core.borrow_mut().set_patience(patience);
-    while !is_handed_over(core_loop) {
+    core_loop.shard.core.borrow_mut().set_shutdown_deadline(patience);
+    while !is_submitted(core_loop) {
         if Instant::now() >= patience {
             return gave_up();
         }
@@ -170,11 +175,11 @@ fn gave_up() -> Exit {
     Exit::Failure
 }
 
-fn has_peers(core_loop: &CoreLoop) -> bool {
-    !core_loop.shard.core.borrow().peers.is_empty()
+fn has_clients(core_loop: &CoreLoop) -> bool {
+    !core_loop.shard.core.borrow().clients.is_empty()
 }
 
-fn is_handed_over(core_loop: &CoreLoop) -> bool {
+fn is_submitted(core_loop: &CoreLoop) -> bool {
     let core = core_loop.shard.core.borrow();
     core.commit.is_free() && !core.log.has_group()
 }

@@ -21,11 +21,11 @@ use idem_wal::snapshot::write::{FinishedSnapshot, SnapshotWriter};
 use idem_wal::storage::DiskStorage;
 use tokio::sync::{Notify, mpsc, oneshot};
 
+use crate::client::{Client, SaveResult};
 use crate::clock::wall_time;
 use crate::core::Shard;
 use crate::exit::end_at_once;
 use crate::logging::ClientLine;
-use crate::peer::{Peer, SaveResult};
 
 /// Bytes encoded in one step: well below 200 µs.
 const PIECE_BYTES: usize = 64 << 10;
@@ -53,9 +53,9 @@ pub struct Snapshots {
     /// Another one is to follow the running one (`BGSAVE SCHEDULE`).
     again: bool,
     /// Clients whose SAVE waits for the running one.
-    savers: Vec<Rc<Peer>>,
+    savers: Vec<Rc<Client>>,
     /// The same for the one that follows.
-    next_savers: Vec<Rc<Peer>>,
+    next_savers: Vec<Rc<Client>>,
     /// The one that is being published, by its start, and where the publication reports.
     publishing: Option<(Lsn, oneshot::Sender<Result<(), String>>)>,
     /// Start lsn of the newest one.
@@ -143,7 +143,7 @@ impl Snapshots {
     }
 
     /// A client asked for one, with SAVE it also waits for the result. While one is running another will follow it.
-    pub fn request(&mut self, saver: Option<Rc<Peer>>) {
+    pub fn request(&mut self, saver: Option<Rc<Client>>) {
         self.again = self.is_running();
         match saver {
             Some(saver) if self.again => self.next_savers.push(saver),
@@ -200,8 +200,8 @@ impl Snapshots {
                 Err(reason)
             }
         };
-        for peer in self.savers.drain(..) {
-            peer.set_saved(result.clone());
+        for client in self.savers.drain(..) {
+            client.set_save_result(result.clone());
         }
         std::mem::swap(&mut self.savers, &mut self.next_savers);
         if std::mem::take(&mut self.again) {
@@ -230,13 +230,13 @@ pub async fn run(shard: Rc<Shard>) {
         core.snapshots.ended(result);
     }
     // The loop looks whether another one is to follow.
-    shard.commit_wanted.notify_one();
+    shard.wake_core.notify_one();
 }
 
 async fn take(shard: &Rc<Shard>) -> Result<Lsn, String> {
     let (start, storage, control, cluster) = {
         let mut core = shard.core.borrow_mut();
-        core.snapshots.records_at_start = core.process.records();
+        core.snapshots.records_at_start = core.stats.records();
         let start = core.node.appended();
         core.client_log.write(ClientLine::Snapshot, Instant::now(), || {
             tracing::info!(start = start.get(), "snapshot begins");
@@ -245,7 +245,7 @@ async fn take(shard: &Rc<Shard>) -> Result<Lsn, String> {
             start,
             core.storage.clone(),
             core.control.clone(),
-            core.process.identity.cluster,
+            core.stats.identity.cluster,
         )
     };
     let (pieces, received) = mpsc::channel(PIECES_WAITING);
@@ -299,7 +299,7 @@ async fn send_items(shard: &Rc<Shard>, pieces: mpsc::Sender<Piece>) -> Result<()
             let done = cursor.step(core.node.keyspace(), at, time, PIECE_BYTES, &mut piece);
             let trailer = done.then(|| SnapshotTrailer {
                 end_lsn: at,
-                epoch: core.process.identity.epoch,
+                epoch: core.stats.identity.epoch,
                 end_crc: core.log.batch.last_record_crc(),
                 log_time: time,
                 // The control file's part; its lock can be held through a sync, so the writing thread asks for it.

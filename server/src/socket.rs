@@ -1,6 +1,6 @@
 //! What the server does to a client's socket, beside reading: sending, refusing, closing.
 //!
-//! [`send`] is the only function that writes to one, and it is given a [`Replies`]: nothing that the barrier has not released
+//! [`send`] is the only function that writes to one, and it is given a [`OutputBuffer`]: nothing that the barrier has not released
 //! can leave.
 
 use std::io;
@@ -12,8 +12,8 @@ use idem_protocol::resp::encode::{Reply, encode};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use crate::places::Socket;
-use crate::replies::Replies;
+use crate::connection_limits::Socket;
+use crate::output_buffer::OutputBuffer;
 
 /// How long a connection that is being closed after an error still takes (and drops) what its client sends. Without
 /// it the kernel would reset the connection, and the client might never read why.
@@ -24,13 +24,13 @@ const LINGER_BYTES_MAX: usize = 4 << 20;
 
 /// Gives the socket what is released, as much as it takes; how many bytes that were. Nothing else in the server writes
 /// to a client's socket.
-pub fn send(stream: &TcpStream, replies: &mut Replies) -> io::Result<usize> {
+pub fn send(stream: &TcpStream, output: &mut OutputBuffer) -> io::Result<usize> {
     let mut sent = 0;
-    while !replies.sendable().is_empty() {
-        match stream.try_write(replies.sendable()) {
+    while !output.sendable().is_empty() {
+        match stream.try_write(output.sendable()) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(count) => {
-                replies.sent(count);
+                output.sent(count);
                 sent += count;
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
@@ -42,22 +42,22 @@ pub fn send(stream: &TcpStream, replies: &mut Replies) -> io::Result<usize> {
 }
 
 /// A reply that reveals nothing of its own; it still leaves behind those before it.
-pub fn append(replies: &mut Replies, protocol: Protocol, reply: &Reply<'_>) {
-    encode(reply, protocol, replies.buffer());
-    replies.mark(Lsn::ZERO);
+pub fn append(output: &mut OutputBuffer, protocol: Protocol, reply: &Reply<'_>) {
+    encode(reply, protocol, output.buffer());
+    output.mark(Lsn::ZERO);
 }
 
 /// An error reply: `ERR`, then the text.
-pub fn append_error(replies: &mut Replies, protocol: Protocol, text: &str) {
-    append(replies, protocol, &Reply::Error(format!("ERR {text}").into()));
+pub fn append_error(output: &mut OutputBuffer, protocol: Protocol, text: &str) {
+    append(output, protocol, &Reply::Error(format!("ERR {text}").into()));
 }
 
 /// Tells a client that there is no room for it, and closes.
 pub async fn refuse(socket: Socket) {
-    let mut replies = Replies::default();
-    append_error(&mut replies, Protocol::Resp2, "max number of clients reached");
-    replies.release(Lsn::ZERO);
-    if socket.stream.writable().await.is_ok() && send(&socket.stream, &mut replies).is_ok() {
+    let mut output = OutputBuffer::default();
+    append_error(&mut output, Protocol::Resp2, "max number of clients reached");
+    output.release(Lsn::ZERO);
+    if socket.stream.writable().await.is_ok() && send(&socket.stream, &mut output).is_ok() {
         linger(socket).await;
     }
 }

@@ -36,14 +36,14 @@ pub(super) fn carry_out(core: &mut Core, shard: &Shard, caller: Caller, publishe
         match deed {
             Deed::Snapshot => {
                 core.snapshots.request(None);
-                shard.commit_wanted.notify_one();
+                shard.wake_core.notify_one();
             }
             Deed::Sleep(duration) => {
                 tracing::warn!(?duration, "DEBUG SLEEP: nobody is served");
                 // On the thread that serves everybody: that is what the command is for.
                 std::thread::sleep(duration);
             }
-            Deed::Kill { ids } => ids.iter().for_each(|id| core.peers.kill(*id)),
+            Deed::Kill { ids } => ids.iter().for_each(|id| core.clients.kill(*id)),
             Deed::Pause { .. } => {
                 let now = core.clock.now();
                 core.node.carry_out(&deed, now);
@@ -55,8 +55,8 @@ pub(super) fn carry_out(core: &mut Core, shard: &Shard, caller: Caller, publishe
                 core.node.carry_out(&deed, now);
             }
             Deed::Configure(changes) => {
-                core.configure(&changes, &shard.places);
-                shard.commit_wanted.notify_one();
+                core.configure(&changes, &shard.connection_limits);
+                shard.wake_core.notify_one();
             }
             Deed::ResetStatistics => core.reset_statistics(),
             Deed::Publish(publication) => publish(core, shard, caller, &publication, published),
@@ -76,7 +76,7 @@ fn publish(
     publication: &Publication,
     published: &mut Published,
 ) {
-    let Core { node, peers, .. } = core;
+    let Core { node, clients, .. } = core;
     let promised = caller.promised;
     #[cfg(feature = "sabotage")]
     let promised = if node.delivers_at_once() {
@@ -89,10 +89,10 @@ fn publish(
         // Encoded once for each protocol that somebody speaks.
         let (mut resp2, mut resp3) = (None, None);
         for id in receivers {
-            let Some(peer) = peers.get(*id).map(Rc::clone) else {
+            let Some(client) = clients.get(*id).map(Rc::clone) else {
                 continue;
             };
-            let protocol = match peer.session.try_borrow() {
+            let protocol = match client.session.try_borrow() {
                 Ok(session) => session.protocol,
                 Err(_) => caller.protocol,
             };
@@ -101,8 +101,8 @@ fn publish(
                 Protocol::Resp3 => &mut resp3,
             };
             let frame = frame.get_or_insert_with(|| Rc::from(publication.encode(pattern, protocol)));
-            published.woken += usize::from(!peer.called.get());
-            published.bytes += peers.deliver(&peer, frame, promised, limit);
+            published.woken += usize::from(!client.called.get());
+            published.bytes += clients.deliver(&client, frame, promised, limit);
         }
     }
     shard.mail.notify_one();

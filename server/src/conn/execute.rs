@@ -10,23 +10,23 @@ use idem_protocol::resp::encode::Reply;
 
 use super::deeds::{Caller, Published};
 use super::{BACKPRESSURE_BYTES, Connection, MESSAGES_UNSENT_BYTES_MAX, Stopped, deeds};
+use crate::client::{DropReason, SaveResult};
 use crate::clock::boot_time;
-use crate::inbox::{Inbox, Poured};
-use crate::peer::{DropReason, SaveResult};
-use crate::replies::Replies;
+use crate::inbox::{Drained, PubSubQueue};
+use crate::output_buffer::OutputBuffer;
 use crate::socket;
 use crate::stopwatch::{Lap, Stopwatch};
-use crate::turn::Stretch;
+use crate::time_slice::CommandBatch;
 
 /// Puts messages from others behind the replies; why it had to stop before all of them were there.
-fn pour(inbox: &Inbox, replies: &mut Replies) -> Option<Stopped> {
+fn drain(inbox: &PubSubQueue, output: &mut OutputBuffer) -> Option<Stopped> {
     if inbox.is_empty() {
         return None;
     }
-    match inbox.pour(replies, MESSAGES_UNSENT_BYTES_MAX) {
-        Poured::All => None,
-        Poured::Full => Some(Stopped::Backpressure),
-        Poured::Turn => Some(Stopped::Turn),
+    match inbox.drain(output, MESSAGES_UNSENT_BYTES_MAX) {
+        Drained::All => None,
+        Drained::Full => Some(Stopped::Backpressure),
+        Drained::Yield => Some(Stopped::Yield),
     }
 }
 
@@ -41,19 +41,19 @@ impl Connection {
         if self.stopped == Stopped::Ended {
             return;
         }
-        if let Some(stopped) = pour(&self.peer.inbox, &mut self.replies) {
+        if let Some(stopped) = drain(&self.client.inbox, &mut self.output) {
             self.stopped = stopped;
             return;
         }
         if let Some(end) = self.published {
-            if !self.shard.core.borrow().peers.has_handed_out(end) {
-                self.stopped = Stopped::Turn;
+            if !self.shard.core.borrow().clients.has_handed_out(end) {
+                self.stopped = Stopped::Yield;
                 return;
             }
             self.published = None;
         }
         if self.saving {
-            match self.peer.take_saved() {
+            match self.client.take_save_result() {
                 Some(result) => self.save_ended(&result),
                 None => {
                     self.stopped = Stopped::Waits;
@@ -65,35 +65,35 @@ impl Connection {
             self.stopped = Stopped::NeedsInput;
             return;
         }
-        let peer = Rc::clone(&self.peer);
-        let mut session = peer.session.borrow_mut();
+        let client = Rc::clone(&self.client);
+        let mut session = client.session.borrow_mut();
         let mut core = self.shard.core.borrow_mut();
         let core = &mut *core;
         // One look at the clock for all that is executed now.
         let boot = boot_time();
         let now = core.clock.at(boot);
-        let mut stretch = Stretch::begin(boot);
+        let mut batch = CommandBatch::begin(boot);
         let mut watch = Stopwatch::begin(boot, core.tick_length);
         let waited = self.stopped == Stopped::Waits;
-        let owed = self.replies.unsent_bytes();
+        let owed = self.output.unsent_bytes();
         let mut published = Published::default();
         let mut consumed_any = false;
         self.held = false;
         self.stopped = loop {
             // What this client published to itself comes behind the reply of its PUBLISH.
-            if let Some(stopped) = pour(&peer.inbox, &mut self.replies) {
+            if let Some(stopped) = drain(&client.inbox, &mut self.output) {
                 break stopped;
             }
             // The command before this one may have been a CONFIG SET.
             self.limits.follow(&self.shard.options, self.input_needed <= 1);
-            if self.replies.unsent_bytes() > BACKPRESSURE_BYTES {
+            if self.output.unsent_bytes() > BACKPRESSURE_BYTES {
                 break Stopped::Backpressure;
             }
-            let made = self.replies.unsent_bytes() - owed;
-            if self.turn.is_over(&stretch, made)
-                || published.bytes > core.peers.stretch_bytes_max(published.woken)
+            let made = self.output.unsent_bytes() - owed;
+            if self.slice.is_over(&batch, made)
+                || published.bytes > core.clients.stretch_bytes_max(published.woken)
             {
-                break Stopped::Turn;
+                break Stopped::Yield;
             }
             let input = self.input.bytes();
             if input.len() < self.input_needed {
@@ -111,19 +111,19 @@ impl Connection {
                     // All of the input belongs to this one command, and so will what is missing of it.
                     if self.input_needed > self.limits.query_bytes {
                         let text = "Protocol error: the command exceeds client-query-buffer-limit";
-                        core.process.count_query_limit();
-                        core.client_log.mistake(&self.peer, text);
+                        core.stats.count_query_limit();
+                        core.client_log.mistake(&self.client, text);
                         self.lingers = true;
-                        socket::append_error(&mut self.replies, session.protocol, text);
+                        socket::append_error(&mut self.output, session.protocol, text);
                         break Stopped::Ended;
                     }
                     break Stopped::NeedsInput;
                 }
                 Step::Error(error) => {
                     let text = error.to_string();
-                    core.client_log.mistake(&self.peer, &text);
+                    core.client_log.mistake(&self.client, &text);
                     self.lingers = true;
-                    socket::append_error(&mut self.replies, session.protocol, &text);
+                    socket::append_error(&mut self.output, session.protocol, &text);
                     break Stopped::Ended;
                 }
                 Step::Command { consumed } => consumed,
@@ -131,58 +131,59 @@ impl Connection {
             let args = self.decoder.args(input);
             if command::is_http(args.name()) {
                 // What follows is the body of a request that somebody made a browser or a proxy send here.
-                self.peer.drop_for(DropReason::Http);
+                self.client.disconnect(DropReason::Http);
                 break Stopped::Ended;
             }
-            let out = self.replies.buffer();
+            let out = self.output.buffer();
             let (node, log, facts) = core.split();
             let outcome = node.execute(&mut session, args, now, log, &facts, out);
             let stop = match outcome {
                 Outcome::Reply { depends_on } => {
-                    self.replies.mark(depends_on);
+                    self.output.mark(depends_on);
                     None
                 }
                 Outcome::Close { depends_on } => {
-                    self.replies.mark(depends_on);
+                    self.output.mark(depends_on);
                     // There may be more in the socket, and the client has to be able to read the last reply.
                     self.lingers = true;
                     Some(Stopped::Ended)
                 }
                 Outcome::Snapshot { wait, depends_on } => {
-                    self.replies.mark(depends_on);
-                    core.snapshots.request(wait.then(|| Rc::clone(&self.peer)));
-                    self.shard.commit_wanted.notify_one();
+                    self.output.mark(depends_on);
+                    core.snapshots.request(wait.then(|| Rc::clone(&self.client)));
+                    self.shard.wake_core.notify_one();
                     self.saving = wait;
                     wait.then_some(Stopped::Waits)
                 }
                 Outcome::Sleep { duration, depends_on } => {
-                    self.replies.mark(depends_on);
-                    tracing::warn!(id = self.peer.id, ?duration, "DEBUG SLEEP: nobody is served");
+                    self.output.mark(depends_on);
+                    tracing::warn!(id = self.client.id, ?duration, "DEBUG SLEEP: nobody is served");
                     // On the thread that serves everybody: that is what the command is for.
                     std::thread::sleep(duration);
-                    Some(Stopped::Turn)
+                    Some(Stopped::Yield)
                 }
                 Outcome::Held => {
-                    core.peers.hold(&self.peer, waited && stretch.is_first());
+                    core.clients.hold(&self.client, waited && batch.is_first());
                     self.held = true;
                     break Stopped::Waits;
                 }
                 Outcome::Wait => {
-                    core.peers.wait_for_log(&self.peer, waited && stretch.is_first());
-                    self.shard.commit_wanted.notify_one();
+                    core.clients
+                        .wait_for_log(&self.client, waited && batch.is_first());
+                    self.shard.wake_core.notify_one();
                     break Stopped::Waits;
                 }
             };
             if core.node.has_deeds() {
                 let caller = Caller {
                     protocol: session.protocol,
-                    promised: self.replies.highest(),
+                    promised: self.output.highest(),
                 };
                 let woken = published.woken;
                 deeds::carry_out(core, &self.shard, caller, &mut published);
-                stretch.note_woken(published.woken - woken);
+                batch.note_woken(published.woken - woken);
                 if published.bytes > 0 {
-                    self.published = Some(core.peers.mail_end());
+                    self.published = Some(core.clients.mail_end());
                 }
             }
             let lap = match core.node.slow_from_usec() {
@@ -190,43 +191,43 @@ impl Connection {
                 Some(usec) => watch.lap(Duration::from_micros(usec)),
             };
             if let Some(took) = lap.took {
-                let (at, address) = (core.clock.now(), self.peer.address.to_string());
+                let (at, address) = (core.clock.now(), self.client.address.to_string());
                 core.node
                     .note_slow_command(args, micros(took), at, address, &session.name);
             }
             self.input.consume(consumed);
             self.input_needed = 1;
             consumed_any = true;
-            self.turn.note_command(&mut stretch, lap.ended);
+            self.slice.note_command(&mut batch, lap.ended);
             if let Some(stop) = stop {
                 break stop;
             }
         };
-        core.peers.spare(&peer, session.no_evict);
-        if core.wants_hand_over() {
-            self.shard.commit_wanted.notify_one();
+        core.clients.spare(&client, session.no_evict);
+        if core.can_submit() {
+            self.shard.wake_core.notify_one();
         }
         if consumed_any {
             // Whatever is incomplete now has only just begun.
-            self.peer.note_partial(false);
+            self.client.note_partial(false);
         }
-        self.peer
+        self.client
             .note_partial(self.stopped == Stopped::NeedsInput && !self.input.bytes().is_empty());
     }
 
     fn save_ended(&mut self, result: &SaveResult) {
         self.saving = false;
-        let session = self.peer.session.borrow();
+        let session = self.client.session.borrow();
         if session.muted {
             return;
         }
         let protocol = session.protocol;
         drop(session);
         match result {
-            Ok(()) => socket::append(&mut self.replies, protocol, &Reply::Ok),
+            Ok(()) => socket::append(&mut self.output, protocol, &Reply::Ok),
             Err(reason) => {
                 socket::append_error(
-                    &mut self.replies,
+                    &mut self.output,
                     protocol,
                     &format!("the snapshot failed: {reason}"),
                 );

@@ -7,10 +7,10 @@
 //! ```
 //!
 //! Invariants
-//! * Nothing is sent that [`Replies`] has not released, and [`socket::send`] is the only function that writes to a socket.
+//! * Nothing is sent that [`OutputBuffer`] has not released, and [`socket::send`] is the only function that writes to a socket.
 //! * The core is never borrowed across an await.
 //! * A connection waits for nobody but its own disk group and its own peer: a slow peer is dropped by the sweep of
-//!   [`Peers`](crate::peers::Peers) or by its output limit, and costs the others nothing meanwhile. (When all buffers are
+//!   [`Clients`](crate::clients::Clients) or by its output limit, and costs the others nothing meanwhile. (When all buffers are
 //!   over their limit, it waits until those that are dropped for it have let go of their memory: one turn of theirs.)
 //!   Who has published goes on once those who get it have been woken, which takes a turn of everybody for each handful of
 //!   them, whatever they then do with it.
@@ -32,13 +32,13 @@ use idem_protocol::resp::decode::Decoder;
 use tokio::io::AsyncReadExt;
 
 use self::limits::ClientLimits;
+use crate::client::{Client, DropReason};
+use crate::connection_limits::Socket;
 use crate::core::Shard;
-use crate::input::Input;
-use crate::peer::{DropReason, Peer};
-use crate::places::Socket;
-use crate::replies::Replies;
+use crate::output_buffer::OutputBuffer;
+use crate::query_buffer::QueryBuffer;
 use crate::socket;
-use crate::turn::Turn;
+use crate::time_slice::TimeSlice;
 
 /// A client whose unsent replies are above this executes nothing more until it took some: it cannot make the server
 /// hold more than about this, plus one reply.
@@ -64,7 +64,7 @@ enum Stopped {
     /// The peer has to take some of its replies first.
     Backpressure,
     /// The turn was long enough.
-    Turn,
+    Yield,
     /// There will be no more commands: QUIT, a protocol error, a limit.
     Ended,
 }
@@ -79,15 +79,15 @@ enum Ready {
 struct Connection {
     shard: Rc<Shard>,
     socket: Socket,
-    peer: Rc<Peer>,
+    client: Rc<Client>,
     limits: ClientLimits,
     decoder: Decoder,
-    input: Input,
+    input: QueryBuffer,
     /// The decoder is not asked again before the input has so many bytes.
     input_needed: usize,
-    replies: Replies,
+    output: OutputBuffer,
     stopped: Stopped,
-    turn: Turn,
+    slice: TimeSlice,
     /// A SAVE waits for its snapshot.
     saving: bool,
     /// It has published: it goes on when all up to this place have been woken.
@@ -103,21 +103,21 @@ struct Connection {
 }
 
 /// Serves one connection until it ends.
-pub async fn serve(shard: Rc<Shard>, socket: Socket, peer: Rc<Peer>) {
+pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
     let options = shard.options.get();
-    let may_debug = options.enable_debug_command.allows(peer.address.ip());
-    peer.session.borrow_mut().may_debug = may_debug;
+    let may_debug = options.enable_debug_command.allows(client.address.ip());
+    client.session.borrow_mut().may_debug = may_debug;
     let mut connection = Connection {
         shard,
         socket,
-        peer,
+        client,
         limits: ClientLimits::new(options),
         decoder: Decoder::new(),
-        input: Input::default(),
+        input: QueryBuffer::default(),
         input_needed: 1,
-        replies: Replies::default(),
+        output: OutputBuffer::default(),
         stopped: Stopped::NeedsInput,
-        turn: Turn::default(),
+        slice: TimeSlice::default(),
         saving: false,
         published: None,
         held: false,
@@ -125,35 +125,35 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, peer: Rc<Peer>) {
         arrived: None,
         lingers: false,
     };
-    let (id, address) = (connection.peer.id, connection.peer.address);
+    let (id, address) = (connection.client.id, connection.client.address);
     tracing::debug!(id, %address, "client connected");
     match connection.run().await {
         Ok(None) => tracing::debug!(id, %address, "client closed"),
         Ok(Some(reason)) => {
             let mut core = connection.shard.core.borrow_mut();
-            core.process.count_drop(reason);
-            core.client_log.dropped(&connection.peer, reason);
+            core.stats.count_drop(reason);
+            core.client_log.dropped(&connection.client, reason);
         }
         Err(error) => tracing::debug!(id, %address, "client lost: {error}"),
     }
     {
         let mut core = connection.shard.core.borrow_mut();
-        core.node.forget(&mut connection.peer.session.borrow_mut());
-        core.peers.remove(&connection.peer);
+        core.node.forget(&mut connection.client.session.borrow_mut());
+        core.clients.remove(&connection.client);
     }
-    connection.shard.commit_wanted.notify_one();
+    connection.shard.wake_core.notify_one();
     let Connection {
         shard,
         socket,
         lingers,
         input,
         decoder,
-        replies,
+        output,
         ..
     } = connection;
     // They are no longer counted, and half a second is long for what may be megabytes.
-    drop((input, decoder, replies));
-    if lingers && let Some(socket) = shard.places.linger(socket) {
+    drop((input, decoder, output));
+    if lingers && let Some(socket) = shard.connection_limits.linger(socket) {
         // It no longer counts as a client; it only dies slowly. Without such a place it dies at once.
         socket::linger(socket).await;
     }
@@ -163,10 +163,10 @@ impl Connection {
     /// Until the connection ends; the reason when the server ended it.
     async fn run(&mut self) -> io::Result<Option<DropReason>> {
         loop {
-            if let Some(reason) = self.peer.dropped() {
+            if let Some(reason) = self.client.dropped() {
                 return Ok(Some(reason));
             }
-            if self.others_have_to_go() {
+            if self.over_buffer_limit() {
                 self.yield_turn().await;
                 continue;
             }
@@ -176,7 +176,7 @@ impl Connection {
             }
             self.execute();
             // Also what a command was the reason for: then not even the replies before it are sent.
-            if let Some(reason) = self.peer.dropped() {
+            if let Some(reason) = self.client.dropped() {
                 return Ok(Some(reason));
             }
             self.send()?;
@@ -184,39 +184,39 @@ impl Connection {
                 return Ok(Some(reason));
             }
             match self.stopped {
-                Stopped::Turn => {
+                Stopped::Yield => {
                     self.yield_turn().await;
                     continue;
                 }
                 Stopped::Backpressure if self.has_room() => continue,
-                Stopped::NeedsInput | Stopped::Ended if self.ends() && self.replies.is_empty() => {
+                Stopped::NeedsInput | Stopped::Ended if self.ends() && self.output.is_empty() => {
                     return Ok(None);
                 }
                 // Nobody is there any more for whom a command would have to be carried out once the pause is over.
-                Stopped::Waits if self.held && self.at_end && self.replies.is_empty() => return Ok(None),
+                Stopped::Waits if self.held && self.at_end && self.output.is_empty() => return Ok(None),
                 // What had arrived is not all read, or not counted yet: nothing else would wake this task.
                 Stopped::NeedsInput if self.shard.is_stopping() && self.arrived != Some(0) => continue,
                 _ => {}
             }
-            if self.turn.has_read_enough() {
+            if self.slice.has_read_enough() {
                 self.yield_turn().await;
             }
             match self.ready().await? {
-                Ready::Readable if !self.others_have_to_go() => self.read().await?,
+                Ready::Readable if !self.over_buffer_limit() => self.read().await?,
                 Ready::Readable | Ready::Writable | Ready::Woken => {}
             }
         }
     }
 
     /// Whether memory has to come back before this connection may take more: others are marked and have not gone yet.
-    fn others_have_to_go(&self) -> bool {
-        self.shard.core.borrow().peers.are_over_limit()
+    fn over_buffer_limit(&self) -> bool {
+        self.shard.core.borrow().clients.are_over_limit()
     }
 
     /// Whether enough of the replies has left for what comes next: messages, or commands.
     fn has_room(&self) -> bool {
-        self.replies.unsent_bytes()
-            <= if self.peer.inbox.is_empty() {
+        self.output.unsent_bytes()
+            <= if self.client.inbox.is_empty() {
                 BACKPRESSURE_BYTES
             } else {
                 MESSAGES_UNSENT_BYTES_MAX
@@ -225,7 +225,7 @@ impl Connection {
 
     /// Lets everybody else who is ready go first.
     async fn yield_turn(&mut self) {
-        self.turn.begin();
+        self.slice.begin();
         tokio::task::yield_now().await;
     }
 
@@ -237,21 +237,21 @@ impl Connection {
 
     /// Sends what the barrier has released; the only caller of [`socket::send`] for a client that was accepted.
     fn send(&mut self) -> io::Result<()> {
-        if !self.replies.is_empty() {
+        if !self.output.is_empty() {
             let mut core = self.shard.core.borrow_mut();
             let barrier = core.node.barrier_at(|| core.clock.now());
-            self.replies.release(barrier);
-            if let Some(lsn) = self.replies.waits_for() {
-                core.peers.wait_for_barrier(&self.peer, lsn);
+            self.output.release(barrier);
+            if let Some(lsn) = self.output.waits_for() {
+                core.clients.wait_for_barrier(&self.client, lsn);
             }
         }
-        let sent = socket::send(&self.socket.stream, &mut self.replies)?;
+        let sent = socket::send(&self.socket.stream, &mut self.output)?;
         if sent > 0 {
-            self.peer.note_stuck(false);
+            self.client.note_stuck(false);
             add(&self.shard.traffic.output, sent);
         }
-        self.peer.note_stuck(!self.replies.sendable().is_empty());
-        self.peer.note_owed(!self.replies.is_empty());
+        self.client.note_stuck(!self.output.sendable().is_empty());
+        self.client.note_owed(!self.output.is_empty());
         Ok(())
     }
 
@@ -261,25 +261,25 @@ impl Connection {
             // It forgets the last command when it is asked for the next one, which may never come.
             self.decoder.step(&[], &self.limits.decoder);
         }
-        let kept = self.peer.session.borrow().memory_bytes();
-        let waiting = self.peer.inbox.bytes();
-        self.peer
-            .note_sizes(self.input.bytes().len(), self.replies.unsent_bytes() + waiting);
+        let kept = self.client.session.borrow().memory_bytes();
+        let waiting = self.client.inbox.bytes();
+        self.client
+            .note_sizes(self.input.bytes().len(), self.output.unsent_bytes() + waiting);
         let input_bytes = self.input.memory_bytes() + self.decoder.held_bytes() + kept;
-        self.peer_buffers(input_bytes, self.replies.memory_bytes() + waiting);
-        let over = self.replies.unsent_bytes() + waiting > self.limits.output_bytes;
+        self.peer_buffers(input_bytes, self.output.memory_bytes() + waiting);
+        let over = self.output.unsent_bytes() + waiting > self.limits.output_bytes;
         over.then_some(DropReason::OutputLimit)
     }
 
     fn peer_buffers(&self, input_bytes: usize, output_bytes: usize) {
-        if self.peer.has_buffers(input_bytes, output_bytes) {
+        if self.client.has_buffers(input_bytes, output_bytes) {
             return;
         }
         self.shard
             .core
             .borrow_mut()
-            .peers
-            .set_buffers(&self.peer, input_bytes, output_bytes);
+            .clients
+            .set_buffers(&self.client, input_bytes, output_bytes);
     }
 
     /// Waits until there is something to do.
@@ -291,11 +291,11 @@ impl Connection {
             Stopped::Backpressure => may_read && self.input.bytes().len() < self.read_ahead_bytes_max(),
             // A pause can be long, and clients that give up meanwhile must not keep their places.
             Stopped::Waits if self.held => may_read && self.input.bytes().len() < self.read_ahead_bytes_max(),
-            Stopped::Waits | Stopped::Turn | Stopped::Ended => false,
+            Stopped::Waits | Stopped::Yield | Stopped::Ended => false,
         };
-        let writes = !self.replies.sendable().is_empty();
+        let writes = !self.output.sendable().is_empty();
         poll_fn(|context| {
-            if self.peer.poll_woken(context).is_ready() {
+            if self.client.poll_woken(context).is_ready() {
                 return Poll::Ready(Ok(Ready::Woken));
             }
             if reads && let Poll::Ready(result) = self.socket.stream.poll_read_ready(context) {
@@ -305,7 +305,7 @@ impl Connection {
                 return Poll::Ready(result.map(|()| Ready::Writable));
             }
             // Others are served meanwhile: the next turn begins.
-            self.turn.begin();
+            self.slice.begin();
             Poll::Pending
         })
         .await
@@ -331,7 +331,7 @@ impl Connection {
         let count = self.input.bytes().len() - before;
         // Nothing came: the kernel's number was more than it gives.
         self.arrived = Some(if count == 0 { 0 } else { left.saturating_sub(count) });
-        if self.turn.has_read_enough() {
+        if self.slice.has_read_enough() {
             self.yield_turn().await;
         }
         Ok(())
@@ -358,8 +358,8 @@ impl Connection {
         match count {
             Ok(0) => self.at_end = true,
             Ok(count) => {
-                self.turn.note_read(count);
-                self.peer.note_input();
+                self.slice.note_read(count);
+                self.client.note_input();
                 add(&self.shard.traffic.input, count);
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}

@@ -61,7 +61,7 @@ impl Commit {
 
     /// Hands over the closed groups and the open one, in order; under `always` one sync covers them. False when there is
     /// none or the thread is busy.
-    pub fn hand_over(&mut self, log: &mut ShardLog, now: Instant) -> bool {
+    pub fn submit(&mut self, log: &mut ShardLog, now: Instant) -> bool {
         if !self.is_free() || !log.has_group() {
             return false;
         }

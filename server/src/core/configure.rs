@@ -24,13 +24,13 @@ use idem_wal::housekeeping::Task;
 
 use super::Core;
 use crate::config::{Options, warnings};
+use crate::connection_limits::{Bounds, ConnectionLimits, descriptors_allowed};
 use crate::descriptors::clients_allowed;
 use crate::logging::ClientLine;
-use crate::places::{Bounds, Places, descriptors_allowed};
 
 impl Core {
     /// Carries out a CONFIG SET. The core loop has to look afterwards at what is due.
-    pub fn configure(&mut self, changes: &Changes, places: &Places) {
+    pub fn configure(&mut self, changes: &Changes, connection_limits: &ConnectionLimits) {
         let (now, old) = (Instant::now(), self.config.apply(changes));
         let new = self.config.options().clone();
         for (name, value) in changes.iter() {
@@ -55,14 +55,14 @@ impl Core {
             self.node.set_policy(new.appendfsync.into());
             self.commit.set_policy(new.appendfsync, now);
             // A weaker promise is kept already.
-            self.peers.barrier_moved(self.node.barrier(self.clock.now()));
+            self.clients.barrier_moved(self.node.barrier(self.clock.now()));
         }
         if new.maxclients != old.maxclients {
             clients_allowed(new.maxclients);
-            places.set_bounds(Bounds::within(descriptors_allowed(), new.maxclients));
+            connection_limits.set_bounds(Bounds::within(descriptors_allowed(), new.maxclients));
         }
         if new.client_buffers_total != old.client_buffers_total {
-            self.peers.set_buffers_limit(new.client_buffers_total);
+            self.clients.set_buffers_limit(new.client_buffers_total);
         }
         if new.wal_segment_bytes != old.wal_segment_bytes {
             self.log.batch.set_segment_bytes(new.wal_segment_bytes);
@@ -82,14 +82,14 @@ impl Core {
         self.snapshots.set_every_bytes(new.snapshot_wal_bytes);
         self.levels.set(new.log_level);
         if takes_from_clients(&new) != takes_from_clients(&old) {
-            self.peers.wake_all();
+            self.clients.wake_all();
         }
     }
 
     /// Carries out a CONFIG RESETSTAT.
     pub fn reset_statistics(&mut self) {
         self.node.reset_counters();
-        self.process.reset_totals();
+        self.stats.reset_totals();
     }
 }
 

@@ -63,10 +63,10 @@ impl CoreLoop {
             () = std::future::ready(()), if deadline <= now => Event::Timer,
             () = self.alarm.as_mut() => Event::Timer,
             Some(event) = self.events.recv() => event,
-            () = self.shard.commit_wanted.notified() => Event::Work,
+            () = self.shard.wake_core.notified() => Event::Work,
         };
         let signalled = matches!(event, Event::Signal);
-        let wants_hand_over = {
+        let can_submit = {
             let mut core = self.shard.core.borrow_mut();
             core.handle(event);
             while let Ok(event) = self.events.try_recv() {
@@ -76,14 +76,14 @@ impl CoreLoop {
             if core.snapshots.take_request() {
                 tokio::task::spawn_local(snapshotter::run(Rc::clone(&self.shard)));
             }
-            core.wants_hand_over()
+            core.can_submit()
         };
         if self.shard.core.borrow().ticks_at_once() {
             tokio::task::yield_now().await;
         }
-        if wants_hand_over {
+        if can_submit {
             self.gather().await;
-            self.shard.core.borrow_mut().hand_over();
+            self.shard.core.borrow_mut().submit();
         }
         signalled
     }
@@ -94,11 +94,11 @@ impl CoreLoop {
     async fn gather(&self) {
         let state = || {
             let core = self.shard.core.borrow();
-            let (batch, peers) = (&core.log.batch, &core.peers);
+            let (batch, clients) = (&core.log.batch, &core.clients);
             (
                 batch.appended(),
                 batch.open_records(),
-                peers.half_waits_for_barrier(),
+                clients.half_waits_for_barrier(),
             )
         };
         let began = Instant::now();

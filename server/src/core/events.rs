@@ -37,7 +37,7 @@ pub enum Event {
 }
 
 impl Core {
-    /// Takes one event. [`Core::wants_hand_over`] and [`Snapshots::take_request`](crate::snapshotter::Snapshots::take_request) say what
+    /// Takes one event. [`Core::can_submit`] and [`Snapshots::take_request`](crate::snapshotter::Snapshots::take_request) say what
     /// is to be done afterwards.
     pub fn handle(&mut self, event: Event) {
         let now = Instant::now();
@@ -62,11 +62,11 @@ impl Core {
                 records,
             } => {
                 if let Some(usec) = sync_usec {
-                    self.process.count_sync(usec);
+                    self.stats.count_sync(usec);
                     self.node.note_sync(usec, self.clock.now());
                 }
                 if let Some(buffer) = buffer {
-                    self.process.count_group(u64::from(records));
+                    self.stats.count_group(u64::from(records));
                     self.commit.returned(Some(buffer), Instant::now());
                 }
                 self.progress(written, synced);
@@ -81,12 +81,12 @@ impl Core {
                     "the log cannot be written: {reason}; writes are refused (MISCONF) and it is tried again"
                 );
                 self.log.space.set_stalled(true);
-                self.peers.log_moved();
+                self.clients.log_moved();
             }
             WalEvent::Resumed => {
                 tracing::info!("the log can be written again");
                 self.log.space.set_stalled(false);
-                self.peers.log_moved();
+                self.clients.log_moved();
             }
             WalEvent::Closed(result) => self.commit.closed(result),
         }
@@ -95,7 +95,7 @@ impl Core {
     fn progress(&mut self, written: Lsn, synced: Lsn) {
         let now = self.clock.now();
         self.node.progress(written, synced, now);
-        self.peers.barrier_moved(self.node.barrier(now));
+        self.clients.barrier_moved(self.node.barrier(now));
         self.snapshots.progress.notify_waiters();
     }
 
@@ -113,7 +113,7 @@ impl Core {
                 }
                 self.log.batch.spare_ready(spare);
                 self.log_size_wanted = true;
-                self.peers.log_moved();
+                self.clients.log_moved();
             }
             TaskEvent::SpareFailed { bytes, reason } => {
                 if self.log.space.failed(bytes, now) {
@@ -122,7 +122,7 @@ impl Core {
                          until it can"
                     );
                 }
-                self.peers.log_moved();
+                self.clients.log_moved();
             }
             TaskEvent::SnapshotPublished {
                 start,
@@ -147,17 +147,17 @@ impl Core {
             let server_now = self.clock.now();
             let tick = self.node.tick(server_now, &mut self.log);
             self.tick_at = now + if tick.more { TICK_SOON } else { TICK_EVERY };
-            self.process.sample(now, self.node.counters().commands);
+            self.stats.sample(now, self.node.counters().commands);
         }
         let is_over = |until| self.clock.now() >= until;
         if self.node.paused_until().is_some_and(is_over) {
             self.resume();
         }
         // Under everysec the barrier also moves with time alone.
-        self.peers.barrier_moved(self.node.barrier(self.clock.now()));
+        self.clients.barrier_moved(self.node.barrier(self.clock.now()));
         if now >= self.sweep_at {
             self.sweep_at = now + SWEEP_EVERY;
-            self.peers.sweep(now, self.config.options().timeout);
+            self.clients.sweep(now, self.config.options().timeout);
             self.client_log.report(now);
             if let Some(step_ms) = self.clock.observe_wall(wall_time(), boot_time()) {
                 tracing::warn!(
@@ -177,7 +177,7 @@ impl Core {
                 self.log.space.has_failed() && self.storage.available_bytes().is_ok_and(|left| left < bytes);
             if full {
                 self.log.space.failed(bytes, now);
-                self.peers.log_moved();
+                self.clients.log_moved();
             } else {
                 self.housekeeping.send(Task::MakeSpare { bytes });
             }

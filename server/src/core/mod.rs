@@ -42,13 +42,13 @@ pub(crate) use self::configure::limit_memory;
 pub use self::core_loop::CoreLoop;
 use self::events::Event;
 use self::space::Space;
+use crate::clients::Clients;
 use crate::clock::Clock;
 use crate::config::{Configuration, SharedOptions};
-use crate::facts::{FactsView, Process, Traffic};
+use crate::connection_limits::{Bounds, ConnectionLimits, descriptors_allowed};
 use crate::logging::{ClientLog, Levels};
-use crate::peers::Peers;
-use crate::places::{Bounds, Places, descriptors_allowed};
 use crate::snapshotter::Snapshots;
+use crate::stats::{ServerInfo, Stats, Traffic};
 use crate::stopwatch::tick_length;
 
 /// How often the node may reclaim memory.
@@ -135,11 +135,11 @@ pub struct Core {
     /// The disk, for snapshots and for counting files.
     pub storage: DiskStorage,
     /// Connections.
-    pub peers: Peers,
+    pub clients: Clients,
     /// Snapshots: running, wanted, last.
     pub snapshots: Snapshots,
     /// What INFO says about the process and the log.
-    pub process: Process,
+    pub stats: Stats,
     /// Log lines that clients cause.
     pub client_log: ClientLog,
     /// How threads report.
@@ -157,7 +157,7 @@ pub struct Core {
     /// When commands are held no longer.
     pause_ends: Option<Instant>,
     /// The time at which a stop loses its patience.
-    patience_until: Option<Instant>,
+    shutdown_deadline: Option<Instant>,
     log_size_wanted: bool,
 }
 
@@ -178,7 +178,7 @@ pub struct Parts {
     /// The disk.
     pub storage: DiskStorage,
     /// Facts about the process.
-    pub process: Process,
+    pub stats: Stats,
     /// Knows the newest snapshot.
     pub snapshots: Snapshots,
     /// How threads report.
@@ -205,9 +205,9 @@ impl Core {
             housekeeping: parts.housekeeping,
             control: parts.control,
             storage: parts.storage,
-            peers: Peers::new(parts.config.options().client_buffers_total),
+            clients: Clients::new(parts.config.options().client_buffers_total),
             snapshots: parts.snapshots,
-            process: parts.process,
+            stats: parts.stats,
             client_log: ClientLog::default(),
             events: parts.events,
             config: parts.config,
@@ -217,16 +217,16 @@ impl Core {
             sweep_at: now + SWEEP_EVERY,
             tick_length: tick_length(),
             pause_ends: None,
-            patience_until: None,
+            shutdown_deadline: None,
             log_size_wanted: true,
         }
     }
 
     /// What INFO asks, and the node and the log beside it: they are borrowed together for one command.
-    pub fn split(&mut self) -> (&mut Node, &mut ShardLog, FactsView<'_>) {
-        let facts = FactsView {
-            process: &self.process,
-            peers: &self.peers,
+    pub fn split(&mut self) -> (&mut Node, &mut ShardLog, ServerInfo<'_>) {
+        let facts = ServerInfo {
+            stats: &self.stats,
+            clients: &self.clients,
             snapshots: &self.snapshots,
             clock: &self.clock,
             config: &self.config,
@@ -235,14 +235,14 @@ impl Core {
     }
 
     /// Whether a group is open and the wal thread would take it.
-    pub fn wants_hand_over(&self) -> bool {
+    pub fn can_submit(&self) -> bool {
         self.commit.is_free() && self.log.has_group()
     }
 
     /// Hands the open group over; whoever waited for the group to leave decides again.
-    pub fn hand_over(&mut self) {
-        if self.commit.hand_over(&mut self.log, Instant::now()) {
-            self.peers.log_moved();
+    pub fn submit(&mut self) {
+        if self.commit.submit(&mut self.log, Instant::now()) {
+            self.clients.log_moved();
         }
     }
 
@@ -253,7 +253,7 @@ impl Core {
         let later = [
             self.commit.deadline(),
             self.log.space.retry_at(),
-            self.patience_until,
+            self.shutdown_deadline,
             self.pause_ends,
         ];
         let later = later.into_iter().flatten().filter(|at| *at > now);
@@ -279,12 +279,12 @@ impl Core {
     pub fn resume(&mut self) {
         self.node.unpause();
         self.pause_ends = None;
-        self.peers.resume();
+        self.clients.resume();
     }
 
     /// Lets [`Core::next_deadline`] name this moment too.
-    pub fn set_patience(&mut self, until: Instant) {
-        self.patience_until = Some(until);
+    pub fn set_shutdown_deadline(&mut self, until: Instant) {
+        self.shutdown_deadline = Some(until);
     }
 
     /// Counts the log's files on a thread that may wait for the disk.
@@ -295,7 +295,7 @@ impl Core {
         let (storage, events) = (self.storage.clone(), self.events.clone());
         // An error leaves the numbers of INFO as they were; the log itself is read by nobody here.
         tokio::task::spawn_blocking(move || {
-            if let Ok((segments, bytes)) = crate::facts::log_size(&storage) {
+            if let Ok((segments, bytes)) = crate::stats::log_size(&storage) {
                 let _ = events.send(Event::LogSize { segments, bytes });
             }
         });
@@ -309,11 +309,11 @@ pub struct Shard {
     /// As they are now; those of [`Core::config`].
     pub options: SharedOptions,
     /// Of its clients' sockets.
-    pub places: Places,
+    pub connection_limits: ConnectionLimits,
     /// Counted where bytes move.
     pub traffic: Rc<Traffic>,
     /// [`Event::Work`] for the core loop.
-    pub commit_wanted: Notify,
+    pub wake_core: Notify,
     /// Somebody got a message: for the task that wakes them.
     pub mail: Notify,
     /// The listener is to stop.
@@ -326,11 +326,14 @@ impl Shard {
     pub fn new(core: Core) -> Rc<Shard> {
         let options = core.config.shared();
         Rc::new(Shard {
-            traffic: Rc::clone(&core.process.traffic),
+            traffic: Rc::clone(&core.stats.traffic),
             core: RefCell::new(core),
-            places: Places::new(Bounds::within(descriptors_allowed(), options.get().maxclients)),
+            connection_limits: ConnectionLimits::new(Bounds::within(
+                descriptors_allowed(),
+                options.get().maxclients,
+            )),
             options,
-            commit_wanted: Notify::new(),
+            wake_core: Notify::new(),
             mail: Notify::new(),
             stop: Notify::new(),
             stopping: Cell::new(false),
@@ -350,7 +353,7 @@ impl Shard {
         core.stopping = true;
         // What was held has arrived, and is answered.
         core.resume();
-        core.peers.wake_all();
+        core.clients.wake_all();
         // A snapshot that waits for the disk ends as well.
         core.snapshots.progress.notify_waiters();
     }

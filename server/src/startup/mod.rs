@@ -32,12 +32,12 @@ use crate::core::events::Event;
 use crate::core::{Core, CoreLoop, Parts, Shard, limit_memory};
 use crate::descriptors::clients_allowed;
 use crate::exit::{Exit, end_at_once};
-use crate::facts::{Identity, Process, run_id};
 use crate::listener::{self, Bound};
 use crate::logging::Levels;
 use crate::postman;
 use crate::shutdown::Signals;
 use crate::snapshotter::Snapshots;
+use crate::stats::{Identity, Stats, run_id};
 
 /// Spares get numbers from here on. Recovery may have made one with a lower number for a log whose last segment is full.
 const FIRST_SPARE: u32 = 100;
@@ -235,7 +235,7 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
     .map_err(|error| StartError::failure(format!("no thread for housekeeping: {error}")))?;
     let mut random = [0; 20];
     fill_random(&mut random)?;
-    let process = Process::new(Identity {
+    let stats = Stats::new(Identity {
         run_id: run_id(&random),
         tcp_port: address.port(),
         cluster: control.read().cluster,
@@ -249,7 +249,7 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
         housekeeping,
         control,
         storage,
-        process,
+        stats,
         snapshots: Snapshots::new(options.snapshot_wal_bytes, newest_snapshot),
         events: sender,
         config: Configuration::new(options.clone(), settings.config_file.clone()),

@@ -8,7 +8,7 @@
 )]
 
 use idem_protocol::lsn::Lsn;
-use idem_server::replies::Replies;
+use idem_server::output_buffer::OutputBuffer;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
     #[test]
     fn nothing_early_nothing_lost_nothing_reordered(steps in prop::collection::vec(step(), 0..80)) {
-        let mut replies = Replies::default();
+        let mut output = OutputBuffer::default();
         // The model: every byte with the largest lsn up to it.
         let mut written: Vec<(u8, u64)> = Vec::new();
         let mut sent = 0_usize;
@@ -48,41 +48,41 @@ proptest! {
                     for _ in 0..bytes {
                         counter = counter.wrapping_mul(1_103_515_245).wrapping_add(12_345);
                         let byte = counter.to_le_bytes()[2];
-                        replies.buffer().push(byte);
+                        output.buffer().push(byte);
                         written.push((byte, highest));
                     }
-                    replies.mark(Lsn::new(lsn));
+                    output.mark(Lsn::new(lsn));
                 }
                 Step::Barrier(barrier) => {
-                    replies.release(Lsn::new(barrier));
+                    output.release(Lsn::new(barrier));
                     while allowed < written.len() && written[allowed].1 <= barrier {
                         allowed += 1;
                     }
                 }
                 Step::Send(most) => {
-                    let bytes = replies.sendable().len().min(most);
-                    let chunk: Vec<u8> = replies.sendable()[..bytes].to_vec();
+                    let bytes = output.sendable().len().min(most);
+                    let chunk: Vec<u8> = output.sendable()[..bytes].to_vec();
                     let expected: Vec<u8> = written[sent..sent + bytes].iter().map(|(byte, _)| *byte).collect();
                     prop_assert_eq!(chunk, expected);
-                    replies.sent(bytes);
+                    output.sent(bytes);
                     sent += bytes;
                 }
             }
-            prop_assert_eq!(replies.sendable().len(), allowed - sent);
-            prop_assert_eq!(replies.unsent_bytes(), written.len() - sent);
-            prop_assert_eq!(replies.waits_for().map(Lsn::get), written.get(allowed).map(|(_, lsn)| *lsn));
-            prop_assert_eq!(replies.is_empty(), written.len() == sent);
+            prop_assert_eq!(output.sendable().len(), allowed - sent);
+            prop_assert_eq!(output.unsent_bytes(), written.len() - sent);
+            prop_assert_eq!(output.waits_for().map(Lsn::get), written.get(allowed).map(|(_, lsn)| *lsn));
+            prop_assert_eq!(output.is_empty(), written.len() == sent);
         }
     }
 }
 
 #[test]
 fn an_emptied_queue_gives_its_memory_back() {
-    let mut replies = Replies::default();
-    replies.buffer().extend_from_slice(&vec![0; 8 << 20]);
-    replies.mark(Lsn::ZERO);
-    replies.release(Lsn::ZERO);
-    let bytes = replies.sendable().len();
-    replies.sent(bytes);
-    assert!(replies.memory_bytes() < 64 << 10);
+    let mut output = OutputBuffer::default();
+    output.buffer().extend_from_slice(&vec![0; 8 << 20]);
+    output.mark(Lsn::ZERO);
+    output.release(Lsn::ZERO);
+    let bytes = output.sendable().len();
+    output.sent(bytes);
+    assert!(output.memory_bytes() < 64 << 10);
 }

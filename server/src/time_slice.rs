@@ -25,14 +25,14 @@ const LONGER_MAX: Duration = Duration::from_millis(1);
 
 /// What a connection has done since the others were last served.
 #[derive(Debug, Default)]
-pub struct Turn {
+pub struct TimeSlice {
     commands: usize,
     read_bytes: usize,
 }
 
 /// What it has executed since it borrowed the core.
 #[derive(Debug)]
-pub struct Stretch {
+pub struct CommandBatch {
     /// [`boot_time`] then.
     began: Duration,
     executed: usize,
@@ -42,10 +42,10 @@ pub struct Stretch {
     measured: Option<Duration>,
 }
 
-impl Turn {
+impl TimeSlice {
     /// Others have been served.
     pub fn begin(&mut self) {
-        *self = Turn::default();
+        *self = TimeSlice::default();
     }
 
     /// So many bytes were read.
@@ -59,27 +59,27 @@ impl Turn {
     }
 
     /// A command was executed; `measured` is the [`boot_time`] behind it, when that was looked at.
-    pub fn note_command(&mut self, stretch: &mut Stretch, measured: Option<Duration>) {
-        stretch.measured = measured;
+    pub fn note_command(&mut self, batch: &mut CommandBatch, measured: Option<Duration>) {
+        batch.measured = measured;
         self.commands += 1;
-        stretch.executed += 1;
+        batch.executed += 1;
     }
 
     /// Whether the others have to be served before the next command. `reply_bytes`: of the replies made in this stretch.
-    pub fn is_over(&self, stretch: &Stretch, reply_bytes: usize) -> bool {
-        let looked = stretch.measured.is_some();
-        let asks_time = looked || (!stretch.is_first() && stretch.executed.is_multiple_of(TIME_EVERY));
-        let now = || stretch.measured.unwrap_or_else(boot_time);
+    pub fn is_over(&self, batch: &CommandBatch, reply_bytes: usize) -> bool {
+        let looked = batch.measured.is_some();
+        let asks_time = looked || (!batch.is_first() && batch.executed.is_multiple_of(TIME_EVERY));
+        let now = || batch.measured.unwrap_or_else(boot_time);
         self.commands >= COMMANDS_MAX
             || reply_bytes > REPLY_BYTES_MAX
-            || (asks_time && now().saturating_sub(stretch.began) > TIME_MAX + stretch.longer)
+            || (asks_time && now().saturating_sub(batch.began) > TIME_MAX + batch.longer)
     }
 }
 
-impl Stretch {
+impl CommandBatch {
     /// Begins at this [`boot_time`].
-    pub fn begin(boot: Duration) -> Stretch {
-        Stretch {
+    pub fn begin(boot: Duration) -> CommandBatch {
+        CommandBatch {
             began: boot,
             executed: 0,
             longer: Duration::ZERO,
@@ -105,36 +105,36 @@ mod tests {
 
     #[test]
     fn each_bound_ends_a_turn() {
-        let mut turn = Turn::default();
-        let mut stretch = Stretch::begin(boot_time());
-        assert!(!turn.is_over(&stretch, REPLY_BYTES_MAX));
-        assert!(turn.is_over(&stretch, REPLY_BYTES_MAX + 1));
-        (0..COMMANDS_MAX).for_each(|_| turn.note_command(&mut stretch, None));
-        assert!(turn.is_over(&stretch, 0));
-        turn.begin();
-        let late = Stretch {
-            began: stretch.began.saturating_sub(TIME_MAX * 2),
+        let mut slice = TimeSlice::default();
+        let mut batch = CommandBatch::begin(boot_time());
+        assert!(!slice.is_over(&batch, REPLY_BYTES_MAX));
+        assert!(slice.is_over(&batch, REPLY_BYTES_MAX + 1));
+        (0..COMMANDS_MAX).for_each(|_| slice.note_command(&mut batch, None));
+        assert!(slice.is_over(&batch, 0));
+        slice.begin();
+        let late = CommandBatch {
+            began: batch.began.saturating_sub(TIME_MAX * 2),
             executed: TIME_EVERY,
-            ..Stretch::begin(stretch.began)
+            ..CommandBatch::begin(batch.began)
         };
-        assert!(turn.is_over(&late, 0));
-        let mut measured = Stretch::begin(stretch.began);
-        turn.note_command(&mut measured, Some(stretch.began + TIME_MAX));
-        assert!(!turn.is_over(&measured, 0));
-        turn.note_command(&mut measured, Some(stretch.began + TIME_MAX * 2));
-        assert!(turn.is_over(&measured, 0));
+        assert!(slice.is_over(&late, 0));
+        let mut measured = CommandBatch::begin(batch.began);
+        slice.note_command(&mut measured, Some(batch.began + TIME_MAX));
+        assert!(!slice.is_over(&measured, 0));
+        slice.note_command(&mut measured, Some(batch.began + TIME_MAX * 2));
+        assert!(slice.is_over(&measured, 0));
         // A hundred who have something to read now, and then a million.
         measured.note_woken(100);
-        turn.note_command(&mut measured, Some(stretch.began + TIME_MAX + WAKE_COST * 100));
-        assert!(!turn.is_over(&measured, 0));
+        slice.note_command(&mut measured, Some(batch.began + TIME_MAX + WAKE_COST * 100));
+        assert!(!slice.is_over(&measured, 0));
         measured.note_woken(1_000_000);
-        turn.note_command(&mut measured, Some(stretch.began + TIME_MAX + LONGER_MAX));
-        assert!(!turn.is_over(&measured, 0));
-        turn.note_command(&mut measured, Some(stretch.began + TIME_MAX * 2 + LONGER_MAX));
-        assert!(turn.is_over(&measured, 0));
-        turn.note_read(READ_BYTES_MAX - 1);
-        assert!(!turn.has_read_enough());
-        turn.note_read(1);
-        assert!(turn.has_read_enough());
+        slice.note_command(&mut measured, Some(batch.began + TIME_MAX + LONGER_MAX));
+        assert!(!slice.is_over(&measured, 0));
+        slice.note_command(&mut measured, Some(batch.began + TIME_MAX * 2 + LONGER_MAX));
+        assert!(slice.is_over(&measured, 0));
+        slice.note_read(READ_BYTES_MAX - 1);
+        assert!(!slice.has_read_enough());
+        slice.note_read(1);
+        assert!(slice.has_read_enough());
     }
 }

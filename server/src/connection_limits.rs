@@ -66,32 +66,32 @@ pub fn descriptors_allowed() -> usize {
 }
 
 /// One use: how many sockets have it, how many may.
-struct Use {
+struct Pool {
     taken: Rc<Cell<usize>>,
     bound: Cell<usize>,
 }
 
-impl Use {
-    fn new(bound: usize) -> Use {
-        Use {
+impl Pool {
+    fn new(bound: usize) -> Pool {
+        Pool {
             taken: Rc::default(),
             bound: Cell::new(bound),
         }
     }
 
-    fn take(&self) -> Option<Place> {
+    fn take(&self) -> Option<Permit> {
         let taken = self.taken.get();
         (taken < self.bound.get()).then(|| {
             self.taken.set(taken + 1);
-            Place(Rc::clone(&self.taken))
+            Permit(Rc::clone(&self.taken))
         })
     }
 }
 
 /// One socket's part of the count, until it is dropped.
-struct Place(Rc<Cell<usize>>);
+struct Permit(Rc<Cell<usize>>);
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         let taken = self.0.get();
         assert!(taken > 0, "a place that was never taken is given back");
@@ -103,23 +103,23 @@ impl Drop for Place {
 pub struct Socket {
     /// Declared first and so closed first: its place must not be free while the descriptor is still in use.
     pub stream: TcpStream,
-    _place: Place,
+    _permit: Permit,
 }
 
 /// All places of a shard. See the module.
-pub struct Places {
-    served: Use,
-    lingering: Use,
-    refused: Use,
+pub struct ConnectionLimits {
+    served: Pool,
+    lingering: Pool,
+    refused: Pool,
 }
 
-impl Places {
+impl ConnectionLimits {
     /// All free.
-    pub fn new(bounds: Bounds) -> Places {
-        Places {
-            served: Use::new(bounds.served),
-            lingering: Use::new(bounds.lingering),
-            refused: Use::new(bounds.refused),
+    pub fn new(bounds: Bounds) -> ConnectionLimits {
+        ConnectionLimits {
+            served: Pool::new(bounds.served),
+            lingering: Pool::new(bounds.lingering),
+            refused: Pool::new(bounds.refused),
         }
     }
 
@@ -136,9 +136,9 @@ impl Places {
     /// `maxclients` are connected.
     pub fn serve(&self, stream: TcpStream) -> Result<Socket, TcpStream> {
         match self.served.take() {
-            Some(place) => Ok(Socket {
+            Some(permit) => Ok(Socket {
                 stream,
-                _place: place,
+                _permit: permit,
             }),
             None => Err(stream),
         }
@@ -146,24 +146,24 @@ impl Places {
 
     /// A place for one that is to be told that there are too many; closed at once when there are too many of these, too.
     pub fn refuse(&self, stream: TcpStream) -> Option<Socket> {
-        self.refused.take().map(|place| Socket {
+        self.refused.take().map(|permit| Socket {
             stream,
-            _place: place,
+            _permit: permit,
         })
     }
 
     /// From a client's place, which is free then, to one of those that linger; closed at once when all of them are taken.
     pub fn linger(&self, socket: Socket) -> Option<Socket> {
-        self.lingering.take().map(|place| Socket {
+        self.lingering.take().map(|permit| Socket {
             stream: socket.stream,
-            _place: place,
+            _permit: permit,
         })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Bounds, CLOSING_MAX, RESERVED, Use};
+    use super::{Bounds, CLOSING_MAX, Pool, RESERVED};
 
     #[test]
     fn sockets_never_reach_into_what_is_reserved() {
@@ -202,23 +202,23 @@ mod tests {
 
     #[test]
     fn a_place_is_free_again_when_it_is_dropped() {
-        let uses = Use::new(2);
-        let first = uses.take().unwrap();
-        let second = uses.take().unwrap();
-        assert!(uses.take().is_none());
+        let pool = Pool::new(2);
+        let first = pool.take().unwrap();
+        let second = pool.take().unwrap();
+        assert!(pool.take().is_none());
         drop(first);
-        let third = uses.take().unwrap();
-        assert!(uses.take().is_none());
+        let third = pool.take().unwrap();
+        assert!(pool.take().is_none());
         drop((second, third));
-        assert_eq!(uses.taken.get(), 0);
-        assert!(Use::new(0).take().is_none());
+        assert_eq!(pool.taken.get(), 0);
+        assert!(Pool::new(0).take().is_none());
         // With a lower bound those who are there stay, and nobody comes until enough have gone.
-        let [first, second] = [(); 2].map(|()| uses.take().unwrap());
-        uses.bound.set(1);
-        assert!(uses.take().is_none());
+        let [first, second] = [(); 2].map(|()| pool.take().unwrap());
+        pool.bound.set(1);
+        assert!(pool.take().is_none());
         drop(first);
-        assert!(uses.take().is_none());
+        assert!(pool.take().is_none());
         drop(second);
-        assert!(uses.take().is_some());
+        assert!(pool.take().is_some());
     }
 }

@@ -30,7 +30,7 @@ struct Mark {
 
 /// See the module. All indices are into `buffer`; `front ≤ released ≤ marked ≤ buffer.len()`.
 #[derive(Debug, Default)]
-pub struct Replies {
+pub struct OutputBuffer {
     buffer: Vec<u8>,
     front: usize,
     released: usize,
@@ -41,8 +41,8 @@ pub struct Replies {
     highest: Lsn,
 }
 
-impl Replies {
-    /// Where the next reply is to be appended; what is there already must not be touched. [`Replies::mark`] follows.
+impl OutputBuffer {
+    /// Where the next reply is to be appended; what is there already must not be touched. [`OutputBuffer::mark`] follows.
     pub fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
@@ -90,7 +90,7 @@ impl Replies {
         &self.buffer[self.front..self.released]
     }
 
-    /// The first `bytes` of [`Replies::sendable`] are on their way.
+    /// The first `bytes` of [`OutputBuffer::sendable`] are on their way.
     pub fn sent(&mut self, bytes: usize) {
         self.front += bytes;
         assert!(self.front <= self.released, "only released bytes can be sent");

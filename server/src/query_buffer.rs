@@ -17,7 +17,7 @@ const LONG_BYTES: usize = 1 << 20;
 
 /// See the module. What has been consumed stays in front of `start` until it is worth moving the rest.
 #[derive(Debug)]
-pub struct Input {
+pub struct QueryBuffer {
     buffer: Vec<u8>,
     start: usize,
     /// Room for the next read; follows how much of it is used.
@@ -26,9 +26,9 @@ pub struct Input {
     offered: usize,
 }
 
-impl Default for Input {
+impl Default for QueryBuffer {
     fn default() -> Self {
-        Input {
+        QueryBuffer {
             buffer: Vec::new(),
             start: 0,
             read_bytes: READ_BYTES_MIN,
@@ -37,7 +37,7 @@ impl Default for Input {
     }
 }
 
-impl Input {
+impl QueryBuffer {
     /// What arrived and is not consumed.
     pub fn bytes(&self) -> &[u8] {
         &self.buffer[self.start..]
@@ -101,11 +101,11 @@ impl Input {
 
 #[cfg(test)]
 mod tests {
-    use super::{Input, LONG_BYTES, READ_BYTES_MAX, READ_BYTES_MIN};
+    use super::{LONG_BYTES, QueryBuffer, READ_BYTES_MAX, READ_BYTES_MIN};
     use bytes::BufMut;
 
     /// Puts as many bytes as there is room for, up to `most`; how many these were.
-    fn fill(input: &mut Input, missing: usize, most: usize) -> usize {
+    fn fill(input: &mut QueryBuffer, missing: usize, most: usize) -> usize {
         let mut room = input.room(missing);
         let count = room.remaining_mut().min(most);
         room.put_bytes(7, count);
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn keeps_order() {
-        let mut input = Input::default();
+        let mut input = QueryBuffer::default();
         let (mut next_in, mut next_out) = (0_u32, 0_u32);
         for round in 0..2_000_usize {
             let mut room = input.room(1);
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn memory_follows_what_arrived() {
-        let mut input = Input::default();
+        let mut input = QueryBuffer::default();
         let (mut moves, mut memory) = (0, 0);
         for _ in 0..4000 {
             let before = input.bytes().len();
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn an_announced_argument_ends_in_a_buffer_of_its_size() {
         const ALL: usize = (16 << 20) + 40;
-        let (mut input, mut moved, mut memory) = (Input::default(), 0, 0);
+        let (mut input, mut moved, mut memory) = (QueryBuffer::default(), 0, 0);
         while input.bytes().len() < ALL {
             let before = input.bytes().len();
             fill(&mut input, ALL - before, usize::MAX);

@@ -19,11 +19,11 @@ use idem_protocol::lsn::Lsn;
 use idem_protocol::{ClusterId, Epoch};
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
+use crate::client::DropReason;
+use crate::clients::Clients;
 use crate::clock::Clock;
 use crate::config::Configuration;
 use crate::descriptors::clients_possible;
-use crate::peer::DropReason;
-use crate::peers::Peers;
 use crate::procfs::{cpu_seconds, memory, operating_system, total_memory};
 use crate::snapshotter::Snapshots;
 
@@ -65,7 +65,7 @@ struct Sample {
 }
 
 /// Facts about this process and its log.
-pub struct Process {
+pub struct Stats {
     /// Known at the start.
     pub identity: Identity,
     /// Shared with the connections.
@@ -88,10 +88,10 @@ pub struct Process {
     pub log_stalled: bool,
 }
 
-impl Process {
+impl Stats {
     /// A process that has just started.
-    pub fn new(identity: Identity) -> Process {
-        Process {
+    pub fn new(identity: Identity) -> Stats {
+        Stats {
             identity,
             traffic: Rc::new(Traffic::default()),
             started: Instant::now(),
@@ -202,11 +202,11 @@ impl Process {
 }
 
 /// Everything that INFO looks at, borrowed for one command.
-pub struct FactsView<'a> {
+pub struct ServerInfo<'a> {
     /// The process and its log.
-    pub process: &'a Process,
+    pub stats: &'a Stats,
     /// The clients.
-    pub peers: &'a Peers,
+    pub clients: &'a Clients,
     /// The snapshots.
     pub snapshots: &'a Snapshots,
     /// The clock.
@@ -215,67 +215,67 @@ pub struct FactsView<'a> {
     pub config: &'a Configuration,
 }
 
-impl Facts for FactsView<'_> {
+impl Facts for ServerInfo<'_> {
     fn info(&self) -> ServerFacts {
-        let FactsView {
-            process,
-            peers,
+        let ServerInfo {
+            stats,
+            clients,
             snapshots,
             clock,
             config,
         } = self;
         let memory = memory();
         let (cpu_user, cpu_sys) = cpu_seconds();
-        let (commands_rate, input_rate, output_rate) = process.rates();
+        let (commands_rate, input_rate, output_rate) = stats.rates();
         let seconds = |duration: Duration| duration.as_secs();
         ServerFacts {
-            run_id: process.identity.run_id.clone(),
+            run_id: stats.identity.run_id.clone(),
             process_id: std::process::id(),
-            tcp_port: process.identity.tcp_port,
-            uptime_in_seconds: process.started.elapsed().as_secs(),
+            tcp_port: stats.identity.tcp_port,
+            uptime_in_seconds: stats.started.elapsed().as_secs(),
             os: operating_system(),
             executable: std::env::current_exe()
                 .map(|path| path.display().to_string())
                 .unwrap_or_default(),
             config_file: config.file_name(),
-            connected_clients: count(peers.len()),
-            blocked_clients: count(peers.waiting_for_log()),
+            connected_clients: count(clients.len()),
+            blocked_clients: count(clients.waiting_for_log()),
             maxclients: count(config.options().maxclients),
-            client_buffers_bytes: count(peers.buffers_bytes()),
+            client_buffers_bytes: count(clients.buffers_bytes()),
             used_memory_rss: memory.resident,
             used_memory_rss_peak: memory.peak,
             total_system_memory: total_memory(),
             loading: false,
             clock_ahead_ms: clock.ahead_ms(),
-            changes_since_last_snapshot: process.records.saturating_sub(snapshots.records_at_last()),
+            changes_since_last_snapshot: stats.records.saturating_sub(snapshots.records_at_last()),
             last_snapshot_failed: snapshots.last_failed(),
             last_snapshot_seconds: snapshots.last_took().map(seconds),
             current_snapshot_seconds: snapshots.running_for().map(seconds),
             snapshots: snapshots.count(),
-            log_stalled: process.log_stalled,
-            total_connections_received: process.accepted,
-            rejected_connections: process.rejected,
+            log_stalled: stats.log_stalled,
+            total_connections_received: stats.accepted,
+            rejected_connections: stats.rejected,
             instantaneous_ops_per_sec: whole(commands_rate),
-            total_net_input_bytes: process.traffic.input.get(),
-            total_net_output_bytes: process.traffic.output.get(),
+            total_net_input_bytes: stats.traffic.input.get(),
+            total_net_output_bytes: stats.traffic.output.get(),
             instantaneous_input_kbps: input_rate / 1024.0,
             instantaneous_output_kbps: output_rate / 1024.0,
-            query_buffer_limit_disconnections: process.query_limit_drops,
-            output_buffer_limit_disconnections: process.output_limit_drops,
-            cluster: process.identity.cluster,
+            query_buffer_limit_disconnections: stats.query_limit_drops,
+            output_buffer_limit_disconnections: stats.output_limit_drops,
+            cluster: stats.identity.cluster,
             used_cpu_sys: cpu_sys,
             used_cpu_user: cpu_user,
-            wal_segments: process.log_segments,
-            wal_bytes: process.log_bytes,
-            wal_syncs: process.syncs,
-            wal_group_size_avg: if process.groups == 0 {
+            wal_segments: stats.log_segments,
+            wal_bytes: stats.log_bytes,
+            wal_syncs: stats.syncs,
+            wal_group_size_avg: if stats.groups == 0 {
                 0.0
             } else {
-                approximate(process.records - process.records_before) / approximate(process.groups)
+                approximate(stats.records - stats.records_before) / approximate(stats.groups)
             },
-            wal_sync_usec_p50: process.sync_usec.value_at_quantile(0.5),
-            wal_sync_usec_p99: process.sync_usec.value_at_quantile(0.99),
-            wal_sync_usec_max: process.sync_usec.max(),
+            wal_sync_usec_p50: stats.sync_usec.value_at_quantile(0.5),
+            wal_sync_usec_p99: stats.sync_usec.value_at_quantile(0.99),
+            wal_sync_usec_max: stats.sync_usec.max(),
             wal_last_snapshot_lsn: snapshots.last_start().unwrap_or(Lsn::ZERO),
         }
     }
@@ -293,7 +293,7 @@ impl Facts for FactsView<'_> {
     }
 
     fn clients(&self, only: Option<u64>, visit: &mut dyn FnMut(&ClientFacts<'_>)) {
-        self.peers.visit(only, visit);
+        self.clients.visit(only, visit);
     }
 
     fn check_settings(&self, earlier: &[Deed], pairs: &[(&[u8], &[u8])]) -> Result<Changes, Text> {
@@ -352,38 +352,38 @@ fn whole(rate: f64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Identity, Process, approximate, run_id, whole};
+    use super::{Identity, Stats, approximate, run_id, whole};
     use std::time::{Duration, Instant};
 
     #[test]
     fn rates_are_over_the_samples_kept() {
-        let mut process = Process::new(Identity::default());
+        let mut stats = Stats::new(Identity::default());
         let start = Instant::now();
         for tick in 0..100_u32 {
-            process.traffic.input.set(u64::from(tick) * 100);
-            process.sample(start + Duration::from_millis(100) * tick, u64::from(tick) * 50);
+            stats.traffic.input.set(u64::from(tick) * 100);
+            stats.sample(start + Duration::from_millis(100) * tick, u64::from(tick) * 50);
         }
-        let (commands, input, output) = process.rates();
+        let (commands, input, output) = stats.rates();
         assert_eq!((whole(commands), whole(input), whole(output)), (500, 1000, 0));
         assert_eq!(approximate(3), 3.0);
     }
 
     #[test]
     fn what_is_no_total_outlives_a_reset() {
-        let mut process = Process::new(Identity::default());
-        process.count_accepted();
-        process.count_sync(70);
-        process.count_group(10);
-        process.traffic.input.set(5);
-        process.reset_totals();
+        let mut stats = Stats::new(Identity::default());
+        stats.count_accepted();
+        stats.count_sync(70);
+        stats.count_group(10);
+        stats.traffic.input.set(5);
+        stats.reset_totals();
         assert_eq!(
-            (process.accepted, process.syncs, process.traffic.input.get()),
+            (stats.accepted, stats.syncs, stats.traffic.input.get()),
             (0, 0, 0)
         );
-        assert_eq!(process.sync_usec.max(), 0);
-        assert_eq!(process.records(), 10, "the next snapshot still has them to cover");
-        process.count_group(3);
-        assert_eq!((process.records - process.records_before, process.groups), (3, 1));
+        assert_eq!(stats.sync_usec.max(), 0);
+        assert_eq!(stats.records(), 10, "the next snapshot still has them to cover");
+        stats.count_group(3);
+        assert_eq!((stats.records - stats.records_before, stats.groups), (3, 1));
     }
 
     #[test]

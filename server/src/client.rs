@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use idem_engine::{ClientFacts, Session};
 use idem_protocol::lsn::Lsn;
 
-use crate::inbox::Inbox;
+use crate::inbox::PubSubQueue;
 
 /// A peer that takes nothing of a waiting output for so long is dropped.
 pub const STUCK_AFTER: Duration = Duration::from_secs(60);
@@ -87,7 +87,7 @@ impl From<SocketAddr> for Endpoint {
 }
 
 /// The shared part of one connection.
-pub struct Peer {
+pub struct Client {
     /// Number of the connection; never used twice in one process.
     pub id: u64,
     /// Where it comes from.
@@ -98,7 +98,7 @@ pub struct Peer {
     /// What commands see of it. The connection's own task borrows it while it executes, everybody else only for a look.
     pub session: RefCell<Session>,
     /// What others have published for it.
-    pub inbox: Inbox,
+    pub inbox: PubSubQueue,
     /// It is on the list of those who are woken for it.
     pub(crate) called: Cell<bool>,
     waker: RefCell<Option<Waker>>,
@@ -133,22 +133,22 @@ pub struct Peer {
     owed: Cell<bool>,
 }
 
-impl Peer {
+impl Client {
     /// A connection that has just been accepted.
-    pub fn new(id: u64, endpoint: Endpoint, now: Instant) -> Peer {
+    pub fn new(id: u64, endpoint: Endpoint, now: Instant) -> Client {
         let Endpoint {
             address,
             local,
             descriptor,
         } = endpoint;
-        Peer {
+        Client {
             id,
             address,
             local,
             descriptor,
             accepted: now,
             session: RefCell::new(Session::new(id)),
-            inbox: Inbox::default(),
+            inbox: PubSubQueue::default(),
             called: Cell::new(false),
             waker: RefCell::new(None),
             woken: Cell::new(false),
@@ -195,7 +195,7 @@ impl Peer {
     }
 
     /// The connection is to end now; the first reason stays.
-    pub fn drop_for(&self, reason: DropReason) {
+    pub fn disconnect(&self, reason: DropReason) {
         if self.dropped.get().is_none() {
             self.dropped.set(Some(reason));
         }
@@ -208,13 +208,13 @@ impl Peer {
     }
 
     /// The snapshot that this client's SAVE waits for has ended.
-    pub fn set_saved(&self, result: SaveResult) {
+    pub fn set_save_result(&self, result: SaveResult) {
         *self.saved.borrow_mut() = Some(result);
         self.wake();
     }
 
-    /// Takes what [`Peer::set_saved`] left.
-    pub fn take_saved(&self) -> Option<SaveResult> {
+    /// Takes what [`Client::set_save_result`] left.
+    pub fn take_save_result(&self) -> Option<SaveResult> {
         self.saved.borrow_mut().take()
     }
 

@@ -1,6 +1,6 @@
 //! All connections of a shard: how many, how much memory, who waits for what.
 //!
-//! Times are looked at once a second for all peers together ([`Peers::sweep`]): no timer per connection.
+//! Times are looked at once a second for all peers together ([`Clients::sweep`]): no timer per connection.
 //!
 //! Sizes are kept in order, so that the largest is found without a look at the others: at the limit of all buffers
 //! together every further read asks for it, and ten thousand clients that stay there would otherwise cost everybody a
@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 use idem_engine::ClientFacts;
 use idem_protocol::lsn::Lsn;
 
-use crate::peer::{DropReason, Endpoint, Peer};
+use crate::client::{Client, DropReason, Endpoint};
 
 /// All connections of a shard.
-pub struct Peers {
-    all: BTreeMap<u64, Rc<Peer>>,
+pub struct Clients {
+    all: BTreeMap<u64, Rc<Client>>,
     next_id: u64,
     buffers_total: usize,
     buffers_limit: usize,
@@ -27,29 +27,29 @@ pub struct Peers {
     by_size: BTreeSet<(bool, usize, u64)>,
     /// Sum of `by_size`.
     staying_bytes: usize,
-    /// Peers whose oldest reply waits for the barrier; each at most once (`Peer::waits_for`).
-    barrier_waiters: Vec<Rc<Peer>>,
+    /// Peers whose oldest reply waits for the barrier; each at most once (`Client::waits_for`).
+    barrier_waiters: Vec<Rc<Client>>,
     /// How many they were when the barrier last let somebody go.
     barrier_waiters_before: usize,
     /// Such peers with subscriptions: what waits there are messages, and a thousand of these are no sign that a thousand
     /// commands are still to come.
-    barrier_listeners: Vec<Rc<Peer>>,
-    /// Peers who got messages and are to be woken, in this order; each at most once (`Peer::called`).
-    mail: VecDeque<Rc<Peer>>,
+    barrier_listeners: Vec<Rc<Client>>,
+    /// Peers who got messages and are to be woken, in this order; each at most once (`Client::called`).
+    mail: VecDeque<Rc<Client>>,
     /// How many were ever put on that list.
     mail_called: u64,
     /// Peers whose next command waits for the log: for space, or for the open group to leave.
-    log_waiters: Vec<Rc<Peer>>,
+    log_waiters: Vec<Rc<Client>>,
     /// Peers whose next command is held by a pause, by their places.
-    held: BTreeMap<u64, Rc<Peer>>,
+    held: BTreeMap<u64, Rc<Client>>,
     /// Places given out on both lists.
     tickets: u64,
 }
 
-impl Peers {
+impl Clients {
     /// No peers; their buffers may take `buffers_limit` bytes together.
-    pub fn new(buffers_limit: usize) -> Peers {
-        Peers {
+    pub fn new(buffers_limit: usize) -> Clients {
+        Clients {
             all: BTreeMap::new(),
             next_id: 1,
             buffers_total: 0,
@@ -78,7 +78,7 @@ impl Peers {
     }
 
     /// The connection of that number.
-    pub fn get(&self, id: u64) -> Option<&Rc<Peer>> {
+    pub fn get(&self, id: u64) -> Option<&Rc<Client>> {
         self.all.get(&id)
     }
 
@@ -105,46 +105,46 @@ impl Peers {
     }
 
     /// Takes up a connection.
-    pub fn add(&mut self, endpoint: impl Into<Endpoint>, now: Instant) -> Rc<Peer> {
-        let peer = Rc::new(Peer::new(self.next_id, endpoint.into(), now));
+    pub fn add(&mut self, endpoint: impl Into<Endpoint>, now: Instant) -> Rc<Client> {
+        let client = Rc::new(Client::new(self.next_id, endpoint.into(), now));
         self.next_id += 1;
-        self.all.insert(peer.id, Rc::clone(&peer));
-        peer
+        self.all.insert(client.id, Rc::clone(&client));
+        client
     }
 
     /// Forgets a connection.
-    pub fn remove(&mut self, peer: &Rc<Peer>) {
-        self.set_buffers(peer, 0, 0);
-        self.all.remove(&peer.id);
-        if peer.waits_for.take().is_some() {
-            self.barrier_waiters.retain(|waiter| waiter.id != peer.id);
-            self.barrier_listeners.retain(|waiter| waiter.id != peer.id);
+    pub fn remove(&mut self, client: &Rc<Client>) {
+        self.set_buffers(client, 0, 0);
+        self.all.remove(&client.id);
+        if client.waits_for.take().is_some() {
+            self.barrier_waiters.retain(|waiter| waiter.id != client.id);
+            self.barrier_listeners.retain(|waiter| waiter.id != client.id);
         }
-        if peer.held.take() {
-            self.held.remove(&peer.ticket.get());
+        if client.held.take() {
+            self.held.remove(&client.ticket.get());
         }
-        if peer.waits_for_log.take() {
-            self.log_waiters.retain(|waiter| waiter.id != peer.id);
+        if client.waits_for_log.take() {
+            self.log_waiters.retain(|waiter| waiter.id != client.id);
         }
     }
 
     /// Notes the memory of a peer's buffers. When it grew and all together are over the limit, those with the largest
     /// are marked to be dropped until the others are within it (the peer itself may be one of them, or none).
-    pub fn set_buffers(&mut self, peer: &Peer, input_bytes: usize, output_bytes: usize) {
+    pub fn set_buffers(&mut self, client: &Client, input_bytes: usize, output_bytes: usize) {
         let (before, after) = (
-            peer.set_buffers(input_bytes, output_bytes),
+            client.set_buffers(input_bytes, output_bytes),
             input_bytes + output_bytes,
         );
         self.buffers_total = self.buffers_total - before + after;
-        if peer.leaves.get() {
+        if client.leaves.get() {
             return;
         }
-        let goes_first = !peer.spared.get();
+        let goes_first = !client.spared.get();
         if before > 0 {
-            self.by_size.remove(&(goes_first, before, peer.id));
+            self.by_size.remove(&(goes_first, before, client.id));
         }
         if after > 0 {
-            self.by_size.insert((goes_first, after, peer.id));
+            self.by_size.insert((goes_first, after, client.id));
         }
         self.staying_bytes = self.staying_bytes - before + after;
         if after > before {
@@ -154,21 +154,21 @@ impl Peers {
 
     /// Whether the peer is to go only when nobody else is left to go (`CLIENT NO-EVICT`). The bound on all buffers together
     /// holds in any case.
-    pub fn spare(&mut self, peer: &Peer, spared: bool) {
-        if peer.spared.get() == spared {
+    pub fn spare(&mut self, client: &Client, spared: bool) {
+        if client.spared.get() == spared {
             return;
         }
-        peer.spared.set(spared);
-        let bytes = peer.buffers_bytes();
-        if self.by_size.remove(&(spared, bytes, peer.id)) {
-            self.by_size.insert((!spared, bytes, peer.id));
+        client.spared.set(spared);
+        let bytes = client.buffers_bytes();
+        if self.by_size.remove(&(spared, bytes, client.id)) {
+            self.by_size.insert((!spared, bytes, client.id));
         }
     }
 
     /// Marks the connection of that number, when there is one.
     pub fn kill(&self, id: u64) {
-        if let Some(peer) = self.all.get(&id) {
-            peer.drop_for(DropReason::Killed);
+        if let Some(client) = self.all.get(&id) {
+            client.disconnect(DropReason::Killed);
         }
     }
 
@@ -176,15 +176,15 @@ impl Peers {
     /// that are marked to be dropped are left out: they only have not noticed yet.
     pub fn visit(&self, only: Option<u64>, each: &mut dyn FnMut(&ClientFacts<'_>)) {
         let now = Instant::now();
-        let mut visit = |peer: &Peer| {
-            if peer.dropped().is_none() {
-                let session = peer.session.try_borrow().ok();
-                each(&peer.facts(session.as_deref(), now));
+        let mut visit = |client: &Client| {
+            if client.dropped().is_none() {
+                let session = client.session.try_borrow().ok();
+                each(&client.facts(session.as_deref(), now));
             }
         };
         match only {
-            Some(id) => self.all.get(&id).into_iter().for_each(|peer| visit(peer)),
-            None => self.all.values().for_each(|peer| visit(peer)),
+            Some(id) => self.all.get(&id).into_iter().for_each(|client| visit(client)),
+            None => self.all.values().for_each(|client| visit(client)),
         }
     }
 
@@ -210,30 +210,30 @@ impl Peers {
             // One that is on its way out for another reason keeps that reason; its memory goes with it all the same.
             largest.leaves.set(true);
             largest.inbox.clear();
-            largest.drop_for(DropReason::BuffersTotal);
+            largest.disconnect(DropReason::BuffersTotal);
         }
     }
 
     /// The peer's oldest reply waits until the barrier has passed `lsn`.
-    pub fn wait_for_barrier(&mut self, peer: &Rc<Peer>, lsn: Lsn) {
-        if peer.waits_for.replace(Some(lsn)).is_none() {
-            let list = if peer.is_subscribed() {
+    pub fn wait_for_barrier(&mut self, client: &Rc<Client>, lsn: Lsn) {
+        if client.waits_for.replace(Some(lsn)).is_none() {
+            let list = if client.is_subscribed() {
                 &mut self.barrier_listeners
             } else {
                 &mut self.barrier_waiters
             };
-            list.push(Rc::clone(peer));
+            list.push(Rc::clone(client));
         }
     }
 
     /// Wakes those whose oldest reply the barrier has passed.
     pub fn barrier_moved(&mut self, barrier: Lsn) {
         let before = self.barrier_waiters.len();
-        let waits = |peer: &Rc<Peer>| {
-            let waits = peer.waits_for.get().is_some_and(|lsn| lsn > barrier);
+        let waits = |client: &Rc<Client>| {
+            let waits = client.waits_for.get().is_some_and(|lsn| lsn > barrier);
             if !waits {
-                peer.waits_for.set(None);
-                peer.wake();
+                client.waits_for.set(None);
+                client.wake();
             }
             waits
         };
@@ -252,68 +252,68 @@ impl Peers {
 
     /// The peer's next command waits for the log; `again` when it waited before. A command that was decided in vain keeps
     /// its place, so that a client with many such commands cannot keep another one's only command waiting.
-    pub fn wait_for_log(&mut self, peer: &Rc<Peer>, again: bool) {
-        if peer.held.take() {
-            self.held.remove(&peer.ticket.get());
+    pub fn wait_for_log(&mut self, client: &Rc<Client>, again: bool) {
+        if client.held.take() {
+            self.held.remove(&client.ticket.get());
         }
-        self.give_ticket(peer, again);
-        if !peer.waits_for_log.replace(true) {
-            self.log_waiters.push(Rc::clone(peer));
+        self.give_ticket(client, again);
+        if !client.waits_for_log.replace(true) {
+            self.log_waiters.push(Rc::clone(client));
         }
     }
 
-    fn give_ticket(&mut self, peer: &Peer, again: bool) {
+    fn give_ticket(&mut self, client: &Client, again: bool) {
         if !again {
             self.tickets += 1;
-            peer.ticket.set(self.tickets);
+            client.ticket.set(self.tickets);
         }
     }
 
     /// The peer's next command is held by a pause; `again` as for the log. Once is enough, however often it is tried.
-    pub fn hold(&mut self, peer: &Rc<Peer>, again: bool) {
-        if !peer.held.replace(true) {
-            self.give_ticket(peer, again);
-            self.held.insert(peer.ticket.get(), Rc::clone(peer));
+    pub fn hold(&mut self, client: &Rc<Client>, again: bool) {
+        if !client.held.replace(true) {
+            self.give_ticket(client, again);
+            self.held.insert(client.ticket.get(), Rc::clone(client));
         }
     }
 
     /// The pause is over: whoever was held decides again, in the order in which they began to wait.
     pub fn resume(&mut self) {
-        for peer in std::mem::take(&mut self.held).into_values() {
-            peer.held.set(false);
-            peer.wake();
+        for client in std::mem::take(&mut self.held).into_values() {
+            client.held.set(false);
+            client.wake();
         }
     }
 
     /// The log changed: whoever waits for it decides again, in the order in which they began to wait.
     pub fn log_moved(&mut self) {
-        self.log_waiters.sort_by_key(|peer| peer.ticket.get());
-        for peer in self.log_waiters.drain(..) {
-            peer.waits_for_log.set(false);
-            peer.wake();
+        self.log_waiters.sort_by_key(|client| client.ticket.get());
+        for client in self.log_waiters.drain(..) {
+            client.waits_for_log.set(false);
+            client.wake();
         }
     }
 
     /// Marks those to be dropped whose time is up.
     pub fn sweep(&self, now: Instant, idle_after: Duration) {
-        for peer in self.all.values() {
-            if let Some(reason) = peer.overdue(now, idle_after) {
-                peer.drop_for(reason);
+        for client in self.all.values() {
+            if let Some(reason) = client.overdue(now, idle_after) {
+                client.disconnect(reason);
             }
         }
     }
 
     /// Lets every connection look again.
     pub fn wake_all(&self) {
-        for peer in self.all.values() {
-            peer.wake();
+        for client in self.all.values() {
+            client.wake();
         }
     }
 
     /// Ends every connection.
     pub fn drop_all(&self, reason: DropReason) {
-        for peer in self.all.values() {
-            peer.drop_for(reason);
+        for client in self.all.values() {
+            client.disconnect(reason);
         }
     }
 }
