@@ -11,7 +11,7 @@ use idem_protocol::lsn::Lsn;
 use idem_wal::thread::{Job, WalThread};
 
 use crate::config::FsyncPolicy;
-use crate::core::ShardLog;
+use crate::core::log::ShardLog;
 
 /// A group is closed at so many bytes, or by one larger record.
 pub const GROUP_BYTES_MAX: u64 = 8 << 20;

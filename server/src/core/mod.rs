@@ -20,17 +20,15 @@ pub mod commit;
 mod configure;
 pub mod core_loop;
 pub mod events;
+pub mod log;
 pub mod space;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use idem_engine::{Log, Node, Reservation};
-use idem_protocol::lsn::Lsn;
-use idem_protocol::time::UnixMs;
-use idem_protocol::wal::Record;
-use idem_wal::batch::{Batch, Group, NotReserved};
+use idem_engine::Node;
+use idem_wal::batch::Batch;
 use idem_wal::control::ControlFile;
 use idem_wal::housekeeping::Housekeeping;
 use idem_wal::storage::DiskStorage;
@@ -41,6 +39,7 @@ use self::commit::Commit;
 pub(crate) use self::configure::limit_memory;
 pub use self::core_loop::CoreLoop;
 use self::events::Event;
+use self::log::ShardLog;
 use self::space::Space;
 use crate::clients::Clients;
 use crate::clock::Clock;
@@ -57,66 +56,8 @@ const TICK_EVERY: Duration = Duration::from_millis(100);
 /// The same, while there is more to reclaim than one step did: at once, when everybody else has had a turn.
 const TICK_SOON: Duration = Duration::ZERO;
 
-/// So many closed groups wait for the wal thread at most; with the open one they hold a bounded number of records that
-/// no disk has.
-const CLOSED_GROUPS_MAX: usize = 64;
-/// The same in bytes: about one full group.
-const CLOSED_BYTES_MAX: usize = 8 << 20;
-
 /// How often the clients' time limits and the wall clock are looked at.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-
-/// The log as the node sees it: the batch, and what is known about space.
-pub struct ShardLog {
-    /// Places and gathers records.
-    pub batch: Batch,
-    /// What housekeeping makes or could not make.
-    pub space: Space,
-    /// Groups that were closed before their time and wait for the wal thread.
-    pub closed: Vec<Group>,
-}
-
-impl ShardLog {
-    /// Whether there is anything to hand over.
-    pub fn has_group(&self) -> bool {
-        !self.batch.is_empty() || !self.closed.is_empty()
-    }
-}
-
-impl Log for ShardLog {
-    fn reserve(&mut self, record_bytes: u64) -> Reservation {
-        if self.space.is_stalled() {
-            // Room inside the segment is of no use while the disk refuses to be written to.
-            return Reservation::NoSpace;
-        }
-        match self.batch.reserve(record_bytes) {
-            Ok(()) => Reservation::Granted,
-            Err(NotReserved::GroupFull) => Reservation::Wait,
-            Err(NotReserved::NeedsSpare { bytes }) => self.space.need(bytes),
-        }
-    }
-
-    fn close_group(&mut self) -> bool {
-        let closed: usize = self.closed.iter().map(|group| group.bytes.len()).sum();
-        if self.closed.len() >= CLOSED_GROUPS_MAX || closed >= CLOSED_BYTES_MAX {
-            return self.batch.is_empty();
-        }
-        self.closed.extend(self.batch.take(Vec::new()));
-        true
-    }
-
-    fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
-        self.batch.append(time, db, record)
-    }
-
-    fn appended(&self) -> Lsn {
-        self.batch.appended()
-    }
-
-    fn can_write(&self) -> bool {
-        !self.space.is_stalled()
-    }
-}
 
 /// Everything of a shard that changes. See the module.
 pub struct Core {

@@ -1,0 +1,67 @@
+//! The server's implementation of the engine's [`Log`] trait.
+
+use idem_engine::{Log, Reservation};
+use idem_protocol::lsn::Lsn;
+use idem_protocol::time::UnixMs;
+use idem_protocol::wal::Record;
+use idem_wal::batch::{Batch, Group, NotReserved};
+
+use super::space::Space;
+
+/// So many closed groups wait for the wal thread at most; with the open one they hold a bounded number of records that
+/// no disk has.
+const CLOSED_GROUPS_MAX: usize = 64;
+/// The same in bytes: about one full group.
+const CLOSED_BYTES_MAX: usize = 8 << 20;
+
+/// The log as the node sees it: the batch, and what is known about space.
+pub struct ShardLog {
+    /// Places and gathers records.
+    pub batch: Batch,
+    /// What housekeeping makes or could not make.
+    pub space: Space,
+    /// Groups that were closed before their time and wait for the wal thread.
+    pub closed: Vec<Group>,
+}
+
+impl ShardLog {
+    /// Whether there is anything to hand over.
+    pub fn has_group(&self) -> bool {
+        !self.batch.is_empty() || !self.closed.is_empty()
+    }
+}
+
+impl Log for ShardLog {
+    fn reserve(&mut self, record_bytes: u64) -> Reservation {
+        if self.space.is_stalled() {
+            // Room inside the segment is of no use while the disk refuses to be written to.
+            return Reservation::NoSpace;
+        }
+        match self.batch.reserve(record_bytes) {
+            Ok(()) => Reservation::Granted,
+            Err(NotReserved::GroupFull) => Reservation::Wait,
+            Err(NotReserved::NeedsSpare { bytes }) => self.space.need(bytes),
+        }
+    }
+
+    fn close_group(&mut self) -> bool {
+        let closed: usize = self.closed.iter().map(|group| group.bytes.len()).sum();
+        if self.closed.len() >= CLOSED_GROUPS_MAX || closed >= CLOSED_BYTES_MAX {
+            return self.batch.is_empty();
+        }
+        self.closed.extend(self.batch.take(Vec::new()));
+        true
+    }
+
+    fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
+        self.batch.append(time, db, record)
+    }
+
+    fn appended(&self) -> Lsn {
+        self.batch.appended()
+    }
+
+    fn can_write(&self) -> bool {
+        !self.space.is_stalled()
+    }
+}
