@@ -44,7 +44,7 @@ impl Core {
         match event {
             Event::Wal(event) => self.wal_event(event),
             Event::Task(event) => self.chore_event(event, now),
-            Event::LogSize { segments, bytes } => self.process.set_log_size(segments, bytes),
+            Event::LogSize { segments, bytes } => self.stats.set_log_size(segments, bytes),
             // The loop looks after each event at what is to be done; the signal is its own business.
             Event::Work | Event::Signal => {}
             Event::Timer => self.timer(now),
@@ -184,7 +184,7 @@ impl Core {
         }
         self.housekeeping
             .set_urgent(self.log.space.is_waited_for() || self.log.batch.needs_spare_soon());
-        self.process.log_stalled = self.log.space.is_stalled() || self.log.space.has_failed();
+        self.stats.log_stalled = self.log.space.is_stalled() || self.log.space.has_failed();
         self.commit.seal_if_due(&mut self.log, self.node.synced(), now);
         if !self.stopping {
             self.snapshots.start_if_due(self.node.appended(), now);
