@@ -95,7 +95,7 @@ fn a_slow_command_is_shown_when_it_is_on_disk() {
     assert!(shown.text().contains("secret"));
     assert_eq!(shown.depends_on, written);
     assert_eq!(world.line("SLOWLOG LEN").depends_on.get(), 0);
-    for command in ["LATENCY LATEST", "LATENCY DOCTOR"] {
+    for command in ["LATENCY LATEST", "LATENCY HISTORY command"] {
         assert_eq!(world.line(command).depends_on.get(), 0, "{command}");
     }
 }
@@ -107,23 +107,11 @@ fn slow_moments_are_shown() {
     slow(&mut world, &[b"GET", b"k"], 900_000);
     world.node.note_sync(900_000, UnixMs::new(5_000));
     check_lines(&mut world, &[("LATENCY LATEST", "[]")]);
-    assert!(
-        world
-            .line("LATENCY DOCTOR")
-            .text()
-            .starts_with("\"Latency monitoring is off.")
-    );
     world.node.monitor(Thresholds {
         latency_ms: 5,
         ..Thresholds::default()
     });
     assert_eq!(world.node.slow_from_usec(), Some(5_000));
-    assert!(
-        world
-            .line("LATENCY DOCTOR")
-            .text()
-            .starts_with("\"Nothing was slow")
-    );
     slow(&mut world, &[b"GET", b"k"], 4_999);
     slow(&mut world, &[b"GET", b"k"], 6_000);
     slow(&mut world, &[b"KEYS", b"*"], 30_000);
@@ -140,32 +128,13 @@ fn slow_moments_are_shown() {
             ),
             ("LATENCY HISTORY wal-sync", "[[5 7] [7 9]]"),
             ("LATENCY HISTORY WAL-SYNC", "[]"),
-            ("LATENCY HISTOGRAM get", "[]"),
             // What is below the threshold of the slow log is no entry of it.
             ("SLOWLOG LEN", "2"),
         ],
     );
-    let doctor = world.line("LATENCY DOCTOR").text();
-    for line in [
-        "command: 1 seconds",
-        "fast-command: 1",
-        "wal-sync: 2 seconds with slow moments, 8 ms on average",
-    ] {
-        assert!(doctor.contains(line), "{line} in {doctor}");
-    }
-    world.now = 8_000;
-    let graph = world.line("LATENCY GRAPH wal-sync").reply.unwrap();
-    let graph = String::from_utf8_lossy(graph.as_bytes().unwrap()).into_owned();
-    let lines: Vec<&str> = graph.lines().collect();
-    assert_eq!(lines[0], "wal-sync - high 9 ms, low 7 ms (all time high 9 ms)");
-    assert_eq!(lines[2..], ["_#", "##", "##", "##", "3 s ago to 1 s ago"]);
     check_lines(
         &mut world,
         &[
-            (
-                "LATENCY GRAPH nosuch",
-                "-ERR No samples available for event 'nosuch'",
-            ),
             ("MULTI", "OK"),
             ("LATENCY RESET COMMAND nosuch command", "QUEUED"),
             ("LATENCY RESET command", "QUEUED"),

@@ -21,15 +21,7 @@ pub(super) const LATENCY: CommandSpec = CommandSpec {
     group: "server",
     complexity: "Depends on the subcommand.",
     subcommand_at: 1,
-    subcommands: &[
-        LATENCY_DOCTOR,
-        LATENCY_GRAPH,
-        LATENCY_HELP,
-        LATENCY_HISTOGRAM,
-        LATENCY_HISTORY,
-        LATENCY_LATEST,
-        LATENCY_RESET,
-    ],
+    subcommands: &[LATENCY_HELP, LATENCY_HISTORY, LATENCY_LATEST, LATENCY_RESET],
     ..BASE
 };
 
@@ -56,38 +48,6 @@ const LATENCY_BASE: SubcommandSpec = SubcommandSpec {
         .with(Categories::DANGEROUS),
     since: "2.8.13",
     ..LATENCY_HELP
-};
-
-const LATENCY_DOCTOR: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::LatencyDoctor,
-    name: "doctor",
-    full_name: "latency|doctor",
-    summary: "Returns what is known of slow moments, in words.",
-    tips: SPECIAL,
-    ..LATENCY_BASE
-};
-
-const LATENCY_GRAPH: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::LatencyGraph,
-    name: "graph",
-    full_name: "latency|graph",
-    arity: 3,
-    summary: "Returns a picture of one kind of slow moments.",
-    syntax: "event",
-    tips: SPECIAL,
-    ..LATENCY_BASE
-};
-
-const LATENCY_HISTOGRAM: SubcommandSpec = SubcommandSpec {
-    id: SubcommandId::LatencyHistogram,
-    name: "histogram",
-    full_name: "latency|histogram",
-    arity: -2,
-    summary: "Returns an empty map: times of commands that are not slow are not kept.",
-    since: "7.0.0",
-    syntax: "[command [command ...]]",
-    tips: SPECIAL,
-    ..LATENCY_BASE
 };
 
 const LATENCY_HISTORY: SubcommandSpec = SubcommandSpec {
