@@ -1,23 +1,22 @@
-//! The server's clock: Unix milliseconds that never run backwards.
+//! The server clock: monotonic Unix milliseconds. All deadlines refer to this clock.
 //!
-//! At a start it is the larger of the wall clock and the log's time; from then on it advances with `CLOCK_BOOTTIME`,
-//! which counts through a suspended machine and does not follow a stepped wall clock. A step therefore ends no
-//! deadline early; it is noticed ([`Clock::observe_wall`]) and becomes a warning. Deadlines mean *this* clock.
+//! The clock starts at the later of the wall clock and the log's time. It then advances with `CLOCK_BOOTTIME`, which
+//! includes suspend and ignores wall clock steps. A step therefore never expires a key early. [`Clock::observe_wall`]
+//! detects steps so that the server can warn.
 //!
-//! [`Clock`] itself looks at no clock: readings come in, so that tests can turn the hands.
+//! [`Clock`] takes clock readings as arguments so that tests can control time.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use idem_protocol::time::UnixMs;
 
-/// A change of the distance between wall clock and server clock that is worth a warning, in milliseconds. Slewing by
-/// NTP stays far below it between two looks.
+/// The smallest wall clock step that causes a warning, in milliseconds. NTP slewing stays far below it.
 const STEP_MS_MIN: i64 = 1_000;
 
-/// A log's time so far ahead of the wall clock at the start is an ERROR: one of the two clocks was wrong.
+/// The server logs an error if the log's time is more than this many milliseconds ahead of the wall clock at start.
 pub const AHEAD_MS_MAX: u64 = 60_000;
 
-/// Time since boot; never goes back.
+/// The monotonic time since boot.
 pub fn boot_time() -> Duration {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
@@ -33,19 +32,19 @@ pub fn wall_time() -> UnixMs {
     clamped(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// See the module.
+/// Converts boot time to server time.
 #[derive(Clone, Debug)]
 pub struct Clock {
     /// Server time at `origin`.
     base_ms: u64,
     /// [`boot_time`] at the start.
     origin: Duration,
-    /// Wall clock minus server clock at the last look, in milliseconds.
+    /// Wall clock minus server clock at the last observation, in milliseconds.
     offset_ms: i64,
 }
 
 impl Clock {
-    /// The clock of a server that starts now on a log whose newest record has `log_time`.
+    /// Starts the clock. `log_time` is the time of the newest log record.
     pub fn start(wall: UnixMs, log_time: UnixMs, boot: Duration) -> Clock {
         let base_ms = wall.get().max(log_time.get());
         Clock {
@@ -66,7 +65,7 @@ impl Clock {
         self.at(boot_time())
     }
 
-    /// Looks at the wall clock; by how many milliseconds it was stepped since the last look, when it was.
+    /// Returns the size in milliseconds of a wall clock step since the last call, if there was one.
     pub fn observe_wall(&mut self, wall: UnixMs, boot: Duration) -> Option<i64> {
         let offset_ms = difference(wall.get(), self.at(boot).get());
         let step = offset_ms.saturating_sub(self.offset_ms);
@@ -74,7 +73,7 @@ impl Clock {
         (step.abs() >= STEP_MS_MIN).then_some(step)
     }
 
-    /// How far the server's clock is ahead of the wall clock as of the last look, in milliseconds; 0 when it is not.
+    /// Milliseconds by which the server clock led the wall clock at the last observation, or 0.
     pub fn ahead_ms(&self) -> u64 {
         // The wall clock reads 0 to 1 ms behind by rounding alone.
         let ahead = self.offset_ms.saturating_neg();
@@ -108,13 +107,13 @@ mod tests {
             let clock = Clock::start(ms(wall), ms(log), boot);
             assert_eq!(clock.at(boot), ms(expected));
             assert_eq!(clock.at(boot + Duration::from_millis(250)), ms(expected + 250));
-            // A reading from before the start can only be a rounding of the caller's.
+            // A reading from before the start does not move the clock back.
             assert_eq!(clock.at(Duration::ZERO), ms(expected));
         }
     }
 
     #[test]
-    fn a_step_is_noticed_once_and_moves_nothing() {
+    fn wall_clock_step_is_reported_once_and_ignored() {
         let mut clock = Clock::start(ms(1_000_000), ms(0), Duration::ZERO);
         let at = |seconds: u64| Duration::from_secs(seconds);
         assert_eq!(clock.observe_wall(ms(1_001_000), at(1)), None);
@@ -137,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_time_is_no_overflow() {
+    fn saturates_at_the_maximum_time() {
         let clock = Clock::start(UnixMs::MAX, ms(0), Duration::ZERO);
         assert_eq!(clock.at(Duration::MAX), UnixMs::MAX);
         assert!(boot_time() > Duration::ZERO);

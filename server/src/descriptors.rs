@@ -1,11 +1,10 @@
-//! File descriptors: room for all clients and for the log, or fewer clients. What they are for is in
-//! [`connection_limits`](crate::connection_limits).
+//! Fits `maxclients` to the open file limit. [`connection_limits`](crate::connection_limits) has the descriptor budget.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::connection_limits::{Bounds, descriptors_allowed};
 
-/// Raises the limit of open files for `maxclients` clients as far as it goes; how many clients it then allows, 1 or more.
+/// Raises the open file limit for `maxclients` clients as far as possible. Returns how many clients fit, at least 1.
 pub(crate) fn clients_allowed(maxclients: usize) -> usize {
     raise(Bounds::descriptors_for(maxclients));
     let descriptors = descriptors_allowed();
@@ -18,7 +17,7 @@ pub(crate) fn clients_allowed(maxclients: usize) -> usize {
     allowed
 }
 
-/// How many of `maxclients` clients [`clients_allowed`] would allow; raises nothing.
+/// Predicts the result of [`clients_allowed`] without changing the limit.
 pub(crate) fn clients_possible(maxclients: usize) -> usize {
     let wanted = Bounds::descriptors_for(maxclients);
     let maximum = getrlimit(Resource::Nofile).maximum;
@@ -35,7 +34,7 @@ fn raise(wanted: usize) {
     }
     let maximum = getrlimit(Resource::Nofile).maximum;
     let wanted = u64::try_from(wanted).unwrap_or(u64::MAX);
-    // No limit is `None`. What cannot be raised is no error: fewer clients will do.
+    // `None` means unlimited. If the call fails, the server accepts fewer clients.
     let _ = setrlimit(
         Resource::Nofile,
         Rlimit {

@@ -1,25 +1,25 @@
-//! Exit codes: the promise to whoever supervises the process.
+//! Exit codes, and the immediate exit after a fatal error.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// How the process ends. The numbers are documented in `docs/operations.md` and never change.
+/// The exit status. The codes are stable; `docs/operations.md` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// Stopped as asked, everything synced, the clean mark written.
+    /// The server shut down on request and wrote the clean mark.
     Clean,
     /// A failure at run time: port in use, directory not writable, no space at the start, a failed sync.
     Failure,
-    /// Usage or configuration; also a `dir` that is a file, and a log that needs more databases.
+    /// A usage or configuration error. This includes a `dir` that is a file and a log that needs more databases.
     Usage,
     /// Recovery refused the data directory; the verdict has been printed.
     Refused,
-    /// Another process has the data directory.
+    /// Another process holds the lock of the data directory.
     Locked,
 }
 
 impl Exit {
-    /// The number.
+    /// The exit code.
     pub const fn code(self) -> u8 {
         match self {
             Exit::Clean => 0,
@@ -37,23 +37,21 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Ends the process at once with [`Exit::Failure`], from whatever thread: after a failed sync nobody knows what the
-/// disk holds, and every further moment of serving could acknowledge what is lost.
+/// Exits immediately with [`Exit::Failure`]. Any thread may call this function.
 ///
-/// Destructors do not run, on purpose: a tidy stop would sync again, and a second sync can succeed although the first
-/// one's data is gone.
+/// After a failed sync, the contents of the disk are unknown, so the server must not acknowledge anything more.
+/// Destructors do not run: they would sync again, and a second sync can succeed although the data is lost.
 pub fn end_at_once(reason: &str) -> ! {
     use std::io::Write;
-    // The first reason is the reason: a thread that comes here while the process ends only met the consequences. This is
-    // about the process, so it is the process's own: with several shards, too, it ends once.
+    // Only the first caller prints its reason. Later errors are usually consequences of the first.
     static ENDING: AtomicBool = AtomicBool::new(false);
     while ENDING.swap(true, Ordering::SeqCst) {
         std::thread::park();
     }
-    // Not through the logger: another thread may hold its lock, and this line must come out.
+    // This bypasses the logger because another thread may hold the logger's lock.
     let _ = writeln!(
         std::io::stderr(),
-        "FATAL {reason}; nothing is acknowledged any more, the process ends"
+        "FATAL {reason}; the server exits without sending further replies"
     );
     std::process::exit(i32::from(Exit::Failure.code()))
 }

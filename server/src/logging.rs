@@ -1,10 +1,9 @@
-//! Log lines go to stderr, as text or JSON; stdout belongs to the ready line.
+//! The server logs to stderr, as text or JSON. Only the ready line goes to stdout.
 //!
-//! ERROR means that a person has to look; WARN that it may come to that; INFO is what an operator wants to see of a
-//! healthy server. Keys, values and tokens of clients are never logged.
+//! ERROR means that an operator must act. WARN means that an operator may have to act. INFO describes a healthy server.
+//! The server never logs keys, values or tokens.
 //!
-//! A line that a client can cause goes through [`ClientLog`]: who connects and errs a thousand times a second must not fill
-//! the disk on which the log is, nor make the server spend its time on stderr.
+//! [`ClientLog`] rate-limits every line that a client can cause. A misbehaving client could otherwise fill the disk.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -17,16 +16,15 @@ use tracing_subscriber::{Registry, fmt, reload};
 use crate::client::{Client, DropReason};
 use crate::config::{LogFormat, LogLevel};
 
-/// How much the installed logger lets through. The default has no logger to tell: in a program that embeds a shard and has
-/// a logger of its own, `log-level` is that program's business.
+/// A handle to the logger's level. The default handle does nothing, which suits a program with its own logger.
 #[derive(Clone, Debug, Default)]
 pub struct Levels(Option<reload::Handle<LevelFilter, Registry>>);
 
 impl Levels {
-    /// Lets through so much from now on.
+    /// Changes the log level.
     pub fn set(&self, level: LogLevel) {
         if let Some(handle) = &self.0 {
-            // The one error is a logger that is gone, and then nobody logs.
+            // A reload fails only after the logger is dropped.
             let _ = handle.reload(filter(level));
         }
     }
@@ -42,7 +40,7 @@ fn filter(level: LogLevel) -> LevelFilter {
     }
 }
 
-/// Installs the process's logger. The library never calls this: a program that embeds a shard has its own.
+/// Installs the global logger. Only the binary calls this function.
 pub fn install(level: LogLevel, format: LogFormat) -> Levels {
     let (filter, handle) = reload::Layer::new(filter(level));
     let registry = tracing_subscriber::registry().with(filter);
@@ -55,31 +53,31 @@ pub fn install(level: LogLevel, format: LogFormat) -> Levels {
     Levels(Some(handle))
 }
 
-/// Length of the windows in which lines are counted.
+/// The rate limit's window.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// Lets so many lines through in a second, and counts the others. Time comes from the caller.
+/// Admits a fixed number of lines per second and counts the suppressed ones. The caller supplies the time.
 #[derive(Debug)]
 pub struct Throttle {
     lines_max: u32,
-    /// When the current window began; the first line after its end begins the next.
+    /// The start of the current window. The first line after its end starts a new window.
     began: Option<Instant>,
     lines: u32,
-    held_back: u64,
+    suppressed: u64,
 }
 
 impl Throttle {
-    /// `lines_max` lines a second, 1 or more.
+    /// Admits `lines_max` lines per second, at least 1.
     pub const fn new(lines_max: u32) -> Throttle {
         Throttle {
             lines_max,
             began: None,
             lines: 0,
-            held_back: 0,
+            suppressed: 0,
         }
     }
 
-    /// Whether a line may be written now; when not, it is counted for [`Throttle::take_held_back`].
+    /// Returns whether a line may be written now. Counts the line as suppressed otherwise.
     pub fn admits(&mut self, now: Instant) -> bool {
         if self.is_over(now) {
             self.began = Some(now);
@@ -89,19 +87,19 @@ impl Throttle {
         if admitted {
             self.lines += 1;
         } else {
-            self.held_back = self.held_back.saturating_add(1);
+            self.suppressed = self.suppressed.saturating_add(1);
         }
         admitted
     }
 
-    /// How many lines were held back and not told of yet, once the window in which that happened is over; none is `None`.
-    pub fn take_held_back(&mut self, now: Instant) -> Option<u64> {
+    /// Returns and resets the count of suppressed lines. Returns `None` if the count is 0 or the window is still open.
+    pub fn take_suppressed(&mut self, now: Instant) -> Option<u64> {
         if self.is_over(now) { self.take_all() } else { None }
     }
 
-    /// The same, without waiting for the window's end.
+    /// Returns and resets the count of suppressed lines, even if the window is still open.
     pub fn take_all(&mut self) -> Option<u64> {
-        Some(std::mem::take(&mut self.held_back)).filter(|held_back| *held_back > 0)
+        Some(std::mem::take(&mut self.suppressed)).filter(|suppressed| *suppressed > 0)
     }
 
     fn is_over(&self, now: Instant) -> bool {
@@ -110,21 +108,20 @@ impl Throttle {
     }
 }
 
-/// What a client can make the server log. Each kind has a throttle of its own, so that a flood of one does not hide the
-/// others.
+/// The kinds of log lines that a client can cause. Each kind has its own limit, so a flood hides only its own kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientLine {
-    /// There are `maxclients` already.
+    /// The server refused a connection because of `maxclients`.
     Refused,
-    /// Closed for bytes that are no protocol, or for a command over the limit.
-    Mistake,
-    /// Dropped for a limit or a time.
+    /// The server closed a client for a protocol error or an oversized command.
+    ProtocolError,
+    /// The server dropped a client for a buffer limit or a timeout.
     Dropped,
-    /// Dropped for an HTTP request.
+    /// The server dropped a client that sent an HTTP request.
     Http,
-    /// A snapshot begins or is there; `SAVE` can be sent in a loop.
+    /// A snapshot started or finished. A client can send `SAVE` in a loop.
     Snapshot,
-    /// A snapshot failed, or what it made unneeded could not be removed.
+    /// A snapshot failed, or the removal of old files after it failed.
     SnapshotFailed,
     /// An option was changed.
     Configured,
@@ -133,7 +130,7 @@ pub enum ClientLine {
 impl ClientLine {
     const ALL: [ClientLine; 7] = [
         ClientLine::Refused,
-        ClientLine::Mistake,
+        ClientLine::ProtocolError,
         ClientLine::Dropped,
         ClientLine::Http,
         ClientLine::Snapshot,
@@ -143,17 +140,17 @@ impl ClientLine {
 
     const fn lines_max(self) -> u32 {
         match self {
-            // One address is enough to look for where they come from.
+            // One address is enough to find the sender.
             ClientLine::Http => 1,
             _ => 10,
         }
     }
 
-    /// The line in place of those that were held back, at their level.
-    fn write_more(self, count: u64) {
+    /// Logs the number of suppressed lines, at their level.
+    fn log_suppressed(self, count: u64) {
         match self {
             ClientLine::Refused => tracing::info!("client refused: … {count} more"),
-            ClientLine::Mistake => tracing::info!("closing client: … {count} more"),
+            ClientLine::ProtocolError => tracing::info!("closing client: … {count} more"),
             ClientLine::Dropped => tracing::info!("client dropped: … {count} more"),
             ClientLine::Http => tracing::warn!("client dropped for an HTTP request: … {count} more"),
             ClientLine::Snapshot => tracing::info!("snapshots: … {count} more lines"),
@@ -163,7 +160,7 @@ impl ClientLine {
     }
 }
 
-/// The log lines of a shard that clients cause: about ten a second of each kind, then one that says how many more.
+/// Limits client-caused log lines to about ten per second and kind, followed by a count of the suppressed lines.
 #[derive(Debug)]
 pub struct ClientLog([Throttle; ClientLine::ALL.len()]);
 
@@ -174,33 +171,33 @@ impl Default for ClientLog {
 }
 
 impl ClientLog {
-    /// Calls `line`, which logs one line, unless there were too many of its kind within the last second.
+    /// Calls `line` unless its kind is over the rate limit.
     pub fn write(&mut self, kind: ClientLine, now: Instant, line: impl FnOnce()) {
         let throttle = &mut self.0[kind as usize];
-        // First what was held back before: lines stay in the order of what happened.
-        if let Some(count) = throttle.take_held_back(now) {
-            kind.write_more(count);
+        // The count comes first to keep the log in chronological order.
+        if let Some(count) = throttle.take_suppressed(now) {
+            kind.log_suppressed(count);
         }
         if throttle.admits(now) {
             line();
         }
     }
 
-    /// A connection finds `maxclients` there already.
+    /// Logs a connection that exceeds `maxclients`.
     pub fn refused(&mut self, address: SocketAddr, maxclients: usize) {
         self.write(ClientLine::Refused, Instant::now(), || {
             tracing::info!(%address, "client refused: maxclients ({maxclients}) are connected");
         });
     }
 
-    /// A client is closed for what it sent.
+    /// Logs a client that is closed for a protocol error.
     pub fn mistake(&mut self, client: &Client, text: &str) {
-        self.write(ClientLine::Mistake, Instant::now(), || {
+        self.write(ClientLine::ProtocolError, Instant::now(), || {
             tracing::info!(id = client.id, address = %client.address, "closing client: {text}");
         });
     }
 
-    /// A client was dropped.
+    /// Logs a dropped client.
     pub fn dropped(&mut self, client: &Client, reason: DropReason) {
         let Client { id, address, .. } = client;
         let now = Instant::now();
@@ -219,20 +216,20 @@ impl ClientLog {
         }
     }
 
-    /// Tells of what was held back, when its second is over. To be called about once a second.
+    /// Logs the suppressed counts of finished windows. The core calls this about once per second.
     pub fn report(&mut self, now: Instant) {
         for (throttle, kind) in self.0.iter_mut().zip(ClientLine::ALL) {
-            if let Some(count) = throttle.take_held_back(now) {
-                kind.write_more(count);
+            if let Some(count) = throttle.take_suppressed(now) {
+                kind.log_suppressed(count);
             }
         }
     }
 
-    /// Tells of everything that was held back: there will be no more.
+    /// Logs all suppressed counts, for a shutdown.
     pub fn report_all(&mut self) {
         for (throttle, kind) in self.0.iter_mut().zip(ClientLine::ALL) {
             if let Some(count) = throttle.take_all() {
-                kind.write_more(count);
+                kind.log_suppressed(count);
             }
         }
     }
@@ -244,14 +241,14 @@ mod tests {
     use std::time::{Duration, Instant};
 
     #[test]
-    fn ten_lines_a_second_and_a_count_of_the_others() {
+    fn admits_ten_lines_per_second_and_counts_the_rest() {
         let (mut throttle, start) = (Throttle::new(10), Instant::now());
         let at = |ms: u64| start + Duration::from_millis(ms);
         // A thousand lines a second for three and a half seconds.
         let mut written = Vec::new();
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for ms in 0..3500 {
-            told.extend(throttle.take_held_back(at(ms)).map(|count| (ms, count)));
+            reported.extend(throttle.take_suppressed(at(ms)).map(|count| (ms, count)));
             if throttle.admits(at(ms)) {
                 written.push(ms);
             }
@@ -261,29 +258,32 @@ mod tests {
             .flat_map(|second| second..second + 10)
             .collect();
         assert_eq!(written, expected);
-        assert_eq!(told, [(1000, 990), (2000, 990), (3000, 990)]);
-        // The last ones are told of without another line, and once.
-        assert_eq!(throttle.take_held_back(at(3999)), None);
-        assert_eq!(throttle.take_held_back(at(4000)), Some(490));
-        assert_eq!(throttle.take_held_back(at(9000)), None);
+        assert_eq!(reported, [(1000, 990), (2000, 990), (3000, 990)]);
+        // The last count is reported once, even if no further line arrives.
+        assert_eq!(throttle.take_suppressed(at(3999)), None);
+        assert_eq!(throttle.take_suppressed(at(4000)), Some(490));
+        assert_eq!(throttle.take_suppressed(at(9000)), None);
         assert_eq!(throttle.take_all(), None);
     }
 
     #[test]
-    fn few_lines_are_all_written() {
+    fn admits_every_line_below_the_limit() {
         let (mut throttle, start) = (Throttle::new(1), Instant::now());
         for second in [0, 1, 2, 60] {
             assert!(throttle.admits(start + Duration::from_secs(second)));
-            assert_eq!(throttle.take_held_back(start + Duration::from_secs(second)), None);
+            assert_eq!(
+                throttle.take_suppressed(start + Duration::from_secs(second)),
+                None
+            );
         }
         assert!(!throttle.admits(start + Duration::from_secs(60)));
-        // A time from before the window is within it.
+        // An earlier time counts toward the current window.
         assert!(!throttle.admits(start));
         assert_eq!(throttle.take_all(), Some(2));
     }
 
     #[test]
-    fn a_flood_of_one_kind_hides_no_other() {
+    fn each_kind_has_its_own_limit() {
         let (mut log, now) = (ClientLog::default(), Instant::now());
         let mut written = [0; ClientLine::ALL.len()];
         for kind in ClientLine::ALL {

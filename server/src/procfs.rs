@@ -1,13 +1,13 @@
-//! What the operating system says about this process; a number that cannot be read is 0.
+//! Process statistics from `/proc`. An unreadable value is reported as 0.
 
-/// Clock ticks a second in `/proc/self/stat`; fixed in the kernel's interface, whatever the machine.
+/// Clock ticks per second in `/proc/self/stat`. The kernel ABI fixes this value.
 const USER_HZ: f64 = 100.0;
 
 /// Memory of this process, in bytes.
 pub struct Memory {
-    /// Given by the operating system now.
+    /// The current resident set size.
     pub resident: u64,
-    /// The most ever.
+    /// The peak resident set size.
     pub peak: u64,
 }
 
@@ -28,7 +28,7 @@ pub fn total_memory() -> u64 {
     )
 }
 
-/// The bytes of a line such as `VmRSS:     1234 kB`.
+/// Parses a line such as `VmRSS: 1234 kB` and returns bytes.
 fn kilobytes(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let number = line
@@ -40,7 +40,7 @@ fn kilobytes(text: &str, name: &str) -> u64 {
 /// CPU seconds of this process: user, system.
 pub fn cpu_seconds() -> (f64, f64) {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The second field is the program's name in parentheses, and may hold blanks.
+    // The second field is the program name in parentheses. It may contain spaces.
     let fields: Vec<&str> = stat
         .rsplit(')')
         .next()
@@ -57,7 +57,7 @@ pub fn cpu_seconds() -> (f64, f64) {
     (ticks(11), ticks(12))
 }
 
-/// Name, release and machine.
+/// The kernel's name, release and architecture.
 pub fn operating_system() -> String {
     let name = rustix::system::uname();
     let text = |part: &std::ffi::CStr| part.to_string_lossy().into_owned();

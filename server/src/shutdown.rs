@@ -1,10 +1,10 @@
-//! Stopping as asked: answer what is in flight, then sync, seal, sync, clean mark.
+//! Graceful shutdown: the server answers commands in flight, syncs, seals the log, syncs again and writes the clean
+//! mark.
 //!
-//! Every step has a bound: clients that do not take their last replies are dropped after `GRACE`, at once on a second
-//! signal; a disk that does not finish within `CLOSE_WITHIN` is a failure. Only when everything went well is there a
-//! clean mark and exit code 0.
+//! Every step has a timeout. The server drops the remaining clients after `GRACE`, or on a second signal. The shutdown
+//! fails if the disk needs more than `CLOSE_WITHIN`. Exit code 0 means that the clean mark is on disk.
 //!
-//! Before there is anything to stop, while the log is read, a signal ends the process at once: [`ending_on_signal`].
+//! During recovery, a signal ends the process immediately: see [`exit_on_signal_during`].
 
 use std::io;
 use std::sync::mpsc;
@@ -19,13 +19,13 @@ use crate::client::DropReason;
 use crate::core::CoreLoop;
 use crate::exit::Exit;
 
-/// For how long clients may take their last replies.
+/// The time that clients get to read their last replies.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// For how long dropped connections may take to be gone.
+/// The time that dropped connections get to close.
 const DROP_WITHIN: Duration = Duration::from_secs(1);
 
-/// For how long the disk may take. The wal thread itself gives up on a disk that refuses writes after ten seconds.
+/// The timeout for closing the log. The wal thread has its own ten-second timeout for failing writes.
 const CLOSE_WITHIN: Duration = Duration::from_secs(30);
 
 /// SIGTERM and SIGINT.
@@ -35,10 +35,10 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Takes both signals over from their default, which would end the process at once.
+    /// Registers handlers for both signals.
     ///
     /// # Errors
-    /// The system refuses to register them.
+    /// Fails if the operating system rejects a handler.
     pub fn register() -> io::Result<Signals> {
         Ok(Signals {
             terminate: signal(SignalKind::terminate())?,
@@ -46,7 +46,7 @@ impl Signals {
         })
     }
 
-    /// The next of either.
+    /// Waits for either signal.
     pub async fn recv(&mut self) {
         tokio::select! {
             _ = self.terminate.recv() => {}
@@ -55,14 +55,14 @@ impl Signals {
     }
 }
 
-/// Runs `work`, which changes nothing on disk; SIGTERM or SIGINT meanwhile ends the process with [`Exit::Clean`].
+/// Runs `work`, and exits with [`Exit::Clean`] if SIGTERM or SIGINT arrives meanwhile. `work` must not write to disk.
 ///
-/// The shard's runtime cannot take signals while its thread works, so another thread waits for them. It has ended when
-/// this returns: from then on nothing ends the process, and a signal waits for the next [`Signals::register`].
+/// `work` blocks the shard's runtime, so a separate thread waits for the signals. That thread exits before this
+/// function returns. A later signal waits for the next [`Signals::register`].
 ///
 /// # Errors
-/// There is no such thread, or the signals cannot be registered; `work` has not run.
-pub fn ending_on_signal<T>(work: impl FnOnce() -> T) -> io::Result<T> {
+/// Fails without running `work` if the thread cannot start or cannot register the handlers.
+pub fn exit_on_signal_during<T>(work: impl FnOnce() -> T) -> io::Result<T> {
     let (report, registered) = mpsc::channel();
     let (done, is_done) = oneshot::channel::<()>();
     let watch = std::thread::Builder::new()
@@ -71,10 +71,10 @@ pub fn ending_on_signal<T>(work: impl FnOnce() -> T) -> io::Result<T> {
     let outcome = match registered.recv() {
         Ok(Ok(())) => Ok(work()),
         Ok(Err(error)) => Err(error),
-        Err(mpsc::RecvError) => Err(io::Error::other("the thread that waits for signals is gone")),
+        Err(mpsc::RecvError) => Err(io::Error::other("the signal thread exited")),
     };
     drop(done);
-    // A panic of the thread has been printed, and nothing here depends on it.
+    // The panic hook has already reported any panic of the thread.
     let _ = watch.join();
     outcome
 }
@@ -95,7 +95,7 @@ fn watch(report: &mpsc::Sender<io::Result<()>>, is_done: oneshot::Receiver<()>) 
         };
         let _ = report.send(Ok(()));
         tokio::select! {
-            // A signal that came in time counts, even when the work was done just then.
+            // A signal wins if the work finishes at the same moment.
             biased;
             () = signals.recv() => true,
             _ = is_done => false,
@@ -107,16 +107,16 @@ fn watch(report: &mpsc::Sender<io::Result<()>>, is_done: oneshot::Receiver<()>) 
     }
 }
 
-/// Stops the shard whose core loop this is.
+/// Shuts the shard down and returns the exit code.
 pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
-    tracing::info!("stopping: answering what is in flight");
+    tracing::info!("stopping: answering commands in flight");
     core_loop.shard.begin_stop();
-    let mut patience = Instant::now() + GRACE;
-    while has_clients(core_loop) && Instant::now() < patience {
-        core_loop.shard.core.borrow_mut().set_shutdown_deadline(patience);
+    let mut deadline = Instant::now() + GRACE;
+    while has_clients(core_loop) && Instant::now() < deadline {
+        core_loop.shard.core.borrow_mut().set_shutdown_deadline(deadline);
         if core_loop.turn().await {
-            tracing::warn!("second signal: not waiting for clients any more");
-            patience = Instant::now();
+            tracing::warn!("second signal: dropping the remaining clients");
+            deadline = Instant::now();
         }
     }
     core_loop
@@ -125,20 +125,20 @@ pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
         .borrow()
         .clients
         .drop_all(DropReason::Stopping);
-    let patience = Instant::now() + DROP_WITHIN;
-    core_loop.shard.core.borrow_mut().set_shutdown_deadline(patience);
-    while has_clients(core_loop) && Instant::now() < patience {
+    let deadline = Instant::now() + DROP_WITHIN;
+    core_loop.shard.core.borrow_mut().set_shutdown_deadline(deadline);
+    while has_clients(core_loop) && Instant::now() < deadline {
         core_loop.turn().await;
     }
 
     core_loop.shard.core.borrow_mut().client_log.report_all();
 
     tracing::info!("stopping: syncing and sealing the log");
-    let patience = Instant::now() + CLOSE_WITHIN;
-    core_loop.shard.core.borrow_mut().set_shutdown_deadline(patience);
+    let deadline = Instant::now() + CLOSE_WITHIN;
+    core_loop.shard.core.borrow_mut().set_shutdown_deadline(deadline);
     while !is_submitted(core_loop) {
-        if Instant::now() >= patience {
-            return gave_up();
+        if Instant::now() >= deadline {
+            return timed_out();
         }
         core_loop.turn().await;
     }
@@ -160,14 +160,14 @@ pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
                 }
             };
         }
-        if Instant::now() >= patience {
-            return gave_up();
+        if Instant::now() >= deadline {
+            return timed_out();
         }
         core_loop.turn().await;
     }
 }
 
-fn gave_up() -> Exit {
+fn timed_out() -> Exit {
     tracing::error!(
         "the disk did not finish within {} s; there is no clean mark",
         CLOSE_WITHIN.as_secs()

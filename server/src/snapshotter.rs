@@ -1,11 +1,11 @@
-//! Snapshots: when one starts, how it is written beside serving, when it counts.
+//! Schedules snapshots and writes them while the server keeps serving.
 //!
-//! A local task walks the keyspace in small pieces, between which everybody else is served; a thread writes the pieces.
-//! The snapshot is *fuzzy*: each partition as of the lsn at which it was visited; replaying the log from the snapshot's
-//! start gives the exact state. It is published only when this node's synced lsn has reached its end, because it may
-//! contain what the log has not on disk yet.
+//! A local task encodes the keyspace in small chunks and yields after each one. A thread writes the chunks. The
+//! snapshot is *fuzzy*: it has each partition as of the lsn at which the task visited it. Replaying the log from the
+//! snapshot's start gives the exact state.
 //!
-//! A failed snapshot is logged and reported in INFO, and never hurts serving: the log simply stays longer.
+//! A snapshot may contain unsynced changes. The server therefore publishes it only after the log is synced to its end.
+//! A failed snapshot appears in the server log and in INFO. Its only effect is that the server keeps more log.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -27,41 +27,38 @@ use crate::core::Shard;
 use crate::exit::end_at_once;
 use crate::logging::ClientLine;
 
-/// Bytes encoded in one step: well below 200 µs.
-const PIECE_BYTES: usize = 64 << 10;
+/// Bytes encoded in one step. A step takes well under 200 µs.
+const CHUNK_BYTES: usize = 64 << 10;
 
-/// While clients are served the walk takes at most one part in so many of the core's time. The kernel's timer makes it
-/// less: about a piece in a millisecond, 60 MB/s.
+/// Under load, encoding uses at most `1 / SHARE` of the CPU time. Timer granularity limits it to about 60 MB/s.
 const SHARE: u32 = 4;
 
-/// Pieces that may wait for the writing thread.
-const PIECES_WAITING: usize = 4;
+/// The capacity of the queue to the writer thread, in chunks.
+const QUEUED_CHUNKS_MAX: usize = 4;
 
-/// Why a snapshot ends that is not finished when the server stops.
-const STOPS: &str = "the server stops";
+/// The error of a snapshot that a shutdown interrupts.
+const SHUTTING_DOWN: &str = "the server is shutting down";
 
-/// After a failure the next automatic snapshot waits so long; SAVE and BGSAVE do not.
+/// The delay of the next automatic snapshot after a failure. SAVE and BGSAVE ignore it.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
-/// What is known about snapshots, and who waits for one.
+/// The snapshot schedule, its statistics, and the clients that wait in SAVE.
 pub struct Snapshots {
-    /// A snapshot starts after so much log since the start of the last one.
+    /// Log bytes between the starts of two automatic snapshots.
     every_bytes: u64,
     running_since: Option<Instant>,
-    /// A snapshot is to be started by the core loop.
+    /// The core loop must spawn the snapshot task.
     requested: bool,
-    /// Another one is to follow the running one (`BGSAVE SCHEDULE`).
-    again: bool,
-    /// Clients whose SAVE waits for the running one.
+    /// Another snapshot follows the running one (`BGSAVE SCHEDULE`).
+    scheduled: bool,
+    /// Clients that wait for the running snapshot.
     savers: Vec<Rc<Client>>,
-    /// The same for the one that follows.
+    /// Clients that wait for the scheduled snapshot.
     next_savers: Vec<Rc<Client>>,
-    /// The one that is being published, by its start, and where the publication reports.
+    /// The start lsn of the snapshot being published, and the channel for the result.
     publishing: Option<(Lsn, oneshot::Sender<Result<(), String>>)>,
-    /// Start lsn of the newest one.
+    /// The start lsn of the newest snapshot.
     last_start: Option<Lsn>,
-    /// The log up to here was covered by the last try, for the distance to the next.
-    tried_at: Lsn,
     not_before: Option<Instant>,
     last_saved_seconds: u64,
     last_failed: bool,
@@ -69,23 +66,22 @@ pub struct Snapshots {
     count: u64,
     records_at_start: u64,
     records_at_last: u64,
-    /// Notified whenever written or synced moved.
+    /// Notified when the written or the synced lsn advances.
     pub progress: Rc<Notify>,
 }
 
 impl Snapshots {
-    /// Knows the newest snapshot's start, if there is one; the start of the server counts as the time of saving.
+    /// `newest` is the start lsn of the newest snapshot on disk.
     pub fn new(every_bytes: u64, newest: Option<Lsn>) -> Snapshots {
         Snapshots {
             every_bytes,
             running_since: None,
             requested: false,
-            again: false,
+            scheduled: false,
             savers: Vec::new(),
             next_savers: Vec::new(),
             publishing: None,
             last_start: newest,
-            tried_at: newest.unwrap_or(Lsn::ZERO),
             not_before: None,
             last_saved_seconds: wall_time().get() / 1000,
             last_failed: false,
@@ -97,42 +93,42 @@ impl Snapshots {
         }
     }
 
-    /// From now on one starts after so much log.
+    /// Sets the number of log bytes between automatic snapshots.
     pub fn set_every_bytes(&mut self, every_bytes: u64) {
         self.every_bytes = every_bytes;
     }
 
-    /// Whether one is being written, or is about to be.
+    /// Whether a snapshot is running or about to start.
     pub fn is_running(&self) -> bool {
         self.running_since.is_some()
     }
 
-    /// For how long the running one has been running.
+    /// The age of the running snapshot.
     pub fn running_for(&self) -> Option<Duration> {
         self.running_since.map(|since| since.elapsed())
     }
 
-    /// Unix seconds of the last success (of the server's start, before the first).
+    /// The time of the last successful snapshot in Unix seconds. Before the first one, this is the server's start time.
     pub fn last_saved_seconds(&self) -> u64 {
         self.last_saved_seconds
     }
 
-    /// Whether the last one failed.
+    /// Whether the last snapshot failed.
     pub fn last_failed(&self) -> bool {
         self.last_failed
     }
 
-    /// How long the last one took.
+    /// The duration of the last snapshot.
     pub fn last_took(&self) -> Option<Duration> {
         self.last_took
     }
 
-    /// Start lsn of the newest one.
+    /// The start lsn of the newest snapshot.
     pub fn last_start(&self) -> Option<Lsn> {
         self.last_start
     }
 
-    /// Records that this process had written when the last successful one began.
+    /// The number of records that this process had written when the last successful snapshot began.
     pub fn records_at_last(&self) -> u64 {
         self.records_at_last
     }
@@ -142,21 +138,21 @@ impl Snapshots {
         self.count
     }
 
-    /// A client asked for one, with SAVE it also waits for the result. While one is running another will follow it.
+    /// Starts a snapshot, or schedules one if another is running. `saver` is a client that waits for the result.
     pub fn request(&mut self, saver: Option<Rc<Client>>) {
-        self.again = self.is_running();
+        self.scheduled = self.is_running();
         match saver {
-            Some(saver) if self.again => self.next_savers.push(saver),
+            Some(saver) if self.scheduled => self.next_savers.push(saver),
             Some(saver) => self.savers.push(saver),
             None => {}
         }
         self.start();
     }
 
-    /// Starts one when enough log has gathered since the last.
+    /// Starts a snapshot if the log has grown enough since the last one.
     pub fn start_if_due(&mut self, appended: Lsn, now: Instant) {
-        let gathered = appended.get().saturating_sub(self.tried_at.get());
-        if gathered >= self.every_bytes && !self.is_running() && self.not_before.is_none_or(|at| now >= at) {
+        let new_bytes = appended.get().saturating_sub(self.last_start.map_or(0, Lsn::get));
+        if new_bytes >= self.every_bytes && !self.is_running() && self.not_before.is_none_or(|at| now >= at) {
             self.start();
         }
     }
@@ -168,21 +164,20 @@ impl Snapshots {
         }
     }
 
-    /// Whether the core loop has to start the task; true once for each start.
+    /// Returns true once per snapshot. The core loop must then spawn [`run`].
     pub fn take_request(&mut self) -> bool {
         std::mem::take(&mut self.requested)
     }
 
-    /// Housekeeping has published the snapshot of `start`, or could not.
+    /// Receives the housekeeping thread's result for the snapshot that begins at `start`.
     pub fn published(&mut self, start: Lsn, result: Result<(), String>) {
-        // A report about another one says nothing about this one.
         if let Some((_, waiter)) = self.publishing.take_if(|(publishing, _)| *publishing == start) {
-            // Nobody listens when the server stops meanwhile; the snapshot is good all the same.
+            // The receiver is gone during a shutdown. The snapshot is still valid.
             let _ = waiter.send(result);
         }
     }
 
-    fn ended(&mut self, result: Result<Lsn, String>) {
+    fn finish(&mut self, result: Result<Lsn, String>) {
         self.last_took = self.running_since.take().map(|since| since.elapsed());
         self.last_failed = result.is_err();
         let result: SaveResult = match result {
@@ -190,7 +185,6 @@ impl Snapshots {
                 self.count += 1;
                 self.last_start = Some(start);
                 self.records_at_last = self.records_at_start;
-                self.tried_at = start;
                 self.not_before = None;
                 self.last_saved_seconds = wall_time().get() / 1000;
                 Ok(())
@@ -204,19 +198,19 @@ impl Snapshots {
             client.set_save_result(result.clone());
         }
         std::mem::swap(&mut self.savers, &mut self.next_savers);
-        if std::mem::take(&mut self.again) {
+        if std::mem::take(&mut self.scheduled) {
             self.start();
         }
     }
 }
 
-/// What the task sends to the writing thread.
-enum Piece {
+/// A message from the snapshot task to the writer thread.
+enum Chunk {
     Items(Vec<u8>),
     End(Box<SnapshotTrailer>),
 }
 
-/// Takes one snapshot; [`Snapshots`] has noted that it runs.
+/// Takes one snapshot and records the result in [`Snapshots`].
 pub async fn run(shard: Rc<Shard>) {
     let result = take(&shard).await;
     {
@@ -227,9 +221,9 @@ pub async fn run(shard: Rc<Shard>) {
                     tracing::error!("snapshot failed: {reason}; the log is kept instead");
                 });
         }
-        core.snapshots.ended(result);
+        core.snapshots.finish(result);
     }
-    // The loop looks whether another one is to follow.
+    // The core loop may have to start a scheduled snapshot.
     shard.wake_core.notify_one();
 }
 
@@ -248,7 +242,7 @@ async fn take(shard: &Rc<Shard>) -> Result<Lsn, String> {
             core.stats.identity.cluster,
         )
     };
-    let (pieces, received) = mpsc::channel(PIECES_WAITING);
+    let (chunks, received) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let (report, finished) = oneshot::channel();
     let body = move || {
         let result = SnapshotWriter::begin(storage, cluster, start).map_err(|error| error.to_string());
@@ -257,12 +251,12 @@ async fn take(shard: &Rc<Shard>) -> Result<Lsn, String> {
     let spawned = std::thread::Builder::new()
         .name("idem-snapshot".to_owned())
         .spawn(body);
-    spawned.map_err(|error| format!("no thread to write it: {error}"))?;
+    spawned.map_err(|error| format!("cannot start the writer thread: {error}"))?;
 
-    send_items(shard, pieces).await?;
+    send_items(shard, chunks).await?;
     let finished = finished
         .await
-        .map_err(|_| "the writing thread ended without a result".to_owned())??;
+        .map_err(|_| "the writer thread exited without a result".to_owned())??;
     wait_synced(shard, finished.end).await?;
     let (sender, published) = oneshot::channel();
     {
@@ -279,30 +273,32 @@ async fn take(shard: &Rc<Shard>) -> Result<Lsn, String> {
             end,
         });
     }
-    published.await.map_err(|_| "housekeeping ended".to_owned())??;
+    published
+        .await
+        .map_err(|_| "the housekeeping thread exited".to_owned())??;
     Ok(start)
 }
 
-/// Walks the keyspace, a piece between two turns of everybody else. When the thread takes no more, it has failed and will
-/// say why: that is no error here.
-async fn send_items(shard: &Rc<Shard>, pieces: mpsc::Sender<Piece>) -> Result<(), String> {
+/// Encodes the keyspace one chunk at a time. A closed channel is not an error here: the writer thread reports its
+/// failure.
+async fn send_items(shard: &Rc<Shard>, chunks: mpsc::Sender<Chunk>) -> Result<(), String> {
     let mut cursor = SnapshotCursor::new();
     loop {
         if shard.is_stopping() {
-            return Err(STOPS.to_owned());
+            return Err(SHUTTING_DOWN.to_owned());
         }
-        let mut piece = Vec::with_capacity(PIECE_BYTES);
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         let began = Instant::now();
         let (end, commands) = {
             let core = shard.core.borrow();
             let (at, time) = (core.node.appended(), core.node.log_time());
-            let done = cursor.step(core.node.keyspace(), at, time, PIECE_BYTES, &mut piece);
+            let done = cursor.step(core.node.keyspace(), at, time, CHUNK_BYTES, &mut chunk);
             let trailer = done.then(|| SnapshotTrailer {
                 end_lsn: at,
                 epoch: core.stats.identity.epoch,
                 end_crc: core.log.batch.last_record_crc(),
                 log_time: time,
-                // The control file's part; its lock can be held through a sync, so the writing thread asks for it.
+                // The writer thread fills these from the control file, whose lock can be held during a sync.
                 history: Vec::new(),
                 required: 0,
                 members: Vec::new(),
@@ -311,31 +307,31 @@ async fn send_items(shard: &Rc<Shard>, pieces: mpsc::Sender<Piece>) -> Result<()
             (trailer, core.node.counters().commands)
         };
         let took = began.elapsed();
-        if !piece.is_empty() && pieces.send(Piece::Items(piece)).await.is_err() {
+        if !chunk.is_empty() && chunks.send(Chunk::Items(chunk)).await.is_err() {
             return Ok(());
         }
         if let Some(trailer) = end {
-            let _ = pieces.send(Piece::End(Box::new(trailer))).await;
+            let _ = chunks.send(Chunk::End(Box::new(trailer))).await;
             return Ok(());
         }
         tokio::task::yield_now().await;
-        // On an idle server nobody is kept waiting.
+        // An idle server needs no throttling.
         if shard.core.borrow().node.counters().commands != commands {
             tokio::time::sleep(took * (SHARE - 1)).await;
         }
     }
 }
 
-/// The body of the writing thread.
+/// Runs on the writer thread.
 fn write(
     mut writer: SnapshotWriter<DiskStorage>,
-    mut pieces: mpsc::Receiver<Piece>,
+    mut chunks: mpsc::Receiver<Chunk>,
     control: &ControlFile<DiskStorage>,
 ) -> Result<FinishedSnapshot, String> {
-    while let Some(piece) = pieces.blocking_recv() {
-        match piece {
-            Piece::Items(bytes) => writer.items(&bytes).map_err(given_up)?,
-            Piece::End(mut trailer) => {
+    while let Some(chunk) = chunks.blocking_recv() {
+        match chunk {
+            Chunk::Items(bytes) => writer.items(&bytes).map_err(message_or_exit)?,
+            Chunk::End(mut trailer) => {
                 let Control {
                     history,
                     required,
@@ -343,39 +339,39 @@ fn write(
                     ..
                 } = control.read();
                 (trailer.history, trailer.required, trailer.members) = (history, required, members);
-                return writer.finish(&trailer).map_err(given_up);
+                return writer.finish(&trailer).map_err(message_or_exit);
             }
         }
     }
-    Err(STOPS.to_owned())
+    Err(SHUTTING_DOWN.to_owned())
 }
 
-/// The reason for which a snapshot is given up; a failed sync is the end of the process.
-fn given_up(error: WriteError) -> String {
+/// Converts a write error to a message. A failed sync ends the process instead.
+fn message_or_exit(error: WriteError) -> String {
     match error {
         WriteError::Retry(error) => error.to_string(),
         WriteError::Fatal(error) => end_at_once(&error.to_string()),
     }
 }
 
-/// Until everything that the snapshot may contain is on disk here.
+/// Waits until the local log is synced up to `end`.
 async fn wait_synced(shard: &Rc<Shard>, end: Lsn) -> Result<(), String> {
     let progress = Rc::clone(&shard.core.borrow().snapshots.progress);
     loop {
-        // Registered before looking, so that no progress falls in between.
+        // Registering before the check avoids a lost wake-up.
         let moved = progress.notified();
         {
             let core = shard.core.borrow();
             if core.node.synced() >= end {
                 return Ok(());
             }
-            // Under `no` nobody else would ever sync it.
+            // With `appendfsync no`, the log is synced only on request.
             if core.node.written() >= end {
                 core.commit.sync();
             }
         }
         if shard.is_stopping() {
-            return Err(STOPS.to_owned());
+            return Err(SHUTTING_DOWN.to_owned());
         }
         moved.await;
     }
@@ -388,7 +384,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     #[test]
-    fn only_its_own_report_ends_a_publication() {
+    fn publication_ignores_results_of_other_snapshots() {
         for result in [Ok(()), Err("no space".to_owned())] {
             let mut snapshots = Snapshots::new(1000, None);
             let (sender, mut published) = oneshot::channel();
@@ -403,7 +399,7 @@ mod tests {
             }
             snapshots.published(Lsn::new(70), result.clone());
             assert_eq!(published.try_recv(), Ok(result));
-            // It ends once: what is reported later meets nobody.
+            // A second result is ignored.
             snapshots.published(Lsn::new(70), Err("late".to_owned()));
         }
     }

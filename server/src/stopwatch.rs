@@ -1,12 +1,11 @@
-//! How long commands take, for next to nothing.
+//! Detects slow commands cheaply.
 //!
-//! An exact look at the clock costs 35 to 50 ns, a tenth of a GET in a pipeline. The kernel's own clock, which only moves
-//! with its ticks (every 4 ms as a rule), costs 5. A command that took ten milliseconds has seen a tick, so that for most
-//! commands it is enough to find that there was none; where there was one, the exact clock is asked.
+//! Reading the precise clock costs 35 to 50 ns, a tenth of a pipelined GET. The coarse clock costs 5 ns and advances
+//! once per kernel tick, usually 4 ms. A slow command always spans a tick. The stopwatch therefore reads the precise
+//! clock only after the coarse clock has advanced.
 //!
-//! What is measured so is never too short. It is too long by less than a tick: by what the commands before it took, in the
-//! same pipeline, since the last exact look. A command that is alone in its turn is measured from the look with which the
-//! turn began. Against a limit that is not much longer than a tick, every command is measured exactly.
+//! A measurement is never too short. It can include earlier commands of the same pipeline, but less than one tick of
+//! them. With a limit below two ticks, the stopwatch measures every command precisely.
 
 use std::time::Duration;
 
@@ -14,42 +13,42 @@ use rustix::time::{ClockId, Timespec, clock_getres, clock_gettime};
 
 use crate::clock::boot_time;
 
-/// A limit of so many ticks is far enough from one.
+/// The smallest limit, in ticks, for which the coarse clock is accurate enough.
 const TICKS_MIN: u32 = 2;
 
-/// See the module. One for each turn of a connection.
+/// Times the commands in one time slice of a connection.
 #[derive(Debug)]
 pub struct Stopwatch {
-    /// Limits from here on are looked for by ticks.
-    by_ticks_from: Duration,
-    /// The last exact look, as [`boot_time`].
-    seen: Duration,
-    /// The last tick then.
+    /// The smallest limit that uses the coarse clock.
+    coarse_limit_min: Duration,
+    /// The last precise reading, as [`boot_time`].
+    last_reading: Duration,
+    /// The coarse clock at that reading.
     tick: Duration,
 }
 
-/// What there is to know of one command.
+/// The timing of one command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lap {
-    /// [`boot_time`] behind it, when that was looked at.
+    /// [`boot_time`] after the command, if the stopwatch read the precise clock.
     pub ended: Option<Duration>,
-    /// How long it took, when that reached the limit.
+    /// The command's duration, if it reached the limit.
     pub took: Option<Duration>,
 }
 
 impl Stopwatch {
-    /// Measures from `boot`, which is now, on a machine whose ticks are so long ([`tick_length`]).
+    /// Starts timing. `boot` is the current [`boot_time`], and `tick_length` comes from [`tick_length`].
     pub fn begin(boot: Duration, tick_length: Duration) -> Stopwatch {
         Stopwatch {
-            by_ticks_from: tick_length.saturating_mul(TICKS_MIN),
-            seen: boot,
+            coarse_limit_min: tick_length.saturating_mul(TICKS_MIN),
+            last_reading: boot,
             tick: last_tick(),
         }
     }
 
-    /// A command has ended, and another may begin: whether this one took `limit` or longer.
+    /// Ends the timing of one command and starts the next.
     pub fn lap(&mut self, limit: Duration) -> Lap {
-        if limit >= self.by_ticks_from {
+        if limit >= self.coarse_limit_min {
             let tick = last_tick();
             if tick == self.tick {
                 return Lap::default();
@@ -57,8 +56,8 @@ impl Stopwatch {
             self.tick = tick;
         }
         let ended = boot_time();
-        let took = ended.saturating_sub(self.seen);
-        self.seen = ended;
+        let took = ended.saturating_sub(self.last_reading);
+        self.last_reading = ended;
         Lap {
             ended: Some(ended),
             took: (took >= limit).then_some(took),
@@ -66,7 +65,7 @@ impl Stopwatch {
     }
 }
 
-/// From one tick of the kernel's clock to the next.
+/// The resolution of the coarse clock.
 pub fn tick_length() -> Duration {
     duration(clock_getres(ClockId::MonotonicCoarse))
 }
@@ -88,13 +87,13 @@ mod tests {
     use super::{Lap, Stopwatch, boot_time, tick_length};
 
     #[test]
-    fn what_is_long_is_never_missed() {
+    fn never_misses_a_slow_command() {
         let tick = tick_length();
         assert!(tick > Duration::ZERO && tick < Duration::from_secs(1), "{tick:?}");
         for limit in [tick * 2, tick * 3, tick / 2, Duration::ZERO] {
             for parts in 1..20 {
                 let mut watch = Stopwatch::begin(boot_time(), tick);
-                // Quick ones before it, so that it begins anywhere between two ticks.
+                // Fast commands first, so that the slow one starts at a varying point between ticks.
                 for _ in 0..parts * 500 {
                     let lap = watch.lap(limit);
                     assert!(lap.took.is_none_or(|took| took >= limit));
@@ -112,17 +111,20 @@ mod tests {
     }
 
     #[test]
-    fn the_exact_clock_is_asked_when_a_tick_has_passed() {
+    fn reads_the_precise_clock_once_per_tick() {
         let tick = tick_length();
         let mut watch = Stopwatch::begin(boot_time(), tick);
         let began = boot_time();
-        let (mut laps, mut looks) = (0_u32, 0_u32);
+        let (mut laps, mut readings) = (0_u32, 0_u32);
         while boot_time() - began < tick * 10 {
             laps += 1;
-            looks += u32::from(watch.lap(Duration::from_secs(3600)) != Lap::default());
+            readings += u32::from(watch.lap(Duration::from_secs(3600)) != Lap::default());
         }
-        assert!((1..=30).contains(&looks) && laps > looks, "{looks} of {laps}");
-        // Where each counts, each is looked at.
+        assert!(
+            (1..=30).contains(&readings) && laps > readings,
+            "{readings} of {laps}"
+        );
+        // A limit below two ticks needs a precise reading for every command.
         assert!((0..100).all(|_| watch.lap(Duration::from_nanos(1)).ended.is_some()));
     }
 }

@@ -1,4 +1,4 @@
-//! The data directory before anything in it is read: there or not, ours or somebody else's.
+//! Creates and locks the data directory. Recovery reads it afterwards.
 
 use std::fs::DirBuilder;
 use std::io;
@@ -8,13 +8,13 @@ use std::path::Path;
 use idem_wal::lock::{DirLock, LOCK_WAIT, LockError};
 use idem_wal::storage::DiskStorage;
 
-use super::StartError;
+use super::error::StartError;
 use crate::exit::Exit;
 
-/// Permissions of a new data directory: its owner, and reading for the group; the log holds clients' values.
+/// The mode of a new data directory. The log contains client data, so only the owner and the group may read it.
 const DIR_MODE: u32 = 0o750;
 
-/// The lock of the directory when there is one; a file in its place is a configuration error.
+/// Locks the directory if it exists. A file at that path is a configuration error.
 pub(super) fn lock_existing(dir: &Path) -> Result<Option<DirLock>, StartError> {
     match std::fs::metadata(dir) {
         Ok(metadata) if metadata.is_dir() => lock(dir).map(Some),
@@ -27,7 +27,7 @@ pub(super) fn lock_existing(dir: &Path) -> Result<Option<DirLock>, StartError> {
             "dir: {}: a part of the path is not a directory",
             dir.display()
         ))),
-        Err(error) => Err(cannot("look at", dir, &error)),
+        Err(error) => Err(cannot("access", dir, &error)),
     }
 }
 
@@ -44,7 +44,7 @@ pub(super) fn create(dir: &Path) -> Result<(), StartError> {
         }
         Ok(()) | Err(_) => {}
     }
-    // Its name has to last as long as what will be written below it.
+    // Without this sync, a power loss could remove the new directory and the log in it.
     let parent = dir
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())
@@ -67,7 +67,7 @@ pub(super) fn lock(dir: &Path) -> Result<DirLock, StartError> {
     })
 }
 
-/// What a directory without a log may have in it and still be one of ours that was interrupted, or a volume of its own.
+/// Names that an interrupted first start or a new file system can leave in a directory without a log.
 const EXPECTED_NAMES: [&str; 6] = [
     "wal",
     "snap",
@@ -77,10 +77,11 @@ const EXPECTED_NAMES: [&str; 6] = [
     "lost+found",
 ];
 
-/// A new log is what an operator expects once. In a directory that was there already it may as well be a mistyped path, or
-/// the place of a volume that is not mounted, and then every operation could be acquired again: said, and not refused,
-/// because an empty directory is also what a first start is given.
-pub(super) fn doubt_new(dir: &Path) {
+/// Warns that the server starts an empty log in an existing directory.
+///
+/// The cause can be a mistyped path or an unmounted volume. The server still starts, because a first start usually gets
+/// an empty directory too.
+pub(super) fn warn_empty_log(dir: &Path) {
     let names = std::fs::read_dir(dir).into_iter().flatten().filter_map(|entry| {
         let name = entry.ok()?.file_name().to_string_lossy().into_owned();
         (!EXPECTED_NAMES.contains(&name.as_str())).then_some(name)
@@ -98,12 +99,12 @@ pub(super) fn doubt_new(dir: &Path) {
     }
     match names.min() {
         Some(foreign) => tracing::warn!(
-            "{dir} has no log, and `{foreign}` in it is not idemd's: is it the right directory? A new log begins here; what \
-             another one knew can be acquired again"
+            "{dir} has no log and contains the unknown entry `{foreign}`; check that it is the right directory. \
+             Starting an empty log. Operations recorded in another log could run again."
         ),
         None => tracing::warn!(
-            "{dir} was there and has no log: if a volume should be mounted on it, stop now. A new log begins here; what \
-             another one knew can be acquired again"
+            "{dir} exists but has no log; if a volume should be mounted on it, stop the server now. \
+             Starting an empty log. Operations recorded in another log could run again."
         ),
     }
 }

@@ -1,21 +1,24 @@
-//! From options to a shard that is ready, in the one order that changes nothing before it is known to be allowed.
+//! Starts the server. An existing data directory does not change until every check has passed.
 //!
 //! ```text
-//!   directory there? ─▶ lock it ─▶ take the port ─▶ (create the directory, lock it) ─▶ judge ─▶ open ─▶ threads ─▶ listen
-//!        2 a file         4 held      1 in use            1 not possible               3, 2      1
+//!   check dir ─▶ lock it ─▶ bind the port ─▶ (create and lock dir) ─▶ verify ─▶ open ─▶ spawn threads ─▶ listen
+//!       2           4             1                    1               3, 2       1
 //! ```
 //!
-//! The numbers are the exit codes of the steps that fail. Judging reads only; opening is the first step that writes.
-//! Recovered records go through the same `apply` as those of a running node.
+//! Each number is the exit code when that step fails. Verification only reads. Opening is the first write to the log.
 
 mod directory;
+mod error;
 mod recover;
+
+pub use error::StartError;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use idem_engine::NodeConfig;
 use idem_protocol::Epoch;
 use idem_protocol::lsn::Lsn;
 use idem_protocol::time::UnixMs;
@@ -26,7 +29,7 @@ use idem_wal::thread::WalThread;
 use tokio::sync::mpsc::unbounded_channel;
 
 use crate::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
-use crate::config::{ConfigError, Configuration, Options};
+use crate::config::{Configuration, Options};
 use crate::core::commit::Commit;
 use crate::core::events::Event;
 use crate::core::{Core, CoreLoop, Parts, Shard, limit_memory};
@@ -42,83 +45,52 @@ use crate::stats::{Identity, Stats, run_id};
 /// Spares get numbers from here on. Recovery may have made one with a lower number for a log whose last segment is full.
 const FIRST_SPARE: u32 = 100;
 
-/// How this build is broken on purpose; all `false` is not broken.
+/// The bugs that a test build injects. The default injects no bug.
 #[cfg(feature = "sabotage")]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sabotage {
-    /// For the node.
+    /// The bug in the engine.
     pub node: idem_engine::Sabotage,
     /// Directory syncs do nothing.
     pub no_directory_sync: bool,
 }
 
-/// What a start needs beside the options.
+/// Start parameters that are not options.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     /// The configuration file, which CONFIG REWRITE writes.
     pub config_file: Option<PathBuf>,
-    /// The logger's, for CONFIG SET log-level.
+    /// The handle that CONFIG SET log-level uses.
     pub levels: Levels,
-    /// DELIBERATELY BROKEN builds only.
+    /// The injected bugs of a test build.
     #[cfg(feature = "sabotage")]
     pub sabotage: Sabotage,
 }
 
-/// Why the server does not start: what to print, and how to exit.
-#[derive(Debug)]
-pub struct StartError {
-    /// The exit code.
-    pub exit: Exit,
-    /// One line, or for a refused log several.
-    pub message: String,
-}
-
-impl StartError {
-    fn failure(message: String) -> StartError {
-        StartError {
-            exit: Exit::Failure,
-            message,
-        }
-    }
-
-    fn usage(message: String) -> StartError {
-        StartError {
-            exit: Exit::Usage,
-            message,
-        }
-    }
-}
-
-impl From<ConfigError> for StartError {
-    fn from(error: ConfigError) -> StartError {
-        StartError::usage(error.to_string())
-    }
-}
-
-/// A shard that is ready, before its port listens.
+/// A recovered shard that does not accept connections yet.
 pub struct Started {
     /// The shard's loop.
     pub core_loop: CoreLoop,
-    /// Where clients will connect.
+    /// The bound socket.
     pub bound: Bound,
-    /// What the ready line says.
+    /// The contents of the ready line.
     pub ready: Ready,
-    /// Held until the process is gone.
+    /// The directory lock, held until the process exits.
     pub lock: DirLock,
 }
 
-/// What the ready line says.
+/// The line that the server prints on stdout when it accepts connections.
 #[derive(Clone, Debug)]
 pub struct Ready {
-    /// Where clients connect.
+    /// The listening address.
     pub address: SocketAddr,
     /// The epoch that this start opened.
     pub epoch: Epoch,
-    /// The log's end, behind EpochStart.
+    /// The end of the log, after the EpochStart record.
     pub lsn: Lsn,
     /// Records recovered.
     pub records: u64,
-    /// How long it took.
+    /// The duration of the start.
     pub took: Duration,
     /// The data directory.
     pub dir: String,
@@ -134,7 +106,7 @@ impl std::fmt::Display for Ready {
             took,
             dir,
         } = self;
-        // The directory comes last: it may hold blanks.
+        // The directory comes last because it may contain spaces.
         write!(
             out,
             "ready addr={address} role=primary epoch={} lsn={lsn} records={records} seconds={:.2} dir={dir}",
@@ -144,39 +116,20 @@ impl std::fmt::Display for Ready {
     }
 }
 
-/// Does everything up to listening. Needs to run inside the runtime of the shard's thread.
+/// Runs every start step except listening. Must run inside the shard's runtime.
 ///
 /// # Errors
-/// The first step that is not possible; nothing has been changed before the log was judged to be startable.
+/// Returns the error of the first step that fails.
 pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartError> {
     let began = Instant::now();
     let options = &Options {
         maxclients: clients_allowed(options.maxclients),
         ..options.clone()
     };
-    let address = SocketAddr::new(options.bind, options.port);
-    let bind = || {
-        listener::bind(address).map_err(|error| {
-            let tip = match error.kind() {
-                std::io::ErrorKind::AddrInUse => "; --port takes another one, 0 any free one",
-                _ => "",
-            };
-            StartError::failure(format!("cannot listen on {address}: {error}{tip}"))
-        })
-    };
-    let existing = directory::lock_existing(&options.dir)?;
-    let existed = existing.is_some();
-    let (lock, bound) = match existing {
-        Some(lock) => (lock, bind()?),
-        None => {
-            let bound = bind()?;
-            directory::create(&options.dir)?;
-            (directory::lock(&options.dir)?, bound)
-        }
-    };
+    let (lock, bound, existed) = lock_and_bind(options)?;
     let address = bound
         .address()
-        .map_err(|error| StartError::failure(format!("the port is not known: {error}")))?;
+        .map_err(|error| StartError::failure(format!("cannot read the listening address: {error}")))?;
     #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
     let mut storage = lock
         .storage()
@@ -185,13 +138,13 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
     if settings.sabotage.no_directory_sync {
         storage.set_sabotage_no_directory_sync();
     }
-    let (mut node, judgement) = recover::recover(&storage, options, settings)?;
-    if existed && judgement.verdict == Verdict::New {
-        directory::doubt_new(&options.dir);
+    let (mut node, report) = recover::recover(&storage, options, node_config(options, settings)?)?;
+    if existed && report.verdict == Verdict::New {
+        directory::warn_empty_log(&options.dir);
     }
-    let records = judgement.records;
-    let newest_snapshot = judgement.snapshot.as_ref().map(|snapshot| snapshot.start);
-    let clock = start_clock(judgement.log_time);
+    let records = report.records;
+    let newest_snapshot = report.snapshot.as_ref().map(|snapshot| snapshot.start);
+    let clock = start_clock(report.log_time);
     let Opened {
         writer,
         mut batch,
@@ -200,7 +153,7 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
         end_lsn,
         log_time,
         notes,
-    } = recovery::open(&storage, judgement, open_params(clock.now(), options)).map_err(|error| {
+    } = recovery::open(&storage, report, open_params(clock.now(), options)).map_err(|error| {
         StartError::failure(format!(
             "cannot open the log in {}: {error}",
             options.dir.display()
@@ -217,22 +170,22 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
 
     let (sender, receiver) = unbounded_channel();
     let events = sender.clone();
-    // Without a receiver the shard is gone, and with it everybody who could want to know.
+    // A send fails only after the shard has stopped.
     let wal_event = move |event| drop(events.send(Event::Wal(event)));
     let wal = WalThread::spawn(writer, options.appendfsync.into(), wal_event, |reason| {
         end_at_once(&reason)
     })
-    .map_err(|error| StartError::failure(format!("no thread for the log: {error}")))?;
+    .map_err(|error| StartError::failure(format!("cannot start the wal thread: {error}")))?;
     let events = sender.clone();
     let params = HousekeepingParams {
         keep_bytes: options.wal_keep_bytes,
         first_spare: FIRST_SPARE,
     };
-    let chore_event = move |event| drop(events.send(Event::Task(event)));
-    let housekeeping = Housekeeping::spawn(storage.clone(), control.clone(), params, chore_event, |reason| {
+    let task_event = move |event| drop(events.send(Event::Task(event)));
+    let housekeeping = Housekeeping::spawn(storage.clone(), control.clone(), params, task_event, |reason| {
         end_at_once(&reason)
     })
-    .map_err(|error| StartError::failure(format!("no thread for housekeeping: {error}")))?;
+    .map_err(|error| StartError::failure(format!("cannot start the housekeeping thread: {error}")))?;
     let mut random = [0; 20];
     fill_random(&mut random)?;
     let stats = Stats::new(Identity {
@@ -256,7 +209,7 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
         levels: settings.levels.clone(),
     });
     let signals = Signals::register()
-        .map_err(|error| StartError::failure(format!("cannot take over signals: {error}")))?;
+        .map_err(|error| StartError::failure(format!("cannot register signal handlers: {error}")))?;
     let ready = Ready {
         address,
         epoch,
@@ -274,7 +227,7 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
     })
 }
 
-/// Serves until a signal, then stops. `on_ready` is called once clients can connect.
+/// Serves clients until SIGTERM or SIGINT, then shuts down. Calls `on_ready` when clients can connect.
 pub async fn serve(started: Started, on_ready: impl FnOnce(&Ready)) -> Exit {
     let Started {
         mut core_loop,
@@ -294,10 +247,43 @@ pub async fn serve(started: Started, on_ready: impl FnOnce(&Ready)) -> Exit {
     on_ready(&ready);
     while !core_loop.turn().await {}
     let exit = crate::shutdown::stop(&mut core_loop).await;
-    // Other threads may still be at work in the directory: it is free when the process is gone, and not before. And that
-    // is soon: giving back millions of entries one by one would only keep the next server waiting.
+    // Other threads may still write to the directory, so the lock must last until the process exits. Freeing millions
+    // of entries would only delay the exit.
     std::mem::forget((lock, core_loop));
     exit
+}
+
+/// Locks the data directory and binds the port. The flag is true if the directory already existed.
+fn lock_and_bind(options: &Options) -> Result<(DirLock, Bound, bool), StartError> {
+    let existing = directory::lock_existing(&options.dir)?;
+    let address = SocketAddr::new(options.bind, options.port);
+    let bound = listener::bind(address).map_err(|error| {
+        let hint = match error.kind() {
+            std::io::ErrorKind::AddrInUse => "; choose another with --port, or any free port with --port 0",
+            _ => "",
+        };
+        StartError::failure(format!("cannot listen on {address}: {error}{hint}"))
+    })?;
+    if let Some(lock) = existing {
+        return Ok((lock, bound, true));
+    }
+    // Binding comes first so that a port in use leaves no empty directory behind.
+    directory::create(&options.dir)?;
+    Ok((directory::lock(&options.dir)?, bound, false))
+}
+
+#[cfg_attr(not(feature = "sabotage"), allow(unused_variables))]
+fn node_config(options: &Options, settings: &Settings) -> Result<NodeConfig, StartError> {
+    let mut seed = [[0; 8]; 4];
+    fill_random(seed.as_flattened_mut())?;
+    Ok(NodeConfig {
+        databases: options.databases,
+        hash_seed: seed.map(u64::from_le_bytes),
+        policy: options.appendfsync.into(),
+        bulk_bytes_max: options.proto_max_bulk_len,
+        #[cfg(feature = "sabotage")]
+        sabotage: settings.sabotage.node,
+    })
 }
 
 fn start_clock(log_time: UnixMs) -> Clock {
@@ -305,8 +291,8 @@ fn start_clock(log_time: UnixMs) -> Clock {
     let clock = Clock::start(wall, log_time, boot);
     if log_time.get() > wall.get().saturating_add(AHEAD_MS_MAX) {
         tracing::error!(
-            "the log's time ({log_time}) is {} ms ahead of the wall clock ({wall}): one of the two was wrong; the server \
-             goes on at the log's time, and deadlines count from there",
+            "the log's time ({log_time}) is {} ms ahead of the wall clock ({wall}); check the system clock. \
+             The server continues from the log's time and computes deadlines from it.",
             clock.ahead_ms()
         );
     }
@@ -318,8 +304,8 @@ fn open_params(now: UnixMs, options: &Options) -> OpenParams {
         let mut bytes = [0; 16];
         match getrandom::fill(&mut bytes) {
             Ok(()) => bytes,
-            // Ids and salts that repeat would let an old file pass for a new one; random numbers were there at the start.
-            Err(error) => end_at_once(&format!("no random numbers: {error}")),
+            // There is no safe fallback: with a repeated id or salt, recovery could accept a stale file.
+            Err(error) => end_at_once(&format!("cannot get random bytes: {error}")),
         }
     };
     OpenParams {
@@ -330,5 +316,5 @@ fn open_params(now: UnixMs, options: &Options) -> OpenParams {
 }
 
 fn fill_random(bytes: &mut [u8]) -> Result<(), StartError> {
-    getrandom::fill(bytes).map_err(|error| StartError::failure(format!("no random numbers: {error}")))
+    getrandom::fill(bytes).map_err(|error| StartError::failure(format!("cannot get random bytes: {error}")))
 }

@@ -1,7 +1,7 @@
-//! Recovery as the server sees it: records into a node, a verdict into words or a refusal.
+//! Replays the log into a node and acts on the recovery verdict.
 //!
-//! The judge hands records over while it reads; they go through the same `apply` as those of a running node, and count only
-//! when the verdict does.
+//! Recovered records use the same `apply` as live commands. The server discards the node if the verdict refuses the
+//! start.
 
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::lsn::Lsn;
@@ -11,31 +11,32 @@ use idem_wal::recovery::{
 };
 use idem_wal::storage::DiskStorage;
 
-use super::{Settings, StartError, directory, fill_random};
+use super::directory;
+use super::error::StartError;
 use crate::config::Options;
 use crate::exit::Exit;
-use crate::shutdown::ending_on_signal;
+use crate::shutdown::exit_on_signal_during;
 
-/// Log records between two steps of giving memory back.
-const RECLAIM_EVERY: u32 = 256;
+/// The number of replayed records between two removals of expired keys.
+const EXPIRY_INTERVAL: u32 = 256;
 
-/// Rebuilds the state while the judge reads. Provisional until the verdict is there.
+/// Rebuilds the state while `verify_log` reads the log.
 struct Rebuild {
     node: Node,
-    /// Databases that the records need.
+    /// The highest database number in the log, plus one.
     databases_needed: u16,
-    /// Log records since memory was last given back.
-    since_reclaim: u32,
+    /// Records replayed since the last removal of expired keys.
+    since_expiry: u32,
 }
 
 impl Rebuild {
-    fn take(&mut self, end: Lsn, raw: &RawRecord<'_>, record: &Record<'_>) {
+    fn apply(&mut self, end: Lsn, raw: &RawRecord<'_>, record: &Record<'_>) {
         self.databases_needed = self.databases_needed.max(databases_of(raw.db, record));
         self.node.recover(end, raw.time, raw.db, record);
     }
 }
 
-/// How many databases there have to be for this record.
+/// Returns the smallest `databases` option that can hold this record.
 fn databases_of(db: u8, record: &Record<'_>) -> u16 {
     match record {
         Record::Transaction { records } => records
@@ -51,20 +52,20 @@ impl Sink for Rebuild {
     fn reset(&mut self) {
         self.node.reset();
         self.databases_needed = 0;
-        self.since_reclaim = 0;
+        self.since_expiry = 0;
     }
 
     fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &Record<'_>) {
-        // An item stands at the lsn at which its partition was written; it takes up no bytes of the log.
-        self.take(raw.lsn, raw, item);
+        // A snapshot item has the lsn at which its partition was written. It occupies no log bytes.
+        self.apply(raw.lsn, raw, item);
     }
 
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
-        self.take(raw.end(), raw, record);
+        self.apply(raw.end(), raw, record);
         // A long log of short-lived keys must not need the memory of all of them at once.
-        self.since_reclaim += 1;
-        if self.since_reclaim == RECLAIM_EVERY {
-            self.since_reclaim = 0;
+        self.since_expiry += 1;
+        if self.since_expiry == EXPIRY_INTERVAL {
+            self.since_expiry = 0;
             self.node.reclaim_recovered(raw.time);
         }
     }
@@ -73,38 +74,24 @@ impl Sink for Rebuild {
 pub(super) fn recover(
     storage: &DiskStorage,
     options: &Options,
-    settings: &Settings,
+    config: NodeConfig,
 ) -> Result<(Node, LogReport), StartError> {
-    let mut seed_bytes = [[0; 8]; 4];
-    for bytes in &mut seed_bytes {
-        fill_random(bytes)?;
-    }
-    #[cfg(not(feature = "sabotage"))]
-    let _ = settings;
-    let config = NodeConfig {
-        databases: options.databases,
-        hash_seed: seed_bytes.map(u64::from_le_bytes),
-        policy: options.appendfsync.into(),
-        bulk_bytes_max: options.proto_max_bulk_len,
-        #[cfg(feature = "sabotage")]
-        sabotage: settings.sabotage.node,
-    };
     let mut rebuild = Rebuild {
         node: Node::new(config),
         databases_needed: 0,
-        since_reclaim: 0,
+        since_expiry: 0,
     };
-    let judge = VerifyOptions {
+    let verify_options = VerifyOptions {
         retain_tail: true,
         ..VerifyOptions::default()
     };
-    // Up to the verdict nothing is changed, so that there is nothing to finish when somebody wants the server to stop.
-    let judgement = ending_on_signal(|| {
+    // Verification only reads, so a signal can end the process immediately.
+    let report = exit_on_signal_during(|| {
         tracing::info!("reading the log in {}", options.dir.display());
-        recovery::verify_log(storage, &judge, &mut rebuild)
+        recovery::verify_log(storage, &verify_options, &mut rebuild)
     })
-    .map_err(|error| StartError::failure(format!("cannot take over signals: {error}")))?;
-    check_verdict(&judgement, options)?;
+    .map_err(|error| StartError::failure(format!("cannot register signal handlers: {error}")))?;
+    check_verdict(&report, options)?;
     if rebuild.databases_needed > options.databases {
         return Err(StartError::usage(format!(
             "databases: {} are configured, but the log in {} has records for {}; start with --databases {2} or more",
@@ -113,66 +100,66 @@ pub(super) fn recover(
             rebuild.databases_needed,
         )));
     }
-    Ok((rebuild.node, judgement))
+    Ok((rebuild.node, report))
 }
 
-/// Logs what was found, and refuses what cannot be started with.
-fn check_verdict(judgement: &LogReport, options: &Options) -> Result<(), StartError> {
-    // Beside whatever verdict, a refusal too: a damaged copy that is not needed today is still one copy fewer.
-    for finding in judgement
+/// Logs the findings. Fails if the verdict does not allow a start.
+fn check_verdict(report: &LogReport, options: &Options) -> Result<(), StartError> {
+    // A damaged redundant copy deserves a warning under every verdict.
+    for finding in report
         .findings
         .iter()
         .filter(|finding| finding.kind == FindingKind::Warning)
     {
         tracing::warn!("{}", describe(finding));
     }
-    let refused_by_option = judgement.verdict == Verdict::UnprovenTail && options.strict_recovery;
-    if !judgement.verdict.starts() || refused_by_option {
+    let refused_by_option = report.verdict == Verdict::UnprovenTail && options.strict_recovery;
+    if !report.verdict.starts() || refused_by_option {
         return Err(StartError {
             exit: Exit::Refused,
-            message: refusal(judgement, options, refused_by_option),
+            message: refusal(report, options, refused_by_option),
         });
     }
-    let (letter, word, lsn) = (judgement.letter(), judgement.verdict.word(), judgement.end_lsn);
-    match judgement.verdict {
+    let (letter, word, lsn) = (report.letter(), report.verdict.word(), report.end_lsn);
+    match report.verdict {
         Verdict::UnprovenTail | Verdict::TornTail => {
-            for finding in judgement.reasons() {
+            for finding in report.reasons() {
                 tracing::warn!("{}", describe(finding));
             }
             tracing::warn!(
-                "{letter} {word}: what follows lsn {lsn} is copied to wal/cut-{:020}-*.bin and cut off; `walctl dump {} \
-                 --to-lsn {lsn}` shows what stays",
+                "{letter} {word}: truncating the log at lsn {lsn}; the tail is saved in wal/cut-{:020}-*.bin. \
+                 `walctl dump {} --to-lsn {lsn}` shows the remaining records",
                 lsn.get(),
                 options.dir.display()
             );
         }
         Verdict::New => {
-            tracing::info!("{word}: making a data directory in {}", options.dir.display());
+            tracing::info!("{word}: creating a data directory in {}", options.dir.display());
         }
         _ => tracing::info!(
-            records = judgement.records,
+            records = report.records,
             "{letter} {word}: the log ends at lsn {lsn}"
         ),
     }
     Ok(())
 }
 
-/// The verdict for a person: what, where, and the command that shows more.
-fn refusal(judgement: &LogReport, options: &Options, by_option: bool) -> String {
+/// Formats the refusal for the operator: the verdict, its location and the next command.
+fn refusal(report: &LogReport, options: &Options, by_option: bool) -> String {
     use std::fmt::Write;
     let dir = options.dir.display();
     let mut text = format!(
-        "refused: {} {} in {dir}: the log reads up to lsn {}",
-        judgement.letter(),
-        judgement.verdict.word(),
-        judgement.end_lsn
+        "refused: {} {} in {dir}: the log is valid up to lsn {}",
+        report.letter(),
+        report.verdict.word(),
+        report.end_lsn
     );
     if by_option {
         text.push_str(
-            " and ends in junk that nothing vouches for; without --strict-recovery it would be cut off",
+            " and ends in invalid bytes that may have been synced; without --strict-recovery the server truncates them",
         );
     }
-    for finding in judgement.reasons() {
+    for finding in report.reasons() {
         write!(text, "\n  {}", describe(finding)).expect("a string takes every write");
     }
     if directory::is_archive(&options.dir) {
@@ -180,7 +167,7 @@ fn refusal(judgement: &LogReport, options: &Options, by_option: bool) -> String 
             text,
             "\nthis is a log that `walctl archive` keeps, and no server goes on with it; nothing was changed. `walctl restore \
              --from {dir} --into NEW --to-lsn {}` makes a data directory of it",
-            judgement.end_lsn
+            report.end_lsn
         )
         .expect("a string takes every write");
         return text;
@@ -193,23 +180,23 @@ fn refusal(judgement: &LogReport, options: &Options, by_option: bool) -> String 
     text
 }
 
-/// One finding in one line: file, offset, lsns, both checksums.
+/// Formats a finding as one line with its file, offset, lsns and checksums.
 fn describe(finding: &Finding) -> String {
     use std::fmt::Write;
     let mut text = finding.message.clone();
     let mut add = |part: std::fmt::Arguments<'_>| text.write_fmt(part).expect("a string takes every write");
-    if let Some(place) = &finding.location {
+    if let Some(location) = &finding.location {
         add(format_args!(
             "; file {} offset {}",
-            place.dir.join(&place.name),
-            place.offset
+            location.dir.join(&location.name),
+            location.offset
         ));
     }
     if let Some(lsn) = finding.lsn {
         add(format_args!("; lsn {lsn}"));
     }
     if let Some(lsn) = finding.known_durable_lsn {
-        add(format_args!("; promised up to lsn {lsn}"));
+        add(format_args!("; known durable up to lsn {lsn}"));
     }
     if let (Some(expected), Some(found)) = (finding.expected_crc, finding.found_crc) {
         add(format_args!("; expected crc {expected:08x}, found {found:08x}"));

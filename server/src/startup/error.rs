@@ -1,0 +1,35 @@
+//! The error of a failed start.
+
+use crate::config::ConfigError;
+use crate::exit::Exit;
+
+/// The reason why the server did not start.
+#[derive(Debug)]
+pub struct StartError {
+    /// The exit code.
+    pub exit: Exit,
+    /// The text for stderr. It has several lines if recovery refused the directory.
+    pub message: String,
+}
+
+impl StartError {
+    pub(super) fn failure(message: String) -> StartError {
+        StartError {
+            exit: Exit::Failure,
+            message,
+        }
+    }
+
+    pub(super) fn usage(message: String) -> StartError {
+        StartError {
+            exit: Exit::Usage,
+            message,
+        }
+    }
+}
+
+impl From<ConfigError> for StartError {
+    fn from(error: ConfigError) -> StartError {
+        StartError::usage(error.to_string())
+    }
+}
