@@ -10,8 +10,8 @@
 
 use crate::cursor::{Cursor, put_string, u32_at};
 use crate::snapshot::{put_history, read_history};
-use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, MemberList};
-use crate::{ClusterId, HistoryEntry, Lsn, Member, NodeId};
+use crate::wal::{BodyError, FORMAT_VERSION, HeaderError};
+use crate::{ClusterId, HistoryEntry, Lsn, NodeId};
 
 /// The first eight bytes.
 pub const MAGIC: [u8; 8] = *b"IDEMCTL1";
@@ -45,10 +45,6 @@ pub struct Control {
     pub promised_node: NodeId,
     /// The epochs whose EpochStart is on disk here.
     pub history: Vec<HistoryEntry>,
-    /// How many members' disks a reply waits for (N).
-    pub required: u8,
-    /// The members.
-    pub members: Vec<Member>,
     /// Where the newest published snapshot starts.
     pub newest_snapshot: Option<Lsn>,
     /// Where the newest segment begins; written when its name is on disk, before its first frame.
@@ -89,8 +85,6 @@ impl Control {
         body.extend_from_slice(&self.promised_epoch.to_le_bytes());
         body.extend_from_slice(&self.promised_node.0);
         put_history(&mut body, &self.history);
-        body.push(self.required);
-        MemberList::Slice(&self.members).put(&mut body);
         put_lsn(&mut body, self.newest_snapshot);
         put_lsn(&mut body, self.newest_segment);
         put_lsn(&mut body, self.clean_end);
@@ -142,8 +136,6 @@ impl Control {
             promised_epoch: cursor.u64()?,
             promised_node: cursor.node()?,
             history: read_history(&mut cursor)?,
-            required: cursor.u8()?,
-            members: MemberList::read_members(&mut cursor)?,
             newest_snapshot: read_lsn(&mut cursor)?,
             newest_segment: read_lsn(&mut cursor)?,
             clean_end: read_lsn(&mut cursor)?,

@@ -31,15 +31,6 @@ pub struct HistoryEntry {
     pub first_lsn: crate::Lsn,
 }
 
-/// A node that counts for promises and acknowledgements.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Member {
-    /// Its id.
-    pub node: NodeId,
-    /// The address that it announces, as clients would type it.
-    pub address: String,
-}
-
 fn hex(bytes: &[u8; 16], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
 }

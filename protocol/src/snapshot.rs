@@ -8,8 +8,8 @@
 //! gives the exact state. The trailer names the end lsn, which must be on disk in the log before the file gets its name.
 
 use crate::cursor::{Cursor, put_epoch, u32_at};
-use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, MemberList};
-use crate::{ClusterId, Epoch, HistoryEntry, Lsn, Member, UnixMs};
+use crate::wal::{BodyError, FORMAT_VERSION, HeaderError};
+use crate::{ClusterId, Epoch, HistoryEntry, Lsn, UnixMs};
 
 /// The first eight bytes.
 pub const MAGIC: [u8; 8] = *b"IDEMSNP1";
@@ -79,10 +79,6 @@ pub struct SnapshotTrailer {
     pub log_time: UnixMs,
     /// The history of epochs then.
     pub history: Vec<HistoryEntry>,
-    /// How many members' disks a reply waits for (N).
-    pub required: u8,
-    /// The members then.
-    pub members: Vec<Member>,
     /// Items' keys per database, for the databases that have any.
     pub databases: Vec<(u8, u64)>,
 }
@@ -97,8 +93,6 @@ impl SnapshotTrailer {
         rest.extend_from_slice(&self.end_crc.to_le_bytes());
         rest.extend_from_slice(&self.log_time.get().to_le_bytes());
         put_history(&mut rest, &self.history);
-        rest.push(self.required);
-        MemberList::Slice(&self.members).put(&mut rest);
         let count = u32::try_from(self.databases.len()).expect("there are at most 256 databases");
         rest.extend_from_slice(&count.to_le_bytes());
         for (db, keys) in &self.databases {
@@ -106,7 +100,7 @@ impl SnapshotTrailer {
             rest.extend_from_slice(&keys.to_le_bytes());
         }
         // "Length of the rest" counts everything after the length, the checksum included.
-        let length = u32::try_from(rest.len() + 4).expect("history and members are bounded far below 4 GiB");
+        let length = u32::try_from(rest.len() + 4).expect("a trailer is far smaller than 4 GiB");
         out.extend_from_slice(&TRAILER_MARK.to_le_bytes());
         out.extend_from_slice(&length.to_le_bytes());
         out.extend_from_slice(&rest);
@@ -120,8 +114,6 @@ impl SnapshotTrailer {
         let end_crc = cursor.u32()?;
         let log_time = cursor.time()?.map_err(BodyError::Time)?;
         let history = read_history(&mut cursor)?;
-        let required = cursor.u8()?;
-        let members = MemberList::read_members(&mut cursor)?;
         let mut databases = Vec::new();
         for _ in 0..cursor.u32()? {
             databases.push((cursor.u8()?, cursor.u64()?));
@@ -135,8 +127,6 @@ impl SnapshotTrailer {
             end_crc,
             log_time,
             history,
-            required,
-            members,
             databases,
         })
     }

@@ -122,13 +122,6 @@ def transaction(parts):
     return rows
 
 
-def member_list(members):
-    rows = u32(len(members), "member count")
-    for node, address in members:
-        rows += raw(node, "member: node id") + string(address, "address")
-    return rows
-
-
 def epoch_start(value, node, previous, reason, word):
     rows = epoch(value) + raw(node, "node id") + epoch(previous, "previous epoch")
     return rows + u8(reason, f"reason: {word}")
@@ -138,7 +131,6 @@ PENDING = idem(0, FINGERPRINT, OWNER)
 COMPLETED = idem(1, FINGERPRINT, OWNER, b"paid\r\n\x00\xff")
 EMPTY = idem(1, FINGERPRINT, OWNER)
 ABORTED = idem(2, FINGERPRINT, OWNER)
-MEMBERS = [(NODE_A, b"10.0.0.1:6379"), (NODE_B, b"[fd00::2]:6379")]
 
 RECORDS = [
     ("string-put", 1, "StringPut", 0, string_put(b"greeting", DEADLINE, b"hello\r\n")),
@@ -171,7 +163,6 @@ RECORDS = [
     ("epoch-start", 48, "EpochStart", 0, epoch_start(EPOCH, NODE_A, BEFORE, 0, "start")),
     ("epoch-promotion", 48, "EpochStart", 0, epoch_start(EPOCH, NODE_B, BEFORE, 1, "promotion")),
     ("epoch-restore", 48, "EpochStart", 0, epoch_start((1, 0xABCDEF), NODE_B, (0, 0), 2, "restore")),
-    ("members", 49, "Members", 0, u8(1, "members whose disks a reply waits for (N)") + member_list(MEMBERS)),
     ("clock", 50, "Clock", 0, []),
     ("idempotency-pending", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, PENDING)),
     ("idempotency-completed", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, COMPLETED)),
@@ -249,7 +240,7 @@ def history(entries):
 HISTORY = [(BEFORE, NODE_B, 0), (EPOCH, NODE_A, 4_000_000_000)]
 
 
-def snapshot(start, items, end, value, end_crc, log_time, entries, required, members, databases):
+def snapshot(start, items, end, value, end_crc, log_time, entries, databases):
     rows = raw(b"IDEMSNP1", "magic") + u32(1, "format 1") + u32(0, "zero")
     rows += raw(CLUSTER, "cluster id") + u64(start, f"start lsn {start}")
     rows += u32(crc(join(rows)), "CRC-32 of bytes 0-39")
@@ -257,7 +248,7 @@ def snapshot(start, items, end, value, end_crc, log_time, entries, required, mem
         rows += item
     rest = u64(end, f"end lsn {end}") + epoch(value)
     rest += u32(end_crc, "CRC of the record that ends at the end lsn") + u64(log_time, "log's time, Unix ms")
-    rest += history(entries) + u8(required, "N") + member_list(members)
+    rest += history(entries)
     rest += u32(len(databases), "database count")
     for db, keys in databases:
         rest += u8(db, f"database {db}") + u64(keys, f"keys in database {db}")
@@ -272,16 +263,16 @@ def snapshots():
         record(5000, TIME, 1, "StringPut", 0, string_put(b"order:1", DEADLINE, join(COMPLETED))),
         record(6000, TIME + 5, 4, "HashPut", 3, hash_put(b"cart", DEADLINE, [(b"apple", b"3")])),
     ]
-    full = snapshot(5000, items, 7000, EPOCH, 0xCAFEF00D, TIME + 9, HISTORY, 1, MEMBERS, [(0, 2), (3, 1)])
-    empty = snapshot(0, [], 0, (0, 0), 0, 0, [], 0, [], [])
+    full = snapshot(5000, items, 7000, EPOCH, 0xCAFEF00D, TIME + 9, HISTORY, [(0, 2), (3, 1)])
+    empty = snapshot(0, [], 0, (0, 0), 0, 0, [], [])
     return [("full", full), ("empty", empty)]
 
 
-def control(role, address, promised, entries, required, members, snapshot_at, segment_at, clean, pending, detail):
+def control(role, address, promised, entries, snapshot_at, segment_at, clean, pending, detail):
     body = raw(NODE_A, "node id") + raw(CLUSTER, "cluster id")
     body += u8(role, "role: " + ("follower" if role else "primary")) + string(address, "primary's address")
     body += u64(promised[0], "promised epoch") + raw(promised[1], "promised to node id")
-    body += history(entries) + u8(required, "N") + member_list(members)
+    body += history(entries)
     for value, what in [
         (snapshot_at, "newest snapshot's start lsn"),
         (segment_at, "newest segment's first lsn"),
@@ -295,9 +286,9 @@ def control(role, address, promised, entries, required, members, snapshot_at, se
 
 def controls():
     nobody = bytes(16)
-    new = control(0, b"", (0, nobody), [], 0, [], NONE, 0, NONE, 0, b"")
+    new = control(0, b"", (0, nobody), [], NONE, 0, NONE, 0, b"")
     promised = (8, NODE_B)
-    full = control(1, b"10.0.0.1:6379", promised, HISTORY, 1, MEMBERS, 5000, 4096, 7000, 2, "zurück".encode())
+    full = control(1, b"10.0.0.1:6379", promised, HISTORY, 5000, 4096, 7000, 2, "zurück".encode())
     return [("new-primary", new), ("follower", full)]
 
 
@@ -311,10 +302,8 @@ def message(kind, name, body):
 
 def link_history():
     rows = u32(len(HISTORY), "history count")
-    for (value, node, first), end_crc in zip(HISTORY, [0x01020304, 0xCAFEF00D]):
-        rows += epoch(value, "history: epoch") + raw(node, "history: node id")
-        rows += u64(first, "history: lsn of its EpochStart")
-        rows += u32(end_crc, "history: CRC of the record that ends the epoch")
+    for value, _, first in HISTORY:
+        rows += epoch(value, "history: epoch") + u64(first, "history: lsn of its EpochStart")
     return rows
 
 
@@ -325,21 +314,19 @@ def hello(kind, word, entries):
 
 
 def links():
-    durable = u64(7000, "durable end lsn") + u32(0xCAFEF00D, "CRC of the record that ends there")
-    who = epoch(EPOCH)
-    piece = join(record(7000, TIME, 50, "Clock", 0, []))
+    in_round = epoch(EPOCH) + u64(42, "round")
+    data = join(record(7000, TIME, 50, "Clock", 0, []))
+    refusal = u8(3, "code") + string("another cluster – refused".encode(), "text")
     vectors = [
-        message(1, "hello", hello(0, "follower", link_history())),
+        message(1, "hello", hello(0, "replica", link_history())),
         message(2, "continue", u64(7000, "lsn")),
-        message(3, "cut", u64(6500, "lsn of the fork")),
+        message(3, "start-over", string(b"the logs diverge", "reason")),
         message(4, "snapshot", u64(2**33, "size in bytes") + u64(5000, "start lsn")),
-        message(5, "refuse", u8(3, "code") + string("another cluster – refused".encode(), "text")),
-        message(6, "piece", who + u64(7000, "first lsn") + raw(piece, "bytes of the stream")),
-        message(7, "heartbeat", who + u64(TIME, "time, Unix ms") + u64(7000, "sent lsn")),
-        message(8, "ack", who + u64(7024, "received") + u64(7000, "durable") + u64(6999, "applied")),
-        message(9, "promise?", u64(8, "epoch") + raw(NODE_B, "node id") + u8(1, "reason: promotion")),
-        message(10, "promised", link_history() + durable),
-        message(11, "refused", u64(9, "higher epoch") + raw(NODE_A, "node id")),
+        message(5, "refuse", refusal + string(b"10.0.0.1:6379", "primary's address")),
+        message(6, "log-data", epoch(EPOCH) + u64(7000, "first lsn") + raw(data, "record bytes")),
+        message(7, "heartbeat", in_round + u64(TIME, "time, Unix ms") + u64(7000, "sent lsn")),
+        message(8, "ack", in_round + u64(7024, "received") + u64(7000, "durable") + u64(6999, "applied")),
+        message(9, "cluster", raw(b"opaque", "message of the consensus library")),
     ]
     name, rows = message(1, "hello", hello(1, "observer", u32(0, "history count")))
     return vectors + [(f"{name}-observer", rows)]

@@ -128,7 +128,6 @@ fn walk(record: Record<'_>) -> usize {
             .sum(),
         Record::HashDelete { fields, .. } => fields.iter().map(<[u8]>::len).sum(),
         Record::Transaction { records } => records.iter().map(|(_, part)| walk(part)).sum(),
-        Record::Members { members, .. } => members.iter().map(|(_, address)| address.len()).sum(),
         Record::IdempotencyPut { record, .. } => record.result.len(),
         _ => 0,
     }

@@ -119,7 +119,7 @@ fn every_opcode_has_a_vector() {
     assert_eq!(seen, Opcode::ALL.into_iter().map(Opcode::to_byte).collect());
     assert_eq!(
         seen.into_iter().collect::<Vec<_>>(),
-        [1, 2, 3, 4, 5, 6, 7, 32, 48, 49, 50, 53]
+        [1, 2, 3, 4, 5, 6, 7, 32, 48, 50, 53]
     );
     for opcode in 0..=255 {
         assert_eq!(
@@ -130,7 +130,7 @@ fn every_opcode_has_a_vector() {
 }
 
 fn known(opcode: u8) -> bool {
-    matches!(opcode, 1..=7 | 32 | 48..=50 | 53)
+    matches!(opcode, 1..=7 | 32 | 48 | 50 | 53)
 }
 
 #[test]
@@ -225,9 +225,9 @@ fn control_files() {
 
 #[test]
 fn link_messages() {
-    let piece = values::piece();
+    let log_data = values::log_data();
     let vectors = load("link");
-    let messages = values::messages(&piece);
+    let messages = values::messages(&log_data);
     assert_eq!(vectors.len(), messages.len());
     let mut stream = Vec::new();
     for (vector, (name, message)) in vectors.iter().zip(&messages) {

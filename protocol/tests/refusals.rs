@@ -128,12 +128,7 @@ fn a_transition_inside_a_transaction_is_held_to_the_same() {
         Err(BodyError::Idem(state))
     );
     // Its first part becomes what must not stand there: a transaction in a transaction, an epoch, an unknown kind.
-    for opcode in [
-        Opcode::Transaction,
-        Opcode::EpochStart,
-        Opcode::Members,
-        Opcode::Clock,
-    ] {
+    for opcode in [Opcode::Transaction, Opcode::EpochStart, Opcode::Clock] {
         assert_eq!(
             read(&|bytes| bytes[28] = opcode.to_byte()),
             Err(BodyError::NotTransactional(opcode))
@@ -146,11 +141,7 @@ fn a_transition_inside_a_transaction_is_held_to_the_same() {
 
 #[test]
 fn lists_hold_exactly_what_they_count() {
-    for (name, count) in [
-        ("hash-put", 24 + 4 + 4 + 8),
-        ("hash-delete", 24 + 4 + 4),
-        ("members", 24 + 1),
-    ] {
+    for (name, count) in [("hash-put", 24 + 4 + 4 + 8), ("hash-delete", 24 + 4 + 4)] {
         let vector = bytes("record", name);
         assert_eq!(
             vector[count..count + 4],
@@ -236,7 +227,7 @@ fn a_newer_format_is_named_and_a_zero_one_is_damage() {
 #[test]
 fn a_time_that_no_record_can_have_is_refused() {
     let heartbeat = bytes("link", "heartbeat");
-    let with = |ms: u64| [&heartbeat[..21], &ms.to_le_bytes(), &heartbeat[29..]].concat();
+    let with = |ms: u64| [&heartbeat[..29], &ms.to_le_bytes(), &heartbeat[37..]].concat();
     assert!(repl::decode(&with(UnixMs::MAX.get())).is_ok());
     assert_eq!(
         repl::decode(&with(UnixMs::MAX.get() + 1)),
@@ -261,16 +252,16 @@ fn a_link_message_is_judged_by_its_first_bytes() {
         repl::decode(&u32::MAX.to_le_bytes()),
         Err(repl::ReplError::Length(u32::MAX))
     );
-    for kind in [0, 12, 255] {
+    for kind in [0, 10, 255] {
         assert_eq!(decode(9, kind), Err(repl::ReplError::Type(kind)));
     }
     for vector in support::golden::load("link") {
         let (length, kind) = (u32::try_from(vector.bytes.len() - 4).unwrap(), vector.bytes[4]);
         assert_eq!(decode(length, kind), Ok(()), "[{}]", vector.name);
         // An acknowledgement of a megabyte is no acknowledgement.
-        let variable = matches!(kind, 1 | 5 | 6 | 10);
+        let variable = matches!(kind, 1 | 3 | 5 | 6 | 9);
         assert_eq!(decode(1 << 20, kind).is_ok(), variable, "[{}]", vector.name);
-        assert!(decode(1, kind).is_err(), "[{}]", vector.name);
+        assert_eq!(decode(1, kind).is_ok(), kind == 9, "[{}]", vector.name);
     }
 }
 

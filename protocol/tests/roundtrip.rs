@@ -6,7 +6,7 @@ use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::idem::{IdemRecord, IdemState, RESULT_BYTES_MAX, TOKEN_BYTES_MAX};
 use idem_protocol::limit::{BUCKET_MAX, LimitRecord, MAX_MAX, TOKEN_PARTS, Usage};
-use idem_protocol::repl::{self, HelloEpoch, LinkKind, Message, PIECE_BYTES_MAX};
+use idem_protocol::repl::{self, HelloEpoch, LOG_DATA_BYTES_MAX, LinkKind, Message};
 use idem_protocol::snapshot::SnapshotHeader;
 use idem_protocol::wal::scan::{PayloadCheck, check_payload, records};
 use idem_protocol::wal::{
@@ -211,11 +211,11 @@ proptest! {
     #[test]
     fn link_messages(
         names in (node(), cluster(), epoch()), address in "\\PC{0,40}",
-        history in prop::collection::vec((entry(), any::<u32>()), 0..5), observer in any::<bool>(),
+        history in prop::collection::vec((epoch(), lsn()), 0..5), observer in any::<bool>(),
         positions in [number(), number(), number()], small in (any::<u8>(), any::<u32>(), time()), piece in bytes()
     ) {
-        let history = history.into_iter().map(|(entry, end_crc)| HelloEpoch { entry, end_crc }).collect();
-        let kind = if observer { LinkKind::Observer } else { LinkKind::Follower };
+        let history = history.into_iter().map(|(epoch, first_lsn)| HelloEpoch { epoch, first_lsn }).collect();
+        let kind = if observer { LinkKind::Observer } else { LinkKind::Replica };
         for message in messages(names, (address, history, kind), positions, small, &piece) {
             let mut bytes = b"earlier".to_vec();
             repl::encode(&message, &mut bytes);
@@ -259,8 +259,8 @@ fn largest_and_smallest_idem_records() {
 
 #[test]
 fn the_largest_piece() {
-    let bytes = vec![7; PIECE_BYTES_MAX];
-    let message = Message::Piece {
+    let bytes = vec![7; LOG_DATA_BYTES_MAX];
+    let message = Message::LogData {
         epoch: support::values::EPOCH,
         first: Lsn::ZERO,
         bytes: &bytes,

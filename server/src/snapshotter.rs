@@ -11,7 +11,6 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use idem_engine::snapshot::SnapshotCursor;
-use idem_protocol::control::Control;
 use idem_protocol::lsn::Lsn;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_wal::WriteError;
@@ -300,8 +299,6 @@ async fn send_items(shard: &Rc<Shard>, chunks: mpsc::Sender<Chunk>) -> Result<()
                 log_time: time,
                 // The writer thread fills these from the control file, whose lock can be held during a sync.
                 history: Vec::new(),
-                required: 0,
-                members: Vec::new(),
                 databases: cursor.counts().to_vec(),
             });
             (trailer, core.node.counters().commands)
@@ -332,13 +329,7 @@ fn write(
         match chunk {
             Chunk::Items(bytes) => writer.items(&bytes).map_err(message_or_exit)?,
             Chunk::End(mut trailer) => {
-                let Control {
-                    history,
-                    required,
-                    members,
-                    ..
-                } = control.read();
-                (trailer.history, trailer.required, trailer.members) = (history, required, members);
+                trailer.history = control.read().history;
                 return writer.finish(&trailer).map_err(message_or_exit);
             }
         }

@@ -6,9 +6,9 @@
 
 use crate::support::histories::Rng;
 use crate::support::*;
+use idem_protocol::Deadline;
 use idem_protocol::idem::IdemState;
-use idem_protocol::wal::{DeleteReason, MemberList, Pairs, Record, Strings, SubRecords};
-use idem_protocol::{Deadline, Member, NodeId};
+use idem_protocol::wal::{DeleteReason, Pairs, Record, Strings, SubRecords};
 use serde_json::Value;
 
 /// A line that has to come.
@@ -46,15 +46,10 @@ fn key(record: &Record<'_>) -> Option<String> {
 /// What records are made of.
 struct Stuff {
     values: [Vec<u8>; 4],
-    members: [Member; 2],
 }
 
 impl Stuff {
     fn new() -> Stuff {
-        let member = |id: u8| Member {
-            node: NodeId([id; 16]),
-            address: format!("10.0.0.{id}:6379"),
-        };
         Stuff {
             // Nothing, a line end, something of a frame, and more than a segment holds.
             values: [
@@ -63,7 +58,6 @@ impl Stuff {
                 b"IFRM\0\0\0".repeat(400),
                 vec![b'v'; 70_000],
             ],
-            members: [member(1), member(2)],
         }
     }
 
@@ -79,10 +73,6 @@ impl Stuff {
             0 => Record::Clock,
             1 => Record::FlushAll,
             2 => Record::FlushDb,
-            3 => Record::Members {
-                required: 1,
-                members: MemberList::Slice(&self.members),
-            },
             _ => self.part(rng, ms),
         }
     }

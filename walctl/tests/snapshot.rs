@@ -7,7 +7,7 @@ use crate::support::*;
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::snapshot::{SNAPSHOT_HEADER_BYTES, SnapshotTrailer};
 use idem_protocol::wal::{Pairs, Record};
-use idem_protocol::{ClusterId, Deadline, Epoch, HistoryEntry, Lsn, Member, NodeId, UnixMs};
+use idem_protocol::{ClusterId, Deadline, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 use tempfile::TempDir;
 
 /// A snapshot of lsn 4096 with five keys in two databases.
@@ -50,11 +50,6 @@ fn sample_snapshot() -> (TempDir, PathBuf) {
             epoch,
             node: NodeId([5; 16]),
             first_lsn: Lsn::new(73),
-        }],
-        required: 1,
-        members: vec![Member {
-            node: NodeId([5; 16]),
-            address: "10.0.0.1:6379".to_owned(),
         }],
         ..SnapshotTrailer::default()
     };

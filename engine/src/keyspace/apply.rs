@@ -52,7 +52,7 @@ impl Keyspace {
                 deadline,
                 record,
             } => self.put_idem(time, db, key, deadline, &record),
-            Record::EpochStart { .. } | Record::Members { .. } | Record::Clock => {}
+            Record::EpochStart { .. } | Record::Clock => {}
         }
     }
 

@@ -358,6 +358,6 @@ fn note(changes: &mut RecentChanges, keyspace: &Keyspace, db: u8, record: &Recor
                 .iter()
                 .for_each(|(db, record)| note(changes, keyspace, db, &record, end));
         }
-        Record::EpochStart { .. } | Record::Members { .. } | Record::Clock => {}
+        Record::EpochStart { .. } | Record::Clock => {}
     }
 }

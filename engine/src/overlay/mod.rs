@@ -137,7 +137,7 @@ impl Overlay {
                     self.take(keyspace, time, db, &record);
                 }
             }
-            Record::EpochStart { .. } | Record::Members { .. } | Record::Clock => {}
+            Record::EpochStart { .. } | Record::Clock => {}
         }
     }
 

@@ -119,7 +119,7 @@ impl WatchTable {
                     .iter()
                     .for_each(|(db, record)| self.note(keyspace, db, &record, end));
             }
-            Record::EpochStart { .. } | Record::Members { .. } | Record::Clock => {}
+            Record::EpochStart { .. } | Record::Clock => {}
         }
     }
 

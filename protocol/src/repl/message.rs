@@ -1,123 +1,110 @@
-//! The messages of the link.
+//! The messages of the replication link. Fields are encoded in declaration order.
 
-use crate::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
+use crate::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
 
-/// What a peer wants to be.
+/// The purpose of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LinkKind {
-    /// A node that copies and counts.
-    Follower,
-    /// A tool that copies and does not count.
+    /// A node copies the log.
+    Replica,
+    /// A tool reads the log. The primary never waits for its acknowledgements.
     Observer,
 }
 
-/// An epoch of a hello's history, with the checksum of the record that ends it.
+/// One entry of the epoch history in a [`Hello`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct HelloEpoch {
-    /// The epoch, its node and its first lsn.
-    pub entry: HistoryEntry,
-    /// CRC of the record before the next epoch's EpochStart; of the last record for the newest epoch.
-    pub end_crc: u32,
+    /// The epoch.
+    pub epoch: Epoch,
+    /// The lsn of its EpochStart record.
+    pub first_lsn: Lsn,
 }
 
-/// One message. Borrowed bytes stay where they arrived.
+/// Identifies the sender and its log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hello {
+    /// The sender's node id.
+    pub node: NodeId,
+    /// The sender's cluster id.
+    pub cluster: ClusterId,
+    /// The address that the sender announces.
+    pub address: String,
+    /// The purpose of the link.
+    pub kind: LinkKind,
+    /// The newest format version that the sender reads.
+    pub format: u32,
+    /// The epochs of the sender's log.
+    pub history: Vec<HelloEpoch>,
+    /// The end of the sender's durable log.
+    pub durable: Lsn,
+    /// The CRC of the record that ends at `durable`.
+    pub durable_crc: u32,
+}
+
+/// One message. Payloads borrow from the input buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<'a> {
-    /// 1: who I am and what I have.
-    Hello {
-        /// The peer's directory.
-        node: NodeId,
-        /// Its history's cluster.
-        cluster: ClusterId,
-        /// The address that it announces.
-        address: String,
-        /// What it wants to be.
-        kind: LinkKind,
-        /// The format version that it reads.
-        format: u32,
-        /// Its epochs.
-        history: Vec<HelloEpoch>,
-        /// The end of its durable log.
-        durable: Lsn,
-        /// CRC of the record that ends there.
-        durable_crc: u32,
-    },
-    /// 2: the stream goes on here.
+    /// Type 1: the first message in each direction.
+    Hello(Hello),
+    /// Type 2: the replica's log is a prefix of the primary's log.
     Continue {
-        /// Where.
+        /// The position at which the stream resumes.
         lsn: Lsn,
     },
-    /// 3: go back to here first.
-    Cut {
-        /// The fork.
-        lsn: Lsn,
+    /// Type 3: the replica needs a full resynchronization.
+    StartOver {
+        /// An explanation for the operator.
+        reason: String,
     },
-    /// 4: a snapshot file follows in pieces.
+    /// Type 4: a snapshot file follows.
     Snapshot {
-        /// Its size in bytes.
+        /// The file size in bytes.
         size: u64,
-        /// Its start lsn.
+        /// The snapshot's start lsn.
         start: Lsn,
     },
-    /// 5: no, and why.
+    /// Type 5: the sender rejects the link.
     Refuse {
-        /// For programs.
+        /// A machine-readable reason.
         code: u8,
-        /// For people.
+        /// An explanation for the operator.
         text: String,
+        /// The primary's address, or empty if it is unknown.
+        primary_address: String,
     },
-    /// 6: bytes of the stream.
-    Piece {
+    /// Type 6: a range of the record stream.
+    LogData {
         /// The primary's epoch.
         epoch: Epoch,
         /// The position of the first byte.
         first: Lsn,
-        /// At most 1 MiB; a record counts when it is complete.
+        /// At most 1 MiB. A record can span several messages.
         bytes: &'a [u8],
     },
-    /// 7: alive, every 100 ms.
+    /// Type 7: the primary sends this every 100 ms, and when a reply needs the epoch confirmed.
     Heartbeat {
         /// The primary's epoch.
         epoch: Epoch,
-        /// Its clock.
+        /// The number of this heartbeat round.
+        round: u64,
+        /// The primary's clock.
         time: UnixMs,
-        /// What it has sent.
+        /// The end of the log data sent so far.
         sent: Lsn,
     },
-    /// 8: how far I am.
+    /// Type 8: the replica's progress.
     Ack {
-        /// The epoch that the positions are of.
+        /// The epoch that the positions belong to.
         epoch: Epoch,
-        /// Received.
+        /// The heartbeat round that the replica confirms.
+        round: u64,
+        /// The end of the received data.
         received: Lsn,
-        /// On disk.
+        /// The end of the synced data.
         durable: Lsn,
-        /// In the keyspace.
+        /// The end of the data applied to the keyspace.
         applied: Lsn,
     },
-    /// 9: will you follow?
-    AskPromise {
-        /// The epoch to be opened.
-        epoch: u64,
-        /// By whom.
-        node: NodeId,
-        /// Why: as in EpochStart.
-        reason: u8,
-    },
-    /// 10: yes, and this is what I have.
-    Promised {
-        /// My epochs.
-        history: Vec<HelloEpoch>,
-        /// The end of my durable log.
-        durable: Lsn,
-        /// CRC of the record that ends there.
-        durable_crc: u32,
-    },
-    /// 11: no, I have promised a higher one.
-    Refused {
-        /// That epoch.
-        epoch: u64,
-        /// Whose it is.
-        node: NodeId,
-    },
+    /// Type 9: an opaque message of the consensus library.
+    Cluster(&'a [u8]),
 }

@@ -1,10 +1,10 @@
-//! The link between nodes: `IDEMREPL 1` on the ordinary port, `+OK`, then both ways `length u32, type u8, body`.
+//! The replication link: `IDEMREPL 1` on the client port, `+OK`, then `length u32, type u8, body` in both directions.
 //!
-//! The length counts type and body. It is compared with the limit of its type before anything is held, so a peer cannot
-//! make this node allocate by a claim. What the messages mean is the replica crate's.
+//! The length includes the type byte. The decoder checks it against the type's limit before the body arrives, so a peer
+//! cannot force a large allocation. The server does not replicate yet; this module only defines the format.
 
 mod codec;
 mod message;
 
-pub use codec::{MESSAGE_BYTES_MAX, PIECE_BYTES_MAX, PREFIX_BYTES, ReplError, decode, encode};
-pub use message::{HelloEpoch, LinkKind, Message};
+pub use codec::{LOG_DATA_BYTES_MAX, MESSAGE_BYTES_MAX, ReplError, decode, encode};
+pub use message::{Hello, HelloEpoch, LinkKind, Message};

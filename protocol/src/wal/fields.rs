@@ -6,7 +6,6 @@
 use crate::cursor::{Cursor, put_string};
 use crate::wal::RECORD_BYTES_MAX;
 use crate::wal::record::BodyError;
-use crate::{Member, NodeId};
 
 /// A field of a hash with its value.
 pub type Pair<'a> = (&'a [u8], &'a [u8]);
@@ -33,20 +32,6 @@ pub enum Strings<'a> {
     /// From a body: `count` strings, checked.
     Encoded {
         /// How many strings.
-        count: u32,
-        /// The bytes after the count.
-        bytes: &'a [u8],
-    },
-}
-
-/// The list of members.
-#[derive(Clone, Copy, Debug)]
-pub enum MemberList<'a> {
-    /// From the node's own list.
-    Slice(&'a [Member]),
-    /// From a body: `count` members, checked.
-    Encoded {
-        /// How many members.
         count: u32,
         /// The bytes after the count.
         bytes: &'a [u8],
@@ -173,94 +158,6 @@ impl<'a> Strings<'a> {
 impl<'a> From<&'a [&'a [u8]]> for Strings<'a> {
     fn from(strings: &'a [&'a [u8]]) -> Self {
         Strings::Slice(strings)
-    }
-}
-
-impl<'a> MemberList<'a> {
-    /// How many members.
-    pub const fn len(&self) -> usize {
-        match self {
-            MemberList::Slice(members) => members.len(),
-            MemberList::Encoded { count, .. } => *count as usize,
-        }
-    }
-
-    /// True for none, which no valid record has.
-    pub const fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Node id and address, in order.
-    pub fn iter(&self) -> impl Iterator<Item = (NodeId, &'a [u8])> + use<'a> {
-        let (slice, count, bytes): (&'a [Member], u32, &'a [u8]) = match *self {
-            MemberList::Slice(members) => (members, 0, &[]),
-            MemberList::Encoded { count, bytes } => (&[], count, bytes),
-        };
-        let mut cursor = Cursor::new(bytes);
-        let encoded =
-            (0..count).map(move |_| (cursor.node().expect(CHECKED), cursor.string().expect(CHECKED)));
-        slice
-            .iter()
-            .map(|member| (member.node, member.address.as_bytes()))
-            .chain(encoded)
-    }
-
-    /// The list, owned.
-    pub fn to_members(&self) -> Vec<Member> {
-        self.iter()
-            .map(|(node, address)| Member {
-                node,
-                address: String::from_utf8_lossy(address).into_owned(),
-            })
-            .collect()
-    }
-
-    pub(crate) fn body_len(&self) -> u64 {
-        4 + match *self {
-            MemberList::Slice(members) => members
-                .iter()
-                .map(|member| 16 + string_len(member.address.as_bytes()))
-                .sum(),
-            MemberList::Encoded { bytes, .. } => bytes.len() as u64,
-        }
-    }
-
-    pub(crate) fn put(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&count_u32(self.len()).to_le_bytes());
-        for (node, address) in self.iter() {
-            out.extend_from_slice(&node.0);
-            put_string(out, address);
-        }
-    }
-
-    /// Reads a list that may be empty (as in the control file) and leaves what follows it.
-    pub(crate) fn read_members(cursor: &mut Cursor<'a>) -> Result<Vec<Member>, BodyError> {
-        let count = cursor.u32()?;
-        let mut members = Vec::new();
-        for _ in 0..count {
-            let node = cursor.node()?;
-            let address = std::str::from_utf8(cursor.string()?).map_err(|_| BodyError::AddressNotUtf8)?;
-            members.push(Member {
-                node,
-                address: address.to_owned(),
-            });
-        }
-        Ok(members)
-    }
-
-    pub(crate) fn read(cursor: &mut Cursor<'a>) -> Result<Self, BodyError> {
-        let count = nonzero_count(cursor)?;
-        let bytes = cursor.rest();
-        let mut members = Cursor::new(bytes);
-        for _ in 0..count {
-            members.node()?;
-            std::str::from_utf8(members.string()?).map_err(|_| BodyError::AddressNotUtf8)?;
-        }
-        if members.is_at_end() {
-            Ok(MemberList::Encoded { count, bytes })
-        } else {
-            Err(BodyError::TrailingBytes)
-        }
     }
 }
 

@@ -9,7 +9,7 @@ pub mod scan;
 pub mod segment_header;
 mod sub_records;
 
-pub use fields::{MemberList, Pair, Pairs, Strings};
+pub use fields::{Pair, Pairs, Strings};
 pub use frame::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader, Salt, padded};
 pub use opcode::{DeleteReason, EpochReason, Opcode};
 pub use raw::{RawRecord, RecordError};

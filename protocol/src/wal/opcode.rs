@@ -22,8 +22,6 @@ pub enum Opcode {
     Transaction = 32,
     /// A primary begins its reign.
     EpochStart = 48,
-    /// Who counts for promises and acknowledgements, and how many must agree.
-    Members = 49,
     /// The time, and nothing else.
     Clock = 50,
     /// A transition of an IDEM record: the value and its deadline, together.
@@ -32,7 +30,7 @@ pub enum Opcode {
 
 impl Opcode {
     /// Every kind, in the order of the bytes.
-    pub const ALL: [Opcode; 12] = [
+    pub const ALL: [Opcode; 11] = [
         Opcode::StringPut,
         Opcode::Delete,
         Opcode::DeadlinePut,
@@ -42,7 +40,6 @@ impl Opcode {
         Opcode::FlushAll,
         Opcode::Transaction,
         Opcode::EpochStart,
-        Opcode::Members,
         Opcode::Clock,
         Opcode::IdempotencyPut,
     ];
@@ -69,7 +66,6 @@ impl Opcode {
             Opcode::FlushAll => "FlushAll",
             Opcode::Transaction => "Transaction",
             Opcode::EpochStart => "EpochStart",
-            Opcode::Members => "Members",
             Opcode::Clock => "Clock",
             Opcode::IdempotencyPut => "IdempotencyPut",
         }

@@ -17,7 +17,7 @@
 use crate::cursor::{Cursor, Short, put_epoch, put_string};
 use crate::idem::{IdemError, IdemRecord};
 use crate::wal::raw::record_crc;
-use crate::wal::{DeleteReason, EpochReason, MemberList, Opcode, Pairs, Strings, SubRecords};
+use crate::wal::{DeleteReason, EpochReason, Opcode, Pairs, Strings, SubRecords};
 use crate::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 
 /// Bytes before the body.
@@ -89,13 +89,6 @@ pub enum Record<'a> {
         /// Why it begins.
         reason: EpochReason,
     },
-    /// Who counts from here on.
-    Members {
-        /// How many members' disks a reply waits for (N).
-        required: u8,
-        /// At least one member.
-        members: MemberList<'a>,
-    },
     /// The time of the record, and nothing else.
     Clock,
     /// A transition of an IDEM record. Value and deadline are one record.
@@ -157,7 +150,6 @@ impl<'a> Record<'a> {
             Record::FlushAll => Opcode::FlushAll,
             Record::Transaction { .. } => Opcode::Transaction,
             Record::EpochStart { .. } => Opcode::EpochStart,
-            Record::Members { .. } => Opcode::Members,
             Record::Clock => Opcode::Clock,
             Record::IdempotencyPut { .. } => Opcode::IdempotencyPut,
         }
@@ -175,7 +167,6 @@ impl<'a> Record<'a> {
             Record::FlushDb | Record::FlushAll | Record::Clock => 0,
             Record::Transaction { records } => records.body_len(),
             Record::EpochStart { .. } => 16 + 16 + 16 + 1,
-            Record::Members { members, .. } => 1 + members.body_len(),
             Record::IdempotencyPut { key, record, .. } => string(key) + 8 + record.encoded_len() as u64,
         }
     }
@@ -258,10 +249,6 @@ impl<'a> Record<'a> {
                 put_epoch(out, *previous);
                 out.push(reason.to_byte());
             }
-            Record::Members { required, members } => {
-                out.push(*required);
-                members.put(out);
-            }
             Record::IdempotencyPut {
                 key,
                 deadline,
@@ -321,10 +308,6 @@ impl<'a> Record<'a> {
                     reason,
                 }
             }
-            Opcode::Members => Record::Members {
-                required: cursor.u8()?,
-                members: MemberList::read(&mut cursor)?,
-            },
             Opcode::IdempotencyPut => {
                 let key = cursor.string()?;
                 let deadline = Deadline::at(cursor.u64()?);

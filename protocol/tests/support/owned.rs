@@ -1,8 +1,8 @@
 //! Owned twins of the borrowed types, so that values can be generated, kept and compared.
 
 use idem_protocol::idem::{IdemRecord, IdemState};
-use idem_protocol::wal::{DeleteReason, EpochReason, MemberList, Pairs, Record, Strings, SubRecords};
-use idem_protocol::{Deadline, Epoch, Lsn, Member, NodeId, UnixMs};
+use idem_protocol::wal::{DeleteReason, EpochReason, Pairs, Record, Strings, SubRecords};
+use idem_protocol::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 
 /// An [`IdemRecord`] that owns its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,10 +78,6 @@ pub enum Owned {
         node: NodeId,
         previous: Epoch,
         reason: EpochReason,
-    },
-    Members {
-        required: u8,
-        members: Vec<Member>,
     },
     Clock,
     IdempotencyPut {
@@ -163,14 +159,6 @@ impl Owned {
                 previous,
                 reason,
             },
-            Record::Members { required, members } => {
-                let list = members.to_members();
-                assert_eq!((list.len(), list.is_empty()), (members.len(), members.is_empty()));
-                Owned::Members {
-                    required,
-                    members: list,
-                }
-            }
             Record::Clock => Owned::Clock,
             Record::IdempotencyPut {
                 key,
@@ -242,10 +230,6 @@ impl Owned {
                 node: *node,
                 previous: *previous,
                 reason: *reason,
-            },
-            Owned::Members { required, members } => Record::Members {
-                required: *required,
-                members: MemberList::Slice(members),
             },
             Owned::Clock => Record::Clock,
             Owned::IdempotencyPut {

@@ -1,7 +1,7 @@
 //! The log records that the golden vectors hold.
 
 use super::owned::{Owned, OwnedIdem};
-use super::values::{BEFORE, DEADLINE, EPOCH, NO_EPOCH, idem, members, node_a, node_b};
+use super::values::{BEFORE, DEADLINE, EPOCH, NO_EPOCH, idem, node_a, node_b};
 use idem_protocol::Epoch;
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{DeleteReason, EpochReason};
@@ -131,14 +131,6 @@ pub fn records() -> Vec<(&'static str, u8, Owned)> {
             "epoch-restore",
             0,
             epoch_start(first, node_b(), NO_EPOCH, EpochReason::Restore),
-        ),
-        (
-            "members",
-            0,
-            Owned::Members {
-                required: 1,
-                members: members(),
-            },
         ),
         ("clock", 0, Owned::Clock),
         ("idempotency-pending", 0, transition(b"order:1", pending)),

@@ -3,10 +3,10 @@
 use super::owned::{Owned, OwnedIdem};
 use idem_protocol::control::{Control, Role};
 use idem_protocol::idem::{IdemState, TOKEN_BYTES_MAX};
-use idem_protocol::repl::{HelloEpoch, LinkKind, Message};
+use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{DeleteReason, EpochReason};
-use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, Member, NodeId, UnixMs};
+use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 use proptest::prelude::*;
 
 /// Numbers with their edges: uniform ones alone would hardly ever be small or at a bound.
@@ -44,11 +44,6 @@ pub fn cluster() -> impl Strategy<Value = ClusterId> {
 
 pub fn epoch() -> impl Strategy<Value = Epoch> {
     (number(), number()).prop_map(|(number, nonce)| Epoch { number, nonce })
-}
-
-pub fn members(least: usize) -> impl Strategy<Value = Vec<Member>> {
-    let member = (node(), "\\PC{0,12}").prop_map(|(node, address)| Member { node, address });
-    prop::collection::vec(member, least..5)
 }
 
 pub fn entry() -> impl Strategy<Value = HistoryEntry> {
@@ -122,7 +117,6 @@ pub fn record() -> impl Strategy<Value = Owned> {
         2 => prop::collection::vec((any::<u8>(), change()), 1..6).prop_map(Owned::Transaction),
         1 => (epoch(), node(), epoch(), reason)
             .prop_map(|(epoch, node, previous, reason)| Owned::EpochStart { epoch, node, previous, reason }),
-        1 => (any::<u8>(), members(1)).prop_map(|(required, members)| Owned::Members { required, members }),
         1 => Just(Owned::Clock),
     ]
 }
@@ -130,28 +124,16 @@ pub fn record() -> impl Strategy<Value = Owned> {
 pub fn trailer() -> impl Strategy<Value = SnapshotTrailer> {
     let databases = prop::collection::vec((any::<u8>(), number()), 0..4);
     let history = prop::collection::vec(entry(), 0..4);
-    (
-        lsn(),
-        epoch(),
-        any::<u32>(),
-        time(),
-        history,
-        any::<u8>(),
-        members(0),
-        databases,
+    (lsn(), epoch(), any::<u32>(), time(), history, databases).prop_map(
+        |(end_lsn, epoch, end_crc, log_time, history, databases)| SnapshotTrailer {
+            end_lsn,
+            epoch,
+            end_crc,
+            log_time,
+            history,
+            databases,
+        },
     )
-        .prop_map(
-            |(end_lsn, epoch, end_crc, log_time, history, required, members, databases)| SnapshotTrailer {
-                end_lsn,
-                epoch,
-                end_crc,
-                log_time,
-                history,
-                required,
-                members,
-                databases,
-            },
-        )
 }
 
 pub fn control() -> impl Strategy<Value = Control> {
@@ -161,13 +143,7 @@ pub fn control() -> impl Strategy<Value = Control> {
         prop_oneof![Just(Role::Primary), Just(Role::Follower)],
         "\\PC{0,20}",
     );
-    let promise = (
-        number(),
-        node(),
-        prop::collection::vec(entry(), 0..4),
-        any::<u8>(),
-        members(0),
-    );
+    let promise = (number(), node(), prop::collection::vec(entry(), 0..4));
     // 2^64 − 1 stands for none and is no position.
     let position = || prop::option::of((0..u64::MAX).prop_map(Lsn::new));
     (
@@ -184,8 +160,6 @@ pub fn control() -> impl Strategy<Value = Control> {
             promised_epoch: promise.0,
             promised_node: promise.1,
             history: promise.2,
-            required: promise.3,
-            members: promise.4,
             newest_snapshot: positions.0,
             newest_segment: positions.1,
             clean_end: positions.2,
@@ -194,59 +168,59 @@ pub fn control() -> impl Strategy<Value = Control> {
         })
 }
 
-/// All types, over bytes that the caller holds for the piece.
+/// All types, over bytes that the caller holds for the payload.
 pub fn messages(
     (node, cluster, epoch): (NodeId, ClusterId, Epoch),
     (address, history, kind): (String, Vec<HelloEpoch>, LinkKind),
     [a, b, c]: [u64; 3],
     (small, crc, time): (u8, u32, UnixMs),
-    piece: &[u8],
-) -> [Message<'_>; 11] {
+    payload: &[u8],
+) -> [Message<'_>; 9] {
+    let round = c.rotate_left(8);
     let [a, b, c] = [a, b, c].map(Lsn::new);
-    let hello = Message::Hello {
+    let hello = Hello {
         node,
         cluster,
         address: address.clone(),
         kind,
         format: crc,
-        history: history.clone(),
+        history,
         durable: a,
         durable_crc: crc,
     };
     [
-        hello,
+        Message::Hello(hello),
         Message::Continue { lsn: a },
-        Message::Cut { lsn: a },
+        Message::StartOver {
+            reason: address.clone(),
+        },
         Message::Snapshot {
             size: a.get(),
             start: b,
         },
         Message::Refuse {
             code: small,
-            text: address,
+            text: address.repeat(2),
+            primary_address: address,
         },
-        Message::Piece {
+        Message::LogData {
             epoch,
             first: a,
-            bytes: piece,
+            bytes: payload,
         },
-        Message::Heartbeat { epoch, time, sent: a },
+        Message::Heartbeat {
+            epoch,
+            round,
+            time,
+            sent: a,
+        },
         Message::Ack {
             epoch,
+            round,
             received: a,
             durable: b,
             applied: c,
         },
-        Message::AskPromise {
-            epoch: a.get(),
-            node,
-            reason: small,
-        },
-        Message::Promised {
-            history,
-            durable: a,
-            durable_crc: crc,
-        },
-        Message::Refused { epoch: a.get(), node },
+        Message::Cluster(payload),
     ]
 }

@@ -6,10 +6,10 @@ use super::snapshot::SnapshotFile;
 use idem_protocol::control::{Control, Role};
 use idem_protocol::idem::IdemState;
 use idem_protocol::limit::{LimitRecord, Usage};
-use idem_protocol::repl::{HelloEpoch, LinkKind, Message};
+use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::snapshot::{SnapshotHeader, SnapshotTrailer};
 use idem_protocol::wal::{Predecessor, Salt, SegmentHeader};
-use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, Member, NodeId, UnixMs};
+use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
 pub const SALT: Salt = Salt([0x50, 0x51, 0x52, 0x53, 0x54, 0x55, 0x56, 0x57]);
 pub const EPOCH: Epoch = Epoch {
@@ -39,17 +39,6 @@ pub fn node_b() -> NodeId {
 
 pub fn cluster() -> ClusterId {
     ClusterId(counting(0xc0))
-}
-
-pub fn members() -> Vec<Member> {
-    let member = |node, address: &str| Member {
-        node,
-        address: address.to_owned(),
-    };
-    vec![
-        member(node_a(), "10.0.0.1:6379"),
-        member(node_b(), "[fd00::2]:6379"),
-    ]
 }
 
 pub fn history() -> Vec<HistoryEntry> {
@@ -172,8 +161,6 @@ pub fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
             end_crc: 0xcafe_f00d,
             log_time: UnixMs::new(TIME + 9),
             history: history(),
-            required: 1,
-            members: members(),
             databases: vec![(0, 2), (3, 1)],
         },
     };
@@ -203,8 +190,6 @@ pub fn controls() -> Vec<(&'static str, Control)> {
         promised_epoch: 8,
         promised_node: node_b(),
         history: history(),
-        required: 1,
-        members: members(),
         newest_snapshot: Some(Lsn::new(5000)),
         newest_segment: Some(Lsn::new(4096)),
         clean_end: Some(Lsn::new(7000)),
@@ -214,94 +199,67 @@ pub fn controls() -> Vec<(&'static str, Control)> {
     vec![("new-primary", new), ("follower", follower)]
 }
 
-/// Bytes of the stream that the piece carries: a Clock record at 7000.
-pub fn piece() -> Vec<u8> {
+/// Bytes of the stream that the log_data carries: a Clock record at 7000.
+pub fn log_data() -> Vec<u8> {
     Owned::Clock.encode(Lsn::new(7000), UnixMs::new(TIME), 0)
 }
 
-pub fn messages(piece: &[u8]) -> Vec<(&'static str, Message<'_>)> {
-    let epochs: Vec<HelloEpoch> = history()
+pub fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
+    let epochs = history()
         .into_iter()
-        .zip([0x0102_0304, 0xcafe_f00d])
-        .map(|(entry, end_crc)| HelloEpoch { entry, end_crc })
+        .map(|HistoryEntry { epoch, first_lsn, .. }| HelloEpoch { epoch, first_lsn })
         .collect();
-    let hello = |kind, history| Message::Hello {
-        node: node_b(),
-        cluster: cluster(),
-        address: "10.0.0.2:6379".to_owned(),
-        kind,
-        format: 1,
-        history,
-        durable: Lsn::new(7000),
-        durable_crc: 0xcafe_f00d,
+    let hello = |kind, history| {
+        Message::Hello(Hello {
+            node: node_b(),
+            cluster: cluster(),
+            address: "10.0.0.2:6379".to_owned(),
+            kind,
+            format: 1,
+            history,
+            durable: Lsn::new(7000),
+            durable_crc: 0xcafe_f00d,
+        })
     };
-    let (epoch, at, time) = (EPOCH, Lsn::new(7000), UnixMs::new(TIME));
+    let (epoch, round, at, time) = (EPOCH, 42, Lsn::new(7000), UnixMs::new(TIME));
+    let reason = "the logs diverge".to_owned();
+    let snapshot = Message::Snapshot {
+        size: 1 << 33,
+        start: Lsn::new(5000),
+    };
+    let refuse = Message::Refuse {
+        code: 3,
+        text: "another cluster – refused".to_owned(),
+        primary_address: "10.0.0.1:6379".to_owned(),
+    };
+    let data = Message::LogData {
+        epoch,
+        first: at,
+        bytes: log_data,
+    };
+    let heartbeat = Message::Heartbeat {
+        epoch,
+        round,
+        time,
+        sent: at,
+    };
+    let ack = Message::Ack {
+        epoch,
+        round,
+        received: Lsn::new(7024),
+        durable: at,
+        applied: Lsn::new(6999),
+    };
     vec![
-        ("hello", hello(LinkKind::Follower, epochs.clone())),
+        ("hello", hello(LinkKind::Replica, epochs)),
         ("continue", Message::Continue { lsn: at }),
-        ("cut", Message::Cut { lsn: Lsn::new(6500) }),
-        (
-            "snapshot",
-            Message::Snapshot {
-                size: 1 << 33,
-                start: Lsn::new(5000),
-            },
-        ),
-        (
-            "refuse",
-            Message::Refuse {
-                code: 3,
-                text: "another cluster – refused".to_owned(),
-            },
-        ),
-        (
-            "piece",
-            Message::Piece {
-                epoch,
-                first: at,
-                bytes: piece,
-            },
-        ),
-        (
-            "heartbeat",
-            Message::Heartbeat {
-                epoch,
-                time,
-                sent: at,
-            },
-        ),
-        (
-            "ack",
-            Message::Ack {
-                epoch,
-                received: Lsn::new(7024),
-                durable: at,
-                applied: Lsn::new(6999),
-            },
-        ),
-        (
-            "promise?",
-            Message::AskPromise {
-                epoch: 8,
-                node: node_b(),
-                reason: 1,
-            },
-        ),
-        (
-            "promised",
-            Message::Promised {
-                history: epochs,
-                durable: at,
-                durable_crc: 0xcafe_f00d,
-            },
-        ),
-        (
-            "refused",
-            Message::Refused {
-                epoch: 9,
-                node: node_a(),
-            },
-        ),
+        ("start-over", Message::StartOver { reason }),
+        ("snapshot", snapshot),
+        ("refuse", refuse),
+        ("log-data", data),
+        ("heartbeat", heartbeat),
+        ("ack", ack),
+        ("cluster", Message::Cluster(b"opaque")),
         ("hello-observer", hello(LinkKind::Observer, Vec::new())),
     ]
 }

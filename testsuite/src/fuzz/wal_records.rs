@@ -93,7 +93,6 @@ fn walk(record: &Record<'_>) {
     match record {
         Record::HashPut { fields, .. } => assert_eq!(fields.iter().count(), fields.len()),
         Record::HashDelete { fields, .. } => assert_eq!(fields.iter().count(), fields.len()),
-        Record::Members { members, .. } => assert_eq!(members.to_members().len(), members.len()),
         Record::Transaction { records } => {
             let mut count = 0;
             for (_, part) in records.iter() {

@@ -126,7 +126,7 @@ fn details<W: Write>(columns: &mut Columns<'_, W>, line: &Line<'_>) -> io::Resul
     if let (Some(bytes), Some(State::Completed)) = (line.result_bytes, line.state) {
         columns.push(format_args!("result {bytes} B"))?;
     }
-    epoch_and_members(columns, line)?;
+    epoch_columns(columns, line)?;
     if let (Some(index), Some(count)) = (line.tx_index, line.tx_count) {
         columns.push(format_args!("part {} of {count}", index + 1))?;
     }
@@ -160,7 +160,7 @@ fn values<W: Write>(columns: &mut Columns<'_, W>, line: &Line<'_>) -> io::Result
     Ok(())
 }
 
-fn epoch_and_members<W: Write>(columns: &mut Columns<'_, W>, line: &Line<'_>) -> io::Result<()> {
+fn epoch_columns<W: Write>(columns: &mut Columns<'_, W>, line: &Line<'_>) -> io::Result<()> {
     if let Some(epoch) = line.epoch {
         columns.push(format_args!("epoch {epoch}"))?;
     }
@@ -169,12 +169,6 @@ fn epoch_and_members<W: Write>(columns: &mut Columns<'_, W>, line: &Line<'_>) ->
     }
     if let Some(node) = &line.node {
         columns.push(format_args!("node {node}"))?;
-    }
-    if let (Some(required), Some(members)) = (line.required, line.members) {
-        columns.push(format_args!("{required} required"))?;
-        for (node, address) in members.0.iter() {
-            columns.push(format_args!("{node} {}", Escaped(address)))?;
-        }
     }
     Ok(())
 }

@@ -6,9 +6,7 @@ pub(crate) mod human;
 
 use idem_protocol::Deadline;
 use idem_protocol::idem::{IdemRecord, IdemState};
-use idem_protocol::wal::{
-    DeleteReason, EpochReason, FrameHeader, MemberList, Pairs, RawRecord, Record, Strings,
-};
+use idem_protocol::wal::{DeleteReason, EpochReason, FrameHeader, Pairs, RawRecord, Record, Strings};
 use serde::{Serialize, Serializer};
 
 use crate::text::Escaped;
@@ -34,7 +32,6 @@ pub(crate) fn key<'a>(record: &Record<'a>) -> Option<&'a [u8]> {
         | Record::FlushAll
         | Record::Transaction { .. }
         | Record::EpochStart { .. }
-        | Record::Members { .. }
         | Record::Clock => None,
     }
 }
@@ -99,10 +96,6 @@ pub(crate) struct Line<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) node: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) required: Option<u8>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) members: Option<Members<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) result: Option<Escaped<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) value: Option<Value<'a>>,
@@ -129,25 +122,6 @@ impl State {
             State::Completed => "completed",
             State::Aborted => "aborted",
         }
-    }
-}
-
-/// The members of a list, as objects.
-#[derive(Clone, Copy)]
-pub(crate) struct Members<'a>(pub(crate) MemberList<'a>);
-
-#[derive(Serialize)]
-struct MemberLine<'a> {
-    node: String,
-    address: Escaped<'a>,
-}
-
-impl Serialize for Members<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.iter().map(|(node, address)| MemberLine {
-            node: node.to_string(),
-            address: Escaped(address),
-        }))
     }
 }
 
@@ -238,10 +212,6 @@ impl<'a> Line<'a> {
                     EpochReason::Promotion => "promotion",
                     EpochReason::Restore => "restore",
                 });
-            }
-            Record::Members { required, members } => {
-                line.required = Some(required);
-                line.members = Some(Members(members));
             }
             Record::IdempotencyPut { deadline, record, .. } => {
                 line.deadline_ms = Some(end(deadline));

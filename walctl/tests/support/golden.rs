@@ -18,12 +18,11 @@ use std::process::{Command, Output, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
+use idem_protocol::NodeId;
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{
-    EpochReason, FrameHeader, MemberList, Record, SECOND_COPY_OFFSET, SEGMENT_HEADER_BYTES, SegmentHeader,
-    segment_name,
+    EpochReason, FrameHeader, Record, SECOND_COPY_OFFSET, SEGMENT_HEADER_BYTES, SegmentHeader, segment_name,
 };
-use idem_protocol::{Member, NodeId};
 
 use self::logs::{DAY, NOON, SEGMENT_BYTES, afternoon, clock, epoch_start, order, shop, with_snapshots};
 use super::{TestLog, pending, sample, string};
@@ -227,27 +226,11 @@ fn new_half_made() -> Files {
     files
 }
 
-/// Each kind of record, epochs that begin for each reason, and members.
+/// Each kind of record, and an epoch for each reason.
 fn every_record() -> Files {
     let mut log = sample();
     log.now_ms = 3000;
     log.reopen();
-    let members = [(1, "10.0.0.1:7399"), (2, "10.0.0.2:7399"), (3, "[fd00::3]:7399")];
-    let members: Vec<Member> = members
-        .iter()
-        .map(|(id, address)| Member {
-            node: NodeId([*id; 16]),
-            address: (*address).to_owned(),
-        })
-        .collect();
-    log.group(&[(
-        3500,
-        0,
-        Record::Members {
-            required: 2,
-            members: MemberList::Slice(&members),
-        },
-    )]);
     epoch_start(&mut log, 4000, EpochReason::Promotion);
     log.group(&[(4100, 0, pending(b"pay:4", 60_000, b"fp-4", b"worker-4"))]);
     epoch_start(&mut log, 5000, EpochReason::Restore);

@@ -196,7 +196,7 @@ impl Model {
                     self.keys.insert(at(key), (deadline, Value::String(value)));
                 }
             }
-            Record::EpochStart { .. } | Record::Members { .. } | Record::Clock => {}
+            Record::EpochStart { .. } | Record::Clock => {}
         }
     }
 }

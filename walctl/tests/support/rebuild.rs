@@ -65,7 +65,7 @@ pub fn apply_line(keyspace: &mut Keyspace, line: &Json) {
                 result: &result,
             },
         },
-        "EpochStart" | "Members" | "Clock" => return,
+        "EpochStart" | "Clock" => return,
         other => panic!("{other} is no kind of record that is printed"),
     };
     let db = line["db"].as_u64().unwrap_or_default();

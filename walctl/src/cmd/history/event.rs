@@ -65,7 +65,6 @@ impl Before<'_> {
             | Record::FlushAll
             | Record::Transaction { .. }
             | Record::EpochStart { .. }
-            | Record::Members { .. }
             | Record::Clock => return None,
         })
     }

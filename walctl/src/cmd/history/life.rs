@@ -331,7 +331,6 @@ fn decides(record: &Record<'_>) -> bool {
         | Record::DeadlinePut { .. }
         | Record::Transaction { .. }
         | Record::EpochStart { .. }
-        | Record::Members { .. }
         | Record::Clock => false,
     }
 }

@@ -63,7 +63,7 @@ impl<'k> Trace<'k> {
             Record::Transaction { records } => {
                 records.iter().for_each(|(db, part)| self.note(raw, db, &part));
             }
-            Record::EpochStart { .. } | Record::Members { .. } | Record::Clock => {}
+            Record::EpochStart { .. } | Record::Clock => {}
         }
     }
 }

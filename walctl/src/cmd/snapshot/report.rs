@@ -9,7 +9,7 @@ use idem_wal::reader::SnapshotProblem;
 use serde::Serialize;
 
 use crate::output::{Out, Tone};
-use crate::text::{Crc, Escaped, Time};
+use crate::text::{Crc, Time};
 
 /// What was found in the file, as far as it was read.
 pub(super) struct Report {
@@ -65,7 +65,7 @@ struct ReportLine<'a> {
     items: u64,
     by_opcode: BTreeMap<String, Kind>,
     #[serde(flatten)]
-    trailer: Option<TrailerLine<'a>>,
+    trailer: Option<TrailerLine>,
 }
 
 #[derive(Serialize)]
@@ -87,7 +87,7 @@ struct HeaderLine {
 }
 
 #[derive(Serialize)]
-struct TrailerLine<'a> {
+struct TrailerLine {
     end_lsn: u64,
     log_time_ms: u64,
     epoch: u64,
@@ -96,15 +96,7 @@ struct TrailerLine<'a> {
     end_crc: u32,
     keys: u64,
     databases: BTreeMap<String, u64>,
-    required: u8,
-    members: Vec<MemberLine<'a>>,
     history: Vec<HistoryLine>,
-}
-
-#[derive(Serialize)]
-struct MemberLine<'a> {
-    node: String,
-    address: Escaped<'a>,
 }
 
 #[derive(Serialize)]
@@ -140,7 +132,7 @@ fn keys(trailer: &SnapshotTrailer) -> u64 {
     counts.fold(0, u64::saturating_add)
 }
 
-fn trailer_line(trailer: &SnapshotTrailer) -> TrailerLine<'_> {
+fn trailer_line(trailer: &SnapshotTrailer) -> TrailerLine {
     TrailerLine {
         end_lsn: trailer.end_lsn.get(),
         log_time_ms: trailer.log_time.get(),
@@ -152,15 +144,6 @@ fn trailer_line(trailer: &SnapshotTrailer) -> TrailerLine<'_> {
             .databases
             .iter()
             .map(|(db, keys)| (db.to_string(), *keys))
-            .collect(),
-        required: trailer.required,
-        members: trailer
-            .members
-            .iter()
-            .map(|member| MemberLine {
-                node: member.node.to_string(),
-                address: Escaped(member.address.as_bytes()),
-            })
             .collect(),
         history: trailer
             .history
@@ -269,13 +252,6 @@ fn trailer_words(out: &mut Out, trailer: &SnapshotTrailer) -> io::Result<()> {
             "  epoch {} from lsn {}, node {}",
             entry.epoch, entry.first_lsn, entry.node
         )?;
-    }
-    if trailer.members.is_empty() {
-        return Ok(());
-    }
-    writeln!(out, "members    {} required", trailer.required)?;
-    for member in &trailer.members {
-        writeln!(out, "  {}  {}", member.node, Escaped(member.address.as_bytes()))?;
     }
     Ok(())
 }
