@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idem_protocol::idem::{RESULT_BYTES_MAX, TOKEN_BYTES_MAX, TTL_MS_MAX};
-use idem_protocol::limit::{BUCKET_MAX, MAX_MAX};
+use idem_protocol::limit::{BUCKET_MAX, CALLS_MAX};
 
 use crate::commands::LimitMode;
 use crate::error::Error;
@@ -80,7 +80,7 @@ pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
 /// `max`. The window in milliseconds.
 pub(crate) fn limit(max: u32, window: Duration, mode: LimitMode) -> Result<u64, Error> {
     let most = match mode {
-        LimitMode::Fixed | LimitMode::Sliding => MAX_MAX,
+        LimitMode::Fixed | LimitMode::Sliding => CALLS_MAX,
         LimitMode::Tokens { .. } => BUCKET_MAX,
     };
     if !(1..=most).contains(&max) {

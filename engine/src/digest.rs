@@ -28,7 +28,7 @@ impl fmt::Display for Digest {
 pub fn digest(keyspace: &Keyspace, log_time: UnixMs) -> Digest {
     let live = keyspace
         .iter()
-        .filter(|(_, entry)| !entry.deadline().has_ended(log_time));
+        .filter(|(_, entry)| !entry.deadline().has_expired(log_time));
     let sum = live.fold(0_u128, |sum, (db, entry)| {
         sum.wrapping_add(digest_entry(db, entry))
     });

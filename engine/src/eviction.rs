@@ -28,12 +28,12 @@ pub(crate) const ACCESS_CLOCK_SHIFT: u32 = 6;
 
 /// What counts against the limit, in bytes.
 pub(crate) fn used_bytes(keyspace: &Keyspace) -> u64 {
-    keyspace.memory_bytes().saturating_sub(keyspace.condemned_bytes())
+    keyspace.memory_bytes().saturating_sub(keyspace.lazy_free_bytes())
 }
 
 /// What the shard keeps beside it and does not count, in bytes.
 pub(crate) fn uncounted_bytes(keyspace: &Keyspace, barrier: &Barrier) -> u64 {
-    keyspace.condemned_bytes() + barrier.memory_bytes()
+    keyspace.lazy_free_bytes() + barrier.memory_bytes()
 }
 
 /// `maxmemory-policy`.
@@ -128,7 +128,7 @@ impl MemoryLimit {
     }
 
     /// Whether an entry may go; one that has ended is as good as any.
-    pub(crate) fn may_go(&self, entry: &EntryRef<'_>) -> bool {
+    pub(crate) fn is_evictable(&self, entry: &EntryRef<'_>) -> bool {
         self.policy != EvictionPolicy::NoEviction
             && (self.idem_evictable || !entry.is_idem())
             && (!self.policy.is_volatile() || entry.deadline().is_some())
@@ -138,7 +138,7 @@ impl MemoryLimit {
     pub(crate) fn rank(&self, entry: &EntryRef<'_>) -> u64 {
         match self.policy {
             EvictionPolicy::VolatileTtl => entry.deadline().get(),
-            EvictionPolicy::AllkeysLru | EvictionPolicy::VolatileLru => u64::from(entry.touched()),
+            EvictionPolicy::AllkeysLru | EvictionPolicy::VolatileLru => u64::from(entry.last_access()),
             EvictionPolicy::NoEviction | EvictionPolicy::AllkeysRandom | EvictionPolicy::VolatileRandom => 0,
         }
     }

@@ -108,7 +108,7 @@ impl SnapshotCursor {
     fn walk(&mut self, keyspace: &Keyspace, items: &mut Items<'_>) {
         let db = self.db;
         let next = keyspace.walk(db, self.position, &mut |entry| {
-            if !entry.deadline().has_ended(items.log_time) {
+            if !entry.deadline().has_expired(items.log_time) {
                 match entry.value() {
                     ValueRef::Hash(value) if value.is_large() => {
                         let (key, deadline) = (entry.key().into(), entry.deadline());
@@ -140,10 +140,10 @@ impl SnapshotCursor {
         let Some(large) = self.large.last_mut() else {
             return false;
         };
-        if large.deadline.has_ended(items.log_time) {
+        if large.deadline.has_expired(items.log_time) {
             large.from = 0;
         }
-        let live = |entry: &EntryRef<'_>| !entry.deadline().has_ended(items.log_time);
+        let live = |entry: &EntryRef<'_>| !entry.deadline().has_expired(items.log_time);
         let next = match keyspace.get(large.db, &large.key).filter(live) {
             // Gone since the walk came by: the log, or its time, says so.
             None => None,

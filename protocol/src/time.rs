@@ -61,7 +61,7 @@ impl Deadline {
     }
 
     /// True once `now` has reached the deadline: a key lives while `now < deadline`.
-    pub const fn has_ended(self, now: UnixMs) -> bool {
+    pub const fn has_expired(self, now: UnixMs) -> bool {
         self.0 != 0 && now.get() >= self.0
     }
 }

@@ -5,7 +5,9 @@
 //! model that keeps the calls themselves and not a record, and that finds moments by trying each millisecond. Where the
 //! space is too large for that, the properties are checked at random numbers.
 
-use idem_protocol::limit::{BUCKET_MAX, Call, LimitRecord, MAX_MAX, Mode, TOKEN_PARTS, Usage, Verdict, call};
+use idem_protocol::limit::{
+    BUCKET_MAX, CALLS_MAX, Call, LimitRecord, Mode, TOKEN_PARTS, Usage, Verdict, call,
+};
 use idem_protocol::{Deadline, UnixMs};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -96,7 +98,7 @@ impl Model {
 type Stored = Option<(LimitRecord, Deadline)>;
 
 fn live(stored: Stored, now: u64) -> Stored {
-    stored.filter(|(_, deadline)| !deadline.has_ended(UnixMs::new(now)))
+    stored.filter(|(_, deadline)| !deadline.has_expired(UnixMs::new(now)))
 }
 
 fn ask(stored: Stored, call_: Call, now: u64) -> Verdict {
@@ -363,11 +365,11 @@ prop_compose! {
     /// A record that some call could have written, or that a client wrote; its numbers at either end or anywhere.
     fn any_record()(
         mode in 0..3,
-        max in prop_oneof![1..=MAX_MAX, near(&[1, 2, 1000, BUCKET_MAX, MAX_MAX])],
+        max in prop_oneof![1..=CALLS_MAX, near(&[1, 2, 1000, BUCKET_MAX, CALLS_MAX])],
         window_ms in prop_oneof![1..=u32::MAX, near(&[1, 2, 1000, u32::MAX])],
         start_ms in prop_oneof![near(&[0, START, (1 << 48) - 1]), 0..=UnixMs::MAX.get()],
         share in any::<u64>(),
-        previous in prop_oneof![0..=MAX_MAX, near(&[0, 1, MAX_MAX])],
+        previous in prop_oneof![0..=CALLS_MAX, near(&[0, 1, CALLS_MAX])],
     ) -> LimitRecord {
         let within = |most: u64| share % (most + 1);
         let count = 1 + u32::try_from(within(u64::from(max) - 1)).expect("below max");
@@ -394,7 +396,7 @@ proptest! {
     fn the_wait_is_the_shortest(
         record in any_record(),
         after in prop_oneof![0_u64..1 << 34, near(&[0, 1, 999, 1000, 1001])],
-        max in prop_oneof![1..=MAX_MAX, near(&[1, 2, BUCKET_MAX, MAX_MAX])],
+        max in prop_oneof![1..=CALLS_MAX, near(&[1, 2, BUCKET_MAX, CALLS_MAX])],
         cost in any::<u32>(),
         share in any::<u64>(),
     ) {

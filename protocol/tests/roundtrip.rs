@@ -5,7 +5,7 @@ mod support;
 use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::idem::{IdemRecord, IdemState, RESULT_BYTES_MAX, TOKEN_BYTES_MAX};
-use idem_protocol::limit::{BUCKET_MAX, LimitRecord, MAX_MAX, TOKEN_PARTS, Usage};
+use idem_protocol::limit::{BUCKET_MAX, CALLS_MAX, LimitRecord, TOKEN_PARTS, Usage};
 use idem_protocol::repl::{self, HelloEpoch, LOG_DATA_BYTES_MAX, LinkKind, Message};
 use idem_protocol::snapshot::SnapshotHeader;
 use idem_protocol::wal::scan::{PayloadCheck, check_payload, records};
@@ -43,7 +43,7 @@ proptest! {
 
     #[test]
     fn limit_records(
-        (max, previous) in (1..=MAX_MAX, 0..=MAX_MAX), window_ms in 1..=u32::MAX, start_ms in 0..1u64 << 48, mode in 0..3,
+        (max, previous) in (1..=CALLS_MAX, 0..=CALLS_MAX), window_ms in 1..=u32::MAX, start_ms in 0..1u64 << 48, mode in 0..3,
         share in any::<u64>()
     ) {
         let count = 1 + u32::try_from(share % u64::from(max)).unwrap();

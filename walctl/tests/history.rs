@@ -332,12 +332,12 @@ fn expected(all: &[Logged], key: &[u8]) -> (Vec<Short>, Model) {
     for logged in all {
         let raw = logged.raw();
         let mut ended = live(&model);
-        ended.retain(|(deadline, _)| deadline.has_ended(raw.time));
+        ended.retain(|(deadline, _)| deadline.has_expired(raw.time));
         ended.sort();
         events.extend(ended.iter().map(|(_, db)| (raw.lsn.get(), *db, None, true)));
         let left: Vec<u8> = live(&model)
             .iter()
-            .filter(|(deadline, _)| !deadline.has_ended(raw.time))
+            .filter(|(deadline, _)| !deadline.has_expired(raw.time))
             .map(|(_, db)| *db)
             .collect();
         let mut happened = |db: u8, part| events.push((raw.lsn.get(), db, part, false));

@@ -2,7 +2,7 @@
 //!
 //! One table entry and one queue entry for each change, dropped when the position passes it. Keys are known by a 64-bit
 //! hash of database and key: two keys of one hash make each other's readers wait, which is never wrong. Bounded: from
-//! [`KEPT_CHANGES_MAX`] kept changes on, later ones are not kept one by one, and every read waits for the last of them
+//! [`TRACKED_CHANGES_MAX`] kept changes on, later ones are not kept one by one, and every read waits for the last of them
 //! until the position has passed it.
 
 use std::collections::VecDeque;
@@ -11,18 +11,18 @@ use hashbrown::HashTable;
 use idem_protocol::Lsn;
 
 /// How many changes are kept. About 40 bytes each.
-pub const KEPT_CHANGES_MAX: usize = 1_000_000;
+pub const TRACKED_CHANGES_MAX: usize = 1_000_000;
 
 /// What one of them takes: its place in the queue and in a table, with the tables' free places and tags.
 const CHANGE_BYTES: usize = 40;
 
 /// The table is cut in so many pieces that growing one of them moves few entries: a full table of a million would
 /// stand still for milliseconds when it grows.
-const PIECES: usize = 64;
+const PARTITIONS: usize = 64;
 
 /// See the module's page.
 pub struct RecentChanges {
-    pieces: Box<[HashTable<Change>; PIECES]>,
+    partitions: Box<[HashTable<Change>; PARTITIONS]>,
     /// In lsn order. An entry whose key changed again later is stale, and its table entry is left alone.
     queue: VecDeque<Change>,
     /// Last change of a whole database. Grown to the highest database that was flushed.
@@ -30,11 +30,11 @@ pub struct RecentChanges {
     /// Last change of all databases.
     all: Lsn,
     /// Last change that was not kept, for want of room.
-    unkept: Lsn,
+    untracked: Lsn,
     /// At first the end of the epoch's EpochStart, then the settled position: everything of which nothing else is known
     /// changed last at or below it.
     floor: Lsn,
-    kept_max: usize,
+    tracked_max: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -49,33 +49,33 @@ fn slot_of(db: u8, hash: u64) -> u64 {
 }
 
 /// The piece of a slot: from bits that hashbrown does not use for its buckets or tags in tables of this size.
-fn piece_of(slot: u64) -> usize {
+fn partition_of(slot: u64) -> usize {
     usize::try_from((slot >> 48) % 64).expect("below 64")
 }
 
 impl RecentChanges {
     /// Nothing changed above `floor`.
     pub fn new(floor: Lsn) -> Self {
-        RecentChanges::with_limit(floor, KEPT_CHANGES_MAX)
+        RecentChanges::with_limit(floor, TRACKED_CHANGES_MAX)
     }
 
-    fn with_limit(floor: Lsn, kept_max: usize) -> Self {
+    fn with_limit(floor: Lsn, tracked_max: usize) -> Self {
         RecentChanges {
-            pieces: Box::new(std::array::from_fn(|_| HashTable::new())),
+            partitions: Box::new(std::array::from_fn(|_| HashTable::new())),
             queue: VecDeque::new(),
             databases: Vec::new(),
             all: Lsn::ZERO,
-            unkept: Lsn::ZERO,
+            untracked: Lsn::ZERO,
             floor,
-            kept_max,
+            tracked_max,
         }
     }
 
     /// A record that ends at `end` changed a key.
     pub fn note_key(&mut self, db: u8, hash: u64, end: Lsn) {
         assert!(end >= self.floor, "a change below the settled position");
-        if self.queue.len() >= self.kept_max {
-            self.unkept = end;
+        if self.queue.len() >= self.tracked_max {
+            self.untracked = end;
             return;
         }
         let change = Change {
@@ -83,11 +83,11 @@ impl RecentChanges {
             end,
         };
         self.queue.push_back(change);
-        let piece = &mut self.pieces[piece_of(change.slot)];
-        match piece.find_mut(change.slot, |kept| kept.slot == change.slot) {
-            Some(kept) => kept.end = end,
+        let partition = &mut self.partitions[partition_of(change.slot)];
+        match partition.find_mut(change.slot, |tracked| tracked.slot == change.slot) {
+            Some(tracked) => tracked.end = end,
             None => {
-                piece.insert_unique(change.slot, change, |kept| kept.slot);
+                partition.insert_unique(change.slot, change, |tracked| tracked.slot);
             }
         }
     }
@@ -109,17 +109,17 @@ impl RecentChanges {
     /// What a look at the key depends on.
     pub fn of_key(&self, db: u8, hash: u64) -> Lsn {
         let whole = self.databases.get(usize::from(db)).copied().unwrap_or(Lsn::ZERO);
-        let others = self.floor.max(self.all).max(whole).max(self.unkept);
+        let shared = self.floor.max(self.all).max(whole).max(self.untracked);
         if self.queue.is_empty() {
-            return others;
+            return shared;
         }
         let slot = slot_of(db, hash);
-        let own = self.pieces[piece_of(slot)].find(slot, |kept| kept.slot == slot);
-        own.map_or(others, |kept| kept.end.max(others))
+        let own = self.partitions[partition_of(slot)].find(slot, |tracked| tracked.slot == slot);
+        own.map_or(shared, |tracked| tracked.end.max(shared))
     }
 
     /// The position has come to `position`: what changed at or below it is settled.
-    pub fn settle(&mut self, position: Lsn) {
+    pub fn advance(&mut self, position: Lsn) {
         assert!(position >= self.floor, "the settled position went back");
         self.floor = position;
         while let Some(oldest) = self
@@ -129,39 +129,39 @@ impl RecentChanges {
             .filter(|oldest| oldest.end <= position)
         {
             self.queue.pop_front();
-            let piece = &mut self.pieces[piece_of(oldest.slot)];
+            let partition = &mut self.partitions[partition_of(oldest.slot)];
             // A later change of the same key has its own entry further back.
-            if let Ok(kept) = piece.find_entry(oldest.slot, |kept| {
-                kept.slot == oldest.slot && kept.end == oldest.end
+            if let Ok(tracked) = partition.find_entry(oldest.slot, |tracked| {
+                tracked.slot == oldest.slot && tracked.end == oldest.end
             }) {
-                kept.remove();
+                tracked.remove();
             }
         }
         if self.queue.is_empty() && self.queue.capacity() > 4096 {
             // After a stall of the disk: the memory of up to a million changes goes back.
             self.queue.shrink_to(1024);
-            self.pieces
+            self.partitions
                 .iter_mut()
-                .for_each(|piece| piece.shrink_to(0, |kept| kept.slot));
+                .for_each(|partition| partition.shrink_to(0, |tracked| tracked.slot));
         }
     }
 
     /// How many changes are kept.
-    pub fn kept(&self) -> usize {
+    pub fn tracked(&self) -> usize {
         self.queue.len()
     }
 
     /// About how much memory they take. By their number, so that it falls with each that is settled; the tables give it
     /// back when all are.
     pub fn memory_bytes(&self) -> usize {
-        self.kept() * CHANGE_BYTES
+        self.tracked() * CHANGE_BYTES
     }
 }
 
 impl std::fmt::Debug for RecentChanges {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RecentChanges")
-            .field("kept", &self.kept())
+            .field("kept", &self.tracked())
             .field("floor", &self.floor)
             .finish_non_exhaustive()
     }
@@ -178,7 +178,7 @@ mod tests {
         Key(u8, u64),
         Database(u8),
         All,
-        Settle(u64),
+        Advance(u64),
     }
 
     fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -186,7 +186,7 @@ mod tests {
             12 => (0..3_u8, 0..6_u64).prop_map(|(db, key)| Step::Key(db, key << 45)),
             1 => (0..3_u8).prop_map(Step::Database),
             1 => Just(Step::All),
-            4 => (0..1000_u64).prop_map(Step::Settle),
+            4 => (0..1000_u64).prop_map(Step::Advance),
         ];
         proptest::collection::vec(step, 0..120)
     }
@@ -198,11 +198,11 @@ mod tests {
         fn never_forgets_what_is_not_settled(steps in steps(), limit in prop_oneof![Just(5_usize), Just(1000)]) {
             let mut changes = RecentChanges::with_limit(Lsn::ZERO, limit);
             let mut truth: Vec<(Step, Lsn)> = Vec::new();
-            let (mut appended, mut settled) = (0_u64, 0_u64);
+            let (mut appended, mut stable) = (0_u64, 0_u64);
             for step in steps {
-                if let Step::Settle(share) = step {
-                    settled += (appended - settled) * share / 1000;
-                    changes.settle(Lsn::new(settled));
+                if let Step::Advance(share) = step {
+                    stable += (appended - stable) * share / 1000;
+                    changes.advance(Lsn::new(stable));
                 } else {
                     appended += 10;
                     let end = Lsn::new(appended);
@@ -219,18 +219,18 @@ mod tests {
                         Step::Database(of_db) => *of_db == db,
                         _ => true,
                     });
-                    let exact = last.map_or(Lsn::ZERO, |(_, end)| *end).max(Lsn::new(settled));
-                    let told = changes.of_key(db, key);
-                    prop_assert!(told >= exact && told <= Lsn::new(appended));
+                    let exact = last.map_or(Lsn::ZERO, |(_, end)| *end).max(Lsn::new(stable));
+                    let actual = changes.of_key(db, key);
+                    prop_assert!(actual >= exact && actual <= Lsn::new(appended));
                     if limit == 1000 {
-                        prop_assert_eq!(told, exact);
+                        prop_assert_eq!(actual, exact);
                     }
                 }
-                prop_assert!(changes.kept() <= limit);
+                prop_assert!(changes.tracked() <= limit);
             }
-            changes.settle(Lsn::new(appended));
-            prop_assert_eq!(changes.kept(), 0);
-            prop_assert!(changes.pieces.iter().all(HashTable::is_empty));
+            changes.advance(Lsn::new(appended));
+            prop_assert_eq!(changes.tracked(), 0);
+            prop_assert!(changes.partitions.iter().all(HashTable::is_empty));
         }
     }
 
@@ -243,13 +243,13 @@ mod tests {
         changes.note_key(0, 3, Lsn::new(30));
         assert_eq!(changes.of_key(0, 9), Lsn::new(30));
         assert_eq!(changes.of_key(5, 1), Lsn::new(30));
-        changes.settle(Lsn::new(20));
+        changes.advance(Lsn::new(20));
         assert_eq!(
             changes.of_key(0, 1),
             Lsn::new(30),
             "what was not kept may have been this key"
         );
-        changes.settle(Lsn::new(30));
+        changes.advance(Lsn::new(30));
         assert_eq!(changes.of_key(0, 1), Lsn::new(30));
         changes.note_key(0, 1, Lsn::new(40));
         assert_eq!(changes.of_key(0, 2), Lsn::new(30), "room again: known key by key");

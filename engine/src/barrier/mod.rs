@@ -27,7 +27,7 @@ mod times;
 
 use idem_protocol::{Lsn, UnixMs};
 
-pub use changes::{KEPT_CHANGES_MAX, RecentChanges};
+pub use changes::{RecentChanges, TRACKED_CHANGES_MAX};
 pub use times::LogTimes;
 
 use crate::watermark::Watermarks;
@@ -52,9 +52,9 @@ pub const UNSYNCED_AGE_MS_MAX: u64 = 1000;
 pub struct Barrier {
     policy: Durability,
     /// What was settled when the policy changed.
-    settled_before: Lsn,
+    stable_before: Lsn,
     /// In `everysec`: how old the records up to here are is not known, because nobody was to sync them when they came.
-    ageless: Lsn,
+    unknown_age_end: Lsn,
     marks: Watermarks,
     changes: RecentChanges,
     times: LogTimes,
@@ -65,8 +65,8 @@ impl Barrier {
     pub fn new(policy: Durability, end: Lsn, log_time: UnixMs) -> Self {
         Barrier {
             policy,
-            settled_before: end,
-            ageless: end,
+            stable_before: end,
+            unknown_age_end: end,
             marks: Watermarks::durable(end),
             changes: RecentChanges::new(end),
             times: LogTimes::new(log_time),
@@ -80,12 +80,12 @@ impl Barrier {
 
     /// Takes another policy from now on. The log has to be synced under it, and is to be synced once soon.
     pub fn set_policy(&mut self, policy: Durability) {
-        self.settled_before = self.settled();
+        self.stable_before = self.stable();
         if self.policy == Durability::No {
-            self.ageless = self.marks.written();
+            self.unknown_age_end = self.marks.written();
         }
         self.policy = policy;
-        self.changes.settle(self.settled());
+        self.changes.advance(self.stable());
     }
 
     /// The positions of the log.
@@ -113,7 +113,7 @@ impl Barrier {
     /// The log thread reports its positions.
     pub fn progress(&mut self, written: Lsn, synced: Lsn) {
         self.marks.progress(written, synced);
-        self.changes.settle(self.settled());
+        self.changes.advance(self.stable());
         // In `no` nobody may ever sync; in `everysec` the age of the oldest unsynced record is asked for.
         self.times.forget(match self.policy {
             Durability::Always | Durability::Everysec => synced,
@@ -122,12 +122,12 @@ impl Barrier {
     }
 
     /// What the policy promises for, and whatever an earlier one did. Never goes back.
-    pub fn settled(&self) -> Lsn {
-        self.promised().max(self.settled_before)
+    pub fn stable(&self) -> Lsn {
+        self.guaranteed().max(self.stable_before)
     }
 
     /// What the policy promises for.
-    const fn promised(&self) -> Lsn {
+    const fn guaranteed(&self) -> Lsn {
         match self.policy {
             Durability::Always => self.marks.synced(),
             Durability::Everysec | Durability::No => self.marks.written(),
@@ -147,10 +147,10 @@ impl Barrier {
                 .oldest_above(synced, self.marks.appended())
                 .is_some_and(|oldest| now().get().saturating_sub(oldest.get()) > UNSYNCED_AGE_MS_MAX)
         };
-        if self.policy == Durability::Everysec && (synced < self.ageless || too_old()) {
+        if self.policy == Durability::Everysec && (synced < self.unknown_age_end || too_old()) {
             synced
         } else {
-            self.promised()
+            self.guaranteed()
         }
     }
 
@@ -168,13 +168,13 @@ impl Barrier {
     /// What finding something ended depends on: the record that brought the log to `time`. The caller has checked that
     /// the log's time is there.
     pub fn of_time(&self, time: u64) -> Lsn {
-        self.times.brought_by(time)
+        self.times.reached_at(time)
     }
 
     /// The newest time that a restart is sure to know: what had ended by then may be reclaimed, since no start, under
     /// whatever wall clock, can show it again.
-    pub fn settled_time(&self) -> UnixMs {
-        self.times.at(self.settled())
+    pub fn stable_time(&self) -> UnixMs {
+        self.times.at(self.stable())
     }
 }
 
@@ -191,7 +191,7 @@ mod tests {
     }
 
     /// Appended to 300 in three records at 1000, 1000 and 1400 ms, then progress.
-    fn check(policy: Durability, written: u64, synced: u64, now: u64, position: u64, settled_time: u64) {
+    fn check(policy: Durability, written: u64, synced: u64, now: u64, position: u64, stable_time: u64) {
         let mut barrier = Barrier::new(policy, lsn(0), ms(900));
         barrier.append(lsn(100), ms(1000));
         barrier.append(lsn(200), ms(1000));
@@ -203,8 +203,8 @@ mod tests {
             "{policy:?} {written} {synced} at {now}"
         );
         assert_eq!(
-            barrier.settled_time(),
-            ms(settled_time),
+            barrier.stable_time(),
+            ms(stable_time),
             "{policy:?} {written} {synced}"
         );
         assert_eq!(barrier.log_time(), ms(1400));
@@ -265,7 +265,7 @@ mod tests {
                 let mut changed = [lsn(0); 4];
                 // What waits to leave: what it depends on, and the change that it reveals.
                 let mut waiting: Vec<(Lsn, Lsn)> = Vec::new();
-                let mut settled = lsn(0);
+                let mut stable = lsn(0);
                 let mut rest = history;
                 for _ in 0..LENGTH {
                     let step = STEPS[rest % STEPS.len()];
@@ -289,24 +289,24 @@ mod tests {
                             barrier.set_policy(next);
                         }
                     }
-                    assert!(barrier.settled() >= settled, "the settled position went back");
-                    settled = barrier.settled();
+                    assert!(barrier.stable() >= stable, "the settled position went back");
+                    stable = barrier.stable();
                     for key in KEYS {
                         waiting.push((barrier.of_key(0, key), changed[usize::try_from(key).unwrap()]));
                     }
                     let (position, marks) = (barrier.position(ms(1000)), barrier.marks());
-                    let promised = if policy == Always {
+                    let guaranteed = if policy == Always {
                         marks.synced()
                     } else {
                         marks.written()
                     };
                     waiting.retain(|(depends_on, reveals)| {
-                        let leaves = *depends_on <= position;
+                        let is_sent = *depends_on <= position;
                         assert!(
-                            !leaves || *reveals <= promised,
-                            "{first:?} then history {history}: {reveals} left at {position}, {promised} is safe"
+                            !is_sent || *reveals <= guaranteed,
+                            "{first:?} then history {history}: {reveals} left at {position}, {guaranteed} is safe"
                         );
-                        !leaves
+                        !is_sent
                     });
                 }
                 // And nobody waits for ever.

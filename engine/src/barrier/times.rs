@@ -72,7 +72,7 @@ impl LogTimes {
     ///
     /// # Panics
     /// When the log's time has not come to `time`: nothing brought it.
-    pub fn brought_by(&self, time: u64) -> Lsn {
+    pub fn reached_at(&self, time: u64) -> Lsn {
         assert!(
             time <= self.newest().get(),
             "the log's time has not come to {time}"
@@ -130,8 +130,8 @@ mod tests {
             }
             for asked in 0..=newest.get() {
                 let by = records.iter().find(|(_, time)| time.get() >= asked).unwrap().0;
-                let told = times.brought_by(asked);
-                prop_assert!(told == by || (by <= records[from].0 && told == Lsn::ZERO));
+                let actual = times.reached_at(asked);
+                prop_assert!(actual == by || (by <= records[from].0 && actual == Lsn::ZERO));
             }
         }
     }

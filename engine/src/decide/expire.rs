@@ -47,7 +47,7 @@ pub(super) fn expire<'c: 'k, 'k>(
         return Ok(Decision::reply(Reply::Int(0)));
     }
     let deadline = u64::try_from(at).map_or(Deadline::NONE, Deadline::at);
-    let record = if deadline.is_none() || deadline.has_ended(view.now()) {
+    let record = if deadline.is_none() || deadline.has_expired(view.now()) {
         Record::Delete {
             reason: DeleteReason::Command,
             key,

@@ -68,9 +68,9 @@ impl<'k> Found<'k> {
     }
 
     /// Its last access before this transaction, on the clock of accesses; `None` when the transaction wrote it.
-    pub(super) fn touched(&self) -> Option<u32> {
+    pub(super) fn last_access(&self) -> Option<u32> {
         match self.0 {
-            Source::Kept(entry) => Some(entry.touched()),
+            Source::Kept(entry) => Some(entry.last_access()),
             Source::Changed { .. } => None,
         }
     }

@@ -7,7 +7,7 @@
 use idem_protocol::Deadline;
 use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors::{self, Text};
-use idem_protocol::limit::{self, BUCKET_MAX, LimitRecord, MAX_MAX, Mode, Verdict};
+use idem_protocol::limit::{self, BUCKET_MAX, CALLS_MAX, LimitRecord, Mode, Verdict};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 
@@ -81,7 +81,11 @@ fn asked(call: Call<'_>) -> Result<Asked, Text> {
     if words.next().is_some() {
         return Err(SYNTAX.into());
     }
-    let most = if mode == Mode::Tokens { BUCKET_MAX } else { MAX_MAX };
+    let most = if mode == Mode::Tokens {
+        BUCKET_MAX
+    } else {
+        CALLS_MAX
+    };
     let max = number("max", call.arg(2), most)?;
     let window_ms = number("window_ms", call.arg(3), u32::MAX)?;
     let cost = cost.map_or(Ok(1), |cost| number("COST", cost, max))?;

@@ -128,7 +128,7 @@ fn store<'c: 'k, 'k>(
     };
     let stored = answer(answers.stored);
     // Set and over at once: what was there goes, and nothing comes.
-    if deadline.has_ended(view.now()) {
+    if deadline.has_expired(view.now()) {
         return Ok(match found {
             Some(_) => Decision::record(
                 call.db,

@@ -51,7 +51,7 @@ pub(super) fn getex<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<
     };
     let record = if deadline == current {
         return Ok(Decision::reply(Reply::Bulk(value)));
-    } else if deadline.has_ended(view.now()) {
+    } else if deadline.has_expired(view.now()) {
         delete(key)
     } else {
         Record::DeadlinePut { key, deadline }

@@ -180,13 +180,13 @@ impl<'k> View<'k> {
         let entry = keyspace.get(db, key).map(|entry| entry.deadline());
         let watch = Watch {
             since: self.state.barrier.marks().appended(),
-            found: entry.filter(|deadline| !deadline.has_ended(self.now)),
+            found: entry.filter(|deadline| !deadline.has_expired(self.now)),
         };
         ((db, keyspace.key_hash(key)), watch)
     }
 
     /// Whether a deadline that was seen has come meanwhile; an answer that depends on it waits as for any end.
-    pub(crate) fn has_ended(&mut self, deadline: Deadline) -> bool {
+    pub(crate) fn has_expired(&mut self, deadline: Deadline) -> bool {
         self.ended(deadline)
     }
 
@@ -306,7 +306,7 @@ impl<'k> View<'k> {
     /// For how many seconds an entry was not used, since the start at the longest; `None` when accesses are not noted.
     pub fn idle_seconds(&self, entry: &Found<'_>) -> Option<u64> {
         let clock = self.state.access_clock?;
-        let since = clock.saturating_sub(entry.touched().unwrap_or(clock));
+        let since = clock.saturating_sub(entry.last_access().unwrap_or(clock));
         Some((u64::from(since) << ACCESS_CLOCK_SHIFT) / 1000)
     }
 
@@ -340,10 +340,10 @@ impl<'k> View<'k> {
 
     /// Whether a deadline has come, and what saying so depends on.
     fn ended(&mut self, deadline: Deadline) -> bool {
-        if !deadline.has_ended(self.now) {
+        if !deadline.has_expired(self.now) {
             return false;
         }
-        if deadline.has_ended(self.state.barrier.log_time()) {
+        if deadline.has_expired(self.state.barrier.log_time()) {
             self.depend(self.state.barrier.of_time(deadline.get()));
         } else {
             self.needs_clock = true;

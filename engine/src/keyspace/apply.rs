@@ -21,13 +21,13 @@ use idem_protocol::{Deadline, UnixMs};
 use super::Keyspace;
 use super::database::Database;
 use super::entry::{Content, EntryRef};
-use super::garbage::FREED_PER_RECORD;
 use super::hash_value::HashValue;
+use super::lazy_free::FREED_PER_RECORD;
 
 impl Keyspace {
     /// Makes the state what the record says. `time` is the record's own; it may be older than the state (a replay).
     pub fn apply(&mut self, time: UnixMs, db: u8, record: &Record<'_>) {
-        self.garbage.free(FREED_PER_RECORD);
+        self.lazy_free.free(FREED_PER_RECORD);
         match *record {
             Record::StringPut { key, deadline, value } => {
                 self.put(time, db, key, deadline, Content::String(value));
@@ -61,7 +61,7 @@ impl Keyspace {
         let old = self
             .database_mut(db)
             .put(hash, key, deadline.get(), content, time.get());
-        self.garbage.discard(old);
+        self.lazy_free.discard(old);
     }
 
     fn put_idem(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, record: &IdemRecord<'_>) {
@@ -79,7 +79,7 @@ impl Keyspace {
             return;
         };
         let old = database.remove(hash, key);
-        self.garbage.discard(old);
+        self.lazy_free.discard(old);
     }
 
     fn put_deadline(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline) {
@@ -99,8 +99,8 @@ impl Keyspace {
         let hash = self.hasher.hash(key);
         let hasher = self.hasher.clone();
         let database = self.database_mut(db);
-        let goes_on = |entry: EntryRef<'_>| is_live(&entry, time) && entry.is_hash();
-        if database.find(hash, key).is_some_and(goes_on) {
+        let is_live_hash = |entry: EntryRef<'_>| is_live(&entry, time) && entry.is_hash();
+        if database.find(hash, key).is_some_and(is_live_hash) {
             database.change_hash(hash, key, |value| set_all(value, fields, &hasher));
             database.set_deadline(hash, key, deadline.get(), time.get());
         } else if fields.iter().next().is_some() {
@@ -132,7 +132,7 @@ impl Keyspace {
 
     fn flush(&mut self, db: u8) {
         if let Some(database) = self.databases.get_mut(usize::from(db)).and_then(Option::take) {
-            self.garbage.condemn_database(*database);
+            self.lazy_free.push_database(*database);
         }
     }
 
@@ -142,7 +142,7 @@ impl Keyspace {
 }
 
 fn is_live(entry: &EntryRef<'_>, time: UnixMs) -> bool {
-    !entry.deadline().has_ended(time)
+    !entry.deadline().has_expired(time)
 }
 
 fn set_all(value: &mut HashValue, fields: &Pairs<'_>, hasher: &super::hasher::KeyHasher) {

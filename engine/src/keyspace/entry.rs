@@ -1,6 +1,6 @@
 //! Entries: a key with its value and its deadline, in one cell of the arena.
 //!
-//! A cell is `deadline 8 | place in the wheel 4 | last access 4 | key length 4 | value length 4 | flags 1 | key | value`.
+//! A cell is `deadline 8 | location in the wheel 4 | last access 4 | key length 4 | value length 4 | flags 1 | key | value`.
 //! Where the value is a hash, the value's length is the number under which the database keeps it. A record of IDEM with a
 //! key of 20 bytes, a fingerprint of 64 and an owner of 32 is a cell of 152 bytes; beside it a pending operation costs 8
 //! bytes and a tag in the table and 4 in the wheel.
@@ -8,14 +8,14 @@
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemRecord;
 
-use super::arena::{Arena, Evacuation, Handle};
+use super::arena::{Arena, Defrag, Handle};
 use super::hash_value::HashValue;
 use super::slab::Slab;
-use super::wheel::Place;
+use super::wheel::Location;
 
 const DEADLINE_AT: usize = 0;
 const INDEX_AT: usize = 8;
-const TOUCHED_AT: usize = 12;
+const LAST_ACCESS_AT: usize = 12;
 const KEY_BYTES_AT: usize = 16;
 const VALUE_BYTES_AT: usize = 20;
 const FLAGS_AT: usize = 24;
@@ -47,12 +47,12 @@ pub(super) struct Entries {
     /// Bytes behind the hashes, without their places in the slab.
     hash_bytes: usize,
     /// The page that is being emptied.
-    evacuation: Option<Evacuation>,
+    defrag: Option<Defrag>,
 }
 
 /// What a step of moving entries together did.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Moving {
+pub(super) enum DefragStep {
     /// No entry moved; there may be more to do.
     Nothing,
     /// An entry has another handle.
@@ -77,11 +77,11 @@ impl Entries {
         };
         let cell = self.arena.get_mut(handle);
         put_u64(cell, DEADLINE_AT, deadline);
-        put_u32(cell, INDEX_AT, Place::NOWHERE.index);
-        put_u32(cell, TOUCHED_AT, 0);
+        put_u32(cell, INDEX_AT, Location::NONE.index);
+        put_u32(cell, LAST_ACCESS_AT, 0);
         put_u32(cell, KEY_BYTES_AT, length(key.len()));
         put_u32(cell, VALUE_BYTES_AT, value_number);
-        cell[FLAGS_AT] = FLAG_ENTRY | flags | (Place::NOWHERE.level << LEVEL_SHIFT);
+        cell[FLAGS_AT] = FLAG_ENTRY | flags | (Location::NONE.level << LEVEL_SHIFT);
         let value_at = HEADER_BYTES + key.len();
         cell[HEADER_BYTES..value_at].copy_from_slice(key);
         match content {
@@ -117,26 +117,26 @@ impl Entries {
 
     /// The next entry that has to move so that a page can go back, with what it is in now and what it has become; none when
     /// no page is worth it. Whoever calls puts the new handle where the old one was.
-    pub(super) fn move_one(&mut self) -> Option<Moving> {
-        let Some(evacuation) = &mut self.evacuation else {
+    pub(super) fn defrag_step(&mut self) -> Option<DefragStep> {
+        let Some(defrag) = &mut self.defrag else {
             if self.arena.release_spare() {
-                return Some(Moving::Nothing);
+                return Some(DefragStep::Nothing);
             }
-            self.evacuation = Some(self.arena.begin_evacuation()?);
-            return Some(Moving::Nothing);
+            self.defrag = Some(self.arena.begin_defrag()?);
+            return Some(DefragStep::Nothing);
         };
-        let Some(from) = self.arena.next_to_move(evacuation) else {
-            self.evacuation = None;
-            return Some(Moving::Nothing);
+        let Some(from) = self.arena.next_to_move(defrag) else {
+            self.defrag = None;
+            return Some(DefragStep::Nothing);
         };
         if self.arena.get(from)[FLAGS_AT] & FLAG_ENTRY == 0 {
-            return Some(Moving::Nothing);
+            return Some(DefragStep::Nothing);
         }
         let bytes = self.arena.get(from).to_vec();
         let to = self.arena.add(bytes.len());
         self.arena.get_mut(to).copy_from_slice(&bytes);
         self.free(from);
-        Some(Moving::Entry { from, to })
+        Some(DefragStep::Entry { from, to })
     }
 
     pub(super) fn get(&self, handle: Handle) -> EntryRef<'_> {
@@ -150,14 +150,14 @@ impl Entries {
         put_u64(self.arena.get_mut(handle), DEADLINE_AT, deadline);
     }
 
-    pub(super) fn set_place(&mut self, handle: Handle, place: Place) {
+    pub(super) fn set_location(&mut self, handle: Handle, location: Location) {
         let cell = self.arena.get_mut(handle);
-        put_u32(cell, INDEX_AT, place.index);
-        cell[FLAGS_AT] = (cell[FLAGS_AT] & 0x0f) | (place.level << LEVEL_SHIFT);
+        put_u32(cell, INDEX_AT, location.index);
+        cell[FLAGS_AT] = (cell[FLAGS_AT] & 0x0f) | (location.level << LEVEL_SHIFT);
     }
 
-    pub(super) fn set_touched(&mut self, handle: Handle, clock: u32) {
-        put_u32(self.arena.get_mut(handle), TOUCHED_AT, clock);
+    pub(super) fn set_last_access(&mut self, handle: Handle, clock: u32) {
+        put_u32(self.arena.get_mut(handle), LAST_ACCESS_AT, clock);
     }
 
     /// Changes the fields of a hash and keeps count of its memory; `None` when the entry is none.
@@ -273,8 +273,8 @@ impl<'a> EntryRef<'a> {
     }
 
     /// The clock that [`super::Keyspace::touch`] was given last; 0 before the first time. No record carries it.
-    pub fn touched(&self) -> u32 {
-        read_u32(self.cell, TOUCHED_AT)
+    pub fn last_access(&self) -> u32 {
+        read_u32(self.cell, LAST_ACCESS_AT)
     }
 
     /// Unix ms, 0 = none.
@@ -283,8 +283,8 @@ impl<'a> EntryRef<'a> {
     }
 
     /// Where the entry stands in its database's wheel; means nothing without a deadline.
-    pub(super) fn place(&self) -> Place {
-        Place {
+    pub(super) fn location(&self) -> Location {
+        Location {
             level: self.cell[FLAGS_AT] >> LEVEL_SHIFT,
             index: read_u32(self.cell, INDEX_AT),
         }
@@ -309,8 +309,8 @@ mod tests {
         let mut entries = Entries::default();
         let before = entries.used_bytes();
         entries.add(&[b'k'; 20], 5, Content::String(&[b'v'; 107]));
-        let books = 4096;
-        assert!(entries.used_bytes() - before <= 152 + books);
+        let metadata = 4096;
+        assert!(entries.used_bytes() - before <= 152 + metadata);
         assert_eq!(entries.get(entries.arena_first()).cell.len(), 152);
     }
 
@@ -332,17 +332,17 @@ mod tests {
         ] {
             let mut entries = Entries::default();
             let handle = entries.add(key, 77, Content::String(value));
-            let place = Place {
+            let location = Location {
                 level: 6,
                 index: 0xdead_beef,
             };
-            entries.set_place(handle, place);
+            entries.set_location(handle, location);
             entries.set_deadline(handle, u64::MAX);
-            entries.set_touched(handle, 0x1234_5678);
+            entries.set_last_access(handle, 0x1234_5678);
             let entry = entries.get(handle);
-            assert_eq!(entry.place(), place);
+            assert_eq!(entry.location(), location);
             assert_eq!(entry.deadline_ms(), u64::MAX);
-            assert_eq!(entry.touched(), 0x1234_5678);
+            assert_eq!(entry.last_access(), 0x1234_5678);
             assert_eq!(entry.key(), key);
             assert!(!entry.is_idem() && !entry.is_hash());
             let ValueRef::String(read) = entry.value() else {

@@ -7,7 +7,7 @@
 use std::mem::size_of;
 
 use super::hasher::KeyHasher;
-use super::memory::held;
+use super::memory::allocated_size;
 use super::table::{Hashed, Table};
 
 /// A hash with more fields than this is a table …
@@ -140,7 +140,7 @@ impl HashValue {
             Fields::Large(large) => {
                 let hash = large.hasher.hash(field);
                 let removed = large.fields.remove(hash, |other| other.name() == field);
-                large.field_bytes -= removed.as_ref().map_or(0, |field| held(field.0.len()));
+                large.field_bytes -= removed.as_ref().map_or(0, |field| allocated_size(field.0.len()));
                 removed.is_some()
             }
         }
@@ -196,7 +196,7 @@ impl HashValue {
     /// Bytes allocated behind this value.
     pub(super) fn heap_bytes(&self) -> usize {
         match &self.0 {
-            Fields::Small { bytes, .. } => held(bytes.capacity()),
+            Fields::Small { bytes, .. } => allocated_size(bytes.capacity()),
             Fields::Large(large) => size_of::<Large>() + large.fields.memory_bytes() + large.field_bytes,
         }
     }
@@ -216,10 +216,10 @@ impl Large {
     fn set(&mut self, name: &[u8], value: &[u8]) {
         let hash = self.hasher.hash(name);
         let field = Field::new(hash, name, value);
-        self.field_bytes += held(field.0.len());
+        self.field_bytes += allocated_size(field.0.len());
         match self.fields.find_mut(hash, |other| other.name() == name) {
             Some(old) => {
-                self.field_bytes -= held(old.0.len());
+                self.field_bytes -= allocated_size(old.0.len());
                 *old = field;
             }
             None => self.fields.insert(field),

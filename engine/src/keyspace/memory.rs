@@ -2,7 +2,7 @@
 
 /// Bytes that an allocator by size classes holds for an allocation of so many: multiples of 16 up to 128, then four
 /// classes in each doubling, as mimalloc and jemalloc have them; whole pages of 4 KiB from 64 KiB on.
-pub(super) fn held(bytes: usize) -> usize {
+pub(super) fn allocated_size(bytes: usize) -> usize {
     match bytes {
         0 => 0,
         1..=128 => bytes.next_multiple_of(16),
@@ -35,7 +35,7 @@ mod tests {
             (65_537, 69_632),
             (usize::MAX, usize::MAX),
         ] {
-            assert_eq!(held(bytes), expected, "{bytes}");
+            assert_eq!(allocated_size(bytes), expected, "{bytes}");
         }
     }
 }

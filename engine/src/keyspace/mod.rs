@@ -7,13 +7,13 @@
 //!   string: no field, no second map.
 //! * **partition**: a small hash table that holds the entries whose hashes begin with the same bits.
 //! * **wheel**: the index by deadline (one per database).
-//! * **ended**: an entry whose deadline has come. It stays here until [`Keyspace::reclaim`] frees it; readers have to look
+//! * **ended**: an entry whose deadline has come. It stays here until [`Keyspace::remove_expired`] frees it; readers have to look
 //!   at [`EntryRef::deadline`] themselves, because only they know what `now` is.
 //! * **condemned**: what a flush or the removal of a large hash left to be freed piece by piece.
 //!
 //! # Invariants
 //!
-//! 1. [`Keyspace::apply`] is the only way in which content changes. `reclaim` takes away only what had ended.
+//! 1. [`Keyspace::apply`] is the only way in which content changes. `remove_expired` takes away only what had ended.
 //! 2. The content is a function of the records applied. The hash seed and the moments of reclaiming change the order of
 //!    iteration and the memory in use, nothing else.
 //! 3. No single call stops the world because the keyspace is large: a growth step moves one partition (about a thousand
@@ -29,12 +29,12 @@
 
 mod apply;
 mod arena;
-mod bag;
+mod chunked_vec;
 mod database;
 mod entry;
-mod garbage;
 mod hash_value;
 mod hasher;
+mod lazy_free;
 mod memory;
 mod ring;
 mod scan;
@@ -52,12 +52,12 @@ pub use self::hash_value::HashValue;
 pub(crate) use self::scan::{cursor_of, position_of};
 
 use self::database::Database;
-use self::garbage::Garbage;
 use self::hasher::KeyHasher;
+use self::lazy_free::LazyFree;
 
-/// What one call of [`Keyspace::reclaim`] did.
+/// What one call of [`Keyspace::remove_expired`] did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reclaimed {
+pub struct Removed {
     /// Entries freed.
     pub count: usize,
     /// The budget ran out before everything that had ended was freed: call again.
@@ -72,7 +72,7 @@ pub struct Keyspace {
     databases: Vec<Option<Box<Database>>>,
     databases_configured: u16,
     hasher: KeyHasher,
-    garbage: Garbage,
+    lazy_free: LazyFree,
 }
 
 impl Keyspace {
@@ -88,7 +88,7 @@ impl Keyspace {
             databases: Vec::new(),
             databases_configured: databases,
             hasher,
-            garbage: Garbage::default(),
+            lazy_free: LazyFree::default(),
         }
     }
 
@@ -103,19 +103,19 @@ impl Keyspace {
     /// The wheel's finest slots span 256 ms and are freed whole, once `up_to` has passed their end: an entry goes at most
     /// 255 ms after its deadline, and never before it. `budget` is the number of entries to touch at most (freed, or
     /// moved to a finer slot), a few hundred nanoseconds each.
-    pub fn reclaim(&mut self, up_to: UnixMs, budget: usize) -> Reclaimed {
-        let mut total = Reclaimed::default();
+    pub fn remove_expired(&mut self, up_to: UnixMs, budget: usize) -> Removed {
+        let mut total = Removed::default();
         let mut left = budget;
         for database in self.databases.iter_mut().flatten() {
-            let done = database.reclaim(up_to.get(), left, &self.hasher, &mut self.garbage);
-            left -= done.touched;
+            let done = database.remove_expired(up_to.get(), left, &self.hasher, &mut self.lazy_free);
+            left -= done.visited;
             total.count += done.freed;
             total.more |= done.more;
         }
         total
     }
 
-    /// May [`Keyspace::reclaim`] have something to free at `up_to = at`? A few bitmap words per database.
+    /// May [`Keyspace::remove_expired`] have something to free at `up_to = at`? A few bitmap words per database.
     ///
     /// No entry is missed for longer than its slot of 256 ms. The answer is exact as long as [`Keyspace::maintain`] is
     /// called now and then; without it a `true` may turn out to be no more than entries moved to finer slots.
@@ -134,14 +134,14 @@ impl Keyspace {
         let mut more = false;
         for database in self.databases.iter_mut().flatten() {
             let done = database.maintain(now.get(), left);
-            left -= done.touched;
+            left -= done.visited;
             more |= done.more;
             let done = database.compact(left, &self.hasher);
-            left -= done.touched;
+            left -= done.visited;
             more |= done.more;
         }
-        self.garbage.free(left);
-        more || !self.garbage.is_empty()
+        self.lazy_free.free(left);
+        more || !self.lazy_free.is_empty()
     }
 
     /// Entries of a database, those included that have ended and are not reclaimed.
@@ -172,7 +172,7 @@ impl Keyspace {
     /// record condemns instead).
     pub fn clear(&mut self) {
         self.databases.clear();
-        self.garbage = Garbage::default();
+        self.lazy_free = LazyFree::default();
     }
 
     /// Bytes in use for entries, tables and wheels, rounded up as they are allocated, and of what is condemned.
@@ -182,12 +182,12 @@ impl Keyspace {
     /// this for each database; while a keyspace only grows the two are within a few percent.
     pub fn memory_bytes(&self) -> u64 {
         let databases = self.databases.iter().flatten();
-        databases.map(|database| database.used_bytes()).sum::<u64>() + self.garbage.bytes()
+        databases.map(|database| database.used_bytes()).sum::<u64>() + self.lazy_free.bytes()
     }
 
     /// What of [`Keyspace::memory_bytes`] is condemned: on its way back.
-    pub fn condemned_bytes(&self) -> u64 {
-        self.garbage.bytes()
+    pub fn lazy_free_bytes(&self) -> u64 {
+        self.lazy_free.bytes()
     }
 
     /// Whether a database has as much as handles of 32 bits can name: about 250 GB of small entries, or a million values
@@ -200,10 +200,10 @@ impl Keyspace {
     /// Bytes that the allocator was asked for and has not got back.
     pub fn held_bytes(&self) -> u64 {
         let databases = self.databases.iter().flatten();
-        databases.map(|database| database.held_bytes()).sum::<u64>() + self.garbage.bytes()
+        databases.map(|database| database.held_bytes()).sum::<u64>() + self.lazy_free.bytes()
     }
 
-    /// Notes that a key was used at `clock`, which [`EntryRef::touched`] then answers. It belongs to no record and to no
+    /// Notes that a key was used at `clock`, which [`EntryRef::last_access`] then answers. It belongs to no record and to no
     /// state: it is lost with the process, and when the key is written again it starts at 0.
     pub fn touch(&mut self, db: u8, key: &[u8], clock: u32) {
         let hash = self.hasher.hash(key);

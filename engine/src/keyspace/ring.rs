@@ -5,7 +5,7 @@
 
 use std::mem::size_of;
 
-use super::bag::Bag;
+use super::chunked_vec::ChunkedVec;
 
 const RING: usize = 512;
 const RING_TICKS: u64 = 512;
@@ -13,7 +13,7 @@ const RING_TICKS: u64 = 512;
 /// One level's slots.
 #[derive(Debug)]
 pub(super) struct Ring {
-    slots: Vec<Bag>,
+    slots: Vec<ChunkedVec>,
     /// One bit for each slot that is not empty.
     occupied: [u64; RING / 64],
 }
@@ -25,32 +25,32 @@ pub(super) fn ring_index(tick: u64) -> usize {
 
 impl Ring {
     /// Bytes that a ring of empty slots takes on the heap.
-    pub(super) const HEAP_BYTES: usize = RING * size_of::<Bag>();
+    pub(super) const HEAP_BYTES: usize = RING * size_of::<ChunkedVec>();
 
     pub(super) fn new() -> Self {
         let mut slots = Vec::new();
-        slots.resize_with(RING, Bag::default);
+        slots.resize_with(RING, ChunkedVec::default);
         Self {
             slots,
             occupied: [0; RING / 64],
         }
     }
 
-    pub(super) fn bag(&self, ring: usize) -> &Bag {
+    pub(super) fn handles(&self, ring: usize) -> &ChunkedVec {
         &self.slots[ring]
     }
 
     #[cfg(test)]
-    pub(super) fn bags(&self) -> &[Bag] {
+    pub(super) fn slots(&self) -> &[ChunkedVec] {
         &self.slots
     }
 
     /// Changes a slot and sets its bit.
-    pub(super) fn change<R>(&mut self, ring: usize, change: impl FnOnce(&mut Bag) -> R) -> R {
-        let bag = &mut self.slots[ring];
-        let result = change(bag);
+    pub(super) fn change<R>(&mut self, ring: usize, change: impl FnOnce(&mut ChunkedVec) -> R) -> R {
+        let handles = &mut self.slots[ring];
+        let result = change(handles);
         let bit = 1 << (ring % 64);
-        if bag.is_empty() {
+        if handles.is_empty() {
             self.occupied[ring / 64] &= !bit;
         } else {
             self.occupied[ring / 64] |= bit;
@@ -60,7 +60,7 @@ impl Ring {
 
     /// Frees up to `budget` handles of a ring that is no longer used; true when nothing is left.
     pub(super) fn discard(&mut self, budget: &mut usize) -> bool {
-        self.slots.iter_mut().all(|bag| bag.discard(budget))
+        self.slots.iter_mut().all(|handles| handles.discard(budget))
     }
 
     /// The first slot at or after the tick `from` that is not empty, as a tick.
@@ -96,18 +96,18 @@ mod tests {
         for taken in [0, 1, 63, 64, 200, 511] {
             let mut ring = Ring::new();
             assert_eq!(ring.first_from(taken), None);
-            ring.change(ring_index(taken), |bag| bag.push(Handle::from_bits(1)));
+            ring.change(ring_index(taken), |handles| handles.push(Handle::from_bits(1)));
             for from in 5 * RING_TICKS..6 * RING_TICKS {
                 let found = ring.first_from(from).unwrap();
                 assert!(found >= from && found < from + RING_TICKS && found % RING_TICKS == taken);
             }
             let other = (taken + 100) % RING_TICKS;
-            ring.change(ring_index(other), |bag| bag.push(Handle::from_bits(1)));
+            ring.change(ring_index(other), |handles| handles.push(Handle::from_bits(1)));
             for from in 0..RING_TICKS {
                 let ahead = |tick: u64| from + (tick + RING_TICKS - from) % RING_TICKS;
                 assert_eq!(ring.first_from(from), Some(ahead(taken).min(ahead(other))));
             }
-            ring.change(ring_index(taken), |bag| bag.swap_remove(0));
+            ring.change(ring_index(taken), |handles| handles.swap_remove(0));
             assert_eq!(ring.first_from(0), Some(other));
         }
     }

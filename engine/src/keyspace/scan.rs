@@ -12,7 +12,7 @@ use super::entry::EntryRef;
 use super::table::Hashed;
 
 /// Partitions looked at in one call even when `count` is small: enough to get past holes that a mass deletion left.
-const PARTITIONS_LEAST: usize = 16;
+const PARTITIONS_MIN: usize = 16;
 
 /// The cursor that a client is told for a position: below 2^32.
 pub(crate) fn cursor_of(position: u64) -> u64 {
@@ -36,7 +36,7 @@ impl Keyspace {
         let Some(mut position) = position_of(cursor) else {
             return 0;
         };
-        for _ in 0..left.max(PARTITIONS_LEAST) {
+        for _ in 0..left.max(PARTITIONS_MIN) {
             let next = self.walk(db, position, &mut |entry| {
                 visit(entry);
                 left = left.saturating_sub(1);

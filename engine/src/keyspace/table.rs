@@ -19,7 +19,7 @@ use std::mem::size_of;
 use hashbrown::HashTable;
 use hashbrown::hash_table;
 
-use super::memory::held;
+use super::memory::allocated_size;
 
 /// What a table holds knows its hash. The lower half is zero: nothing more than the upper one is used of a hash.
 pub(super) trait Hashed {
@@ -109,9 +109,9 @@ impl<T: Hashed> Table<T> {
         let partitions: usize = self
             .chunks
             .iter()
-            .map(|chunk| held(chunk.capacity() * size_of::<Partition<T>>()))
+            .map(|chunk| allocated_size(chunk.capacity() * size_of::<Partition<T>>()))
             .sum();
-        self.slot_bytes + partitions + held(self.directory.capacity() * size_of::<u32>())
+        self.slot_bytes + partitions + allocated_size(self.directory.capacity() * size_of::<u32>())
     }
 
     pub(super) fn find(&self, hash: u64, equal: impl FnMut(&T) -> bool) -> Option<&T> {
@@ -232,9 +232,9 @@ impl<T: Hashed> Table<T> {
     /// Changes a partition's table and counts what that did to its memory.
     fn resized(&mut self, number: usize, change: impl FnOnce(&mut HashTable<T>)) {
         let table = &mut self.partition_mut(number).table;
-        let before = held(table.allocation_size());
+        let before = allocated_size(table.allocation_size());
         change(table);
-        let after = held(table.allocation_size());
+        let after = allocated_size(table.allocation_size());
         #[cfg(test)]
         {
             let len = table.len();
@@ -265,7 +265,7 @@ impl<T: Hashed> Table<T> {
             HashTable::with_capacity(old.len() - upper_len),
             HashTable::with_capacity(upper_len),
         ];
-        self.slot_bytes -= held(old.allocation_size());
+        self.slot_bytes -= allocated_size(old.allocation_size());
         #[cfg(test)]
         {
             self.moved += old.len();
@@ -276,7 +276,7 @@ impl<T: Hashed> Table<T> {
         }
         self.slot_bytes += halves
             .iter()
-            .map(|half| held(half.allocation_size()))
+            .map(|half| allocated_size(half.allocation_size()))
             .sum::<usize>();
 
         let [lower, upper] = halves;
@@ -334,7 +334,7 @@ impl<T: Hashed> Table<T> {
             .chunks
             .iter()
             .flatten()
-            .map(|p| held(p.table.allocation_size()))
+            .map(|p| allocated_size(p.table.allocation_size()))
             .sum();
         assert_eq!(slot_bytes, self.slot_bytes);
     }

@@ -17,14 +17,14 @@
 //!
 //! # Exactness
 //!
-//! An entry knows its level and its index inside its slot ([`Place`]); the slot follows from its deadline. Removing takes
+//! An entry knows its level and its index inside its slot ([`Location`]); the slot follows from its deadline. Removing takes
 //! the last handle of the slot into the gap, and the caller tells the entry that moved ([`Moved`]). Nothing stale is ever
 //! left behind, so nothing has to be checked, counted or swept later.
 //!
 //! The wheel knows handles only. Whoever owns the entries ([`super::database`]) carries out what it says.
 
 use super::arena::Handle;
-use super::bag::Bag;
+use super::chunked_vec::ChunkedVec;
 use super::ring::{Ring, ring_index};
 
 /// Levels of slots; the shift of the last one leaves 8 bits of a deadline.
@@ -36,14 +36,14 @@ const LEVEL_BITS: u32 = 8;
 
 /// Where an entry stands: level, and index inside the slot that its deadline gives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub(super) level: u8,
     pub(super) index: u32,
 }
 
-impl Place {
+impl Location {
     /// Of an entry that is in no wheel.
-    pub(super) const NOWHERE: Self = Self {
+    pub(super) const NONE: Self = Self {
         level: 0,
         index: u32::MAX,
     };
@@ -79,7 +79,7 @@ pub(super) enum Step {
 #[derive(Debug, Default)]
 pub(super) struct Wheel {
     rings: [Option<Ring>; LEVELS as usize],
-    past: Bag,
+    past: ChunkedVec,
     /// No deadline in `past` is below this.
     past_earliest: u64,
     /// A pass over `past` goes from its end to its beginning, over several calls if need be: what is left of it is below
@@ -117,8 +117,8 @@ impl SlotId {
         }
     }
 
-    pub(super) fn place(self, index: u32) -> Place {
-        Place {
+    pub(super) fn location(self, index: u32) -> Location {
+        Location {
             level: self.level,
             index,
         }
@@ -126,8 +126,8 @@ impl SlotId {
 
     /// Does an entry with this deadline and place stand in this slot at `index`?
     #[cfg(test)]
-    pub(super) fn holds(self, index: u32, deadline: u64, place: Place) -> bool {
-        deadline != 0 && place == self.place(index) && Self::of(deadline, place.level) == self
+    pub(super) fn holds(self, index: u32, deadline: u64, location: Location) -> bool {
+        deadline != 0 && location == self.location(index) && Self::of(deadline, location.level) == self
     }
 }
 
@@ -141,7 +141,7 @@ impl Wheel {
     }
 
     /// Adds the handle of an entry with this deadline (not 0). `time` is any recent time: an empty wheel begins there.
-    pub(super) fn insert(&mut self, handle: Handle, deadline: u64, time: u64) -> Place {
+    pub(super) fn insert(&mut self, handle: Handle, deadline: u64, time: u64) -> Location {
         if self.len == 0 {
             self.position = tick(time.min(deadline), 0);
         }
@@ -155,33 +155,33 @@ impl Wheel {
             self.past_kept = self.past_kept.min(deadline);
         }
         let slot = SlotId::of(deadline, level);
-        let index = self.change(slot, |bag| bag.push(handle));
+        let index = self.change(slot, |handles| handles.push(handle));
         self.len += 1;
-        slot.place(index)
+        slot.location(index)
     }
 
     /// Takes out the entry with this deadline at this place.
-    pub(super) fn remove(&mut self, deadline: u64, place: Place) -> Option<Moved> {
-        let slot = SlotId::of(deadline, place.level);
-        let moved = self.change(slot, |bag| bag.swap_remove(place.index));
+    pub(super) fn remove(&mut self, deadline: u64, location: Location) -> Option<Moved> {
+        let slot = SlotId::of(deadline, location.level);
+        let moved = self.change(slot, |handles| handles.swap_remove(location.index));
         self.len -= 1;
         moved.map(|(handle, _)| Moved {
             handle,
             slot,
-            to: place.index,
+            to: location.index,
         })
     }
 
     /// An entry with this deadline at this place has another handle from now on.
-    pub(super) fn replace(&mut self, deadline: u64, place: Place, handle: Handle) {
-        self.change(SlotId::of(deadline, place.level), |bag| {
-            bag.set(place.index, handle)
+    pub(super) fn replace(&mut self, deadline: u64, location: Location, handle: Handle) {
+        self.change(SlotId::of(deadline, location.level), |handles| {
+            handles.set(location.index, handle)
         });
     }
 
     /// The last handle of a slot.
     pub(super) fn last(&self, slot: SlotId) -> Option<Handle> {
-        self.bag(slot)?.last().map(|(_, handle)| handle)
+        self.handles(slot)?.last().map(|(_, handle)| handle)
     }
 
     /// Is something in the past list whose deadline may be at or below `at`?
@@ -262,7 +262,9 @@ impl Wheel {
                 level,
                 ring: ring_index(coarse(self.position, level) + 1),
             };
-            self.bag(slot).is_some_and(|bag| !bag.is_empty()).then_some(slot)
+            self.handles(slot)
+                .is_some_and(|handles| !handles.is_empty())
+                .then_some(slot)
         })
     }
 
@@ -309,20 +311,20 @@ impl Wheel {
             .first_from(coarse(self.position, level))
     }
 
-    fn bag(&self, slot: SlotId) -> Option<&Bag> {
+    fn handles(&self, slot: SlotId) -> Option<&ChunkedVec> {
         if slot.level == PAST {
             return Some(&self.past);
         }
-        Some(self.rings[usize::from(slot.level)].as_ref()?.bag(slot.ring))
+        Some(self.rings[usize::from(slot.level)].as_ref()?.handles(slot.ring))
     }
 
     /// Changes a slot and keeps count of its memory.
-    fn change<R>(&mut self, slot: SlotId, change: impl FnOnce(&mut Bag) -> R) -> R {
+    fn change<R>(&mut self, slot: SlotId, change: impl FnOnce(&mut ChunkedVec) -> R) -> R {
         let heap_bytes = &mut self.heap_bytes;
-        let counted = |bag: &mut Bag| {
-            let before = bag.memory_bytes();
-            let result = change(bag);
-            *heap_bytes = *heap_bytes + bag.memory_bytes() - before;
+        let counted = |handles: &mut ChunkedVec| {
+            let before = handles.memory_bytes();
+            let result = change(handles);
+            *heap_bytes = *heap_bytes + handles.memory_bytes() - before;
             result
         };
         let Some(ring) = self.rings.get_mut(usize::from(slot.level)) else {
@@ -344,14 +346,14 @@ impl Wheel {
             .zip(&self.rings)
             .filter_map(|(level, ring)| Some((level, ring.as_ref()?)));
         let slots = rings.flat_map(|(level, ring)| {
-            ring.bags()
+            ring.slots()
                 .iter()
                 .enumerate()
-                .map(move |(ring, bag)| (SlotId { level, ring }, bag))
+                .map(move |(ring, handles)| (SlotId { level, ring }, handles))
         });
-        for (slot, bag) in slots.chain([(SlotId { level: PAST, ring: 0 }, &self.past)]) {
-            (0..bag.last().map_or(0, |(index, _)| index + 1))
-                .for_each(|index| all.push((slot, index, bag.get(index))));
+        for (slot, handles) in slots.chain([(SlotId { level: PAST, ring: 0 }, &self.past)]) {
+            (0..handles.last().map_or(0, |(index, _)| index + 1))
+                .for_each(|index| all.push((slot, index, handles.get(index))));
         }
         all
     }

@@ -32,7 +32,7 @@ use crate::session::Session;
 /// Keys evicted in one call: two to three microseconds each.
 const EVICTIONS_MAX: usize = 128;
 /// Entries that have ended and are freed in one call.
-const RECLAIM_BUDGET: usize = 256;
+const EXPIRY_BUDGET: usize = 256;
 /// Entries looked at in one call, some ten nanoseconds each, …
 const LOOKS_MAX: usize = 4096;
 /// … so many after a search that found nothing, …
@@ -85,8 +85,10 @@ impl Node {
 
     /// Frees and evicts until the memory is no longer full, within the bounds of one call.
     pub(super) fn make_room<L: Log>(&mut self, call: Call<'_>, now: UnixMs, log: &mut L) -> Room {
-        let reclaimed = self.keyspace.reclaim(self.barrier.settled_time(), RECLAIM_BUDGET);
-        self.counters.expired_keys += reclaimed.count as u64;
+        let removed = self
+            .keyspace
+            .remove_expired(self.barrier.stable_time(), EXPIRY_BUDGET);
+        self.counters.expired_keys += removed.count as u64;
         let mut looks = if self.found_nothing {
             LOOKS_AFTER_NOTHING
         } else {
@@ -140,7 +142,7 @@ impl Node {
             *looks -= left;
             self.keyspace.sample(db, at, &mut |entry| {
                 left = left.saturating_sub(1);
-                if limit.may_go(&entry) && !is_named(call, db, entry.key()) {
+                if limit.is_evictable(&entry) && !is_named(call, db, entry.key()) {
                     candidates -= 1;
                     let rank = limit.rank(&entry);
                     if best.is_none_or(|(lowest, _)| rank < lowest) {

@@ -138,7 +138,7 @@ impl Node {
             let ended = session
                 .watched
                 .deadlines()
-                .any(|deadline| view.has_ended(deadline));
+                .any(|deadline| view.has_expired(deadline));
             let mut trial = if ended || self.watches.has_changed(&session.watched) {
                 view.depend_on_everything();
                 let (depends_on, needs_clock) = (view.depends_on(), view.needs_clock());

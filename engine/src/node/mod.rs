@@ -50,7 +50,7 @@ use crate::transaction::watch::WatchTable;
 #[cfg(feature = "sabotage")]
 use sabotage::LateDeadlines;
 
-/// Entries that one call of [`Node::reclaim_recovered`] frees or moves at most.
+/// Entries that one call of [`Node::expire_recovered`] frees or moves at most.
 const RECOVERY_BUDGET: usize = 8192;
 
 /// What [`Node::limit_transactions`] begins with.
@@ -131,7 +131,7 @@ pub struct Node {
     recovered_end: Lsn,
     recovered_time: UnixMs,
     /// The last Clock record written for reclaiming.
-    reclaim_clock: (Lsn, UnixMs),
+    expiry_clock: (Lsn, UnixMs),
     /// What commands asked for and the server has not taken yet.
     deeds: Vec<Deed>,
     pause: Pause,
@@ -162,7 +162,7 @@ impl Node {
             opened_at: UnixMs::ZERO,
             recovered_end: Lsn::ZERO,
             recovered_time: UnixMs::ZERO,
-            reclaim_clock: (Lsn::ZERO, UnixMs::ZERO),
+            expiry_clock: (Lsn::ZERO, UnixMs::ZERO),
             deeds: Vec::new(),
             pause: Pause::default(),
             monitoring: Monitoring::default(),
@@ -181,7 +181,7 @@ impl Node {
         self.barrier.reopen(Lsn::ZERO, UnixMs::ZERO);
         self.recovered_end = Lsn::ZERO;
         self.recovered_time = UnixMs::ZERO;
-        self.reclaim_clock = (Lsn::ZERO, UnixMs::ZERO);
+        self.expiry_clock = (Lsn::ZERO, UnixMs::ZERO);
         self.watches = WatchTable::default();
     }
 
@@ -199,9 +199,9 @@ impl Node {
     ///
     /// Never between the items of a snapshot: its partitions are written one after the other, and what had ended at a
     /// later item's time may have been prolonged before that, by a record of the log that comes after the items.
-    pub fn reclaim_recovered(&mut self, time: UnixMs) -> usize {
+    pub fn expire_recovered(&mut self, time: UnixMs) -> usize {
         self.keyspace.maintain(time, RECOVERY_BUDGET);
-        self.keyspace.reclaim(time, RECOVERY_BUDGET).count
+        self.keyspace.remove_expired(time, RECOVERY_BUDGET).count
     }
 
     /// Serving begins: everything up to `end`, the EpochStart of `epoch` included, is on disk, and the newest record is of
@@ -218,7 +218,7 @@ impl Node {
         self.barrier.reopen(end, log_time.max(self.recovered_time));
         self.epoch = epoch;
         self.opened_at = self.barrier.log_time();
-        self.reclaim_clock = (end, UnixMs::ZERO);
+        self.expiry_clock = (end, UnixMs::ZERO);
     }
 
     /// The log thread reports its positions. They never go back, and `synced <= written <= appended`.

@@ -7,9 +7,9 @@ use super::Node;
 use crate::log::{Log, Reservation};
 
 /// Least time between two Clock records that are written for reclaiming, in milliseconds.
-const RECLAIM_CLOCK_MS: u64 = 100;
+const EXPIRY_CLOCK_MS: u64 = 100;
 /// Entries freed per call: a few hundred nanoseconds each, so well below a millisecond.
-const RECLAIM_BUDGET: usize = 512;
+const EXPIRY_BUDGET: usize = 512;
 /// Entries moved within the expiry index, or freed after a flush, per call.
 const MAINTAIN_BUDGET: usize = 512;
 
@@ -17,7 +17,7 @@ const MAINTAIN_BUDGET: usize = 512;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tick {
     /// Entries whose memory was given back.
-    pub reclaimed: usize,
+    pub removed: usize,
     /// More can be done at once: serve what is ready and call again.
     pub more: bool,
 }
@@ -34,29 +34,31 @@ impl Node {
 
         // Before anything is given back.
         self.note_peak();
-        let reclaimed = self.keyspace.reclaim(self.barrier.settled_time(), RECLAIM_BUDGET);
-        self.counters.expired_keys += reclaimed.count as u64;
-        if !reclaimed.more {
+        let removed = self
+            .keyspace
+            .remove_expired(self.barrier.stable_time(), EXPIRY_BUDGET);
+        self.counters.expired_keys += removed.count as u64;
+        if !removed.more {
             self.bring_time(now, log);
         }
         let more = self.keyspace.maintain(now, MAINTAIN_BUDGET);
         Tick {
-            reclaimed: reclaimed.count,
-            more: reclaimed.more || more,
+            removed: removed.count,
+            more: removed.more || more,
         }
     }
 
     /// Appends a Clock record when something has ended that the log's time does not reach.
     fn bring_time<L: Log>(&mut self, now: UnixMs, log: &mut L) {
-        let (last_end, last_time) = self.reclaim_clock;
+        let (last_end, last_time) = self.expiry_clock;
         let wanted = now > self.barrier.log_time()
-            && now.get() >= last_time.get() + RECLAIM_CLOCK_MS
+            && now.get() >= last_time.get() + EXPIRY_CLOCK_MS
             // While the disk is stuck, one record that waits for it is enough.
-            && last_end <= self.barrier.settled()
+            && last_end <= self.barrier.stable()
             && self.keyspace.due(now);
         if wanted && log.reserve(RECORD_HEADER_BYTES as u64) == Reservation::Granted {
             let end = self.commit(log, now, 0, &Record::Clock);
-            self.reclaim_clock = (end, now);
+            self.expiry_clock = (end, now);
         }
     }
 }

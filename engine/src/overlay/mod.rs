@@ -170,8 +170,9 @@ impl Overlay {
             };
             keys.insert(key.into(), taken);
         }
-        keys.get_mut(key)
-            .filter(|changed| !changed.deadline.has_ended(time) && !matches!(changed.content, Content::Gone))
+        keys.get_mut(key).filter(|changed| {
+            !changed.deadline.has_expired(time) && !matches!(changed.content, Content::Gone)
+        })
     }
 
     fn put_deadline(&mut self, keyspace: &Keyspace, time: UnixMs, db: u8, key: &[u8], deadline: Deadline) {

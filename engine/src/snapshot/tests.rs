@@ -81,7 +81,7 @@ proptest! {
                     done = done || step(&mut cursor, &keyspace, time_of(&log[..at]), *max_bytes, &mut items);
                 }
                 log[at].apply(&mut keyspace);
-                keyspace.reclaim(UnixMs::new(log[at].time), usize::from(*count) * 10);
+                keyspace.remove_expired(UnixMs::new(log[at].time), usize::from(*count) * 10);
             }
             let now = time_of(&log);
             while !done {

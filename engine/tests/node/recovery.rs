@@ -96,7 +96,7 @@ proptest! {
         }
         for raw in world.log.records(0).filter(|raw| raw.lsn >= start) {
             recovered.node.recover(raw.end(), raw.time, raw.db, &raw.decode().expect("whole records"));
-            recovered.node.reclaim_recovered(raw.time);
+            recovered.node.expire_recovered(raw.time);
         }
         let time = world.node.log_time();
         prop_assert_eq!(digest(recovered.node.keyspace(), time), digest(world.node.keyspace(), time));
@@ -124,7 +124,7 @@ fn recovery_reclaims_on_the_way() {
             .node
             .recover(raw.end(), raw.time, raw.db, &raw.decode().unwrap());
         if index % 500 == 0 {
-            thrifty.node.reclaim_recovered(raw.time);
+            thrifty.node.expire_recovered(raw.time);
         }
         most = most.max(thrifty.node.keyspace().len(0));
     }

@@ -129,7 +129,7 @@ fn reclaiming_on_an_idle_node() {
         // A real server calls again at once while there is more.
         loop {
             let tick = world.node.tick(world.now(), &mut world.log);
-            if tick.reclaimed == 0 || !tick.more {
+            if tick.removed == 0 || !tick.more {
                 break;
             }
         }
@@ -159,8 +159,8 @@ fn nothing_is_reclaimed_above_the_barrier() {
     let before = world.log.len();
     for _ in 0..50 {
         world.now += 100;
-        let (reclaimed, _) = world.tick();
-        assert_eq!(reclaimed, 0);
+        let (removed, _) = world.tick();
+        assert_eq!(removed, 0);
     }
     assert_eq!(world.log.len(), before + 1, "one record waits");
     assert_eq!(world.node.keyspace().len(0), 1);

@@ -26,7 +26,7 @@ pub const FORMAT_VERSION: u8 = 1;
 /// The size of a counter record.
 pub const RECORD_BYTES: usize = 29;
 /// Most calls per window; the least is 1.
-pub const MAX_MAX: u32 = 2_147_483_647;
+pub const CALLS_MAX: u32 = 2_147_483_647;
 /// The largest bucket; the smallest has one token.
 pub const BUCKET_MAX: u32 = 1_000_000;
 /// Parts of one token in a bucket's level.
@@ -129,9 +129,9 @@ impl LimitRecord {
     fn within_bounds(&self) -> bool {
         let counted = |count: u32| (1..=self.max).contains(&count);
         let usage = match self.usage {
-            Usage::Fixed { count, previous } => self.max <= MAX_MAX && counted(count) && previous == 0,
+            Usage::Fixed { count, previous } => self.max <= CALLS_MAX && counted(count) && previous == 0,
             Usage::Sliding { count, previous } => {
-                self.max <= MAX_MAX && counted(count) && previous <= MAX_MAX
+                self.max <= CALLS_MAX && counted(count) && previous <= CALLS_MAX
             }
             Usage::Tokens { level } => {
                 (1..=BUCKET_MAX).contains(&self.max) && level <= u64::from(self.max - 1) * TOKEN_PARTS

@@ -57,12 +57,12 @@ pub struct RawRecord<'a> {
 
 impl<'a> RawRecord<'a> {
     /// How long the record is whose first bytes are here: `None` while the length is not there.
-    pub fn claimed_len(bytes: &[u8]) -> Option<u64> {
+    pub fn declared_len(bytes: &[u8]) -> Option<u64> {
         (bytes.len() >= 4).then(|| RECORD_HEADER_BYTES as u64 + u64::from(u32_at(bytes, 0)))
     }
 
     /// The lsn of the record whose first bytes are here, whether or not it is a good one: `None` without a whole header.
-    pub fn claimed_lsn(bytes: &[u8]) -> Option<Lsn> {
+    pub fn declared_lsn(bytes: &[u8]) -> Option<Lsn> {
         (bytes.len() >= RECORD_HEADER_BYTES).then(|| Lsn::new(u64_at(bytes, 8)))
     }
 

@@ -110,7 +110,7 @@ fn limit(bytes: &[u8]) -> Option<Vec<u8>> {
 
 fn record(bytes: &[u8]) -> Option<Vec<u8>> {
     let raw = RawRecord::parse(bytes).ok()?;
-    assert_eq!(RawRecord::claimed_len(bytes), Some(raw.bytes.len() as u64));
+    assert_eq!(RawRecord::declared_len(bytes), Some(raw.bytes.len() as u64));
     let record = raw.decode().ok()?;
     Some(Owned::of(record).encode(raw.lsn, raw.time, raw.db))
 }

@@ -66,7 +66,7 @@ impl Sink for Rebuild {
         self.since_expiry += 1;
         if self.since_expiry == EXPIRY_INTERVAL {
             self.since_expiry = 0;
-            self.node.reclaim_recovered(raw.time);
+            self.node.expire_recovered(raw.time);
         }
     }
 }

@@ -78,7 +78,7 @@ fn idem(bytes: &[u8]) -> Option<Vec<u8>> {
 fn record(bytes: &[u8]) -> Option<Vec<u8>> {
     let raw = RawRecord::parse(bytes).ok()?;
     let length = u64::try_from(raw.bytes.len()).expect("a length fits 64 bits");
-    assert_eq!(RawRecord::claimed_len(bytes), Some(length));
+    assert_eq!(RawRecord::declared_len(bytes), Some(length));
     raw.checked_end()?;
     let record = raw.decode().ok()?;
     walk(&record);
@@ -215,7 +215,7 @@ fn seal_frame(bytes: &mut [u8]) -> bool {
     hasher.update(&SALT.0);
     hasher.update(&header[..28]);
     header[28..32].copy_from_slice(&hasher.finalize().to_le_bytes());
-    while let Some(length) = RawRecord::claimed_len(rest).and_then(|length| usize::try_from(length).ok()) {
+    while let Some(length) = RawRecord::declared_len(rest).and_then(|length| usize::try_from(length).ok()) {
         let Some((record, after)) = rest.split_at_mut_checked(length) else {
             break;
         };

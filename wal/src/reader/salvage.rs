@@ -77,7 +77,7 @@ fn good_at(payload: &[u8], offset: usize, lsn: Lsn) -> Result<RawRecord<'_>, Opt
 
 /// The first place after `begin` with a good record, or the end of the payload when the length at `begin` leads there.
 fn next_good(payload: &[u8], begin: usize, budget: &mut usize, lsn: &dyn Fn(usize) -> Lsn) -> Option<usize> {
-    let claimed = RawRecord::claimed_len(payload.get(begin..).unwrap_or_default());
+    let claimed = RawRecord::declared_len(payload.get(begin..).unwrap_or_default());
     let claimed = claimed.and_then(|bytes| begin.checked_add(usize::try_from(bytes).ok()?));
     if let Some(at) = claimed
         && at < payload.len()
@@ -88,7 +88,7 @@ fn next_good(payload: &[u8], begin: usize, budget: &mut usize, lsn: &dyn Fn(usiz
     let last = (payload.len() + 1).saturating_sub(RECORD_HEADER_BYTES);
     for at in begin + 1..last {
         // Hardly any other place has that lsn.
-        if RawRecord::claimed_lsn(&payload[at..]) != Some(lsn(at)) {
+        if RawRecord::declared_lsn(&payload[at..]) != Some(lsn(at)) {
             continue;
         }
         let cost = payload.len() - at;

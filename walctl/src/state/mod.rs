@@ -138,7 +138,7 @@ impl State {
         if self.since_reclaim == RECLAIM_EVERY {
             self.since_reclaim = 0;
             self.keyspace.maintain(raw.time, RECLAIM_BUDGET);
-            self.keyspace.reclaim(raw.time, RECLAIM_BUDGET);
+            self.keyspace.remove_expired(raw.time, RECLAIM_BUDGET);
         }
     }
 
@@ -174,12 +174,12 @@ impl State {
     /// The entry under `key` that a client would see at the log's time.
     pub(crate) fn get(&self, db: u8, key: &[u8]) -> Option<EntryRef<'_>> {
         let entry = self.keyspace.get(db, key)?;
-        (!entry.deadline().has_ended(self.time)).then_some(entry)
+        (!entry.deadline().has_expired(self.time)).then_some(entry)
     }
 
     /// What a client would see at the log's time, in no particular order.
     pub(crate) fn live(&self) -> impl Iterator<Item = (u8, EntryRef<'_>)> {
-        let is_live = |(_, entry): &(u8, EntryRef<'_>)| !entry.deadline().has_ended(self.time);
+        let is_live = |(_, entry): &(u8, EntryRef<'_>)| !entry.deadline().has_expired(self.time);
         self.keyspace.iter().filter(is_live)
     }
 

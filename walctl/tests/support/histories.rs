@@ -98,7 +98,7 @@ impl Model {
     pub fn live(&self) -> impl Iterator<Item = (&(u8, Vec<u8>), &(Deadline, Value))> {
         self.keys
             .iter()
-            .filter(|(_, (deadline, _))| !deadline.has_ended(self.time))
+            .filter(|(_, (deadline, _))| !deadline.has_expired(self.time))
     }
 
     /// The digest of the same keys in a fresh keyspace.
@@ -140,7 +140,7 @@ impl Model {
             Record::Delete { key, .. } => _ = self.keys.remove(&at(key)),
             Record::DeadlinePut { key, deadline } => {
                 if let Some(entry) = self.keys.get_mut(&at(key))
-                    && !entry.0.has_ended(time)
+                    && !entry.0.has_expired(time)
                 {
                     entry.0 = deadline;
                 }
@@ -154,7 +154,7 @@ impl Model {
                     .keys
                     .entry(at(key))
                     .or_insert((deadline, Value::Hash(BTreeMap::new())));
-                if entry.0.has_ended(time) || matches!(entry.1, Value::String(_)) {
+                if entry.0.has_expired(time) || matches!(entry.1, Value::String(_)) {
                     entry.1 = Value::Hash(BTreeMap::new());
                 }
                 entry.0 = deadline;
@@ -170,7 +170,7 @@ impl Model {
                 let Some((deadline, Value::Hash(hash))) = self.keys.get_mut(&at(key)) else {
                     return;
                 };
-                if deadline.has_ended(time) {
+                if deadline.has_expired(time) {
                     return;
                 }
                 hash.retain(|field, _| fields.iter().all(|gone| gone != field));

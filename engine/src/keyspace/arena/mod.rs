@@ -22,18 +22,18 @@
 //! # Pages that are partly in use
 //!
 //! A change of sizes leaves pages of which little is in use, as with any allocator by size classes. Whoever owns the cells
-//! can move them: [`Arena::begin_evacuation`] names a page that is worth it and gives none of its cells away any more.
+//! can move them: [`Arena::begin_defrag`] names a page that is worth it and gives none of its cells away any more.
 //! [`Arena::held_bytes`] says what pages take, [`Arena::used_bytes`] what is stored.
 //!
 //! Deliberately absent: what a cell contains.
 
-mod evacuation;
+mod defrag;
 
 use std::mem::size_of;
 
-pub(super) use self::evacuation::Evacuation;
+pub(super) use self::defrag::Defrag;
 
-use super::memory::held;
+use super::memory::allocated_size;
 
 /// Larger entries have a page of their own.
 pub(super) const CELL_BYTES_MAX: usize = 64 << 10;
@@ -110,7 +110,7 @@ struct Page {
     /// Where the page stands in its class's list of open ones.
     open_at: u32,
     /// It is being evacuated: nothing comes in.
-    leaving: bool,
+    draining: bool,
 }
 
 impl Page {
@@ -141,7 +141,7 @@ impl Page {
         cell
     }
 
-    fn give_back(&mut self, cell: usize) {
+    fn free_cell(&mut self, cell: usize) {
         let next = self.free.to_ne_bytes();
         self.cell_mut(cell)[..2].copy_from_slice(&next);
         self.free = u16::try_from(cell).expect("a page has at most 4096 cells");
@@ -174,7 +174,7 @@ pub(super) struct Arena {
     vacant: Vec<u32>,
     classes: Vec<Class>,
     /// Where the search for a sparse page goes on.
-    look: usize,
+    search_offset: usize,
     used_bytes: usize,
     held_bytes: usize,
 }
@@ -202,7 +202,7 @@ impl Arena {
     pub(super) fn add(&mut self, bytes: usize) -> Handle {
         if bytes > CELL_BYTES_MAX {
             let page = self.add_page(SINGLE, bytes, 1);
-            self.used_bytes += held(bytes);
+            self.used_bytes += allocated_size(bytes);
             return Handle::new(page, self.pages[page].take());
         }
         let (class, cell_bytes) = class_of(bytes);
@@ -235,18 +235,18 @@ impl Arena {
         let number = handle.page();
         let page = &mut self.pages[number];
         let (class, was_full) = (page.class, page.is_full());
-        page.give_back(handle.cell());
+        page.free_cell(handle.cell());
         let is_empty = page.live == 0;
         if class == SINGLE {
-            self.used_bytes -= held(page.cell_bytes);
+            self.used_bytes -= allocated_size(page.cell_bytes);
             self.release(number);
             return;
         }
         self.used_bytes -= page.cell_bytes;
         self.classes[class].live -= 1;
-        if page.leaving {
+        if page.draining {
             if is_empty {
-                page.leaving = false;
+                page.draining = false;
                 self.release(number);
             }
             return;
@@ -255,7 +255,7 @@ impl Arena {
             self.close(number);
         }
         if is_empty {
-            self.set_aside(number);
+            self.retire(number);
         } else if was_full {
             self.open(number);
         }
@@ -276,12 +276,12 @@ impl Arena {
 
     /// Bytes of the cells in use.
     pub(super) fn used_bytes(&self) -> usize {
-        self.used_bytes + self.books_bytes()
+        self.used_bytes + self.metadata_bytes()
     }
 
     /// Bytes of all pages.
     pub(super) fn held_bytes(&self) -> usize {
-        self.held_bytes + self.books_bytes()
+        self.held_bytes + self.metadata_bytes()
     }
 
     /// Gives back up to `budget` pages of an arena that is no longer used; true when nothing is left.
@@ -292,14 +292,14 @@ impl Arena {
         self.pages.is_empty()
     }
 
-    fn books_bytes(&self) -> usize {
+    fn metadata_bytes(&self) -> usize {
         self.pages.capacity() * size_of::<Page>()
             + self.vacant.capacity() * size_of::<u32>()
             + self.classes.capacity() * size_of::<Class>()
     }
 
     /// An empty page is kept for the next entry of its size, or goes back when there is one already, or none in use.
-    fn set_aside(&mut self, number: usize) {
+    fn retire(&mut self, number: usize) {
         let Class { spare, live, .. } = &mut self.classes[self.pages[number].class];
         if *live > 0 && spare.is_none() {
             *spare = Some(page_number(number));
@@ -342,9 +342,9 @@ impl Arena {
             fresh: 0,
             free: NO_CELL,
             open_at: NOT_OPEN,
-            leaving: false,
+            draining: false,
         };
-        self.held_bytes += held(page.cells.len());
+        self.held_bytes += allocated_size(page.cells.len());
         if let Some(class) = self.classes.get_mut(class) {
             class.cells += cells;
         }
@@ -366,7 +366,7 @@ impl Arena {
             class.cells -= page.cells.len() / page.cell_bytes;
         }
         let cells = std::mem::take(&mut page.cells);
-        self.held_bytes -= held(cells.len());
+        self.held_bytes -= allocated_size(cells.len());
         self.vacant.push(page_number(number));
     }
 

@@ -132,7 +132,7 @@ impl Arena {
                 .pages
                 .iter()
                 .filter(of_class(class))
-                .filter(|page| !page.is_full() && page.live > 0 && !page.leaving)
+                .filter(|page| !page.is_full() && page.live > 0 && !page.draining)
                 .count();
             assert_eq!(open, counted.open.len(), "class {class}");
         }
@@ -142,11 +142,13 @@ impl Arena {
             handles.len()
         );
         assert_eq!(
-            pages().map(|page| held(page.cells.len())).sum::<usize>(),
+            pages()
+                .map(|page| allocated_size(page.cells.len()))
+                .sum::<usize>(),
             self.held_bytes
         );
         let used = handles.iter().map(|handle| match &self.pages[handle.page()] {
-            page if page.class == SINGLE => held(page.cell_bytes),
+            page if page.class == SINGLE => allocated_size(page.cell_bytes),
             page => page.cell_bytes,
         });
         assert_eq!(used.sum::<usize>(), self.used_bytes);

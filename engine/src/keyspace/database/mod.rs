@@ -1,6 +1,6 @@
 //! One database: the table of its entries and the wheel of their deadlines, kept in step.
 
-mod upkeep;
+mod maintenance;
 
 use super::arena::{Arena, Handle};
 use super::entry::{Content, Entries, EntryRef};
@@ -46,7 +46,7 @@ pub(super) struct Database {
 
 /// What is left of a database that was condemned.
 #[derive(Debug)]
-pub(super) struct Remains {
+pub(super) struct FlushedDatabase {
     pub(super) table: Table<Slot>,
     pub(super) arena: Arena,
     pub(super) hashes: Slab<HashValue>,
@@ -101,9 +101,9 @@ impl Database {
         self.table.ordered(from)
     }
 
-    pub(super) fn into_remains(self) -> Remains {
+    pub(super) fn into_flushed(self) -> FlushedDatabase {
         let (arena, hashes) = self.entries.into_parts();
-        Remains {
+        FlushedDatabase {
             table: self.table,
             arena,
             hashes,
@@ -130,18 +130,18 @@ impl Database {
         };
         let old_handle = std::mem::replace(&mut slot.handle, handle);
         let old = entries.get(old_handle);
-        let (old_deadline, old_place) = (old.deadline_ms(), old.place());
+        let (old_deadline, old_location) = (old.deadline_ms(), old.location());
         self.idem_records -= u64::from(old.is_idem());
         // The usual case, a completion: same deadline, so the same place.
         if old_deadline == deadline {
             if deadline != 0 {
-                self.wheel.replace(deadline, old_place, handle);
-                self.entries.set_place(handle, old_place);
+                self.wheel.replace(deadline, old_location, handle);
+                self.entries.set_location(handle, old_location);
             }
         } else {
             if old_deadline != 0 {
-                let moved = self.wheel.remove(old_deadline, old_place);
-                self.follow(moved);
+                let moved = self.wheel.remove(old_deadline, old_location);
+                self.update_location(moved);
             }
             self.link(handle, deadline, time);
         }
@@ -151,7 +151,7 @@ impl Database {
     /// Removes an entry; the hash that it held, if it held one.
     pub(super) fn remove(&mut self, hash: u64, key: &[u8]) -> Option<HashValue> {
         let slot = self.table.remove(hash, holds_key(&self.entries, hash, key))?;
-        self.take_out(slot.handle)
+        self.release(slot.handle)
     }
 
     /// Gives an entry that exists another deadline (0 = none).
@@ -160,13 +160,13 @@ impl Database {
             return;
         };
         let entry = self.entries.get(handle);
-        let (old_deadline, old_place) = (entry.deadline_ms(), entry.place());
+        let (old_deadline, old_location) = (entry.deadline_ms(), entry.location());
         if old_deadline == deadline {
             return;
         }
         if old_deadline != 0 {
-            let moved = self.wheel.remove(old_deadline, old_place);
-            self.follow(moved);
+            let moved = self.wheel.remove(old_deadline, old_location);
+            self.update_location(moved);
         }
         self.entries.set_deadline(handle, deadline);
         self.link(handle, deadline, time);
@@ -186,7 +186,7 @@ impl Database {
     /// Notes a moment of use; nothing else changes.
     pub(super) fn touch(&mut self, hash: u64, key: &[u8], clock: u32) {
         if let Some(handle) = self.locate(hash, key) {
-            self.entries.set_touched(handle, clock);
+            self.entries.set_last_access(handle, clock);
         }
     }
 
@@ -196,28 +196,28 @@ impl Database {
     }
 
     /// Frees an entry that has left the table.
-    fn take_out(&mut self, handle: Handle) -> Option<HashValue> {
+    fn release(&mut self, handle: Handle) -> Option<HashValue> {
         let entry = self.entries.get(handle);
-        let (deadline, place) = (entry.deadline_ms(), entry.place());
+        let (deadline, location) = (entry.deadline_ms(), entry.location());
         self.idem_records -= u64::from(entry.is_idem());
         if deadline != 0 {
-            let moved = self.wheel.remove(deadline, place);
-            self.follow(moved);
+            let moved = self.wheel.remove(deadline, location);
+            self.update_location(moved);
         }
         self.entries.remove(handle)
     }
 
     fn link(&mut self, handle: Handle, deadline: u64, time: u64) {
         if deadline != 0 {
-            let place = self.wheel.insert(handle, deadline, time);
-            self.entries.set_place(handle, place);
+            let location = self.wheel.insert(handle, deadline, time);
+            self.entries.set_location(handle, location);
         }
     }
 
     /// Tells an entry that it has moved inside its slot.
-    fn follow(&mut self, moved: Option<Moved>) {
+    fn update_location(&mut self, moved: Option<Moved>) {
         if let Some(Moved { handle, slot, to }) = moved {
-            self.entries.set_place(handle, slot.place(to));
+            self.entries.set_location(handle, slot.location(to));
         }
     }
 
@@ -229,17 +229,17 @@ impl Database {
         self.table.check();
         let handles: HashSet<Handle> = self.table.iter().map(|slot| slot.handle).collect();
         assert_eq!(handles.len(), self.table.len());
-        let places = self.wheel.walk();
-        for (slot, index, handle) in &places {
+        let locations = self.wheel.walk();
+        for (slot, index, handle) in &locations {
             assert!(handles.contains(handle), "{slot:?} {index} is stale");
             let entry = self.entries.get(*handle);
             assert!(
-                slot.holds(*index, entry.deadline_ms(), entry.place()),
+                slot.holds(*index, entry.deadline_ms(), entry.location()),
                 "{slot:?} {index} is another's"
             );
         }
         let with_deadline = self.iter().filter(|entry| entry.deadline_ms() != 0).count();
-        assert_eq!(places.len(), with_deadline);
+        assert_eq!(locations.len(), with_deadline);
         assert_eq!(self.wheel.len(), count(with_deadline));
         self.entries.check(&handles);
         assert_eq!(

@@ -90,7 +90,7 @@ fn colliding_hashes_do_not_split_for_ever() {
         keyspace.check();
         assert_eq!(
             keyspace
-                .reclaim(UnixMs::new(NOW.get() + 10_000), usize::MAX)
+                .remove_expired(UnixMs::new(NOW.get() + 10_000), usize::MAX)
                 .count,
             2000
         );
@@ -103,7 +103,7 @@ fn colliding_hashes_do_not_split_for_ever() {
 fn memory_comes_back() {
     let deleted = |keyspace: &mut Keyspace| (0..50_000).for_each(|key| delete(keyspace, key));
     let expired =
-        |keyspace: &mut Keyspace| while keyspace.reclaim(UnixMs::new(NOW.get() + 9999), 1000).more {};
+        |keyspace: &mut Keyspace| while keyspace.remove_expired(UnixMs::new(NOW.get() + 9999), 1000).more {};
     let flushed = |keyspace: &mut Keyspace| {
         keyspace.apply(NOW, 0, &Record::FlushDb);
         assert_eq!(keyspace.len(0), 0);
@@ -227,7 +227,7 @@ fn what_is_left_of_many_pages_moves_together() {
     assert!(with_deadline > 100);
     let mut freed = 0;
     while keyspace.due(end) {
-        freed += keyspace.reclaim(end, 100).count as u64;
+        freed += keyspace.remove_expired(end, 100).count as u64;
     }
     assert_eq!(freed, with_deadline);
     keyspace.check();

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::keyspaces;
 use super::operations::{cases, span};
-use crate::keyspace::{Keyspace, Reclaimed};
+use crate::keyspace::{Keyspace, Removed};
 
 const START: u64 = 1_700_000_000_000;
 
@@ -56,7 +56,7 @@ proptest! {
                 let before = deadlines(&keyspace);
                 let mut freed = 0;
                 loop {
-                    let Reclaimed { count, more } = keyspace.reclaim(UnixMs::new(time), *budget);
+                    let Removed { count, more } = keyspace.remove_expired(UnixMs::new(time), *budget);
                     prop_assert!(count <= *budget);
                     freed += count;
                     if !more {
@@ -84,7 +84,7 @@ proptest! {
         let end = UnixMs::new(START + 20_000_000_000);
         let mut left = deadlines(&keyspace);
         while keyspace.due(end) {
-            if keyspace.reclaim(end, 1).count == 0 {
+            if keyspace.remove_expired(end, 1).count == 0 {
                 continue;
             }
             let now = deadlines(&keyspace);
@@ -108,9 +108,9 @@ fn coarse_slots_are_opened_ahead_of_time() {
         let now = UnixMs::new(START + tick * 500);
         keyspace.maintain(now, 100);
         if keyspace.due(now) {
-            let reclaimed = keyspace.reclaim(now, 100);
-            assert!(reclaimed.count > 0, "due, and nothing to free at {now}");
-            assert!(!reclaimed.more, "a backlog at {now}");
+            let removed = keyspace.remove_expired(now, 100);
+            assert!(removed.count > 0, "due, and nothing to free at {now}");
+            assert!(!removed.more, "a backlog at {now}");
         }
         if tick % 1000 == 0 {
             let ended = deadlines(&keyspace)
@@ -136,8 +136,8 @@ fn maintenance_without_reclaiming_frees_nothing() {
     (100..200).for_each(|n| put(&mut keyspace, START, n, START + n * 1000));
     keyspace.check();
     assert_eq!(
-        keyspace.reclaim(UnixMs::new(START + 100_255), 1000),
-        Reclaimed {
+        keyspace.remove_expired(UnixMs::new(START + 100_255), 1000),
+        Removed {
             count: 101,
             more: false
         }
@@ -156,22 +156,22 @@ fn late_comers_are_freed_at_once() {
     keyspace.check();
     assert!(!keyspace.due(UnixMs::new(START + 99)));
     assert_eq!(
-        keyspace.reclaim(UnixMs::new(START + 10_000), 1000),
-        Reclaimed {
+        keyspace.remove_expired(UnixMs::new(START + 10_000), 1000),
+        Removed {
             count: 100,
             more: false
         }
     );
     assert_eq!(
-        keyspace.reclaim(UnixMs::new(START + 20_000), 60),
-        Reclaimed {
+        keyspace.remove_expired(UnixMs::new(START + 20_000), 60),
+        Removed {
             count: 60,
             more: true
         }
     );
     assert_eq!(
-        keyspace.reclaim(UnixMs::new(START + 20_000), 60),
-        Reclaimed {
+        keyspace.remove_expired(UnixMs::new(START + 20_000), 60),
+        Removed {
             count: 40,
             more: false
         }

@@ -30,8 +30,8 @@ fn between() -> impl Strategy<Value = Between> {
 
 /// Reclaims everything up to a time, and takes out of the model what went. Nothing may go before its deadline, and
 /// nothing may stay that ended a quarter of a second ago.
-fn reclaim(keyspace: &mut Keyspace, model: &mut Model, up_to: u64, budget: usize) {
-    while keyspace.reclaim(UnixMs::new(up_to), budget).more {}
+fn remove_expired(keyspace: &mut Keyspace, model: &mut Model, up_to: u64, budget: usize) {
+    while keyspace.remove_expired(UnixMs::new(up_to), budget).more {}
     assert!(!keyspace.due(UnixMs::new(up_to)));
     let left = content(keyspace);
     model.content.retain(|key, (deadline, _)| {
@@ -72,7 +72,7 @@ proptest! {
                 match between {
                     Between::Nothing => {}
                     Between::Reclaim(lag, budget) => {
-                        reclaim(&mut keyspace, &mut model, logged.time.saturating_sub(*lag), *budget);
+                        remove_expired(&mut keyspace, &mut model, logged.time.saturating_sub(*lag), *budget);
                     }
                     Between::Maintain(budget) => _ = keyspace.maintain(UnixMs::new(logged.time), *budget),
                 }
@@ -91,7 +91,7 @@ proptest! {
                 for logged in log {
                     logged.apply(keyspace);
                     if reclaims {
-                        keyspace.reclaim(UnixMs::new(logged.time), 100);
+                        keyspace.remove_expired(UnixMs::new(logged.time), 100);
                         keyspace.maintain(UnixMs::new(logged.time), 100);
                     }
                 }

@@ -217,7 +217,7 @@ impl World {
         let before = self.log.len();
         let now = self.now();
         let tick = self.node.tick(now, &mut self.log);
-        (tick.reclaimed, self.written(before))
+        (tick.removed, self.written(before))
     }
 
     /// Everything appended reaches the disk.

@@ -140,7 +140,7 @@ impl<'a> Life<'a> {
         {
             let ended = self.databases.keys().copied().find(|db| {
                 let entry = self.keyspace.get(*db, key);
-                entry.is_some_and(|entry| entry.deadline().has_ended(deadline))
+                entry.is_some_and(|entry| entry.deadline().has_expired(deadline))
             });
             let Some(db) = ended else {
                 self.set_next_deadline();

@@ -39,7 +39,7 @@ pub(super) fn judge(state: &Keyspace, time: UnixMs, db: u8, record: &Record<'_>)
     };
     let live = state
         .get(db, key)
-        .filter(|entry| !entry.deadline().has_ended(time));
+        .filter(|entry| !entry.deadline().has_expired(time));
     match record.state {
         IdemState::Pending => begun(live, time, *deadline, record),
         IdemState::Completed => completed(live, *deadline, record),

@@ -3,9 +3,9 @@
 
 use super::Database;
 use crate::keyspace::arena::Handle;
-use crate::keyspace::entry::Moving;
-use crate::keyspace::garbage::Garbage;
+use crate::keyspace::entry::DefragStep;
 use crate::keyspace::hasher::KeyHasher;
+use crate::keyspace::lazy_free::LazyFree;
 use crate::keyspace::wheel::{SlotId, Step, Wheel};
 
 /// Why an entry that the wheel names is always found.
@@ -18,7 +18,7 @@ const SPARSE_BYTES_MIN: usize = 1 << 20;
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::keyspace) struct Work {
     /// Entries looked at, at most the budget.
-    pub(in crate::keyspace) touched: usize,
+    pub(in crate::keyspace) visited: usize,
     /// Entries freed.
     pub(in crate::keyspace) freed: usize,
     /// The budget ran out first.
@@ -30,29 +30,29 @@ impl Database {
         self.wheel.due(at)
     }
 
-    /// See [`crate::keyspace::Keyspace::reclaim`].
-    pub(in crate::keyspace) fn reclaim(
+    /// See [`crate::keyspace::Keyspace::remove_expired`].
+    pub(in crate::keyspace) fn remove_expired(
         &mut self,
         up_to: u64,
         budget: usize,
         hasher: &KeyHasher,
-        garbage: &mut Garbage,
+        lazy_free: &mut LazyFree,
     ) -> Work {
         let mut work = Work::default();
         if self.wheel.past_due(up_to) {
-            self.reclaim_past(up_to, budget, hasher, garbage, &mut work);
+            self.remove_expired_past(up_to, budget, hasher, lazy_free, &mut work);
         }
         let limit = Wheel::limit(up_to);
-        while work.touched < budget {
+        while work.visited < budget {
             match self.wheel.step(limit) {
                 Step::Done => break,
                 Step::Open(slot) => self.open(slot, budget, &mut work),
                 Step::Free(slot) => {
-                    while work.touched < budget
+                    while work.visited < budget
                         && let Some(handle) = self.wheel.last(slot)
                     {
-                        self.free(handle, hasher, garbage);
-                        work.touched += 1;
+                        self.free(handle, hasher, lazy_free);
+                        work.visited += 1;
                         work.freed += 1;
                     }
                 }
@@ -66,13 +66,13 @@ impl Database {
     /// beyond the position, not beyond `now`: while nothing can be reclaimed, nothing is prepared in vain either.
     pub(in crate::keyspace) fn maintain(&mut self, now: u64, budget: usize) -> Work {
         let mut work = Work::default();
-        while work.touched < budget {
+        while work.visited < budget {
             match self.wheel.step(Wheel::limit(now)) {
                 Step::Open(slot) => self.open(slot, budget, &mut work),
                 Step::Done | Step::Free(_) => break,
             }
         }
-        while work.touched < budget {
+        while work.visited < budget {
             let Some(slot) = self.wheel.ahead() else {
                 return work;
             };
@@ -86,15 +86,15 @@ impl Database {
     pub(in crate::keyspace) fn compact(&mut self, budget: usize, hasher: &KeyHasher) -> Work {
         let mut work = Work::default();
         while self.is_sparse() {
-            if work.touched >= budget {
+            if work.visited >= budget {
                 work.more = true;
                 break;
             }
-            work.touched += 1;
-            match self.entries.move_one() {
+            work.visited += 1;
+            match self.entries.defrag_step() {
                 None => break,
-                Some(Moving::Nothing) => {}
-                Some(Moving::Entry { from, to }) => self.has_moved(from, to, hasher),
+                Some(DefragStep::Nothing) => {}
+                Some(DefragStep::Entry { from, to }) => self.update_handle(from, to, hasher),
             }
         }
         work
@@ -106,33 +106,33 @@ impl Database {
     }
 
     /// Puts the new handle where the old one was.
-    fn has_moved(&mut self, from: Handle, to: Handle, hasher: &KeyHasher) {
+    fn update_handle(&mut self, from: Handle, to: Handle, hasher: &KeyHasher) {
         let entry = self.entries.get(to);
-        let (deadline, place) = (entry.deadline_ms(), entry.place());
+        let (deadline, location) = (entry.deadline_ms(), entry.location());
         let hash = hasher.hash(entry.key());
         let slot = self.table.find_mut(hash, |slot| slot.handle == from);
         slot.expect(INDEX_IS_EXACT).handle = to;
         if deadline != 0 {
-            self.wheel.replace(deadline, place, to);
+            self.wheel.replace(deadline, location, to);
         }
     }
 
     /// What was past when it came is looked at one by one: it is in no order, and rarely more than a handful.
-    fn reclaim_past(
+    fn remove_expired_past(
         &mut self,
         up_to: u64,
         budget: usize,
         hasher: &KeyHasher,
-        garbage: &mut Garbage,
+        lazy_free: &mut LazyFree,
         work: &mut Work,
     ) {
-        while work.touched < budget
+        while work.visited < budget
             && let Some(handle) = self.wheel.past_next()
         {
-            work.touched += 1;
+            work.visited += 1;
             let deadline = self.entries.get(handle).deadline_ms();
             if deadline <= up_to {
-                self.free(handle, hasher, garbage);
+                self.free(handle, hasher, lazy_free);
                 work.freed += 1;
             }
             if !self.wheel.past_seen((deadline > up_to).then_some(deadline)) {
@@ -141,25 +141,25 @@ impl Database {
         }
     }
 
-    fn free(&mut self, handle: Handle, hasher: &KeyHasher, garbage: &mut Garbage) {
+    fn free(&mut self, handle: Handle, hasher: &KeyHasher, lazy_free: &mut LazyFree) {
         let hash = hasher.hash(self.entries.get(handle).key());
         self.table
             .remove(hash, |slot| slot.handle == handle)
             .expect(INDEX_IS_EXACT);
-        garbage.discard(self.take_out(handle));
+        lazy_free.discard(self.release(handle));
     }
 
     /// Moves entries of an opened slot to finer ones.
     fn open(&mut self, slot: SlotId, budget: usize, work: &mut Work) {
-        while work.touched < budget
+        while work.visited < budget
             && let Some(handle) = self.wheel.last(slot)
         {
-            work.touched += 1;
+            work.visited += 1;
             let entry = self.entries.get(handle);
-            let (deadline, place) = (entry.deadline_ms(), entry.place());
+            let (deadline, location) = (entry.deadline_ms(), entry.location());
             // An entry that is alone in its wheel leaves it empty for a moment; the wheel goes on where it stood.
             let time = self.wheel.position_ms();
-            let moved = self.wheel.remove(deadline, place);
+            let moved = self.wheel.remove(deadline, location);
             debug_assert!(moved.is_none(), "the last one leaves no gap");
             self.link(handle, deadline, time);
         }

@@ -7,7 +7,7 @@ const OPEN_PAGES_SEEN: usize = 16;
 
 /// How far the evacuation of a page has come.
 #[derive(Debug)]
-pub(in crate::keyspace) struct Evacuation {
+pub(in crate::keyspace) struct Defrag {
     page: usize,
     next: usize,
     end: usize,
@@ -18,14 +18,14 @@ impl Arena {
     /// the free cells of its size elsewhere, or new pages of half its length. Looks at a few pages of each size, at others
     /// each time.
     fn sparsest(&mut self) -> Option<usize> {
-        self.look = self.look.wrapping_add(OPEN_PAGES_SEEN);
+        self.search_offset = self.search_offset.wrapping_add(OPEN_PAGES_SEEN);
         let mut best = None;
         for (number, class) in self.classes.iter().enumerate() {
             let Class {
                 open, cells, live, ..
             } = class;
             for step in 0..open.len().min(OPEN_PAGES_SEEN) {
-                let candidate = open[(self.look.wrapping_add(step)) % open.len()] as usize;
+                let candidate = open[(self.search_offset.wrapping_add(step)) % open.len()] as usize;
                 let page = &self.pages[candidate];
                 let page_live = usize::from(page.live);
                 let page_free = page.capacity() - page_live;
@@ -44,12 +44,12 @@ impl Arena {
 
     /// Chooses a page to be evacuated and gives none of its cells away any more: how many of its cells, from the first on,
     /// may be in use. When the last one has been freed the page goes back by itself.
-    pub(in crate::keyspace) fn begin_evacuation(&mut self) -> Option<Evacuation> {
+    pub(in crate::keyspace) fn begin_defrag(&mut self) -> Option<Defrag> {
         let number = self.sparsest()?;
         self.close(number);
         let page = &mut self.pages[number];
-        page.leaving = true;
-        Some(Evacuation {
+        page.draining = true;
+        Some(Defrag {
             page: number,
             next: 0,
             end: usize::from(page.fresh),
@@ -57,13 +57,13 @@ impl Arena {
     }
 
     /// The next cell of a page that is being evacuated, in use or not; none when there is nothing left to do.
-    pub(in crate::keyspace) fn next_to_move(&self, evacuation: &mut Evacuation) -> Option<Handle> {
+    pub(in crate::keyspace) fn next_to_move(&self, defrag: &mut Defrag) -> Option<Handle> {
         // The page may have gone, and its number to another one, because its entries were removed meanwhile.
-        if evacuation.next == evacuation.end || !self.pages[evacuation.page].leaving {
+        if defrag.next == defrag.end || !self.pages[defrag.page].draining {
             return None;
         }
-        evacuation.next += 1;
-        Some(Handle::new(evacuation.page, evacuation.next - 1))
+        defrag.next += 1;
+        Some(Handle::new(defrag.page, defrag.next - 1))
     }
 
     /// Gives an empty page that was kept for the next entry back; false when there is none.

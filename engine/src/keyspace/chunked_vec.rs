@@ -6,19 +6,19 @@
 use std::mem::size_of;
 
 use super::arena::Handle;
-use super::memory::held;
+use super::memory::allocated_size;
 
 const CHUNK: usize = 128;
 
 /// Handles in no order, each known by its index.
 #[derive(Debug, Default)]
-pub(super) struct Bag {
+pub(super) struct ChunkedVec {
     #[expect(clippy::vec_box, reason = "a doubling of the list must not copy the chunks")]
     chunks: Vec<Box<[u32; CHUNK]>>,
     len: usize,
 }
 
-impl Bag {
+impl ChunkedVec {
     pub(super) fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -78,7 +78,8 @@ impl Bag {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.chunks.len() * size_of::<[u32; CHUNK]>() + held(self.chunks.capacity() * size_of::<usize>())
+        self.chunks.len() * size_of::<[u32; CHUNK]>()
+            + allocated_size(self.chunks.capacity() * size_of::<usize>())
     }
 }
 
@@ -90,18 +91,18 @@ mod tests {
     fn every_index_stays_exact() {
         for len in [1_u32, 2, 127, 128, 129, 257, 1000] {
             for removed in [0, len / 2, len - 1] {
-                let mut bag = Bag::default();
+                let mut handles = ChunkedVec::default();
                 for n in 0..len {
-                    assert_eq!(bag.push(Handle::from_bits(n * 10)), n);
+                    assert_eq!(handles.push(Handle::from_bits(n * 10)), n);
                 }
-                let moved = bag.swap_remove(removed);
+                let moved = handles.swap_remove(removed);
                 assert_eq!(
                     moved,
                     (removed != len - 1).then_some((Handle::from_bits((len - 1) * 10), len - 1))
                 );
-                assert_eq!(bag.last().map_or(0, |(index, _)| index + 1), len - 1);
+                assert_eq!(handles.last().map_or(0, |(index, _)| index + 1), len - 1);
                 for n in (0..len - 1).filter(|n| *n != removed) {
-                    assert_eq!(bag.get(n), Handle::from_bits(n * 10));
+                    assert_eq!(handles.get(n), Handle::from_bits(n * 10));
                 }
             }
         }
@@ -109,11 +110,11 @@ mod tests {
 
     #[test]
     fn memory_comes_back() {
-        let mut bag = Bag::default();
-        (0..10_000).for_each(|n| _ = bag.push(Handle::from_bits(n)));
-        while let Some((index, _)) = bag.last() {
-            bag.swap_remove(index);
+        let mut handles = ChunkedVec::default();
+        (0..10_000).for_each(|n| _ = handles.push(Handle::from_bits(n)));
+        while let Some((index, _)) = handles.last() {
+            handles.swap_remove(index);
         }
-        assert_eq!(bag.memory_bytes(), 0);
+        assert_eq!(handles.memory_bytes(), 0);
     }
 }

@@ -5,31 +5,31 @@
 
 use hashbrown::hash_table;
 
-use super::database::{Database, Remains};
+use super::database::{Database, FlushedDatabase};
 use super::hash_value::{Field, HashValue};
 use super::table::Table;
 
 /// Pieces freed by each record that is applied.
 pub(super) const FREED_PER_RECORD: usize = 16;
 /// What a page, or a partition's table, counts for: giving 256 KiB back takes some microseconds.
-const PIECES_PER_PAGE: usize = 16;
+const COST_PER_PAGE: usize = 16;
 
 #[derive(Debug, Default)]
-pub(super) struct Garbage {
-    databases: Vec<Remains>,
-    fields: Pile,
+pub(super) struct LazyFree {
+    databases: Vec<FlushedDatabase>,
+    fields: FieldQueue,
     /// What the condemned took when it was condemned; back to 0 when all of it is freed.
     bytes: u64,
 }
 
 /// Fields of large hashes.
 #[derive(Debug, Default)]
-struct Pile {
+struct FieldQueue {
     tables: Vec<Table<Field>>,
     current: Option<hash_table::IntoIter<Field>>,
 }
 
-impl Pile {
+impl FieldQueue {
     fn is_empty(&self) -> bool {
         self.tables.is_empty() && self.current.is_none()
     }
@@ -50,7 +50,7 @@ impl Pile {
     }
 }
 
-impl Garbage {
+impl LazyFree {
     pub(super) fn is_empty(&self) -> bool {
         self.databases.is_empty() && self.fields.is_empty()
     }
@@ -61,9 +61,9 @@ impl Garbage {
     }
 
     /// A whole database.
-    pub(super) fn condemn_database(&mut self, database: Database) {
+    pub(super) fn push_database(&mut self, database: Database) {
         self.bytes += database.held_bytes();
-        self.databases.push(database.into_remains());
+        self.databases.push(database.into_flushed());
     }
 
     /// The hash of an entry that was freed: freed at once unless it is large.
@@ -83,8 +83,8 @@ impl Garbage {
             return;
         }
         while budget > 0 {
-            if let Some(remains) = self.databases.last_mut() {
-                if remains.free(&mut budget, &mut self.fields) {
+            if let Some(flushed) = self.databases.last_mut() {
+                if flushed.free(&mut budget, &mut self.fields) {
                     self.databases.pop();
                 }
             } else if self.fields.next().is_some() {
@@ -99,16 +99,16 @@ impl Garbage {
     }
 }
 
-impl Remains {
+impl FlushedDatabase {
     /// Frees within the budget; true when nothing is left. The fields of large hashes go to the pile.
-    fn free(&mut self, budget: &mut usize, fields: &mut Pile) -> bool {
+    fn free(&mut self, budget: &mut usize, fields: &mut FieldQueue) -> bool {
         while *budget > 0 {
             let pages = &mut 1;
             if let Some(value) = self.hashes.pop() {
                 fields.tables.extend(value.into_large());
                 *budget -= 1;
             } else if !self.arena.discard(pages) || self.table.pop_partition().is_some() {
-                *budget = budget.saturating_sub(PIECES_PER_PAGE);
+                *budget = budget.saturating_sub(COST_PER_PAGE);
             } else if self.wheel.discard(budget) {
                 return true;
             }
