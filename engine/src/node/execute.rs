@@ -19,8 +19,7 @@ use crate::overlay::Overlay;
 use crate::session::{Session, SessionChange};
 use crate::transaction::runs_at_once;
 
-pub(super) const NO_SPACE: &str = "MISCONF No space can be reserved in the log: nothing was written. Reads are answered, and writes \
-                        work again when there is space.";
+pub(super) const NO_SPACE: &str = "MISCONF Log disk is full; the command was not executed. Reads still work.";
 
 pub(super) const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
