@@ -342,7 +342,6 @@ impl Node {
             log_time: now,
             history: known.history,
             databases: vec![(0, 2)],
-            ..SnapshotTrailer::default()
         };
         self.finished = Some(writer.finish(&trailer).map_err(end_of)?);
         let _ = truth;

@@ -69,7 +69,6 @@ fn restore(storage: &SimStorage, origin: &Origin) -> Result<Opened<SimStorage>, 
         log_time: origin.log_time,
         history: origin.history.clone(),
         databases: vec![(0, 2)],
-        ..SnapshotTrailer::default()
     };
     let finished = writer.finish(&trailer).map_err(no_space)?;
     restoration.finish(&finished)

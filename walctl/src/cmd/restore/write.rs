@@ -88,7 +88,6 @@ fn fill(
         log_time: origin.log_time,
         history: origin.history.clone(),
         databases,
-        ..SnapshotTrailer::default()
     };
     writer.finish(&trailer)
 }
