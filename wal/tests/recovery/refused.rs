@@ -1,6 +1,6 @@
 //! Rows with which it does not: F, G, H, I, J.
 
-use crate::history::{Node, Policy, Read, judge_disk};
+use crate::node::{Node, Policy, Read, judge_disk};
 use idem_protocol::Lsn;
 use idem_protocol::snapshot::SNAPSHOT_HEADER_BYTES;
 use idem_protocol::wal::{FrameHeader, Record, SegmentHeader, segment_name};

@@ -3,14 +3,7 @@
 //!
 //! Method: a log that needs a copy, a control file and a segment, with so many bytes of free space.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "helpers of tests, outside of the test functions"
-)]
-
-mod history;
-
-use history::{Node, Policy, Read, Truth, begin, begin_key, entropy, judge_disk};
+use crate::node::{Node, Policy, Read, Truth, begin, begin_key, entropy, judge_disk};
 use idem_protocol::UnixMs;
 use idem_wal::recovery::{NullSink, OpenError, OpenParams, Row, Verdict, VerifyOptions, open, verify_log};
 use idem_wal::storage::sim::{SimDisk, SplitMix};
@@ -58,7 +51,7 @@ fn open_disk(disk: &SimDisk) -> Result<(), OpenError> {
     assert!(report.verdict.starts());
     let params = OpenParams {
         now: UnixMs::new(9_999),
-        segment_bytes: history::SEGMENT_BYTES,
+        segment_bytes: crate::node::SEGMENT_BYTES,
         entropy: entropy(5),
     };
     open(&disk.storage(), report, params).map(|_| ())
@@ -101,7 +94,7 @@ fn a_new_directory_without_space_names_the_bytes() {
     let disk = SimDisk::new();
     disk.set_space(Some(1000));
     assert!(
-        matches!(open_disk(&disk), Err(OpenError::NoSpace { bytes, .. }) if bytes == history::SEGMENT_BYTES)
+        matches!(open_disk(&disk), Err(OpenError::NoSpace { bytes, .. }) if bytes == crate::node::SEGMENT_BYTES)
     );
     assert!(disk.names(Dir::Wal).is_empty(), "{:?}", disk.names(Dir::Wal));
     disk.set_space(None);
@@ -175,7 +168,7 @@ fn the_copy_of_a_sparse_tail_is_sparse() {
         let report = verify_log(&storage, &options, &mut NullSink);
         let params = OpenParams {
             now: UnixMs::new(9_999),
-            segment_bytes: history::SEGMENT_BYTES,
+            segment_bytes: crate::node::SEGMENT_BYTES,
             entropy: entropy(5),
         };
         let row = report.row;

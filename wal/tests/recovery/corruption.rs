@@ -5,14 +5,7 @@
 //! unsynced pages of the last groups is lost; lengths in headers take the values that break readers. A sample of the
 //! damaged logs goes through three rounds of start, write less, crash.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "helpers of tests, outside of the test functions"
-)]
-
-mod history;
-
-use history::{Node, Policy, Read, Truth, begin, begin_key, complete, highest_promise, judge_disk};
+use crate::node::{Node, Policy, Read, Truth, begin, begin_key, complete, highest_promise, judge_disk};
 
 use idem_protocol::wal::{FrameHeader, SegmentHeader};
 use idem_wal::recovery::Row;
@@ -360,7 +353,7 @@ fn every_subset_of_the_unsynced_pages() {
 #[test]
 fn sizes_around_a_segment() {
     // Records of the segment's capacity −1, =, +1 and three times it, and an end that is a segment's beginning.
-    let capacity = usize::try_from(history::SEGMENT_BYTES).unwrap() - 4096;
+    let capacity = usize::try_from(crate::node::SEGMENT_BYTES).unwrap() - 4096;
     for size in [
         capacity - 65,
         capacity - 64,

@@ -1,6 +1,6 @@
 //! What stands beside a verdict: snapshots, header copies, leftovers, copies of what was cut.
 
-use crate::history::{Node, Policy, Read, Truth, begin, begin_key, judge_disk};
+use crate::node::{Node, Policy, Read, Truth, begin, begin_key, judge_disk};
 use idem_protocol::Epoch;
 use idem_protocol::control::Control;
 use idem_wal::recovery::{FindingKind, Row};

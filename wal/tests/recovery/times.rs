@@ -1,6 +1,6 @@
 //! The time that a verdict names is that of the place it names, whatever is damaged and whatever vouches for more.
 
-use crate::history::{Node, Policy, Truth, begin, begin_key};
+use crate::node::{Node, Policy, Truth, begin, begin_key};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::{LogReader, LogStep, frame_records};
 use idem_wal::recovery::{LogReport, NullSink, VerifyOptions, verify_log};

@@ -3,8 +3,6 @@
 //!
 //! [`Truth`] is kept apart from it and never looks at the disk: what was written where, and what was promised to whom.
 
-#![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
-
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -25,13 +23,13 @@ use idem_wal::storage::sim::{SimDisk, SimStorage, SplitMix, is_crash};
 use idem_wal::writer::LogWriter;
 
 /// Segments of so many bytes, header included: a handful of groups.
-pub const SEGMENT_BYTES: u64 = 4096 + 2048;
+pub(crate) const SEGMENT_BYTES: u64 = 4096 + 2048;
 
 /// Everything that a start read.
 #[derive(Clone, Debug, Default)]
-pub struct Read {
-    pub records: BTreeMap<Lsn, Vec<u8>>,
-    pub items: u64,
+pub(crate) struct Read {
+    pub(crate) records: BTreeMap<Lsn, Vec<u8>>,
+    pub(crate) items: u64,
 }
 
 impl Sink for Read {
@@ -50,25 +48,25 @@ impl Sink for Read {
 
 /// What was written and promised, as somebody outside of the machine knows it.
 #[derive(Clone, Debug, Default)]
-pub struct Truth {
+pub(crate) struct Truth {
     /// The record last written at each lsn.
-    pub records: BTreeMap<Lsn, Vec<u8>>,
+    pub(crate) records: BTreeMap<Lsn, Vec<u8>>,
     /// What a kill must not take: replies were given for it.
-    pub kill: Lsn,
+    pub(crate) kill: Lsn,
     /// What a power loss must not take.
-    pub power: Lsn,
+    pub(crate) power: Lsn,
 }
 
 impl Truth {
     /// A start went on at `end`: what was beyond it is no longer part of the history.
-    pub fn cut(&mut self, end: Lsn) {
+    pub(crate) fn cut(&mut self, end: Lsn) {
         self.records.split_off(&end);
     }
 }
 
 /// When replies are given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Policy {
+pub(crate) enum Policy {
     Always,
     Everysec,
     No,
@@ -76,7 +74,7 @@ pub enum Policy {
 
 /// Why a step did not happen.
 #[derive(Debug)]
-pub enum End {
+pub(crate) enum End {
     /// The machine stopped.
     Crash,
     /// A sync failed: the process ended.
@@ -96,22 +94,22 @@ fn end_of(error: WriteError) -> End {
     }
 }
 
-pub struct Node {
-    pub writer: LogWriter<SimStorage>,
-    pub batch: Batch,
-    pub control: ControlFile<SimStorage>,
-    pub keeper: Housekeeper<SimStorage>,
-    pub policy: Policy,
-    pub report: LogReport,
-    pub read: Read,
-    pub time: u64,
+pub(crate) struct Node {
+    pub(crate) writer: LogWriter<SimStorage>,
+    pub(crate) batch: Batch,
+    pub(crate) control: ControlFile<SimStorage>,
+    pub(crate) keeper: Housekeeper<SimStorage>,
+    pub(crate) policy: Policy,
+    pub(crate) report: LogReport,
+    pub(crate) read: Read,
+    pub(crate) time: u64,
     storage: SimStorage,
     snapshot: Option<(Lsn, SnapshotWriter<SimStorage>)>,
     finished: Option<idem_wal::snapshot::FinishedSnapshot>,
 }
 
 /// Different bytes at every call, the same for one seed.
-pub fn entropy(seed: u64) -> Box<dyn FnMut() -> [u8; 16] + Send> {
+pub(crate) fn entropy(seed: u64) -> Box<dyn FnMut() -> [u8; 16] + Send> {
     let mut chance = SplitMix(seed);
     Box::new(move || {
         let mut bytes = [0; 16];
@@ -121,7 +119,7 @@ pub fn entropy(seed: u64) -> Box<dyn FnMut() -> [u8; 16] + Send> {
     })
 }
 
-pub fn judge_disk(disk: &SimDisk, read: &mut Read) -> LogReport {
+pub(crate) fn judge_disk(disk: &SimDisk, read: &mut Read) -> LogReport {
     let options = VerifyOptions {
         retain_tail: true,
         all_snapshots: true,
@@ -131,7 +129,7 @@ pub fn judge_disk(disk: &SimDisk, read: &mut Read) -> LogReport {
 }
 
 impl Node {
-    pub fn start(disk: &SimDisk, policy: Policy, seed: u64) -> Result<Node, End> {
+    pub(crate) fn start(disk: &SimDisk, policy: Policy, seed: u64) -> Result<Node, End> {
         let storage = disk.storage();
         let mut read = Read::default();
         let options = VerifyOptions {
@@ -186,7 +184,7 @@ impl Node {
     }
 
     /// The records of the epoch's start, for a truth that begins here.
-    pub fn note_start(&self, truth: &mut Truth, disk: &SimDisk) {
+    pub(crate) fn note_start(&self, truth: &mut Truth, disk: &SimDisk) {
         let mut read = Read::default();
         judge_disk(disk, &mut read);
         truth.cut(self.report.end_lsn);
@@ -225,7 +223,7 @@ impl Node {
     }
 
     /// One group of these records; replies are given as the policy says.
-    pub fn group(&mut self, truth: &mut Truth, records: &[Record<'_>]) -> Result<(), End> {
+    pub(crate) fn group(&mut self, truth: &mut Truth, records: &[Record<'_>]) -> Result<(), End> {
         let bytes = records.iter().map(Record::encoded_len).sum();
         self.make_room(bytes)?;
         for record in records {
@@ -248,21 +246,21 @@ impl Node {
         self.writer.write(group).map_err(end_of)
     }
 
-    pub fn sync(&mut self, truth: &mut Truth) -> Result<(), End> {
+    pub(crate) fn sync(&mut self, truth: &mut Truth) -> Result<(), End> {
         let synced = self.writer.sync().map_err(|fatal| end_of(fatal.into()))?;
         truth.power = truth.power.max(synced);
         Ok(())
     }
 
     /// One ordinary spare ahead of use, when one is wanted.
-    pub fn spare(&mut self) -> Result<(), End> {
+    pub(crate) fn spare(&mut self) -> Result<(), End> {
         self.batch
             .wants_spare()
             .map_or(Ok(()), |bytes| self.fetch_spare(bytes))
     }
 
     /// A seal after the last record, as the policy has it.
-    pub fn seal(&mut self, truth: &mut Truth) -> Result<(), End> {
+    pub(crate) fn seal(&mut self, truth: &mut Truth) -> Result<(), End> {
         match self.policy {
             Policy::No => return Ok(()),
             Policy::Everysec => self.sync(truth)?,
@@ -275,14 +273,14 @@ impl Node {
         Ok(())
     }
 
-    pub fn shut_down(&mut self, truth: &mut Truth) -> Result<(), End> {
+    pub(crate) fn shut_down(&mut self, truth: &mut Truth) -> Result<(), End> {
         self.writer.shut_down().map_err(end_of)?;
         truth.power = truth.power.max(self.writer.synced());
         Ok(())
     }
 
     /// One step of a snapshot: begun, written, published.
-    pub fn snapshot_step(&mut self, truth: &mut Truth) -> Result<(), End> {
+    pub(crate) fn snapshot_step(&mut self, truth: &mut Truth) -> Result<(), End> {
         if let Some(finished) = self.finished.take() {
             if self.writer.synced() < finished.end {
                 self.finished = Some(finished);
@@ -350,13 +348,13 @@ impl Node {
 }
 
 /// A pending IDEM record under `key`, `filler` bytes of key beyond the number.
-pub fn begin_key(number: u64, filler: usize) -> Vec<u8> {
+pub(crate) fn begin_key(number: u64, filler: usize) -> Vec<u8> {
     let mut key = format!("key-{number}-").into_bytes();
     key.resize(key.len() + filler, b'x');
     key
 }
 
-pub fn begin(key: &[u8]) -> Record<'_> {
+pub(crate) fn begin(key: &[u8]) -> Record<'_> {
     Record::IdempotencyPut {
         key,
         deadline: Deadline::at(99_000),
@@ -370,7 +368,7 @@ pub fn begin(key: &[u8]) -> Record<'_> {
 }
 
 /// The same transition, completed.
-pub fn complete<'a>(key: &'a [u8], result: &'a [u8]) -> Record<'a> {
+pub(crate) fn complete<'a>(key: &'a [u8], result: &'a [u8]) -> Record<'a> {
     Record::IdempotencyPut {
         key,
         deadline: Deadline::at(99_000),
@@ -385,7 +383,7 @@ pub fn complete<'a>(key: &'a [u8], result: &'a [u8]) -> Record<'a> {
 
 /// The highest position that anything intact on the disk promises, found by looking at every byte: slow, and apart from
 /// the code that it checks.
-pub fn highest_promise(disk: &SimDisk) -> Lsn {
+pub(crate) fn highest_promise(disk: &SimDisk) -> Lsn {
     let mut highest = Lsn::ZERO;
     for name in disk
         .names(Dir::Wal)

@@ -3,11 +3,6 @@
 //!
 //! Method: a log on the real disk, each of the names, each kind of thing under it, one start.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "helpers of tests, outside of the test functions"
-)]
-
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;

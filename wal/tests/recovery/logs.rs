@@ -1,6 +1,6 @@
 //! Small real logs, ways to look into them and to damage them, and the one check.
 
-use crate::history::{Node, Policy, Read, Truth, begin, begin_key, judge_disk};
+use crate::node::{Node, Policy, Read, Truth, begin, begin_key, judge_disk};
 use idem_protocol::Lsn;
 use idem_protocol::UnixMs;
 use idem_protocol::control::Control;

@@ -1,6 +1,6 @@
 //! Rows with which a server starts: A, B, C, D, E, a newest segment that was never born, and a new directory.
 
-use crate::history::{Node, Policy, Truth, begin, begin_key};
+use crate::node::{Node, Policy, Truth, begin, begin_key};
 use idem_protocol::wal::{FrameHeader, Salt, segment_name};
 use idem_wal::recovery::Row;
 use idem_wal::storage::Dir;
