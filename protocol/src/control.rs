@@ -1,60 +1,203 @@
-//! The control file: what a node must know before it reads its log.
+//! The control file: the state that a node needs before it reads its log.
 //!
-//! `"IDEMCTL1"; format u32; body length u32; node id 16; cluster id 16; role u8 (0 primary, 1 follower); primary's
-//! address string; promised epoch u64, node id 16; history, N, members as in a snapshot's trailer; newest snapshot's
-//! start lsn, newest segment's first lsn, clean mark: u64 each, 2^64 − 1 = none; pending change u8 (0 none) and string;
-//! CRC-32 of all bytes before it.`
+//! The file holds two copies of the state, at offsets 0 and 65536. The server updates them in place, one after the other.
+//! The valid copy with the highest sequence number counts. Where the file and the log differ, the log wins.
 //!
-//! It is replaced as a whole: temporary file, sync, rename, sync of the directory. Where it and the log differ, the log
-//! wins; without it, a log is not judged.
+//! | size | field of one copy |
+//! |---|---|
+//! | 8 | magic `IDEMCTL2` |
+//! | 4 | format version |
+//! | 4 | body length: the bytes between this field and the CRC |
+//! | 8 | sequence number |
+//! | 16, 16 | node id, cluster id |
+//! | 1 | role: 0 primary, 1 replica, 2 cluster node |
+//! | string | address of the primary |
+//! | 8, 8 | newest known epoch and its nonce |
+//! | 8 | clock offset, signed milliseconds |
+//! | … | epoch history, as in a snapshot trailer |
+//! | 8, 8, 8 | start lsn of the newest snapshot, first lsn of the newest segment, clean mark; 2^64 − 1 = none |
+//! | 1, string | pending change (0 = none) and its details |
+//! | 4 | CRC-32 of all preceding bytes of the copy |
 
 use crate::cursor::{Cursor, put_string, u32_at};
 use crate::snapshot::{put_history, read_history};
 use crate::wal::{BodyError, FORMAT_VERSION, HeaderError};
-use crate::{ClusterId, HistoryEntry, Lsn, NodeId};
+use crate::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
 
-/// The first eight bytes.
-pub const MAGIC: [u8; 8] = *b"IDEMCTL1";
+/// The first eight bytes of each copy.
+pub const MAGIC: [u8; 8] = *b"IDEMCTL2";
+/// The space reserved for one copy, and the offset of the second copy.
+pub const SLOT_BYTES: usize = 64 << 10;
 /// Bytes before the body: magic, format, length.
 const PREFIX_BYTES: usize = 16;
 
-/// What a node is.
+/// The replication role of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// Takes writes.
+    /// Accepts writes.
     #[default]
     Primary,
-    /// Copies a primary.
-    Follower,
+    /// Replicates the log of a primary.
+    Replica,
+    /// Belongs to a cluster that elects its primary.
+    ClusterNode,
 }
 
-/// The contents of the file.
+/// The state that the control file stores.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Control {
-    /// This directory.
+    /// Identifies this data directory.
     pub node: NodeId,
-    /// The history that it belongs to.
+    /// Identifies the log; a primary and its replicas share it.
     pub cluster: ClusterId,
-    /// What the node is.
+    /// The replication role.
     pub role: Role,
-    /// Whom it copies; empty for a primary.
+    /// `HOST:PORT` of the primary; empty on a primary.
     pub primary_address: String,
-    /// The highest epoch that this node has promised, and to whom.
-    pub promised_epoch: u64,
-    /// The node that the promise was made to.
-    pub promised_node: NodeId,
-    /// The epochs whose EpochStart is on disk here.
+    /// The newest epoch that this node knows of.
+    pub newest_epoch: Epoch,
+    /// How far the cluster's time was ahead of this machine's clock at the last promotion.
+    pub clock_offset_ms: i64,
+    /// The epochs whose EpochStart is durable on this node, oldest first.
     pub history: Vec<HistoryEntry>,
-    /// Where the newest published snapshot starts.
+    /// Start lsn of the newest published snapshot.
     pub newest_snapshot: Option<Lsn>,
-    /// Where the newest segment begins; written when its name is on disk, before its first frame.
+    /// First lsn of the newest segment. Written after its directory entry is synced and before its first frame.
     pub newest_segment: Option<Lsn>,
-    /// The log's end at a clean shutdown; cleared before the next frame.
+    /// The clean mark: the end lsn at a clean shutdown. Cleared before the next frame.
     pub clean_end: Option<Lsn>,
-    /// What takes more than one step and was begun; 0 for nothing.
+    /// The kind of multi-step change that is in progress, or 0.
     pub pending_change: u8,
-    /// Its details.
+    /// Details of the pending change.
     pub pending_detail: String,
+}
+
+/// One of the two copies in the file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ControlCopy {
+    /// Increases with every update.
+    pub sequence: u64,
+    /// The state after that update.
+    pub control: Control,
+}
+
+impl Control {
+    /// Encodes a whole new file: two copies with sequence number 1, each padded with zeros to [`SLOT_BYTES`].
+    ///
+    /// # Panics
+    /// If a copy exceeds [`SLOT_BYTES`]. A slot has room for about 1600 history entries.
+    pub fn encode(&self) -> Vec<u8> {
+        let control = self.clone();
+        let mut slot = ControlCopy { sequence: 1, control }.encode();
+        assert!(slot.len() <= SLOT_BYTES, "the caller bounds the history");
+        slot.resize(SLOT_BYTES, 0);
+        slot.repeat(2)
+    }
+
+    /// Decodes a whole file. See [`Control::from_copies`] for the errors.
+    pub fn decode(file: &[u8]) -> Result<Self, HeaderError> {
+        let slots = file.chunks(SLOT_BYTES).take(2);
+        Self::from_copies(slots.map(ControlCopy::decode))
+    }
+
+    /// Selects the valid copy with the highest sequence number.
+    ///
+    /// # Errors
+    /// `NewerFormat` if any copy has a newer format, because the other copy may be stale. `Damaged` if no copy is valid.
+    pub fn from_copies(
+        copies: impl IntoIterator<Item = Result<ControlCopy, HeaderError>>,
+    ) -> Result<Self, HeaderError> {
+        let intact = copies
+            .into_iter()
+            .filter(|copy| *copy != Err(HeaderError::Damaged));
+        let valid: Vec<ControlCopy> = intact.collect::<Result<_, _>>()?;
+        let newest = valid.into_iter().max_by_key(|copy| copy.sequence);
+        newest.map(|copy| copy.control).ok_or(HeaderError::Damaged)
+    }
+}
+
+impl ControlCopy {
+    /// Encodes the copy without padding.
+    pub fn encode(&self) -> Vec<u8> {
+        let control = &self.control;
+        let mut body = self.sequence.to_le_bytes().to_vec();
+        body.extend_from_slice(&control.node.0);
+        body.extend_from_slice(&control.cluster.0);
+        body.push(match control.role {
+            Role::Primary => 0,
+            Role::Replica => 1,
+            Role::ClusterNode => 2,
+        });
+        put_string(&mut body, control.primary_address.as_bytes());
+        body.extend_from_slice(&control.newest_epoch.number.to_le_bytes());
+        body.extend_from_slice(&control.newest_epoch.nonce.to_le_bytes());
+        body.extend_from_slice(&control.clock_offset_ms.to_le_bytes());
+        put_history(&mut body, &control.history);
+        put_lsn(&mut body, control.newest_snapshot);
+        put_lsn(&mut body, control.newest_segment);
+        put_lsn(&mut body, control.clean_end);
+        body.push(control.pending_change);
+        put_string(&mut body, control.pending_detail.as_bytes());
+
+        let mut out = MAGIC.to_vec();
+        out.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
+        put_string(&mut out, &body);
+        let crc = crc32fast::hash(&out);
+        out.extend_from_slice(&crc.to_le_bytes());
+        out
+    }
+
+    /// Decodes the copy at the start of `slot`. Bytes after its CRC are ignored.
+    pub fn decode(slot: &[u8]) -> Result<Self, HeaderError> {
+        if slot.len() < PREFIX_BYTES + 4 || slot[..8] != MAGIC {
+            return Err(HeaderError::Damaged);
+        }
+        let body_bytes = usize::try_from(u32_at(slot, 12)).unwrap_or(usize::MAX);
+        if body_bytes == 0 || body_bytes > slot.len() - PREFIX_BYTES - 4 {
+            return Err(HeaderError::Damaged);
+        }
+        let (checked, rest) = slot.split_at(PREFIX_BYTES + body_bytes);
+        if u32_at(rest, 0) != crc32fast::hash(checked) {
+            return Err(HeaderError::Damaged);
+        }
+        match u32_at(slot, 8) {
+            FORMAT_VERSION => Self::decode_body(&checked[PREFIX_BYTES..]).map_err(|_| HeaderError::Damaged),
+            0 => Err(HeaderError::Damaged),
+            newer => Err(HeaderError::NewerFormat(newer)),
+        }
+    }
+
+    fn decode_body(body: &[u8]) -> Result<Self, BodyError> {
+        let mut cursor = Cursor::new(body);
+        let sequence = cursor.u64()?;
+        let control = Control {
+            node: cursor.node()?,
+            cluster: ClusterId(cursor.array()?),
+            role: match cursor.u8()? {
+                0 => Role::Primary,
+                1 => Role::Replica,
+                2 => Role::ClusterNode,
+                other => return Err(BodyError::Reason(other)),
+            },
+            primary_address: read_text(&mut cursor)?,
+            newest_epoch: Epoch {
+                number: cursor.u64()?,
+                nonce: cursor.u64()?,
+            },
+            clock_offset_ms: i64::from_le_bytes(cursor.array()?),
+            history: read_history(&mut cursor)?,
+            newest_snapshot: read_lsn(&mut cursor)?,
+            newest_segment: read_lsn(&mut cursor)?,
+            clean_end: read_lsn(&mut cursor)?,
+            pending_change: cursor.u8()?,
+            pending_detail: read_text(&mut cursor)?,
+        };
+        if cursor.is_at_end() {
+            Ok(ControlCopy { sequence, control })
+        } else {
+            Err(BodyError::TrailingBytes)
+        }
+    }
 }
 
 fn put_lsn(out: &mut Vec<u8>, lsn: Option<Lsn>) {
@@ -69,83 +212,4 @@ fn read_lsn(cursor: &mut Cursor<'_>) -> Result<Option<Lsn>, BodyError> {
 fn read_text(cursor: &mut Cursor<'_>) -> Result<String, BodyError> {
     let text = std::str::from_utf8(cursor.string()?).map_err(|_| BodyError::AddressNotUtf8)?;
     Ok(text.to_owned())
-}
-
-impl Control {
-    /// The bytes of the whole file.
-    pub fn encode(&self) -> Vec<u8> {
-        let mut body = Vec::new();
-        body.extend_from_slice(&self.node.0);
-        body.extend_from_slice(&self.cluster.0);
-        body.push(match self.role {
-            Role::Primary => 0,
-            Role::Follower => 1,
-        });
-        put_string(&mut body, self.primary_address.as_bytes());
-        body.extend_from_slice(&self.promised_epoch.to_le_bytes());
-        body.extend_from_slice(&self.promised_node.0);
-        put_history(&mut body, &self.history);
-        put_lsn(&mut body, self.newest_snapshot);
-        put_lsn(&mut body, self.newest_segment);
-        put_lsn(&mut body, self.clean_end);
-        body.push(self.pending_change);
-        put_string(&mut body, self.pending_detail.as_bytes());
-
-        let length = u32::try_from(body.len()).expect("history and members are bounded far below 4 GiB");
-        let mut out = Vec::with_capacity(PREFIX_BYTES + body.len() + 4);
-        out.extend_from_slice(&MAGIC);
-        out.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
-        out.extend_from_slice(&length.to_le_bytes());
-        out.extend_from_slice(&body);
-        let crc = crc32fast::hash(&out);
-        out.extend_from_slice(&crc.to_le_bytes());
-        out
-    }
-
-    /// Reads a whole file. A body length of 0, or any byte too many or too few, is damage.
-    pub fn decode(bytes: &[u8]) -> Result<Self, HeaderError> {
-        if bytes.len() < PREFIX_BYTES + 4 || bytes[..8] != MAGIC {
-            return Err(HeaderError::Damaged);
-        }
-        let (format, length) = (u32_at(bytes, 8), u32_at(bytes, 12));
-        let fits = usize::try_from(length)
-            .is_ok_and(|length| length > 0 && length == bytes.len() - PREFIX_BYTES - 4);
-        let (checked, crc) = bytes.split_at(bytes.len() - 4);
-        if !fits || u32_at(crc, 0) != crc32fast::hash(checked) {
-            return Err(HeaderError::Damaged);
-        }
-        match format {
-            FORMAT_VERSION => {}
-            0 => return Err(HeaderError::Damaged),
-            newer => return Err(HeaderError::NewerFormat(newer)),
-        }
-        Self::decode_body(&checked[PREFIX_BYTES..]).map_err(|_| HeaderError::Damaged)
-    }
-
-    fn decode_body(body: &[u8]) -> Result<Self, BodyError> {
-        let mut cursor = Cursor::new(body);
-        let control = Control {
-            node: cursor.node()?,
-            cluster: ClusterId(cursor.array()?),
-            role: match cursor.u8()? {
-                0 => Role::Primary,
-                1 => Role::Follower,
-                other => return Err(BodyError::Reason(other)),
-            },
-            primary_address: read_text(&mut cursor)?,
-            promised_epoch: cursor.u64()?,
-            promised_node: cursor.node()?,
-            history: read_history(&mut cursor)?,
-            newest_snapshot: read_lsn(&mut cursor)?,
-            newest_segment: read_lsn(&mut cursor)?,
-            clean_end: read_lsn(&mut cursor)?,
-            pending_change: cursor.u8()?,
-            pending_detail: read_text(&mut cursor)?,
-        };
-        if cursor.is_at_end() {
-            Ok(control)
-        } else {
-            Err(BodyError::TrailingBytes)
-        }
-    }
 }

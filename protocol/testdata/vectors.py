@@ -268,10 +268,12 @@ def snapshots():
     return [("full", full), ("empty", empty)]
 
 
-def control(role, address, promised, entries, snapshot_at, segment_at, clean, pending, detail):
-    body = raw(NODE_A, "node id") + raw(CLUSTER, "cluster id")
-    body += u8(role, "role: " + ("follower" if role else "primary")) + string(address, "primary's address")
-    body += u64(promised[0], "promised epoch") + raw(promised[1], "promised to node id")
+def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, detail):
+    """One of the two copies in a control file, without its padding."""
+    body = u64(sequence, "sequence number") + raw(NODE_A, "node id") + raw(CLUSTER, "cluster id")
+    body += u8(role, "role: " + ["primary", "replica", "cluster node"][role]) + string(address, "primary's address")
+    body += u64(newest[0], "newest known epoch") + u64(newest[1], "its nonce")
+    body += u64(clock_offset % 2**64, f"clock offset: {clock_offset} ms")
     body += history(entries)
     for value, what in [
         (snapshot_at, "newest snapshot's start lsn"),
@@ -280,16 +282,18 @@ def control(role, address, promised, entries, snapshot_at, segment_at, clean, pe
     ]:
         body += u64(value, what + (" (none)" if value == NONE else ""))
     body += u8(pending, "pending change") + string(detail, "pending change's details")
-    rows = raw(b"IDEMCTL1", "magic") + u32(1, "format 1") + u32(len(join(body)), "body length") + body
+    rows = raw(b"IDEMCTL2", "magic") + u32(1, "format 1") + u32(len(join(body)), "body length") + body
     return rows + u32(crc(join(rows)), "CRC-32 of all bytes before it")
 
 
 def controls():
-    nobody = bytes(16)
-    new = control(0, b"", (0, nobody), [], NONE, 0, NONE, 0, b"")
-    promised = (8, NODE_B)
-    full = control(1, b"10.0.0.1:6379", promised, HISTORY, 5000, 4096, 7000, 2, "zurück".encode())
-    return [("new-primary", new), ("follower", full)]
+    new = (b"", (0, 0), 0, [], NONE, 0, NONE, 0, b"")
+    full = (b"10.0.0.1:6379", (8, 0x1122), -1500, HISTORY, 5000, 4096, 7000, 2, "zurück".encode())
+    return [
+        ("new-primary", control(1, 0, *new)),
+        ("replica", control(42, 1, *full)),
+        ("cluster-node", control(2, 2, *new)),
+    ]
 
 
 # --- link ---------------------------------------------------------------------------------------

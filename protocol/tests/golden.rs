@@ -3,7 +3,7 @@
 
 mod support;
 
-use idem_protocol::control::Control;
+use idem_protocol::control::ControlCopy;
 use idem_protocol::idem::{HEADER_BYTES, IdemRecord};
 use idem_protocol::limit::{LimitRecord, ONCE_MARKER};
 use idem_protocol::repl;
@@ -218,8 +218,8 @@ fn snapshot_files() {
 
 #[test]
 fn control_files() {
-    check("control", values::controls(), Control::encode, |bytes| {
-        Control::decode(bytes).ok()
+    check("control", values::controls(), ControlCopy::encode, |bytes| {
+        ControlCopy::decode(bytes).ok()
     });
 }
 

@@ -198,7 +198,7 @@ fn a_newer_format_is_named_and_a_zero_one_is_damage() {
     for (file, name) in [
         ("segment-header", "successor"),
         ("snapshot", "full"),
-        ("control", "follower"),
+        ("control", "replica"),
     ] {
         let format = FORMATS.iter().find(|format| format.file == file).unwrap();
         let read = |bytes: &[u8]| match file {

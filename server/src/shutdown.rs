@@ -25,7 +25,7 @@ const GRACE: Duration = Duration::from_secs(5);
 /// The time that dropped connections get to close.
 const DROP_WITHIN: Duration = Duration::from_secs(1);
 
-/// The timeout for closing the log. The wal thread has its own ten-second timeout for failing writes.
+/// The timeout for closing the log. The wal thread retries a write on a full disk without limit.
 const CLOSE_WITHIN: Duration = Duration::from_secs(30);
 
 /// SIGTERM and SIGINT.

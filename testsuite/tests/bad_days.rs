@@ -97,7 +97,11 @@ fn a_missing_control_file_is_refused() {
 #[test]
 fn a_damaged_control_file_is_refused() {
     refused(
-        |dir| files::flip(&dir.join("control"), 30),
+        |dir| {
+            for copy in [0, 65536] {
+                files::flip(&dir.join("control"), copy + 30);
+            }
+        },
         "G",
         5,
         &["HOLE", "control"],
@@ -215,7 +219,6 @@ fn leftovers_of_every_temporary_name_are_removed() {
                 ("snap/00000000000000000000.tmp", &snapshot),
                 ("snap/99999999999999999999.tmp", &snapshot),
                 ("control.tmp", &control),
-                ("control.spare", &control),
             ] {
                 let path = dir.join(name);
                 // A running server has spares of its own.

@@ -318,6 +318,15 @@ impl Batch {
         self.spares.push(spare);
     }
 
+    /// A spare number above those of all ready spares. After a start, housekeeping numbers its spares from here.
+    pub fn next_spare_number(&self) -> u32 {
+        self.spares
+            .iter()
+            .map(|spare| spare.number + 1)
+            .max()
+            .unwrap_or(0)
+    }
+
     /// Spares that are ready.
     pub fn spares(&self) -> usize {
         self.spares.len()

@@ -1,250 +1,156 @@
-//! The control file, held in memory and replaced on disk as a whole.
+//! The control file of an open log: cached in memory and updated in place.
 //!
-//! One [`ControlFile`] per open log, shared by everything that changes it: the writer (newest segment, clean mark), the
-//! publication of snapshots, later replication (promises, role, history). A change is visible in memory only once it is
-//! durable, so that nobody acts on a promise that a power loss takes back.
+//! The writer (newest segment, clean mark) and the housekeeping thread (newest snapshot) share one [`ControlFile`]. An
+//! update becomes visible in memory only after it is durable.
 //!
-//! Space first, here too: a rotation on a full disk must be able to name its segment, and a shutdown to leave its mark. So
-//! after each change a file of zeros is left behind ([`CONTROL_SPARE`]), and the next change is written into it.
-//!
-//! Deliberately absent: what the fields mean, and reading a file that may be damaged (recovery judges that).
+//! The file holds two copies of the state in preallocated slots, so an update needs no free disk space. An update writes
+//! and syncs the damaged or older copy first, then the other one. A crash can therefore tear only one copy.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use idem_protocol::control::Control;
+use idem_protocol::control::{Control, ControlCopy, SLOT_BYTES};
+use idem_protocol::wal::HeaderError;
 
-use crate::error::{FatalError, WriteError};
-use crate::storage::durable::{sync_directory, sync_file_and_length, widen, write_all_at, zero_fill};
+use crate::error::WriteError;
+use crate::storage::durable::{read_exact_or_end, replace_file, sync_file, widen, write_all_at};
 use crate::storage::{Dir, Storage, StorageFile};
 
-/// The file's name, in the data directory.
+/// The name of the file in the data directory.
 pub const CONTROL_NAME: &str = "control";
-/// What it is written as before it gets its name; removed at a start.
+/// The name of the file while it is being created. A start removes it.
 pub const CONTROL_TEMPORARY: &str = "control.tmp";
-/// The space that the next change is written into; its contents mean nothing, and it may be missing.
-pub const CONTROL_SPARE: &str = "control.spare";
+/// The length of the file: two slots.
+pub const CONTROL_BYTES_MAX: u64 = 2 * SLOT_BYTES as u64;
 
-/// A control file is some hundred bytes; one of more than so many is damaged, whatever it holds, and is not read.
-pub const CONTROL_BYTES_MAX: u64 = 64 << 20;
+/// Copies are written in whole pages, so that the kernel does not have to read a page first.
+const PAGE_BYTES: usize = 4096;
 
-/// What one change may add: a history entry, a member, an address.
-const ROOM_BYTES: usize = 512;
-const PAGE_BYTES: u64 = 4096;
-
-/// The control file of an open log. Clones are handles to the same one.
-#[derive(Debug)]
-pub struct ControlFile<S>(Arc<Shared<S>>);
-
-#[derive(Debug)]
-struct Shared<S> {
+/// The control file of an open log. Clones share the state.
+#[derive(Clone, Debug)]
+pub struct ControlFile<S> {
     storage: S,
-    current: Mutex<Control>,
+    state: Arc<Mutex<State>>,
 }
 
-impl<S> Clone for ControlFile<S> {
-    fn clone(&self) -> Self {
-        ControlFile(Arc::clone(&self.0))
-    }
+#[derive(Debug)]
+struct State {
+    control: Control,
+    /// True if this process has synced both copies and no write has failed since.
+    synced: bool,
+}
+
+/// Reads each copy separately, so that a read error in one slot does not hide the other.
+pub(crate) fn read_copies(file: &impl StorageFile) -> [io::Result<Result<ControlCopy, HeaderError>>; 2] {
+    let mut slot = vec![0; SLOT_BYTES];
+    [0, SLOT_BYTES].map(|offset| {
+        let length = read_exact_or_end(file, widen(offset), &mut slot)?;
+        Ok(ControlCopy::decode(&slot[..length]))
+    })
 }
 
 impl<S: Storage> ControlFile<S> {
-    /// Holds what is on disk already; writes nothing.
-    pub fn adopt(storage: S, current: Control) -> ControlFile<S> {
-        ControlFile(Arc::new(Shared {
-            storage,
-            current: Mutex::new(current),
-        }))
+    /// Starts from `control` without touching the disk. If the file does not exist, the first update creates it.
+    pub fn adopt(storage: S, control: Control) -> ControlFile<S> {
+        let state = Arc::new(Mutex::new(State {
+            control,
+            synced: false,
+        }));
+        ControlFile { storage, state }
     }
 
-    /// Writes the first control file of a directory, or one that replaces whatever is there.
-    pub fn create(storage: S, first: Control) -> Result<ControlFile<S>, WriteError> {
-        let file = ControlFile::adopt(storage, Control::default());
-        file.try_update(|control| *control = first)?;
+    /// Writes `control` durably, and creates the file if it does not exist.
+    pub fn create(storage: S, control: Control) -> Result<ControlFile<S>, WriteError> {
+        let file = ControlFile::adopt(storage, control);
+        file.try_update(|_| ())?;
         Ok(file)
     }
 
-    /// What the file says.
+    /// Returns the state after the last successful update. Blocks while an update is running.
     pub fn read(&self) -> Control {
-        self.lock().clone()
+        self.lock().control.clone()
     }
 
-    /// Changes the file; durable when it returns. Every failure ends the process.
-    pub fn update(&self, change: impl FnOnce(&mut Control)) -> Result<(), FatalError> {
-        let what = || format!("writing {}", self.0.storage.describe(Dir::Root, CONTROL_NAME));
-        self.try_update(change).map_err(|error| error.into_fatal(what()))
-    }
-
-    /// As [`ControlFile::update`], for callers that can come back: after `Retry` (no space, say) the old contents stand, on
-    /// disk and in memory.
+    /// Applies `change` and syncs both copies.
+    ///
+    /// # Errors
+    /// After [`WriteError::Retry`], memory holds the old state and the disk holds the old or the new state.
     pub fn try_update(&self, change: impl FnOnce(&mut Control)) -> Result<(), WriteError> {
-        // The lock is held while the file is written: two updates must not race for the temporary name.
-        let mut current = self.lock();
-        let mut next = current.clone();
-        change(&mut next);
-        self.replace(&next.encode())?;
-        *current = next;
-        Ok(())
-    }
-
-    /// Temporary, sync, rename, sync of the directory.
-    fn replace(&self, bytes: &[u8]) -> Result<(), WriteError> {
-        let storage = &self.0.storage;
-        // A link, or a file with a second name, is somebody else's space; what is no file is none at all.
-        let reserved = storage.is_own(Dir::Root, CONTROL_SPARE).unwrap_or(false)
-            && storage
-                .rename(Dir::Root, CONTROL_SPARE, CONTROL_TEMPORARY)
-                .is_ok();
-        let written = self.write_temporary(reserved, bytes).map_err(|error| {
-            // The space goes back to where it was; what cannot be tidied up now is overwritten by the next attempt.
-            let _ = if reserved {
-                storage.rename(Dir::Root, CONTROL_TEMPORARY, CONTROL_SPARE)
-            } else {
-                storage.remove(Dir::Root, CONTROL_TEMPORARY)
-            };
-            WriteError::Retry(error)
-        });
-        // The space that was kept for it is longer than the contents.
-        sync_file_and_length(storage, &written?, Dir::Root, CONTROL_TEMPORARY)?;
-        storage
-            .rename(Dir::Root, CONTROL_TEMPORARY, CONTROL_NAME)
-            .map_err(WriteError::Retry)?;
-        sync_directory(storage, Dir::Root)?;
-        self.reserve(bytes.len());
-        Ok(())
-    }
-
-    fn write_temporary(&self, reserved: bool, bytes: &[u8]) -> io::Result<S::File> {
-        let storage = &self.0.storage;
-        let file = if reserved {
-            storage.open_write(Dir::Root, CONTROL_TEMPORARY)?
-        } else {
-            storage.create(Dir::Root, CONTROL_TEMPORARY)?
+        // The lock is held during the I/O: two concurrent updates could tear both copies.
+        let mut state = self.lock();
+        let mut next = ControlCopy {
+            sequence: 0,
+            control: state.control.clone(),
         };
-        write_all_at(&file, 0, bytes)?;
-        if file.len()? > widen(bytes.len()) {
-            file.set_len(widen(bytes.len()))?;
+        change(&mut next.control);
+        if next.encode().len() > SLOT_BYTES {
+            return Err(WriteError::Retry(io::ErrorKind::FileTooLarge.into()));
         }
-        Ok(file)
+        let synced = std::mem::take(&mut state.synced);
+        match self.storage.open_write(Dir::Root, CONTROL_NAME) {
+            Ok(file) => self.overwrite(&file, &mut next, synced)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let bytes = next.control.encode();
+                replace_file(&self.storage, Dir::Root, CONTROL_NAME, CONTROL_TEMPORARY, &bytes)?;
+            }
+            Err(error) => return Err(WriteError::Retry(error)),
+        }
+        *state = State {
+            control: next.control,
+            synced: true,
+        };
+        Ok(())
     }
 
-    /// Leaves space for the next change, with room for what a change adds. When there is none, the next change needs space
-    /// like any other write, and says so when it finds none.
-    fn reserve(&self, bytes: usize) {
-        let storage = &self.0.storage;
-        let room = widen(bytes + ROOM_BYTES).next_multiple_of(PAGE_BYTES);
-        let made = storage
-            .create(Dir::Root, CONTROL_SPARE)
-            .and_then(|file| zero_fill(&file, 0, room));
-        if made.is_err() {
-            let _ = storage.remove(Dir::Root, CONTROL_SPARE);
+    /// Gives `next` its sequence number and writes it over both copies.
+    fn overwrite(&self, file: &S::File, next: &mut ControlCopy, synced: bool) -> Result<(), WriteError> {
+        let copies = read_copies(file).map(|copy| copy.ok()?.ok());
+        // `None` sorts first, so a damaged copy counts as the older one.
+        let sequence = |slot: usize| copies[slot].as_ref().map(|copy| copy.sequence);
+        let order = if sequence(1) < sequence(0) { [1, 0] } else { [0, 1] };
+
+        // After a kill or a failed sync, a copy can be valid in the page cache and torn on disk. Changing the other copy
+        // would then put both at risk. Rewriting identical bytes is safe and makes both durable. If one copy reads as
+        // damaged, the other was synced before the damaging write began.
+        if !synced && let [Some(first), Some(second)] = &copies {
+            for slot in order {
+                self.write_copy(file, slot, [first, second][slot], PAGE_BYTES)?;
+            }
         }
+
+        next.sequence = sequence(order[1]).unwrap_or(0).saturating_add(1);
+        for slot in order {
+            // A damaged slot is written whole: it may be truncated or contain an unreadable sector.
+            let block_bytes = if copies[slot].is_some() {
+                PAGE_BYTES
+            } else {
+                SLOT_BYTES
+            };
+            self.write_copy(file, slot, next, block_bytes)?;
+        }
+        Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Control> {
-        // The value is replaced as a whole, after the write: a panic elsewhere cannot leave half of one.
-        self.0.current.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Writes and syncs one copy, padded with zeros to a multiple of `block_bytes`.
+    fn write_copy(
+        &self,
+        file: &S::File,
+        slot: usize,
+        copy: &ControlCopy,
+        block_bytes: usize,
+    ) -> Result<(), WriteError> {
+        let mut bytes = copy.encode();
+        bytes.resize(bytes.len().next_multiple_of(block_bytes), 0);
+        assert!(bytes.len() <= SLOT_BYTES, "a copy must fit its slot");
+        write_all_at(file, widen(slot * SLOT_BYTES), &bytes).map_err(WriteError::Retry)?;
+        Ok(sync_file(&self.storage, file, Dir::Root, CONTROL_NAME)?)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        // The state is replaced whole after the write, so a panic cannot leave it half-updated.
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::storage::sim::SimDisk;
-    use idem_protocol::Lsn;
-
-    fn on_disk(disk: &SimDisk) -> Control {
-        Control::decode(&disk.bytes(Dir::Root, CONTROL_NAME).unwrap()).unwrap()
-    }
-
-    #[test]
-    fn a_change_is_on_disk_when_it_is_visible() {
-        let disk = SimDisk::new();
-        let control = ControlFile::create(disk.storage(), Control::default()).unwrap();
-        let other = control.clone();
-        control
-            .update(|control| control.clean_end = Some(Lsn::new(7)))
-            .unwrap();
-        assert_eq!(other.read().clean_end, Some(Lsn::new(7)));
-        disk.power_loss(&mut |_| 0);
-        assert_eq!(on_disk(&disk), other.read());
-    }
-
-    #[test]
-    fn a_full_disk_does_not_hinder_the_next_change() {
-        let disk = SimDisk::new();
-        let control = ControlFile::create(disk.storage(), Control::default()).unwrap();
-        for clean in 1..5 {
-            disk.set_space(Some(0));
-            control
-                .try_update(|control| control.clean_end = Some(Lsn::new(clean)))
-                .unwrap();
-            assert_eq!(on_disk(&disk).clean_end, Some(Lsn::new(clean)));
-            // The old file's bytes are free again, but too few for the next spare: somebody else took the rest.
-            assert_eq!(disk.names(Dir::Root), [CONTROL_NAME]);
-            disk.set_space(None);
-            control.try_update(|_| ()).unwrap();
-            assert_eq!(disk.names(Dir::Root), [CONTROL_NAME, CONTROL_SPARE]);
-        }
-    }
-
-    #[test]
-    fn without_any_space_the_old_file_stands_and_a_later_change_works() {
-        let disk = SimDisk::new();
-        let control = ControlFile::create(disk.storage(), Control::default()).unwrap();
-        disk.remove(Dir::Root, CONTROL_SPARE);
-        disk.set_space(Some(10));
-        let failed = control.try_update(|control| control.promised_epoch = 3);
-        assert!(matches!(failed, Err(WriteError::Retry(_))), "{failed:?}");
-        assert_eq!(control.read(), on_disk(&disk));
-        assert_eq!(control.read().promised_epoch, 0);
-        assert_eq!(disk.names(Dir::Root), [CONTROL_NAME]);
-        disk.set_space(None);
-        disk.fail_writes(0, io::ErrorKind::StorageFull);
-        assert!(control.try_update(|control| control.promised_epoch = 3).is_err());
-        disk.heal_writes();
-        control.try_update(|control| control.promised_epoch = 3).unwrap();
-        assert_eq!(on_disk(&disk).promised_epoch, 3);
-    }
-
-    #[test]
-    fn at_every_crash_the_file_is_the_old_or_the_new_one() {
-        let history = vec![idem_protocol::HistoryEntry::default(); 200];
-        for crash_after in 0.. {
-            let disk = SimDisk::new();
-            let control = ControlFile::create(disk.storage(), Control::default()).unwrap();
-            disk.crash_after(crash_after);
-            let done = control
-                .try_update(|control| control.history = history.clone())
-                .is_ok();
-            let crashed = disk.is_crashed();
-            for seed in 0..20 {
-                let after = SimDisk::from_image(&disk.image());
-                after.power_loss_seeded(seed);
-                let found = on_disk(&after);
-                assert!(
-                    found.history == history || !done && found == Control::default(),
-                    "{crash_after} {seed}"
-                );
-            }
-            if !crashed {
-                return;
-            }
-        }
-    }
-
-    #[test]
-    fn a_failed_sync_of_file_or_directory_is_fatal() {
-        for nth in [1, 2] {
-            let disk = SimDisk::new();
-            let control = ControlFile::create(disk.storage(), Control::default()).unwrap();
-            disk.fail_sync_at(nth, 0);
-            let failed = control.try_update(|control| control.promised_epoch = 3);
-            assert!(
-                matches!(failed, Err(WriteError::Fatal(_))),
-                "sync {nth}: {failed:?}"
-            );
-            assert_eq!(control.read().promised_epoch, 0);
-        }
-    }
-}
+mod tests;

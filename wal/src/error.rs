@@ -45,12 +45,12 @@ impl WriteError {
             WriteError::Fatal(fatal) => io::Error::new(fatal.source.kind(), fatal.to_string()),
         }
     }
+}
 
-    /// For callers that cannot repeat the step: an error of either kind ends the process.
-    pub fn into_fatal(self, what: impl Into<String>) -> FatalError {
-        match self {
-            WriteError::Retry(source) => FatalError::new(what, source),
-            WriteError::Fatal(fatal) => fatal,
-        }
-    }
+/// Whether the error means that the file system or the quota is full.
+pub(crate) fn is_disk_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }

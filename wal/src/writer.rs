@@ -256,9 +256,9 @@ impl<S: Storage> LogWriter<S> {
         self.try_seal()?;
         self.sync_segment()?;
         let end = self.written;
-        self.control.try_update(|control| control.clean_end = Some(end))?;
+        // Set first: a failed update may have written the mark to one copy.
         self.clean_mark = true;
-        Ok(())
+        self.control.try_update(|control| control.clean_end = Some(end))
     }
 
     fn check_alive(&self) -> Result<(), FatalError> {

@@ -73,7 +73,7 @@ fn check_directory(source: &Control, into: &Path, told: &Json, lsn: Lsn, model: 
     assert_eq!(told["epoch"], epoch.number);
     let new = control(into);
     assert!(
-        epoch.number > source.promised_epoch,
+        epoch.number > source.newest_epoch.number,
         "above all epochs of the source"
     );
     assert_eq!((new.node, new.history.last().unwrap().epoch), (node, epoch));
@@ -179,11 +179,11 @@ fn no_two_restores_are_of_one_history() {
     let (old, new) = (control(log.path()), control(&into));
     assert_eq!(new.cluster, old.cluster);
     assert_ne!(new.node, old.node);
-    assert!(new.promised_epoch > old.promised_epoch);
+    assert!(new.newest_epoch.number > old.newest_epoch.number);
     // Restored again, it goes further up.
     let again = out.path().join("again");
     restored(&into, &again, &["--to-lsn", &lsn]);
-    assert!(control(&again).promised_epoch > new.promised_epoch);
+    assert!(control(&again).newest_epoch.number > new.newest_epoch.number);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::golden;
 use super::owned::{Owned, OwnedIdem};
 use super::snapshot::SnapshotFile;
 use super::values::SALT;
-use idem_protocol::control::Control;
+use idem_protocol::control::ControlCopy;
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::limit::LimitRecord;
 use idem_protocol::repl;
@@ -135,7 +135,7 @@ fn snapshot(bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn control(bytes: &[u8]) -> Option<Vec<u8>> {
-    Some(Control::decode(bytes).ok()?.encode())
+    Some(ControlCopy::decode(bytes).ok()?.encode())
 }
 
 fn link(bytes: &[u8]) -> Option<Vec<u8>> {

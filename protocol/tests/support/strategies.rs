@@ -140,26 +140,26 @@ pub fn control() -> impl Strategy<Value = Control> {
     let names = (
         node(),
         cluster(),
-        prop_oneof![Just(Role::Primary), Just(Role::Follower)],
+        prop_oneof![Just(Role::Primary), Just(Role::Replica), Just(Role::ClusterNode)],
         "\\PC{0,20}",
     );
-    let promise = (number(), node(), prop::collection::vec(entry(), 0..4));
+    let epochs = (epoch(), any::<i64>(), prop::collection::vec(entry(), 0..4));
     // 2^64 − 1 stands for none and is no position.
     let position = || prop::option::of((0..u64::MAX).prop_map(Lsn::new));
     (
         names,
-        promise,
+        epochs,
         (position(), position(), position()),
         (any::<u8>(), "\\PC{0,20}"),
     )
-        .prop_map(|(names, promise, positions, pending)| Control {
+        .prop_map(|(names, epochs, positions, pending)| Control {
             node: names.0,
             cluster: names.1,
             role: names.2,
             primary_address: names.3,
-            promised_epoch: promise.0,
-            promised_node: promise.1,
-            history: promise.2,
+            newest_epoch: epochs.0,
+            clock_offset_ms: epochs.1,
+            history: epochs.2,
             newest_snapshot: positions.0,
             newest_segment: positions.1,
             clean_end: positions.2,

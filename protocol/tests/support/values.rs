@@ -3,7 +3,7 @@
 use super::owned::{Owned, OwnedIdem};
 use super::records::{hash_put, string_put};
 use super::snapshot::SnapshotFile;
-use idem_protocol::control::{Control, Role};
+use idem_protocol::control::{Control, ControlCopy, Role};
 use idem_protocol::idem::IdemState;
 use idem_protocol::limit::{LimitRecord, Usage};
 use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
@@ -175,20 +175,23 @@ pub fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
     vec![("full", full), ("empty", empty)]
 }
 
-pub fn controls() -> Vec<(&'static str, Control)> {
+pub fn controls() -> Vec<(&'static str, ControlCopy)> {
     let new = Control {
         node: node_a(),
         cluster: cluster(),
         newest_segment: Some(Lsn::ZERO),
         ..Control::default()
     };
-    let follower = Control {
+    let replica = Control {
         node: node_a(),
         cluster: cluster(),
-        role: Role::Follower,
+        role: Role::Replica,
         primary_address: "10.0.0.1:6379".to_owned(),
-        promised_epoch: 8,
-        promised_node: node_b(),
+        newest_epoch: Epoch {
+            number: 8,
+            nonce: 0x1122,
+        },
+        clock_offset_ms: -1500,
         history: history(),
         newest_snapshot: Some(Lsn::new(5000)),
         newest_segment: Some(Lsn::new(4096)),
@@ -196,7 +199,16 @@ pub fn controls() -> Vec<(&'static str, Control)> {
         pending_change: 2,
         pending_detail: "zurück".to_owned(),
     };
-    vec![("new-primary", new), ("follower", follower)]
+    let cluster_node = Control {
+        role: Role::ClusterNode,
+        ..new.clone()
+    };
+    let copy = |sequence, control| ControlCopy { sequence, control };
+    vec![
+        ("new-primary", copy(1, new)),
+        ("replica", copy(42, replica)),
+        ("cluster-node", copy(2, cluster_node)),
+    ]
 }
 
 /// Bytes of the stream that the log_data carries: a Clock record at 7000.

@@ -42,9 +42,6 @@ use crate::shutdown::Signals;
 use crate::snapshotter::Snapshots;
 use crate::stats::{Identity, Stats, run_id};
 
-/// Spares get numbers from here on. Recovery may have made one with a lower number for a log whose last segment is full.
-const FIRST_SPARE: u32 = 100;
-
 /// The bugs that a test build injects. The default injects no bug.
 #[cfg(feature = "sabotage")]
 #[derive(Clone, Copy, Debug, Default)]
@@ -179,7 +176,7 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
     let events = sender.clone();
     let params = HousekeepingParams {
         keep_bytes: options.wal_keep_bytes,
-        first_spare: FIRST_SPARE,
+        first_spare: batch.next_spare_number(),
     };
     let task_event = move |event| drop(events.send(Event::Task(event)));
     let housekeeping = Housekeeping::spawn(storage.clone(), control.clone(), params, task_event, |reason| {

@@ -3,7 +3,7 @@
 //! A checksum keeps nearly every input out, so each is tried twice: as it is, and with its checksums put right, so that the
 //! layout alone has to object.
 
-use idem_protocol::control::Control;
+use idem_protocol::control::ControlCopy;
 use idem_protocol::escape;
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::limit::LimitRecord;
@@ -49,7 +49,7 @@ fn try_format(format: u8, bytes: &[u8]) {
             .ok()
             .map(|header| header.encode().to_vec()),
         6 => trailer(bytes),
-        7 => Control::decode(bytes).ok().map(|control| control.encode()),
+        7 => ControlCopy::decode(bytes).ok().map(|control| control.encode()),
         8 => link(bytes),
         _ => return text(bytes),
     };

@@ -131,11 +131,10 @@ fn publishing_renames_syncs_names_it_in_control_and_only_then_removes() {
         let trace = disk.trace();
         let place = |prefix: &str| trace.iter().position(|line| line.starts_with(prefix)).unwrap();
         assert!(
-            place("rename snap/") < place("sync dir snap")
-                && place("sync dir snap") < place("rename control.tmp")
+            place("rename snap/") < place("sync dir snap") && place("sync dir snap") < place("write control")
         );
         if let Some(first_removal) = trace.iter().position(|line| line.starts_with("remove")) {
-            assert!(place("rename control.tmp") < first_removal);
+            assert!(trace.iter().rposition(|line| line == "sync control").unwrap() < first_removal);
         }
     }
     assert_eq!(disk.names(Dir::Snap).len(), 2);

@@ -7,9 +7,6 @@
 use idem_protocol::Lsn;
 use idem_protocol::wal::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader, Salt, frame};
 
-use super::SegmentReader;
-use crate::storage::StorageFile;
-
 /// Frames start at multiples of this.
 const ALIGN: usize = 8;
 const _: () = assert!(FRAME_ALIGN == 8, "the two say the same");
@@ -30,14 +27,14 @@ impl Search {
     /// How many bytes to take at once; a multiple of 8.
     pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
-    /// From the place of `reader` on. A header at the place itself is none of those that are looked for.
-    pub(crate) fn new<F: StorageFile>(reader: &SegmentReader<F>) -> Search {
+    /// Searches after file offset `start`, where a frame of `lsn` was expected. A header at `start` itself is ignored.
+    pub(crate) fn new(start: u64, lsn: Lsn, salt: Salt, file_bytes: u64) -> Search {
         Search {
-            start: reader.offset(),
-            lsn: reader.lsn(),
-            salt: reader.header().salt,
-            file_bytes: reader.file_bytes(),
-            offset: reader.offset(),
+            start,
+            lsn,
+            salt,
+            file_bytes,
+            offset: start,
             carried: Vec::new(),
         }
     }

@@ -291,10 +291,15 @@ impl<F: StorageFile> SegmentReader<F> {
         self.window.seek(offset)
     }
 
+    /// Starts a search for frame headers after the current position.
+    pub(crate) fn start_search(&self) -> Search {
+        Search::new(self.offset(), self.lsn, self.header.salt, self.file_bytes())
+    }
+
     /// The first frame header after this place that can be one of this log, and where it stands. The reader stays.
     pub(crate) fn search(&mut self) -> io::Result<Option<(u64, FrameHeader)>> {
         let (offset, lsn) = (self.offset(), self.lsn);
-        let mut search = Search::new(self);
+        let mut search = self.start_search();
         let mut first = None;
         while first.is_none() {
             let chunk = self.take_raw(Search::CHUNK_BYTES)?;
@@ -313,7 +318,7 @@ impl<F: StorageFile> SegmentReader<F> {
     /// second answer. A medium that is damaged over a long way takes seconds for each failure, so after each the next one is
     /// expected twice as far on, up to a limit.
     pub(crate) fn search_what_can_be_read(&mut self) -> (Option<(u64, FrameHeader)>, Option<io::Error>) {
-        let mut search = Search::new(self);
+        let mut search = self.start_search();
         let (mut offset, end) = (self.offset(), self.file_bytes());
         let (mut chunk, mut step) = (vec![0; UNREADABLE_BYTES], UNREADABLE_BYTES as u64);
         let (mut first, mut failed) = (None, None);

@@ -110,7 +110,10 @@ fn check_name(header: &SnapshotHeader, named: Option<Lsn>) -> Result<(), Snapsho
         return Ok(());
     }
     Err(damaged(
-        format!("name and start lsn {} differ", header.start_lsn),
+        format!(
+            "the file name does not match start lsn {} in the header",
+            header.start_lsn
+        ),
         0,
     ))
 }
@@ -205,7 +208,7 @@ fn read_trailer<F: StorageFile>(
     let whole = TRAILER_PREFIX_BYTES as u64 + u64::from(length);
     if !(4..=TRAILER_BYTES_MAX).contains(&length) || whole != window.left() {
         return Err(damaged(
-            "the trailer's length is not what is left of the file",
+            "the trailer length does not match the file length",
             offset,
         ));
     }
@@ -253,7 +256,7 @@ impl Keys {
             }
             other => {
                 return Err(damaged(
-                    format!("a {} among the items", other.opcode().name()),
+                    format!("unexpected {} record among the items", other.opcode().name()),
                     offset,
                 ));
             }
@@ -267,7 +270,10 @@ impl Keys {
         if counted.eq(trailer.databases.iter().copied().filter(|(_, keys)| *keys > 0)) {
             Ok(())
         } else {
-            Err(damaged("the trailer counts other keys than there are", offset))
+            Err(damaged(
+                "the key counts in the trailer do not match the items",
+                offset,
+            ))
         }
     }
 }

@@ -1,33 +1,52 @@
-//! The epoch that begins where a log goes on: after a start, or after a restoration.
+//! Starts a new epoch after a start or a restore.
 //!
-//! An epoch begins with EpochStart, the first record that its process writes. Its number is above all that the directory
-//! knows of, its nonce tells it from an epoch of that number in a copy of the directory. The record is synced before the
-//! control file's history names it, and only then may anything be served; an entry that a crash kept from being written is
-//! added by the next start from the log, which wins.
+//! EpochStart is the first record that a process writes. Its number exceeds every epoch that the directory knows of.
+//! Its nonce distinguishes it from an epoch with the same number in a copy of the directory.
 //!
-//! Room for the record is made before anything is promised ([`first_spare`]), so that a full disk is found out early.
-//!
-//! Deliberately absent: where a log goes on. Who opens an epoch brings the place along ([`Resume`]).
+//! The record is synced before the epoch is added to the history in the control file. After a crash in between, the
+//! next start adds the missing entry from the log.
 
 use idem_protocol::control::Control;
 use idem_protocol::wal::{EpochReason, Record, Salt};
-use idem_protocol::{Epoch, HistoryEntry, Lsn, NodeId};
+use idem_protocol::{Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
-use super::open::{OpenError, OpenParams, Opened};
+use super::error::OpenError;
+use super::params::OpenParams;
 use super::report::LogReport;
 use crate::batch::{Batch, GROUP_BYTES_MAX, NotReserved, Position, Spare};
-use crate::control::ControlFile;
+use crate::control::{CONTROL_BYTES_MAX, ControlFile};
 use crate::segment::make_spare;
 use crate::storage::Storage;
 use crate::writer::{LogWriter, SaltSource, WriterParams, WriterPosition};
 
-/// The history keeps so many epochs; older ones matter to nobody whose log is still kept.
+/// The number of epochs in the history. At 40 bytes each, they fit one slot of the control file.
 pub(super) const HISTORY_MAX: usize = 1024;
 
-/// Where to go on, and a spare when the segment has no room for the first record.
+/// A log that is open for writing.
+pub struct Opened<S: Storage> {
+    /// The writer, for the wal thread.
+    pub writer: LogWriter<S>,
+    /// The batch, for the core thread. It already knows the spares that the start reused.
+    pub batch: Batch,
+    /// The control file, shared with the writer.
+    pub control: ControlFile<S>,
+    /// The new epoch.
+    pub epoch: Epoch,
+    /// The lsn after EpochStart. The log is durable up to here.
+    pub end_lsn: Lsn,
+    /// The time of EpochStart.
+    pub log_time: UnixMs,
+    /// Messages for the operator about files that were copied, moved or removed.
+    pub notes: Vec<String>,
+}
+
+/// The state from which a new epoch starts.
 pub(super) struct Resume {
     pub(super) writer: WriterPosition,
-    pub(super) spare: Option<Spare>,
+    /// Ready spares. EpochStart must fit the newest segment or one of them.
+    pub(super) spares: Vec<Spare>,
+    /// The number of the new epoch.
+    pub(super) epoch_number: u64,
 }
 
 pub(super) fn salt(entropy: &mut dyn FnMut() -> [u8; 16]) -> Salt {
@@ -43,7 +62,7 @@ fn halves(bytes: [u8; 16]) -> [[u8; 8]; 2] {
     ]
 }
 
-/// The bytes of the first record of every epoch.
+/// The encoded length of an EpochStart record.
 pub(super) fn epoch_start_bytes() -> u64 {
     epoch_start(
         Epoch::default(),
@@ -63,18 +82,23 @@ fn epoch_start(epoch: Epoch, node: NodeId, previous: Epoch, reason: EpochReason)
     }
 }
 
-/// A spare, when EpochStart does not fit where the log ends.
-pub(super) fn first_spare<S: Storage>(
+/// Returns a spare if EpochStart does not fit the newest segment. Takes it from `spares` or creates one.
+pub(super) fn reserve_epoch_start<S: Storage>(
     storage: &S,
     position: Position,
     segment_bytes: u64,
+    spares: &mut Vec<Spare>,
 ) -> Result<Option<Spare>, OpenError> {
     let mut trial = Batch::new(position, GROUP_BYTES_MAX);
     trial.set_segment_bytes(segment_bytes);
     match trial.reserve(epoch_start_bytes()) {
         Ok(()) => Ok(None),
         Err(NotReserved::NeedsSpare { bytes }) => {
-            let spare = Spare { number: 0, bytes };
+            if let Some(spare) = spares.pop_if(|spare| spare.bytes >= bytes) {
+                return Ok(Some(spare));
+            }
+            let number = spares.iter().map(|spare| spare.number + 1).max().unwrap_or(0);
+            let spare = Spare { number, bytes };
             make_spare(storage, spare, &mut || {})
                 .map_err(|error| OpenError::write("the next segment", bytes, error))?;
             Ok(Some(spare))
@@ -92,14 +116,13 @@ pub(super) fn next_epoch(control: &Control, report: &LogReport) -> u64 {
     let end = report.end.as_ref().map(|end| end.epoch.number);
     known
         .chain(end)
-        .chain([control.promised_epoch])
-        .max()
-        .unwrap_or(0)
-        + 1
+        .fold(control.newest_epoch.number, u64::max)
+        .saturating_add(1)
 }
 
-/// The control file's history, corrected by the log, which wins: what lies at or beyond the log's end never came to be
-/// durable, and an epoch whose entry was not written before a crash is added.
+/// Corrects the `known` history with the epochs `read` from the log, and leaves room for one more entry.
+///
+/// Entries at or beyond `end` are dropped, because the log does not contain their EpochStart.
 pub(super) fn merged_history(known: &[HistoryEntry], read: &[HistoryEntry], end: Lsn) -> Vec<HistoryEntry> {
     let mut history: Vec<HistoryEntry> = known
         .iter()
@@ -117,6 +140,7 @@ pub(super) fn merged_history(known: &[HistoryEntry], read: &[HistoryEntry], end:
     history
 }
 
+/// Writes and syncs EpochStart, then records the epoch in the control file.
 pub(super) fn open_epoch<S: Storage>(
     storage: &S,
     control: ControlFile<S>,
@@ -125,20 +149,16 @@ pub(super) fn open_epoch<S: Storage>(
     mut params: OpenParams,
     notes: Vec<String>,
 ) -> Result<Opened<S>, OpenError> {
-    let Resume {
-        writer: position,
-        spare,
-    } = resume;
+    let position = resume.writer;
     let known = control.read();
     let mut batch = Batch::new(position.position, GROUP_BYTES_MAX);
     batch.set_segment_bytes(params.segment_bytes);
-    if let Some(spare) = spare {
+    for spare in resume.spares {
         batch.spare_ready(spare);
     }
-    let number = known.promised_epoch;
     let [nonce, _] = halves((params.entropy)());
     let epoch = Epoch {
-        number,
+        number: resume.epoch_number,
         nonce: u64::from_le_bytes(nonce),
     };
     let mut entropy = params.entropy;
@@ -153,7 +173,7 @@ pub(super) fn open_epoch<S: Storage>(
     let log_time = params.now.max(batch.log_time());
     batch
         .reserve(epoch_start_bytes())
-        .expect("room for the first record was made above");
+        .expect("the caller reserved space for EpochStart");
     batch.append(
         log_time,
         0,
@@ -171,19 +191,13 @@ pub(super) fn open_epoch<S: Storage>(
         node: known.node,
         first_lsn,
     };
-    let bytes = known.encode().len() as u64;
     control
         .try_update(|control| {
-            control.promised_epoch = number;
-            control.promised_node = control.node;
+            control.newest_epoch = epoch;
             control.history.push(entry);
         })
-        .map_err(|error| OpenError::write("the control file", bytes, error))?;
-    assert_eq!(
-        writer.synced(),
-        batch.appended(),
-        "everything is on disk before anything is served"
-    );
+        .map_err(|error| OpenError::write("the control file", CONTROL_BYTES_MAX, error))?;
+    assert_eq!(writer.synced(), batch.appended(), "the whole log is durable");
     Ok(Opened {
         writer,
         end_lsn: batch.appended(),

@@ -50,7 +50,7 @@ pub(crate) fn search<F: StorageFile>(
     reader: &mut SegmentReader<F>,
     mut tail: Option<&mut TailImage>,
 ) -> io::Result<After> {
-    let mut search = Search::new(reader);
+    let mut search = reader.start_search();
     let (mut offset, lsn) = (reader.offset(), reader.lsn());
     let mut after = After::default();
     loop {
@@ -66,7 +66,10 @@ pub(crate) fn search<F: StorageFile>(
         }
         offset += chunk.len() as u64;
         search.feed(chunk, &mut |offset, header| {
-            after.add(Witness { offset, header }, lsn)
+            after.add(Witness { offset, header }, lsn);
+            if let Some(tail) = tail.as_deref_mut() {
+                tail.note_frame(offset, &header);
+            }
         });
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use idem_protocol::control::Control;
+use idem_protocol::control::{Control, SLOT_BYTES};
 use idem_protocol::wal::{
     HeaderError, SEGMENT_HEADER_BYTES, SegmentHeader, parse_segment_name, segment_name,
 };
@@ -10,14 +10,11 @@ use idem_protocol::{ClusterId, Lsn, NodeId};
 
 use super::cases::Row;
 use super::report::{Finding, FindingKind};
+use super::sink::Sink;
 use super::target::RecoveryTarget;
-use super::verify::Sink;
-use crate::control::CONTROL_BYTES_MAX;
+use crate::control::{CONTROL_NAME, read_copies};
 use crate::reader::{HeaderPage, Snapshot, SnapshotProblem, snapshot};
 use crate::storage::{Dir, Storage, StorageFile, durable};
-
-/// Its name.
-pub(crate) const CONTROL_NAME: &str = "control";
 
 /// The control file, as it was found.
 #[derive(Debug)]
@@ -29,22 +26,31 @@ pub(super) enum ControlFound {
     Good(Box<Control>),
 }
 
-pub(super) fn read_control<S: Storage>(storage: &S) -> ControlFound {
+/// Reads the control file. Adds a warning to `findings` if only one copy is valid.
+pub(super) fn read_control<S: Storage>(storage: &S, findings: &mut Vec<Finding>) -> ControlFound {
     let file = match storage.open(Dir::Root, CONTROL_NAME) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return ControlFound::Missing,
         Err(error) => return ControlFound::Unreadable(error),
     };
-    let bytes = match file.len().and_then(|bytes| match bytes {
-        0..=CONTROL_BYTES_MAX => durable::read_all(&file, CONTROL_BYTES_MAX).map(Some),
-        _ => Ok(None),
-    }) {
-        Ok(Some(bytes)) => bytes,
-        Ok(None) => return ControlFound::Damaged,
-        Err(error) => return ControlFound::Unreadable(error),
+    let copies = match read_copies(&file) {
+        [Err(error), Err(_)] => return ControlFound::Unreadable(error),
+        copies => copies.map(|copy| copy.unwrap_or(Err(HeaderError::Damaged))),
     };
-    match Control::decode(&bytes) {
-        Ok(control) => ControlFound::Good(Box::new(control)),
+    let damaged_slot = copies.iter().position(Result::is_err);
+    match Control::from_copies(copies) {
+        Ok(control) => {
+            if let Some(slot) = damaged_slot {
+                let message = "one copy in the control file is damaged; the next start rewrites it";
+                let offset = durable::widen(slot * SLOT_BYTES);
+                findings.push(Finding::new(FindingKind::Warning, message).at(
+                    Dir::Root,
+                    CONTROL_NAME,
+                    offset,
+                ));
+            }
+            ControlFound::Good(Box::new(control))
+        }
         Err(HeaderError::Damaged) => ControlFound::Damaged,
         Err(HeaderError::NewerFormat(format)) => ControlFound::NewerFormat(format),
     }
@@ -150,6 +156,13 @@ pub(super) struct Snapshots {
     /// Older valid ones, when all were asked for.
     pub(super) others: Vec<Snapshot>,
     pub(super) findings: Vec<Finding>,
+}
+
+impl Snapshots {
+    /// The lsn at which replay starts.
+    pub(super) fn start_lsn(&self) -> Lsn {
+        self.used.as_ref().map_or(Lsn::ZERO, |used| used.header.start_lsn)
+    }
 }
 
 /// Reads the snapshots from the newest on until one is valid and ends within `until`, and the others' headers, or all of

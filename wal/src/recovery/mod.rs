@@ -1,59 +1,66 @@
-//! What a start makes of the log it finds: the verdict, and what follows from it.
+//! Crash recovery: verifies a data directory and opens its log for writing.
 //!
-//! One function, [`verify_log`], reads a directory and answers with a lettered row of a table. The server, `walctl verify` and
-//! the tests call the same function. It changes nothing. [`open`] then does what the row says (cut, write again, sync) and
-//! leaves a log that can be written; it is only reached with a verdict that starts the server.
+//! [`verify_log`] reads a directory and classifies it as one lettered row of the table below. It changes nothing. The
+//! server, `walctl verify` and the tests all call it. If the verdict allows a start, [`open()`] truncates, rewrites and
+//! syncs the log as the row requires.
 //!
 //! # Vocabulary
 //!
-//! * **L** — the first place that is neither a valid frame nor the end that the next segment's header names.
-//! * **witness** — something that stands intact *after* or *beside* the log up to L and promises that the log once
-//!   reached a position: a later frame header, a snapshot, the clean mark, the history of epochs.
-//! * **promise** — the position a witness vouches for: it was on disk then, so it has to be there now.
-//! * **judged segment** — one that reading from the newest valid snapshot on passes through.
+//! * **L**: the end of the valid log. It is the first position that holds no valid frame and is not the end that the
+//!   next segment's header records.
+//! * **durability evidence**: intact data which proves that the log was once durable up to some lsn. The sources are
+//!   later frame headers, snapshots, the clean mark and the epoch history.
+//! * **known durable lsn**: the highest lsn that the evidence proves. A log that ends below it has lost data.
+//! * **base snapshot**: the newest valid snapshot. Recovery scans the segments from its start lsn on.
 //!
 //! # The table
 //!
-//! The first row that applies decides ([`cases`]); none depends on the sync policy.
+//! The first row that applies decides ([`cases`]). No row depends on the sync policy.
 //!
 //! | row | found | verdict |
 //! |---|---|---|
-//! | I | a read fails | `IO_ERROR`, refused |
-//! | H | a newer format, another cluster or node, an unknown opcode | `FOREIGN`, refused |
-//! | G | something that is needed is missing, misnamed or short | `HOLE`, refused |
-//! | J | undamaged and impossible | `BUG`, refused |
-//! | F | what is gone was promised | `ROT`, refused |
-//! | D | later frames, none promises what is gone | `TORN_TAIL`, cut |
-//! | A | clean mark at L, nothing after it | `CLEAN` |
-//! | C | clean mark at L, something after it | `TORN_TAIL`, cut |
-//! | B | no clean mark, nothing after L | `CLEAN` |
-//! | E | no clean mark, junk after L | `UNPROVEN_TAIL`, cut with a warning |
+//! | I | a read fails | `IO_ERROR`, refuse |
+//! | H | a newer format, another cluster or node, an unknown opcode | `FOREIGN`, refuse |
+//! | G | a required file is missing, misnamed or too short | `HOLE`, refuse |
+//! | J | valid checksums, contradictory contents | `BUG`, refuse |
+//! | F | data that was durable is damaged | `ROT`, refuse |
+//! | D | frames after L, but no evidence that the damaged data was durable | `TORN_TAIL`, truncate |
+//! | A | clean mark at L, only zeros after L | `CLEAN` |
+//! | C | clean mark at L, junk after L | `TORN_TAIL`, truncate |
+//! | B | no clean mark, only zeros after L | `CLEAN` |
+//! | E | no clean mark, junk after L | `UNPROVEN_TAIL`, truncate and warn |
 //!
 //! # Deliberately absent
 //!
-//! What a record means (the sink's), when to give up a tail after a failover (the replica's), any repair of a refused log
-//! (an operator's decision, with `walctl`).
+//! The [`Sink`] interprets the records. Recovery never repairs a refused log; the operator uses `walctl restore`.
 
 pub mod cases;
+mod cut;
 mod epoch;
+mod error;
 mod evidence;
 mod inventory;
+mod leftovers;
 mod open;
+mod params;
 mod prepare;
 mod report;
 pub mod restore;
 mod scan;
+mod sink;
 mod tail;
 mod target;
 mod verify;
 
 pub use cases::Row;
-pub use open::{OpenError, OpenParams, Opened, open};
+pub use epoch::Opened;
+pub use error::OpenError;
+pub use open::open;
+pub use params::{OpenParams, VerifyOptions};
 pub use report::{
     Finding, FindingKind, Location, LogEnd, LogReport, SegmentSummary, SkippedSegment, SnapshotSummary,
     Verdict,
 };
+pub use sink::{NullSink, RecordLocation, Sink};
 pub use target::RecoveryTarget;
-pub use verify::{
-    NullSink, REPAIR_MARK, RESTORE_MARK, RecordLocation, Sink, VerifyOptions, verify_log, verify_log_until,
-};
+pub use verify::{REPAIR_MARK, RESTORE_MARK, verify_log, verify_log_until};

@@ -1,117 +1,36 @@
-//! From a verdict that starts the server to a log that can be written.
+//! Opens a verified log for writing.
 //!
-//! In this order, each step durable before the next: what is cut is copied; the end of the newest segment is written again
-//! from memory; everything accepted is synced, with its directories; the control file gives up the clean mark and promises
-//! the new epoch; EpochStart is written and synced; the control file's history names it. Only then may anything be served:
-//! no reply can reveal what a second crash would take back.
-
-use std::io;
+//! Each step is durable before the next begins:
+//!
+//! 1. Copy the tail that will be truncated to a cut file.
+//! 2. Rewrite the end of the newest segment from memory.
+//! 3. Sync all accepted files and their directories.
+//! 4. Clear the clean mark in the control file.
+//! 5. Write EpochStart.
+//! 6. Add the epoch to the history in the control file.
+//!
+//! The server serves only after the last step, so a second crash cannot take back data that a reply revealed.
 
 use idem_protocol::control::{Control, Role};
-use idem_protocol::wal::{EpochReason, SegmentHeader, padded};
+use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name};
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
 
 use super::cases::Row;
-use super::epoch::{Resume, first_spare, merged_history, next_epoch, open_epoch, salt};
-use super::prepare;
-use super::report::{LogReport, Verdict};
-use crate::batch::{Batch, Position};
-use crate::control::ControlFile;
-use crate::error::{FatalError, WriteError};
-use crate::segment::create_segment;
+use super::epoch::{Opened, Resume, merged_history, next_epoch, open_epoch, reserve_epoch_start, salt};
+use super::error::OpenError;
+use super::params::OpenParams;
+use super::report::{LogEnd, LogReport};
+use super::{cut, leftovers, prepare};
+use crate::batch::{Position, Spare};
+use crate::control::{CONTROL_BYTES_MAX, ControlFile};
+use crate::segment::{create_segment, spare_name};
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
-use crate::writer::{LogWriter, WriterPosition};
+use crate::writer::WriterPosition;
 
-/// What a start brings along.
-pub struct OpenParams {
-    /// The clock now. EpochStart carries it, or the log's time when that is later.
-    pub now: UnixMs,
-    /// Length of new segments, header included.
-    pub segment_bytes: u64,
-    /// Random bytes for ids, nonces and salts: different at every call.
-    pub entropy: Box<dyn FnMut() -> [u8; 16] + Send>,
-}
-
-/// A log that is open for writing.
-pub struct Opened<S: Storage> {
-    /// For the wal thread.
-    pub writer: LogWriter<S>,
-    /// For the thread that decides.
-    pub batch: Batch,
-    /// For both, and for the publication of snapshots.
-    pub control: ControlFile<S>,
-    /// The epoch that begins.
-    pub epoch: Epoch,
-    /// The log's end, after EpochStart; all of it is on disk.
-    pub end_lsn: Lsn,
-    /// The log's time, that of EpochStart.
-    pub log_time: UnixMs,
-    /// The copy of what was cut, and what else was moved or removed, for the log.
-    pub notes: Vec<String>,
-}
-
-/// Why a log was not opened.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The verdict does not start a server. Nothing was changed.
-    #[error("the verdict is {}", .0.word())]
-    Refused(Verdict),
-    /// No space for something that the start needs.
-    #[error("no space for {what}: {bytes} bytes are needed ({source})")]
-    NoSpace {
-        /// For what.
-        what: String,
-        /// How many bytes.
-        bytes: u64,
-        /// What the disk said.
-        source: io::Error,
-    },
-    /// Any other error of the disk.
-    #[error("{what}: {source}")]
-    Io {
-        /// The operation and the file.
-        what: String,
-        /// What the disk said.
-        source: io::Error,
-    },
-    /// A failed sync.
-    #[error(transparent)]
-    Fatal(#[from] FatalError),
-}
-
-impl OpenError {
-    pub(crate) fn io(what: impl Into<String>, source: io::Error) -> Self {
-        OpenError::Io {
-            what: what.into(),
-            source,
-        }
-    }
-
-    /// An error of a step that takes space: named as such when it is one.
-    pub(crate) fn space(what: impl Into<String>, bytes: u64, source: io::Error) -> Self {
-        match source.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::WriteZero => {
-                OpenError::NoSpace {
-                    what: what.into(),
-                    bytes,
-                    source,
-                }
-            }
-            _ => OpenError::io(what, source),
-        }
-    }
-
-    pub(super) fn write(what: impl Into<String>, bytes: u64, error: WriteError) -> Self {
-        match error {
-            WriteError::Retry(source) => OpenError::space(what, bytes, source),
-            WriteError::Fatal(fatal) => OpenError::Fatal(fatal),
-        }
-    }
-}
-
-/// Carries out what the verdict asks for and opens an epoch. `report` was made with `retain_tail`, of this directory, by
-/// the process that holds its lock.
+/// Applies the verdict and starts a new epoch.
+///
+/// The caller holds the directory lock, and made `report` from this directory with `retain_tail`.
 pub fn open<S: Storage>(
     storage: &S,
     report: LogReport,
@@ -120,33 +39,30 @@ pub fn open<S: Storage>(
     if !report.verdict.starts() || report.live {
         return Err(OpenError::Refused(report.verdict));
     }
-    let mut notes: Vec<String> = Vec::new();
-    let (control, position) = if report.row == Row::New {
-        make_directory(storage, &mut params, &mut notes)?
-    } else {
-        take_over(storage, &report, &params, &mut notes)?
-    };
-    open_epoch(storage, control, position, EpochReason::Start, params, notes)
-}
-
-/// First the segment of lsn 0, durable, then the control file: without `control`, a directory is new.
-fn make_directory<S: Storage>(
-    storage: &S,
-    params: &mut OpenParams,
-    notes: &mut Vec<String>,
-) -> Result<(ControlFile<S>, Resume), OpenError> {
+    // An existing log may lack an empty `snap`: the verdict covers only files.
     for dir in [Dir::Wal, Dir::Snap] {
-        let what = || format!("making the directory {}", storage.describe(dir, ""));
+        let what = || format!("creating the directory {}", storage.describe(dir, ""));
         storage
             .create_dir(dir)
             .map_err(|error| OpenError::io(what(), error))?;
     }
+    let mut notes = Vec::new();
+    let (control, resume) = if report.row == Row::New {
+        create_log(storage, &mut params, &mut notes)?
+    } else {
+        recover_log(storage, &report, &params, &mut notes)?
+    };
+    open_epoch(storage, control, resume, EpochReason::Start, params, notes)
+}
+
+/// Creates the segment of lsn 0 and then the control file. After a crash in between, the directory still counts as new.
+fn create_log<S: Storage>(
+    storage: &S,
+    params: &mut OpenParams,
+    notes: &mut Vec<String>,
+) -> Result<(ControlFile<S>, Resume), OpenError> {
     sync_directory(storage, Dir::Root)?;
-    notes.extend(
-        prepare::remove_leftovers(storage)?
-            .into_iter()
-            .map(|name| format!("removed the leftover {name}")),
-    );
+    let spares = leftovers::clean_up(storage, None, notes)?;
     let (node, cluster) = (NodeId((params.entropy)()), ClusterId((params.entropy)()));
     let salt = salt(&mut params.entropy);
     let header = SegmentHeader {
@@ -163,14 +79,11 @@ fn make_directory<S: Storage>(
         node,
         cluster,
         role: Role::Primary,
-        promised_epoch: 1,
-        promised_node: node,
         newest_segment: Some(Lsn::ZERO),
         ..Control::default()
     };
-    let bytes = first.encode().len() as u64;
     let control = ControlFile::create(storage.clone(), first)
-        .map_err(|error| OpenError::write("the control file", bytes, error))?;
+        .map_err(|error| OpenError::write("the control file", CONTROL_BYTES_MAX, error))?;
     let position = Position {
         segment_first: Lsn::ZERO,
         segment_bytes: params.segment_bytes,
@@ -188,97 +101,118 @@ fn make_directory<S: Storage>(
         synced: Lsn::ZERO,
         epoch: Epoch::default(),
     };
-    Ok((control, Resume { writer, spare: None }))
+    Ok((
+        control,
+        Resume {
+            writer,
+            spares,
+            epoch_number: 1,
+        },
+    ))
 }
 
-fn take_over<S: Storage>(
+/// Runs steps 1 to 4 on an existing log.
+fn recover_log<S: Storage>(
     storage: &S,
     report: &LogReport,
     params: &OpenParams,
     notes: &mut Vec<String>,
 ) -> Result<(ControlFile<S>, Resume), OpenError> {
-    let end = report.end.as_ref().expect("a log that starts has an end");
-    let tail = end
-        .tail
-        .as_ref()
-        .expect("the log was judged with its tail retained");
-    let found = report
+    let end = report.end.as_ref().expect("an accepted log has an end");
+    let tail = end.tail.as_ref().expect("the caller set `retain_tail`");
+    let control = report
         .control
         .clone()
-        .expect("a log that starts has a control file");
-    let lsn = report.end_lsn;
+        .expect("an accepted log has a control file");
+    let (lsn, writer) = (report.end_lsn, writer_position(report, end));
 
-    // A file that was cut within the zeros after its last frame gets them back: the next frame begins behind them.
-    let offset = padded(end.offset);
-    let position = Position {
-        segment_first: end.segment_first,
-        segment_bytes: end.segment_bytes.max(offset),
-        offset,
-        lsn,
-        holds_record: lsn > end.segment_first,
-        last_seal: end.last_seal,
-        last_record_crc: end.last_record_crc,
-        log_time: report.log_time,
-    };
-
-    // Only files are judged: an empty directory that somebody tidied away is made again.
-    for dir in [Dir::Wal, Dir::Snap] {
-        let what = || format!("making the directory {}", storage.describe(dir, ""));
-        storage
-            .create_dir(dir)
-            .map_err(|error| OpenError::io(what(), error))?;
-    }
-    // What takes space comes first.
-    notes.extend(
-        prepare::remove_leftovers(storage)?
-            .into_iter()
-            .map(|name| format!("removed the leftover {name}")),
-    );
-    let spare = first_spare(storage, position, params.segment_bytes)?;
-    prepare::probe_control_space(storage, &found)?;
+    // The steps that need space come first, so that a full disk leaves the log unchanged.
+    let mut spares = leftovers::clean_up(storage, Some(params.segment_bytes), notes)?;
+    let reserved = reserve_epoch_start(storage, writer.position, params.segment_bytes, &mut spares)?;
     if report.row.truncates() {
-        let copy = prepare::copy_cut(storage, lsn, end, tail, params.now)?;
-        notes.push(format!("what follows lsn {lsn} was copied to wal/{copy} and cut"));
-    }
-    if let Some(unborn) = &report.aside {
-        let first = idem_protocol::wal::parse_segment_name(unborn).unwrap_or(lsn);
-        let aside = prepare::move_aside(storage, unborn, first, params.now)?;
+        let header = SegmentHeader {
+            node: control.node,
+            cluster: control.cluster,
+            first_lsn: lsn,
+            salt: end.salt,
+            epoch: end.epoch,
+            predecessor: None,
+        };
+        let save = || cut::save_tail(storage, &header, tail, end.offset, params.now);
+        let copy = retry_freeing_spares(storage, &mut spares, save)?;
         notes.push(format!(
-            "the newest segment wal/{unborn} holds nothing; it is wal/{aside} now"
+            "truncated the log at lsn {lsn}; the removed bytes are in wal/{copy}"
         ));
     }
-    notes.extend(
-        prepare::prune_cuts(storage)?
-            .into_iter()
-            .map(|name| format!("removed the oldest copy {name}")),
-    );
+    spares.extend(reserved);
+    if let Some(name) = &report.aside {
+        let first = parse_segment_name(name).unwrap_or(lsn);
+        let new_name = cut::move_aside(storage, name, first, params.now)?;
+        notes.push(format!(
+            "moved the uninitialized segment wal/{name} to wal/{new_name}"
+        ));
+    }
+    cut::prune(storage, notes)?;
 
-    // After row A the last thing that process did was a sync of the seal behind these bytes, and it succeeded.
+    // Row A proves that the last sync of the previous process succeeded.
     if report.row != Row::A {
         prepare::rewrite_tail(storage, end, tail)?;
     }
     prepare::complete_padding(storage, end)?;
     prepare::sync_accepted(storage, report)?;
 
-    let control = ControlFile::adopt(storage.clone(), found);
-    let next = next_epoch(&control.read(), report);
-    let bytes = control.read().encode().len() as u64;
+    let epoch_number = next_epoch(&control, report);
+    let control = ControlFile::adopt(storage.clone(), control);
     control
         .try_update(|control| {
             control.clean_end = None;
-            control.promised_epoch = next;
-            control.promised_node = control.node;
             control.newest_segment = Some(end.segment_first);
             control.history = merged_history(&control.history, &report.epochs, lsn);
         })
-        .map_err(|error| OpenError::write("the control file", bytes, error))?;
+        .map_err(|error| OpenError::write("the control file", CONTROL_BYTES_MAX, error))?;
+    Ok((
+        control,
+        Resume {
+            writer,
+            spares,
+            epoch_number,
+        },
+    ))
+}
 
-    let writer = WriterPosition {
-        position,
+fn writer_position(report: &LogReport, end: &LogEnd) -> WriterPosition {
+    // The file may end inside the padding of its last frame. `complete_padding` extends it to this offset.
+    let offset = padded(end.offset);
+    WriterPosition {
+        position: Position {
+            segment_first: end.segment_first,
+            segment_bytes: end.segment_bytes.max(offset),
+            offset,
+            lsn: report.end_lsn,
+            holds_record: report.end_lsn > end.segment_first,
+            last_seal: end.last_seal,
+            last_record_crc: end.last_record_crc,
+            log_time: report.log_time,
+        },
         salt: end.salt,
         segment_crc: end.segment_crc,
-        synced: lsn,
+        synced: report.end_lsn,
         epoch: end.epoch,
-    };
-    Ok((control, Resume { writer, spare }))
+    }
+}
+
+/// Runs `step`. While the disk is full, removes one spare and retries: a start without spares can still serve reads.
+fn retry_freeing_spares<S: Storage, T>(
+    storage: &S,
+    spares: &mut Vec<Spare>,
+    step: impl Fn() -> Result<T, OpenError>,
+) -> Result<T, OpenError> {
+    loop {
+        let result = step();
+        let disk_full = matches!(result, Err(OpenError::NoSpace { .. }));
+        match spares.pop_if(|_| disk_full) {
+            Some(spare) if storage.remove(Dir::Wal, &spare_name(spare.number)).is_ok() => {}
+            _ => return result,
+        }
+    }
 }

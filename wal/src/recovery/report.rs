@@ -84,8 +84,7 @@ pub enum FindingKind {
 }
 
 /// What is found beside the verdict on a newest segment whose end is gone.
-pub(super) const CUT_SHORT: &str = "the newest segment ends where it cannot: it was cut short after it was written, and the log may \
-                                    have gone on";
+pub(super) const CUT_SHORT: &str = "the newest segment is truncated; later records may be missing";
 
 /// A file and a place in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,6 +127,11 @@ impl Finding {
             expected_crc: None,
             found_crc: None,
         }
+    }
+
+    /// A finding that makes `row` apply.
+    pub(crate) fn reason(row: Row, message: impl Into<String>) -> Self {
+        Finding::new(FindingKind::Row(row), message)
     }
 
     pub(crate) fn at(mut self, dir: Dir, name: &str, offset: u64) -> Self {

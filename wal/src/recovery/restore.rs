@@ -16,8 +16,9 @@ use idem_protocol::control::{Control, Role};
 use idem_protocol::wal::{EpochReason, SEGMENT_HEADER_BYTES, Salt, SegmentHeader, snapshot_name};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
-use super::epoch::{HISTORY_MAX, Resume, epoch_start_bytes, open_epoch, salt};
-use super::open::{OpenError, OpenParams, Opened};
+use super::epoch::{HISTORY_MAX, Opened, Resume, epoch_start_bytes, open_epoch, salt};
+use super::error::OpenError;
+use super::params::OpenParams;
 use crate::batch::Position;
 use crate::control::ControlFile;
 use crate::segment::create_segment;
@@ -131,8 +132,6 @@ impl<S: Storage> Restoration<S> {
                 node: origin.node,
                 cluster: origin.cluster,
                 role: Role::Primary,
-                promised_epoch: origin.highest_epoch.saturating_add(1),
-                promised_node: origin.node,
                 history: origin.history[surplus..].to_vec(),
                 newest_snapshot: Some(lsn),
                 newest_segment: Some(lsn),
@@ -157,7 +156,11 @@ impl<S: Storage> Restoration<S> {
             epoch: origin.epoch(),
         };
         params.now = origin.log_time;
-        let resume = Resume { writer, spare: None };
+        let resume = Resume {
+            writer,
+            spares: Vec::new(),
+            epoch_number: origin.highest_epoch.saturating_add(1),
+        };
         open_epoch(
             &storage,
             control,

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::io;
 
 use idem_protocol::Lsn;
+use idem_protocol::wal::FrameHeader;
 
 use crate::reader::out_of_memory;
 
@@ -39,6 +40,8 @@ pub(crate) struct TailImage {
     after: Vec<(u64, Vec<u8>)>,
     /// End of the file.
     file_bytes: u64,
+    /// The highest end offset that a frame header at or after L declares.
+    frames_end: u64,
 }
 
 impl TailImage {
@@ -106,15 +109,21 @@ impl TailImage {
         self.after.iter().map(|(_, bytes)| bytes.len() as u64).sum()
     }
 
-    /// Offset behind the last byte after L that is not zero; `end` when there is none.
+    /// Records a frame header at or after L. Its frame may end in zeros, which the cut file must include.
+    pub(crate) fn note_frame(&mut self, offset: u64, header: &FrameHeader) {
+        self.frames_end = self.frames_end.max(offset + header.frame_bytes());
+    }
+
+    /// The offset after the last non-zero byte or the last frame, whichever is later. At least `end`, the offset of L.
     pub(crate) fn junk_end(&self, end: u64) -> u64 {
-        self.after.last().map_or(end, |(offset, bytes)| {
+        let data_end = self.after.last().map_or(end, |(offset, bytes)| {
             let last = bytes
                 .iter()
                 .rposition(|byte| *byte != 0)
                 .expect("blocks of zeros are not kept");
             offset + last as u64 + 1
-        })
+        });
+        data_end.max(self.frames_end.min(self.file_bytes))
     }
 
     /// The length of the file when it was judged.

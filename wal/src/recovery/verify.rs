@@ -1,58 +1,15 @@
-//! The verdict: reads a directory, changes nothing, answers with a row.
+//! The entry points that read a data directory and return its verdict.
 
-use idem_protocol::wal::{FrameHeader, RawRecord, Record};
-use idem_protocol::{Lsn, UnixMs};
+use idem_protocol::Lsn;
 
 use super::cases::Row;
-use super::prepare;
+use super::leftovers;
+use super::params::VerifyOptions;
 use super::report::{Finding, FindingKind, LogReport};
 use super::scan::{Outcome, Pass};
+use super::sink::Sink;
 use super::target::RecoveryTarget;
 use crate::storage::{Dir, Storage};
-
-/// How to judge.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct VerifyOptions {
-    /// Keep what [`open`](super::open) has to write again. Costs memory for the unwitnessed end of the log.
-    pub retain_tail: bool,
-    /// Read every snapshot to its end, also those that are not needed.
-    pub all_snapshots: bool,
-    /// Another process is writing: what lies beyond the newest synced mark is being written and no finding.
-    pub live: bool,
-}
-
-/// Where a record or a frame lies.
-#[derive(Clone, Copy, Debug)]
-pub struct RecordLocation<'a> {
-    /// Name of the segment.
-    pub file: &'a str,
-    /// Offset in it.
-    pub offset: u64,
-}
-
-/// Takes what the judge reads, as it reads it. Until the verdict is there, all of it is provisional.
-pub trait Sink {
-    /// Forget everything: reading begins anew, with another snapshot or without one.
-    fn reset(&mut self);
-    /// An item of the snapshot that reading begins with.
-    fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &Record<'_>);
-    /// A record at or above the snapshot's start.
-    fn record(&mut self, at: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>);
-    /// A valid frame of a judged segment, before its records.
-    fn frame(&mut self, at: RecordLocation<'_>, header: &FrameHeader) {
-        let _ = (at, header);
-    }
-}
-
-/// Takes nothing: for those who want only the verdict.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct NullSink;
-
-impl Sink for NullSink {
-    fn reset(&mut self) {}
-    fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &Record<'_>) {}
-    fn record(&mut self, _: RecordLocation<'_>, _: &RawRecord<'_>, _: &Record<'_>) {}
-}
 
 /// A file of this name stands in the data directory while `walctl restore` makes it.
 pub const RESTORE_MARK: &str = "restore.incomplete";
@@ -107,7 +64,7 @@ pub fn verify_log_until<S: Storage>(
     if options.live && !report.row.refuses() && report.row != Row::New {
         vouch(&mut report);
     }
-    report.findings.extend(prepare::obstacles(storage));
+    report.findings.extend(leftovers::obstacles(storage));
     for (row, message) in half_done(storage) {
         if report.row.refuses() {
             // Nothing starts anyway; that somebody was in the middle of it may be why.
@@ -164,7 +121,7 @@ fn judge_once<S: Storage>(
     let mut excluded: Vec<Lsn> = Vec::new();
     loop {
         match Pass::new(storage, options, until, &excluded).run(sink) {
-            Outcome::Judged(report) => return *report,
+            Outcome::Done(report) => return *report,
             Outcome::SnapshotContradicted(start) => {
                 assert!(
                     !excluded.contains(&start),
@@ -175,9 +132,4 @@ fn judge_once<S: Storage>(
             }
         }
     }
-}
-
-/// The larger of two times; here because a log's time never goes back.
-pub(super) fn later(a: UnixMs, b: UnixMs) -> UnixMs {
-    a.max(b)
 }

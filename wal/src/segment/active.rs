@@ -4,14 +4,24 @@ use std::io;
 
 use crc32fast::Hasher;
 use idem_protocol::Lsn;
-use idem_protocol::wal::{FRAME_HEADER_BYTES, FrameHeader, Predecessor, segment_name};
+use idem_protocol::wal::{FRAME_HEADER_BYTES, FrameHeader, Predecessor, Salt, segment_name};
 
-use super::Cursor;
 use crate::error::{FatalError, WriteError};
 use crate::storage::durable::{sync_file, widen, write_all_at, zero_fill};
 use crate::storage::{Dir, Storage};
 
 const SEAL_BYTES: u64 = FRAME_HEADER_BYTES as u64;
+
+/// The write position in a segment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cursor {
+    pub(crate) first: Lsn,
+    pub(crate) salt: Salt,
+    /// Length of the file.
+    pub(crate) bytes: u64,
+    /// File offset of the next frame.
+    pub(crate) offset: u64,
+}
 
 /// The newest segment.
 pub(crate) struct ActiveSegment<S: Storage> {

@@ -12,7 +12,9 @@
 
 use idem_protocol::wal::{SEGMENT_HEADER_BYTES, SegmentHeader, segment_name};
 
-use super::{ActiveSegment, Cursor, NEW_SEGMENT_TEMPORARY, spare_name};
+use super::active::{ActiveSegment, Cursor};
+use super::file::NEW_SEGMENT_TEMPORARY;
+use super::spares::spare_name;
 use crate::batch::Spare;
 use crate::control::ControlFile;
 use crate::error::WriteError;

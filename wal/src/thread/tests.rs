@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::sync::mpsc;
 
 use idem_protocol::wal::Record;
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use super::*;
 use crate::batch::Placement;

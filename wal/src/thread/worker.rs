@@ -1,10 +1,11 @@
 //! The wal thread's decisions, with the clock as an input: what to do with a job, and what is due when nothing comes.
 
+use std::io;
 use std::time::Duration;
 
-use super::{Job, Policy, WalEvent};
+use super::messages::{Job, Policy, WalEvent};
 use crate::batch::Group;
-use crate::error::WriteError;
+use crate::error::{WriteError, is_disk_full};
 use crate::storage::Storage;
 use crate::writer::LogWriter;
 
@@ -29,6 +30,7 @@ pub struct Worker<S: Storage, C> {
 
 struct Stalled {
     job: Job,
+    /// The start of the [`STALL_MAX`] period.
     since: Duration,
     again_at: Duration,
 }
@@ -129,7 +131,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         match done {
             Ok(()) => {}
             Err(WriteError::Fatal(fatal)) => return Err(fatal.to_string()),
-            Err(WriteError::Retry(error)) => return self.stall(job, since, &error.to_string(), events),
+            Err(WriteError::Retry(error)) => return self.stall(job, since, &error, events),
         }
         if since.is_some() {
             events(WalEvent::Resumed);
@@ -218,11 +220,12 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         &mut self,
         job: Job,
         since: Option<Duration>,
-        reason: &str,
+        reason: &io::Error,
         events: &dyn Fn(WalEvent),
     ) -> Result<(), String> {
         let now = (self.clock)();
-        let first = since.unwrap_or(now);
+        // A full disk never ends the process. Copy-on-write file systems need free space even to overwrite.
+        let first = since.filter(|_| !is_disk_full(reason)).unwrap_or(now);
         if now.saturating_sub(first) >= STALL_MAX {
             let seconds = STALL_MAX.as_secs();
             return Err(format!(
@@ -235,7 +238,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
                 self.sync(events)?;
             }
             events(WalEvent::Stalled {
-                reason: reason.to_owned(),
+                reason: reason.to_string(),
             });
         }
         self.stalled = Some(Stalled {

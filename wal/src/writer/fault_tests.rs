@@ -3,7 +3,6 @@
 use std::io;
 
 use super::*;
-use crate::control::CONTROL_SPARE;
 use crate::segment::create_segment;
 use crate::storage::Dir;
 use crate::storage::sim::{SimDisk, SimStorage};
@@ -42,13 +41,11 @@ fn a_failed_write_moves_nothing_and_the_same_group_comes_again() {
 fn a_full_disk_hinders_neither_a_rotation_nor_a_clean_end() {
     let (disk, mut log) = new_log();
     log.fill();
+    log.make_spare(SEGMENT_BYTES);
     disk.set_space(Some(0));
     log.write(100).unwrap();
-    assert_eq!(see_log(&disk).len(), 2);
-
-    let (disk, mut log) = new_log();
-    log.write(100).unwrap();
-    disk.set_space(Some(0));
+    log.write(3950).unwrap();
+    assert_eq!(see_log(&disk).len(), 3);
     log.writer.shut_down().unwrap();
     assert_eq!(see_control(&disk).clean_end, Some(log.writer.written()));
 }
@@ -57,8 +54,8 @@ fn a_full_disk_hinders_neither_a_rotation_nor_a_clean_end() {
 fn a_rotation_without_space_for_the_control_file_goes_on_where_it_stopped() {
     let (disk, mut log) = new_log();
     log.fill();
-    disk.remove(Dir::Root, CONTROL_SPARE);
-    disk.set_space(Some(8));
+    // The write of the segment header succeeds.
+    disk.fail_writes(1, io::ErrorKind::StorageFull);
     let mut group = log.group(100);
     for _ in 0..3 {
         assert!(matches!(log.writer.write(&mut group), Err(WriteError::Retry(_))));
@@ -69,7 +66,7 @@ fn a_rotation_without_space_for_the_control_file_goes_on_where_it_stopped() {
             "no frame before the control file names its segment"
         );
     }
-    disk.set_space(None);
+    disk.heal_writes();
     log.writer.write(&mut group).unwrap();
     let seen = see_log(&disk);
     assert_eq!(seen.len(), 2);

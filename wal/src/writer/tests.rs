@@ -218,7 +218,7 @@ fn the_clean_mark_is_set_after_the_synced_seal_and_cleared_before_the_next_frame
         .unwrap();
     let mark = trace
         .iter()
-        .position(|line| line == "rename control.tmp control")
+        .position(|line| line.starts_with("write control"))
         .unwrap();
     assert!(seal < sync && sync < mark, "{trace:?}");
     disk.power_loss(&mut |_| 0);
@@ -231,7 +231,7 @@ fn the_clean_mark_is_set_after_the_synced_seal_and_cleared_before_the_next_frame
     disk.start_trace();
     log.writer.write(&mut group).unwrap();
     let trace = disk.trace();
-    let mark = trace.iter().position(|line| line == "sync dir ").unwrap();
+    let mark = trace.iter().rposition(|line| line == "sync control").unwrap();
     let frame = trace
         .iter()
         .position(|line| line.starts_with("write wal/"))

@@ -7,6 +7,7 @@
 
 use crate::node::{Node, Policy, Read, Truth, begin, begin_key, complete, highest_promise, judge_disk};
 
+use idem_protocol::control::{ControlCopy, SLOT_BYTES};
 use idem_protocol::wal::{FrameHeader, SegmentHeader};
 use idem_wal::recovery::Row;
 use idem_wal::storage::Dir;
@@ -193,21 +194,22 @@ fn flip_a_bit_of_every_byte() {
                 },
             );
         }
-        let control = disk.bytes(Dir::Root, "control").unwrap().len();
-        let rows = each(
-            &image,
-            &truth,
-            &format!("{what} flip in control, bit"),
-            control * 8,
-            211,
-            |disk, bit| {
-                disk.flip(Dir::Root, "control", bit / 8, 1 << (bit % 8));
-            },
-        );
-        assert!(
-            rows.iter().all(|row| matches!(row, Row::G | Row::H)),
-            "{what} a damaged control file refuses"
-        );
+        let file = disk.bytes(Dir::Root, "control").unwrap();
+        let bits = ControlCopy::decode(&file).unwrap().encode().len() * 8;
+        for (slots, stride, expected) in [
+            (&[0, SLOT_BYTES][..], 1, Row::G),
+            (&[0], 9, Row::B),
+            (&[SLOT_BYTES], 9, Row::B),
+        ] {
+            let what = format!("{what} flip in the control copies at {slots:?}, case");
+            let rows = each(&image, &truth, &what, bits / stride, 211, |disk, index| {
+                let bit = index * stride;
+                for slot in slots {
+                    disk.flip(Dir::Root, "control", slot + bit / 8, 1 << (bit % 8));
+                }
+            });
+            assert!(rows.iter().all(|row| *row == expected), "{what}: {rows:?}");
+        }
     }
 }
 

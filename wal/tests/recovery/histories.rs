@@ -271,17 +271,19 @@ fn run(seed: u64, faults: Faults) -> Result<Vec<char>, String> {
         }
         if !rotten {
             if story.chance.below(2) == 0 {
-                let operations = story.chance.below(120) as u64;
+                // Creating the control file alone takes 256 page writes.
+                let range = if report.row == Row::New { 500 } else { 240 };
+                let operations = story.chance.below(range) as u64;
                 story.disk.crash_after(operations);
             }
             if faults.syncs && story.chance.below(3) == 0 {
-                let (nth, chance) = (1 + story.chance.below(14) as u64, story.chance.next_u64());
+                let (nth, chance) = (1 + story.chance.below(18) as u64, story.chance.next_u64());
                 story.disk.fail_sync_at(nth, chance);
             }
         }
         let end = story.life();
         match &end {
-            Err(End::Refused(_)) => {
+            Err(End::Refused) => {
                 let unchanged = story.disk.contents() == before;
                 return if unchanged {
                     Ok(story.rows)

@@ -80,7 +80,7 @@ pub(crate) enum End {
     /// A sync failed: the process ended.
     SyncFailed,
     /// The start refused.
-    Refused(Box<LogReport>),
+    Refused,
     /// The disk said something else.
     Disk(String),
 }
@@ -101,7 +101,6 @@ pub(crate) struct Node {
     pub(crate) keeper: Housekeeper<SimStorage>,
     pub(crate) policy: Policy,
     pub(crate) report: LogReport,
-    pub(crate) read: Read,
     pub(crate) time: u64,
     storage: SimStorage,
     snapshot: Option<(Lsn, SnapshotWriter<SimStorage>)>,
@@ -141,7 +140,7 @@ impl Node {
             return Err(End::Crash);
         }
         if !report.verdict.starts() {
-            return Err(End::Refused(Box::new(report)));
+            return Err(End::Refused);
         }
         let params = OpenParams {
             now: UnixMs::new(1_000),
@@ -165,7 +164,7 @@ impl Node {
         } = opened;
         let params = HousekeepingParams {
             keep_bytes: 0,
-            first_spare: 1,
+            first_spare: batch.next_spare_number(),
         };
         let keeper = Housekeeper::new(storage.clone(), control.clone(), params);
         Ok(Node {
@@ -175,7 +174,6 @@ impl Node {
             keeper,
             policy,
             report,
-            read,
             time: log_time.get(),
             storage,
             snapshot: None,

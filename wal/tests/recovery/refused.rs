@@ -2,6 +2,7 @@
 
 use crate::node::{Node, Policy, Read, judge_disk};
 use idem_protocol::Lsn;
+use idem_protocol::control::{ControlCopy, SLOT_BYTES};
 use idem_protocol::snapshot::SNAPSHOT_HEADER_BYTES;
 use idem_protocol::wal::{FrameHeader, Record, SegmentHeader, segment_name};
 use idem_protocol::{ClusterId, Deadline, NodeId, UnixMs};
@@ -120,8 +121,9 @@ fn g_something_is_missing() {
             },
         );
     }
-    case("a bit of the control file", false, Row::G, |disk| {
+    case("a bit of each control copy", false, Row::G, |disk| {
         disk.flip(Dir::Root, "control", 30, 4);
+        disk.flip(Dir::Root, "control", SLOT_BYTES + 30, 4);
     });
     case("a segment under another one's name", false, Row::G, |disk| {
         let names = segments(disk);
@@ -187,10 +189,10 @@ fn h_foreign_or_newer() {
     });
     case("a control file of a newer format", false, Row::H, |disk| {
         disk.change(Dir::Root, "control", |bytes| {
+            let length = ControlCopy::decode(bytes).unwrap().encode().len() - 4;
             bytes[8] = 2;
-            let length = bytes.len() - 4;
             let crc = crc32fast::hash(&bytes[..length]);
-            bytes[length..].copy_from_slice(&crc.to_le_bytes());
+            bytes[length..length + 4].copy_from_slice(&crc.to_le_bytes());
         });
     });
     case("an unknown opcode", false, Row::H, |disk| {

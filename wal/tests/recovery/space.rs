@@ -18,7 +18,7 @@ fn full_log(junk: usize) -> SimDisk {
     };
     node.note_start(&mut truth, &disk);
     // The segment takes 2048 bytes: EpochStart's 112, then this, then neither a further record nor its seal.
-    let key = begin_key(1, 1_650);
+    let key = begin_key(1, 1_750);
     node.group(&mut truth, &[begin(&key)])
         .unwrap_or_else(|end| panic!("{end:?}"));
     drop(node);
@@ -75,8 +75,6 @@ fn without_space_nothing_changes_and_the_bytes_are_named() {
                     refusals.insert(what);
                     let mut after = disk.contents();
                     // Removing leftovers is all that a start may have done.
-                    before.retain(|(dir, name), _| *dir != Dir::Root || name == "control");
-                    after.retain(|(dir, name), _| *dir != Dir::Root || name == "control");
                     before.retain(|(_, name), _| !name.starts_with("spare-"));
                     after.retain(|(_, name), _| !name.starts_with("spare-"));
                     assert_eq!(after, before, "junk {junk}, {space} bytes of space");
@@ -86,6 +84,35 @@ fn without_space_nothing_changes_and_the_bytes_are_named() {
         }
         assert!(started, "with enough space it starts");
         assert!(!refusals.is_empty(), "without any it does not");
+    }
+}
+
+#[test]
+fn a_start_on_a_full_disk_reuses_its_spares() {
+    let dirty = vec![0xA5; usize::try_from(crate::node::SEGMENT_BYTES).unwrap()];
+    // EpochStart takes one spare. With junk, the other spare is removed to make room for the cut file.
+    for (junk, spares_left) in [(0, 1), (100, 0)] {
+        let disk = full_log(junk);
+        disk.put(Dir::Wal, "spare-7", &dirty);
+        disk.put(Dir::Wal, "spare-8", &dirty);
+        disk.set_space(Some(0));
+        disk.start_trace();
+        let mut node = Node::start(&disk, Policy::Always, 5).unwrap();
+        assert!(
+            !disk
+                .trace()
+                .iter()
+                .any(|line| line.starts_with("create wal/spare"))
+        );
+        assert_eq!(node.batch.spares(), spares_left);
+        let mut truth = Truth::default();
+        for _ in 0..=spares_left {
+            node.group(&mut truth, &[begin(&begin_key(2, 1_500))]).unwrap();
+        }
+        node.shut_down(&mut truth).unwrap();
+        disk.power_loss(&mut |_| 0);
+        let report = judge_disk(&disk, &mut Read::default());
+        assert_eq!((report.row, report.end_lsn), (Row::A, truth.power));
     }
 }
 
@@ -194,7 +221,7 @@ fn the_copy_of_a_sparse_tail_is_sparse() {
         .into_iter()
         .find(|path| path.extension().is_some_and(|end| end == "bin"))
         .unwrap();
-    let bytes = std::fs::read(&copy).unwrap();
+    let bytes = std::fs::read(&copy).unwrap().split_off(4096);
     let at = |offset: u64| usize::try_from(offset - end.unwrap()).unwrap();
     assert_eq!(bytes.len(), at(BYTES));
     let mut expected = vec![0; bytes.len()];

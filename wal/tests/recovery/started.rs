@@ -1,10 +1,11 @@
 //! Rows with which a server starts: A, B, C, D, E, a newest segment that was never born, and a new directory.
 
-use crate::node::{Node, Policy, Truth, begin, begin_key};
+use crate::node::{Node, Policy, Truth, begin_key, complete};
 use idem_protocol::wal::{FrameHeader, Salt, segment_name};
+use idem_wal::reader::{SegmentReader, Step};
 use idem_wal::recovery::Row;
-use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimDisk;
+use idem_wal::storage::{Dir, Storage};
 
 use crate::logs::*;
 
@@ -79,15 +80,28 @@ fn d_later_frames_promise_nothing_that_is_gone() {
     node.note_start(&mut truth, &disk);
     for number in 0..3 {
         let key = begin_key(number, 10);
-        node.group(&mut truth, &[begin(&key)])
+        // The trailing zeros belong to the frame, so the cut file must keep them.
+        node.group(&mut truth, &[complete(&key, &[0; 100])])
             .unwrap_or_else(|end| panic!("{end:?}"));
     }
     drop(node);
     disk.settle();
     disk.kill();
-    let (at, _) = frames(&disk, &newest(&disk))[2];
+    let (at, torn) = frames(&disk, &newest(&disk))[2];
     disk.flip(Dir::Wal, &newest(&disk), at + 40, 1);
-    expect("a torn group before a whole one", &disk, &truth, Row::D);
+    expect("a torn group before a complete one", &disk, &truth, Row::D);
+
+    // The cut file reads like a segment that starts at L.
+    let name = disk.names(Dir::Wal).pop().unwrap();
+    let (cut, segment) = (header(&disk, &name), header(&disk, &newest(&disk)));
+    assert_eq!(
+        (cut.node, cut.cluster, cut.first_lsn),
+        (segment.node, segment.cluster, torn.lsn)
+    );
+    let mut reader = SegmentReader::new(disk.storage().open(Dir::Wal, &name).unwrap(), cut).unwrap();
+    assert!(reader.skip_damage().unwrap());
+    let last = truth.records.values().next_back().unwrap();
+    assert!(matches!(reader.next_frame().unwrap(), Step::Frame(frame) if frame.payload == last));
 }
 
 #[test]

@@ -13,9 +13,8 @@ use idem_wal::recovery::{FindingKind, NullSink, OpenParams, Row, VerifyOptions, 
 use idem_wal::storage::DiskStorage;
 
 /// Every name that a start clears, or writes into.
-const NAMES: [&str; 6] = [
+const NAMES: [&str; 5] = [
     "control.tmp",
-    "control.spare",
     "wal/new.tmp",
     "wal/spare-0",
     "wal/spare-1",
@@ -88,7 +87,9 @@ fn clear(path: &Path) {
 fn what_can_be_taken_away_is_and_nothing_else_is_written() {
     let directory = log();
     let (data, victim) = (directory.path().join("data"), directory.path().join("victim"));
-    fs::write(&victim, b"somebody else's").unwrap();
+    // As long as a segment, so that a link to it looks like a reusable spare.
+    let contents = [7; 4096 + 2048];
+    fs::write(&victim, contents).unwrap();
     let mut seed = 0;
     for name in NAMES {
         for (kind, put) in REMOVABLE {
@@ -99,7 +100,7 @@ fn what_can_be_taken_away_is_and_nothing_else_is_written() {
             assert_eq!(started, (vec![], Ok(())), "{kind} as {name}");
             let left = fs::symlink_metadata(data.join(name)).ok();
             assert!(left.is_none_or(|left| left.is_file()), "{kind} as {name}");
-            assert_eq!(fs::read(&victim).unwrap(), b"somebody else's", "{kind} as {name}");
+            assert_eq!(fs::read(&victim).unwrap(), contents, "{kind} as {name}");
         }
     }
 }
@@ -114,17 +115,12 @@ fn a_directory_with_something_in_it_is_named_by_the_verdict_and_by_the_start() {
         let (beside, started) = start(&data, Row::B, 1);
         assert!(beside.len() == 1 && beside[0].starts_with(name), "{beside:?}");
         assert!(beside[0].contains("a directory that is not empty"), "{beside:?}");
-        if name == "control.spare" {
-            // Only space that would be kept ready.
-            assert_eq!(started, Ok(()));
-        } else {
-            assert!(beside[0].contains("a start fails"), "{beside:?}");
-            let error = started.unwrap_err();
-            assert!(
-                error.contains(name) && error.contains("not empty"),
-                "{name}: {error}"
-            );
-        }
+        assert!(beside[0].contains("a start fails"), "{beside:?}");
+        let error = started.unwrap_err();
+        assert!(
+            error.contains(name) && error.contains("not empty"),
+            "{name}: {error}"
+        );
         assert!(data.join(name).join("kept").exists());
     }
 }

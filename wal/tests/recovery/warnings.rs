@@ -2,7 +2,7 @@
 
 use crate::node::{Node, Policy, Read, Truth, begin, begin_key, judge_disk};
 use idem_protocol::Epoch;
-use idem_protocol::control::Control;
+use idem_protocol::control::{Control, SLOT_BYTES};
 use idem_wal::recovery::{FindingKind, Row};
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimDisk;
@@ -68,7 +68,7 @@ fn a_newest_segment_that_was_cut_short_is_named() {
         let findings = judge_disk(disk, &mut Read::default()).findings;
         let mut short = findings
             .iter()
-            .filter(|finding| finding.message.contains("cut short"));
+            .filter(|finding| finding.message.contains("is truncated"));
         short
             .next()
             .is_some_and(|finding| finding.kind == FindingKind::Warning)
@@ -140,6 +140,24 @@ fn one_good_header_copy_is_enough() {
 }
 
 #[test]
+fn one_valid_control_copy_is_enough_and_a_start_repairs_the_other() {
+    let damages: [fn(&mut Vec<u8>); 3] = [
+        |file| file[30] ^= 1,
+        |file| file[SLOT_BYTES + 30] ^= 1,
+        |file| file.truncate(1000),
+    ];
+    for damage in damages {
+        let (disk, truth) = log(true);
+        disk.change(Dir::Root, "control", damage);
+        let findings = judge_disk(&disk, &mut Read::default()).findings;
+        assert!(matches!(&findings[..], [only] if only.kind == FindingKind::Warning));
+        expect("one damaged control copy", &disk, &truth, Row::A);
+        assert_eq!(judge_disk(&disk, &mut Read::default()).findings, []);
+        assert_eq!(disk.bytes(Dir::Root, "control").unwrap().len(), 2 * SLOT_BYTES);
+    }
+}
+
+#[test]
 fn leftovers_of_every_temporary_name_are_removed_and_never_used() {
     let (disk, truth) = log(false);
     let valid = disk.bytes(Dir::Wal, &newest(&disk)).unwrap();
@@ -156,8 +174,10 @@ fn leftovers_of_every_temporary_name_are_removed_and_never_used() {
         expect("leftovers", &disk, &truth, Row::B);
         let left: Vec<_> = disk
             .contents()
-            .into_keys()
-            .filter(|(_, name)| name.ends_with(".tmp") || name.starts_with("spare"))
+            .into_iter()
+            .filter(|((_, name), bytes)| {
+                name.ends_with(".tmp") || name.starts_with("spare") && *bytes != [0; 4096 + 2048]
+            })
             .collect();
         assert!(left.is_empty(), "{left:?}");
     }

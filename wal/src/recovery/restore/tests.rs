@@ -112,7 +112,7 @@ fn check_whole(disk: &SimDisk, origin: &Origin) {
     assert_eq!((seen.items, seen.records.len()), (2, 1));
     assert!(seen.records[0].contains("Restore"), "{}", seen.records[0]);
     let control = report.control.clone().unwrap();
-    assert_eq!(control.promised_epoch, 10);
+    assert_eq!(control.newest_epoch.number, 10);
     assert_eq!(control.history.len(), origin.history.len() + 1);
     let opened = open(&disk.storage(), report, params(9000)).unwrap();
     assert_eq!(opened.epoch.number, 11);
@@ -172,7 +172,7 @@ fn interrupted_anywhere_it_is_refused_or_whole() {
 
 #[test]
 fn without_space_it_says_so_and_makes_no_log() {
-    for space in (0..80_000).step_by(997) {
+    for space in (0..220_000).step_by(2991) {
         let disk = SimDisk::new();
         disk.set_space(Some(space));
         match restore(&disk.storage(), &origin(1000)) {
@@ -188,5 +188,5 @@ fn without_space_it_says_so_and_makes_no_log() {
             "{space} bytes"
         );
     }
-    unreachable!("80 kB are enough");
+    unreachable!("220 kB are enough");
 }

@@ -1,22 +1,24 @@
-//! What stands after L and beside the log, and what it promises.
+//! Collects the durability evidence and compares it with L.
 
 use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::wal::FRAME_HEADER_BYTES;
 
-use super::{Pass, Reached};
+use super::state::{Pass, Reached};
+use crate::control::CONTROL_NAME;
 use crate::reader::{FrameError, SegmentReader};
 use crate::recovery::cases::{CleanMark, Row};
 use crate::recovery::evidence::{self, After};
-use crate::recovery::inventory::{CONTROL_NAME, Snapshots};
+use crate::recovery::inventory::Snapshots;
 use crate::recovery::report::{CUT_SHORT, Finding, FindingKind, LogEnd};
 use crate::recovery::tail::TailImage;
 use crate::storage::{Dir, Storage};
 
 impl<S: Storage> Pass<'_, S> {
-    /// A segment is made at its full length before it gets its name, and behind every frame but a seal there is room for a
-    /// seal. A newest segment without that room was cut short by something else. The rows do not know it (what follows L
-    /// is nothing, or junk), but a person should.
+    /// Warns if the newest segment was truncated from outside.
+    ///
+    /// The server creates a segment at its full length and leaves room for a seal after every group. The recovery table
+    /// does not check for this room, but the operator should know when it is missing.
     pub(super) fn check_length(&mut self, reached: &Reached<S>) {
         let Some(reader) = &reached.reader else { return };
         let left = reader.file_bytes().saturating_sub(reached.offset);
@@ -31,7 +33,7 @@ impl<S: Storage> Pass<'_, S> {
         }
     }
 
-    /// The witnesses: what stands after L, and what vouches for more than L from elsewhere.
+    /// Collects evidence from the bytes after L, the snapshots and the control file.
     pub(super) fn look_after(
         &mut self,
         mut reached: Reached<S>,
@@ -43,74 +45,77 @@ impl<S: Storage> Pass<'_, S> {
         } else {
             self.evidence.has_successor = true;
         }
-        // What is behind a lost header was said of that header; here nothing is damaged.
+        // With `lost_next`, this segment is intact, and the next one already has a finding.
         if !reached.is_newest && reached.lost_next.is_none() {
             let what = describe(&reached.stop);
             self.reason_at(
                 &reached,
                 Row::F,
-                format!("the log ends here, though a later segment exists: {what}"),
+                format!("the valid log ends here although a later segment exists: {what}"),
             );
         }
         if let Some(FrameError::LsnGap(header)) = reached.stop {
             self.evidence.impossible = true;
-            let message = format!("a frame of lsn {} where {} belongs", header.lsn, reached.lsn);
+            let message = format!(
+                "found a frame of lsn {}, expected lsn {}",
+                header.lsn, reached.lsn
+            );
             self.reason_at(&reached, Row::J, message);
         }
         let mut tail = reached.tail.take();
-        let mut promises: Vec<(Lsn, String)> = Vec::new();
+        let mut proofs: Vec<(Lsn, String)> = Vec::new();
         if let Some(reader) = reached.reader.as_mut() {
             match evidence::search(reader, tail.as_mut()) {
-                Ok(after) => promises.extend(self.take_after(&reached, after)),
+                Ok(after) => proofs.extend(self.note_after_end(&reached, after)),
                 Err(error) => {
                     self.read_failed("the rest of a segment", Dir::Wal, &reached.segment.name, &error)
                 }
             }
         }
         for snapshot in snapshots.used.iter().chain(&snapshots.others) {
-            promises.push((
+            proofs.push((
                 snapshot.trailer.end_lsn,
                 format!("the end of snap/{}", snapshot.name),
             ));
         }
         if let Some(control) = control {
-            promises.extend(control.history.iter().map(|entry| {
-                let witness = format!("the first lsn of epoch {} in control", entry.epoch.number);
-                (entry.first_lsn, witness)
+            proofs.extend(control.history.iter().map(|entry| {
+                let source = format!("the first lsn of epoch {} in control", entry.epoch.number);
+                (entry.first_lsn, source)
             }));
-            promises.extend(self.take_clean_mark(control.clean_end, reached.lsn));
+            proofs.extend(self.note_clean_mark(control.clean_end, reached.lsn));
         }
-        let highest = promises
-            .into_iter()
-            .max_by_key(|(known_durable_lsn, _)| *known_durable_lsn);
-        if let Some((known_durable_lsn, witness)) = &highest
-            && *known_durable_lsn > reached.lsn
-        {
-            self.evidence.durable_beyond_end = true;
-            let lost = reached.lost_next.as_deref();
-            let what = lost.map_or_else(
-                || describe(&reached.stop),
-                |_| "the header of the next segment is damaged".to_owned(),
-            );
-            let message = format!(
-                "the log ends at {} ({what}), and {witness} promises {known_durable_lsn}",
-                reached.lsn
-            );
-            let reason = self.reason_at(&reached, Row::F, message);
-            reason.known_durable_lsn = Some(*known_durable_lsn);
-            if let Some(lost) = lost {
-                *reason = reason.clone().at(Dir::Wal, lost, 0);
+        let mut known_durable_lsn = self.mark;
+        if let Some((lsn, source)) = proofs.into_iter().max_by_key(|(lsn, _)| *lsn) {
+            known_durable_lsn = known_durable_lsn.max(lsn);
+            if lsn > reached.lsn {
+                self.note_lost_data(&reached, lsn, &source);
             }
         }
-        let known_durable_lsn = highest.map_or(self.mark, |(known_durable_lsn, _)| {
-            self.mark.max(known_durable_lsn)
-        });
         self.log_end(reached, tail, known_durable_lsn)
     }
 
-    /// A reason that speaks of L.
+    /// Records that `source` proves durability up to `durable_lsn`, which is beyond L.
+    fn note_lost_data(&mut self, reached: &Reached<S>, durable_lsn: Lsn, source: &str) {
+        self.evidence.durable_beyond_end = true;
+        let cause = match reached.lost_next {
+            Some(_) => "the header of the next segment is damaged".to_owned(),
+            None => describe(&reached.stop),
+        };
+        let message = format!(
+            "the valid log ends at lsn {} ({cause}), but {source} proves that it was durable up to lsn {durable_lsn}",
+            reached.lsn
+        );
+        let reason = self.reason_at(reached, Row::F, message);
+        reason.known_durable_lsn = Some(durable_lsn);
+        if let Some(next) = &reached.lost_next {
+            *reason = reason.clone().at(Dir::Wal, next, 0);
+        }
+    }
+
+    /// Adds a reason for `row`, located at L.
     fn reason_at(&mut self, reached: &Reached<S>, row: Row, message: String) -> &mut Finding {
-        let finding = Finding::new(FindingKind::Row(row), message);
+        let finding = Finding::reason(row, message);
         let mut finding = finding
             .at(Dir::Wal, &reached.segment.name, reached.offset)
             .lsn(reached.lsn);
@@ -119,8 +124,8 @@ impl<S: Storage> Pass<'_, S> {
         self.findings.last_mut().expect("a finding was pushed")
     }
 
-    /// What stands behind L in its segment; answers the highest promise there.
-    fn take_after(&mut self, reached: &Reached<S>, after: After) -> Option<(Lsn, String)> {
+    /// Records the data found after L. Returns the highest synced mark there and its source.
+    fn note_after_end(&mut self, reached: &Reached<S>, after: After) -> Option<(Lsn, String)> {
         self.evidence.junk = after.junk;
         self.evidence.witnesses = after.first.is_some();
         self.evidence.seal_missing = after.begins_at_end;
@@ -132,14 +137,14 @@ impl<S: Storage> Pass<'_, S> {
         match after.first {
             Some(first) => {
                 let message = format!(
-                    "{what}; later frames stand intact, the first at offset {}",
+                    "{what}; valid frame headers follow, the first at offset {}",
                     first.offset
                 );
                 self.reason_at(reached, Row::D, message).known_durable_lsn = Some(first.header.synced);
             }
             None if after.junk => {
                 for row in [Row::C, Row::E] {
-                    self.reason_at(reached, row, format!("{what}; nothing after it vouches for it"));
+                    self.reason_at(reached, row, format!("{what}; no valid frame header follows"));
                 }
             }
             None => {}
@@ -153,8 +158,8 @@ impl<S: Storage> Pass<'_, S> {
         })
     }
 
-    /// Where the clean mark lies; what it promises.
-    fn take_clean_mark(&mut self, clean: Option<Lsn>, lsn: Lsn) -> Option<(Lsn, String)> {
+    /// Compares the clean mark with L. Returns the mark as evidence.
+    fn note_clean_mark(&mut self, clean: Option<Lsn>, lsn: Lsn) -> Option<(Lsn, String)> {
         let clean = clean?;
         self.evidence.clean = match clean.cmp(&lsn) {
             std::cmp::Ordering::Less => CleanMark::Below,
@@ -162,15 +167,15 @@ impl<S: Storage> Pass<'_, S> {
             std::cmp::Ordering::Greater => CleanMark::Above,
         };
         if clean < lsn {
-            let message = format!("records go on to {lsn} after a clean shutdown at {clean}");
-            let finding = Finding::new(FindingKind::Row(Row::J), message);
+            let message = format!("records continue to lsn {lsn} after a clean shutdown at lsn {clean}");
+            let finding = Finding::reason(Row::J, message);
             self.findings
                 .push(finding.at(Dir::Root, CONTROL_NAME, 0).lsn(lsn));
         }
         Some((clean, "the clean mark in control".to_owned()))
     }
 
-    /// L, and what a writer needs to go on there.
+    /// Builds the state that a writer needs to append at L.
     fn log_end(
         &self,
         reached: Reached<S>,
@@ -181,7 +186,7 @@ impl<S: Storage> Pass<'_, S> {
         if let Some(tail) = tail.as_mut() {
             tail.drop_below(known_durable_lsn);
         }
-        // The witnesses beside the log may vouch for more than its last mark.
+        // Snapshots and the control file can prove more than the last synced mark.
         let vouched = self
             .unvouched
             .partition_point(|frame| frame.end <= known_durable_lsn);
@@ -208,21 +213,24 @@ impl<S: Storage> Pass<'_, S> {
     }
 }
 
-/// What is at L instead of a frame, in words.
+/// Describes why there is no valid frame at L.
 fn describe(stop: &Option<FrameError>) -> String {
     match stop {
         None => "no header".to_owned(),
         Some(FrameError::EndOfFile) => "the file ends".to_owned(),
         Some(FrameError::NoHeader) => "no frame header".to_owned(),
         Some(FrameError::PayloadOutsideFile(header)) => {
-            format!("a frame of {} bytes reaches past the file", header.payload_bytes)
+            format!(
+                "a frame of {} bytes extends past the end of the file",
+                header.payload_bytes
+            )
         }
         Some(FrameError::LsnGap(header)) => format!("a frame of lsn {}", header.lsn),
         Some(FrameError::Payload(_, error)) => format!("a frame with a bad record: {error}"),
     }
 }
 
-/// The two checksums of a bad record, for the finding that speaks of it.
+/// Adds the stored and the computed CRC of a bad record to its finding.
 fn with_crcs(finding: &mut Finding, stop: &Option<FrameError>) {
     if let Some((expected, found)) = stop.as_ref().and_then(FrameError::crcs) {
         finding.expected_crc = Some(expected);

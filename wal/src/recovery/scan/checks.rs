@@ -1,45 +1,31 @@
-//! Whether the files of a directory fit together, before any frame is read.
+//! Consistency checks on file names and headers. They run before any frame is read.
 
 use std::io;
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::SEGMENT_HEADER_BYTES;
 
-use super::{Pass, SnapshotEnd};
+use super::state::{Pass, SnapshotEnd};
+use crate::control::CONTROL_NAME;
 use crate::reader::Snapshot;
 use crate::recovery::cases::Row;
-use crate::recovery::inventory::{self, CONTROL_NAME, ControlFound, SegmentFile, Snapshots};
+use crate::recovery::inventory::{self, ControlFound, SegmentFile, Snapshots};
 use crate::recovery::report::{Finding, FindingKind, SkippedSegment};
 use crate::storage::{Dir, Storage};
 
 impl<S: Storage> Pass<'_, S> {
     pub(super) fn check_control(&mut self, found: &ControlFound) {
-        let control = |kind, message: String| Finding::new(kind, message).at(Dir::Root, CONTROL_NAME, 0);
-        match found {
-            ControlFound::Good(_) => {}
-            ControlFound::Missing => {
-                self.note(
-                    Row::G,
-                    control(
-                        FindingKind::Row(Row::G),
-                        "the control file is missing beside a log".into(),
-                    ),
-                );
-            }
-            ControlFound::Damaged => {
-                self.note(
-                    Row::G,
-                    control(FindingKind::Row(Row::G), "the control file is damaged".into()),
-                );
-            }
-            ControlFound::NewerFormat(format) => {
-                let message = format!("the control file has format {format}, newer than this version reads");
-                self.note(Row::H, control(FindingKind::Row(Row::H), message));
-            }
-            ControlFound::Unreadable(error) => {
-                self.read_failed("the control file", Dir::Root, CONTROL_NAME, error)
-            }
-        }
+        let (row, problem) = match found {
+            ControlFound::Good(_) => return,
+            ControlFound::Missing => (Row::G, "is missing".to_owned()),
+            ControlFound::Damaged => (Row::G, "is damaged in both copies".to_owned()),
+            ControlFound::NewerFormat(format) => (
+                Row::H,
+                format!("has format {format}, newer than this version reads"),
+            ),
+            ControlFound::Unreadable(error) => (Row::I, format!("cannot be read: {error}")),
+        };
+        self.note(Finding::reason(row, format!("the control file {problem}")).at(Dir::Root, CONTROL_NAME, 0));
     }
 
     pub(super) fn check_headers(
@@ -52,8 +38,8 @@ impl<S: Storage> Pass<'_, S> {
             match page.header() {
                 Err(idem_protocol::wal::HeaderError::NewerFormat(format)) => {
                     let message = format!("the segment has format {format}, newer than this version reads");
-                    let finding = Finding::new(FindingKind::Row(Row::H), message);
-                    self.note(Row::H, finding.at(Dir::Wal, &segment.name, 0));
+                    let finding = Finding::reason(Row::H, message);
+                    self.note(finding.at(Dir::Wal, &segment.name, 0));
                 }
                 Err(idem_protocol::wal::HeaderError::Damaged) => {}
                 Ok(header) => {
@@ -64,13 +50,13 @@ impl<S: Storage> Pass<'_, S> {
                             "the segment belongs to node {} of cluster {}, the directory to node {node} of cluster {cluster}",
                             header.node, header.cluster
                         );
-                        let finding = Finding::new(FindingKind::Row(Row::H), message);
-                        self.note(Row::H, finding.at(Dir::Wal, &segment.name, 0));
+                        let finding = Finding::reason(Row::H, message);
+                        self.note(finding.at(Dir::Wal, &segment.name, 0));
                     }
                     if page.has_bad_copy() {
                         let finding = Finding::new(
                             FindingKind::Warning,
-                            "only one copy of the segment's header is good",
+                            "only one copy of the segment header is valid",
                         );
                         self.findings.push(finding.at(Dir::Wal, &segment.name, 0));
                     }
@@ -79,8 +65,10 @@ impl<S: Storage> Pass<'_, S> {
         }
     }
 
-    /// The newest segment without a good header copy: with only zeros after its header page it was being made, and is
-    /// taken out; with more, its header was lost.
+    /// Handles a newest segment without a valid header copy.
+    ///
+    /// If only zeros follow the header page, the segment is uninitialized (row K): it is removed from `segments` and
+    /// its name is returned. Otherwise its header was destroyed (row F).
     pub(super) fn take_unborn(
         &mut self,
         segments: &mut Vec<SegmentFile>,
@@ -96,14 +84,14 @@ impl<S: Storage> Pass<'_, S> {
         if zero.map_err(|error| (name.clone(), error))? {
             let finding = Finding::new(
                 FindingKind::Warning,
-                "the newest segment was being made; it holds nothing",
+                "the newest segment is uninitialized and holds no records",
             );
             self.findings.push(finding.at(Dir::Wal, &name, 0));
             segments.pop();
             return Ok(Some(name));
         }
         self.evidence.header_lost = true;
-        let message = "the newest segment has no good header copy, and more than zeros after it";
+        let message = "the newest segment holds data, but both copies of its header are damaged";
         let finding = header_lost(newest, message);
         self.findings.push(finding);
         Ok(None)
@@ -119,87 +107,78 @@ impl<S: Storage> Pass<'_, S> {
         let newest = segments.last();
         if newest.is_none_or(|newest| newest.first < named) {
             let name = idem_protocol::wal::segment_name(named);
-            let finding = Finding::new(
-                FindingKind::Row(Row::G),
-                "the segment that the control file names is missing",
-            );
-            self.note(Row::G, finding.at(Dir::Wal, &name, 0).lsn(named));
+            let finding = Finding::reason(Row::G, "the segment that the control file names is missing");
+            self.note(finding.at(Dir::Wal, &name, 0).lsn(named));
         }
     }
 
-    pub(super) fn check_chain(&mut self, judged: &[SegmentFile], start: Lsn) {
+    pub(super) fn check_chain(&mut self, segments: &[SegmentFile], start: Lsn) {
         let missing = |message: String, name: &str, lsn: Lsn| {
-            Finding::new(FindingKind::Row(Row::G), message)
-                .at(Dir::Wal, name, 0)
-                .lsn(lsn)
+            Finding::reason(Row::G, message).at(Dir::Wal, name, 0).lsn(lsn)
         };
-        if judged[0].first > start {
-            let message = format!("the log begins at {} instead of {start}", judged[0].first);
-            self.note(Row::G, missing(message, &judged[0].name, start));
+        if segments[0].first > start {
+            let message = format!(
+                "the log starts at lsn {} instead of lsn {start}",
+                segments[0].first
+            );
+            self.note(missing(message, &segments[0].name, start));
         }
-        for (index, segment) in judged.iter().enumerate() {
+        for (index, segment) in segments.iter().enumerate() {
             let (bytes, header) = (segment.file_bytes(), segment.header());
-            // The log cannot be read on in it, so that L lies in it or before it and the row is F, or one that comes first;
-            // of the newest one that was said already.
-            if segment.has_lost_header() && index + 1 < judged.len() {
-                let message = "both copies of the segment's header, at offset 0 and 2048, are damaged: neither it nor what follows can be read";
+            // No evidence flag is needed: reading stops at or before this segment, which has a successor, so row F
+            // applies. `take_unborn` has already reported the newest segment.
+            if segment.has_lost_header() && index + 1 < segments.len() {
+                let message = "both copies of the segment header (offsets 0 and 2048) are damaged; the log cannot be read from here on";
                 self.findings.push(header_lost(segment, message));
             }
             let Some(header) = header else { continue };
             if header.first_lsn != segment.first {
-                let message = format!("the segment's header says that it begins at {}", header.first_lsn);
-                self.note(Row::G, missing(message, &segment.name, header.first_lsn));
+                let message = format!(
+                    "the file name does not match first lsn {} in the header",
+                    header.first_lsn
+                );
+                self.note(missing(message, &segment.name, header.first_lsn));
             }
             if bytes < SEGMENT_HEADER_BYTES as u64 {
-                self.note(
-                    Row::G,
-                    missing(
-                        format!("the segment has only {bytes} bytes"),
-                        &segment.name,
-                        segment.first,
-                    ),
-                );
+                self.note(missing(
+                    format!("the segment has only {bytes} bytes"),
+                    &segment.name,
+                    segment.first,
+                ));
             }
             if let Some(predecessor) = header.predecessor
                 && predecessor.end_lsn != header.first_lsn
             {
-                let message =
-                    "the predecessor in the segment's header ends elsewhere than the segment begins";
-                self.note(
-                    Row::J,
-                    Finding::new(FindingKind::Row(Row::J), message).at(Dir::Wal, &segment.name, 80),
-                );
+                let message = "the predecessor's end lsn in the header differs from the segment's first lsn";
+                self.note(Finding::reason(Row::J, message).at(Dir::Wal, &segment.name, 80));
             }
             if index == 0 {
                 continue;
             }
-            let before = &judged[index - 1];
+            let before = &segments[index - 1];
             match header.predecessor {
                 Some(predecessor) if predecessor.first_lsn == before.first => {
                     let needed =
                         SEGMENT_HEADER_BYTES as u64 + predecessor.end_lsn.bytes_since(predecessor.first_lsn);
                     if before.read.is_ok() && before.file_bytes() < needed {
                         let message = format!(
-                            "the segment has {} bytes, its records need {needed}",
+                            "the segment has {} bytes, but its records need {needed}",
                             before.file_bytes()
                         );
-                        self.note(Row::G, missing(message, &before.name, before.first));
+                        self.note(missing(message, &before.name, before.first));
                     }
                 }
                 named => {
                     let lsn = named.map_or(Lsn::ZERO, |predecessor| predecessor.first_lsn);
                     let message = format!("the segment before {} is missing", segment.name);
-                    self.note(
-                        Row::G,
-                        missing(message, &idem_protocol::wal::segment_name(lsn), lsn),
-                    );
+                    self.note(missing(message, &idem_protocol::wal::segment_name(lsn), lsn));
                 }
             }
         }
     }
 
-    /// Segments wholly below the snapshot are not read; whether one of them is missing is seen from the headers. `kept` ends
-    /// with the first judged one.
+    /// Warns about gaps among the segments below the base snapshot, using only their headers. The last element of
+    /// `kept` is the first segment that the scan reads.
     pub(super) fn check_kept(&mut self, kept: &[SegmentFile]) {
         let below = kept.len().saturating_sub(1);
         self.unjudged.extend(unread(kept).take(below));
@@ -208,8 +187,7 @@ impl<S: Storage> Pass<'_, S> {
             let named = segment.header().and_then(|header| header.predecessor);
             if named.is_some_and(|predecessor| predecessor.first_lsn != before.first) {
                 let message = format!(
-                    "a segment between {} and this one is missing; it lies below the snapshot, and reading from an older one \
-                     would need it",
+                    "a segment between {} and this one is missing; recovery from an older snapshot would need it",
                     before.name
                 );
                 let finding = Finding::new(FindingKind::Warning, message);
@@ -219,12 +197,13 @@ impl<S: Storage> Pass<'_, S> {
         }
     }
 
-    /// Notes which record CRCs the valid snapshots expect of the log.
+    /// Records the CRC that each valid snapshot expects of the record at its end lsn.
     pub(super) fn expect_ends(&mut self, snapshots: &Snapshots, first: &SegmentFile) {
         let header_epoch = first.header().map(|header| header.epoch);
         let mut expect = |snapshot: &Snapshot, used: bool| {
             let trailer = &snapshot.trailer;
-            // A snapshot that ends where the kept log begins: the record before it is gone, the epoch is in the header.
+            // If the snapshot ends where the first segment starts, its last record is not read. The epoch in the
+            // segment header is compared instead.
             let agreed = trailer.end_lsn < first.first
                 || trailer.end_lsn == first.first
                     && (trailer.end_lsn == Lsn::ZERO
@@ -248,7 +227,7 @@ impl<S: Storage> Pass<'_, S> {
     }
 }
 
-/// Segments as they are known without reading their frames.
+/// Describes segments from their names and headers alone.
 pub(super) fn unread(segments: &[SegmentFile]) -> impl Iterator<Item = SkippedSegment> {
     segments.iter().enumerate().map(|(index, segment)| {
         let next = segments.get(index + 1).and_then(SegmentFile::header);
@@ -264,9 +243,9 @@ pub(super) fn unread(segments: &[SegmentFile]) -> impl Iterator<Item = SkippedSe
     })
 }
 
-/// That neither copy of a segment's header is good.
+/// The finding for a segment whose header copies are both damaged.
 fn header_lost(segment: &SegmentFile, message: &str) -> Finding {
-    let mut finding = Finding::new(FindingKind::Row(Row::F), message)
+    let mut finding = Finding::reason(Row::F, message)
         .at(Dir::Wal, &segment.name, 0)
         .lsn(segment.first);
     if let Some((written, found)) = segment.read.as_ref().ok().and_then(|(_, page)| page.crcs) {

@@ -124,6 +124,14 @@ impl Storage for SimStorage {
         Ok(())
     }
 
+    fn is_own(&self, dir: Dir, name: &str) -> io::Result<bool> {
+        // A power loss that keeps only the second of two renames leaves a file with two names.
+        let platter = &self.alive()?.platter;
+        let id = platter.find(dir, name)?;
+        let links = platter.dirs[&dir].volatile.values().filter(|other| **other == id);
+        Ok(links.count() == 1)
+    }
+
     fn sync_dir(&self, dir: Dir) -> io::Result<()> {
         let mut machine = self.alive()?;
         machine.tick()?;

@@ -249,7 +249,7 @@ fn a_failed_write_is_repeated_every_50_ms_and_ends_the_process_after_10_s() {
         ["resumed".to_owned(), format!("group {RECORD} {RECORD}")]
     );
 
-    bench.disk.fail_writes(0, io::ErrorKind::StorageFull);
+    bench.disk.fail_writes(0, io::ErrorKind::Other);
     bench.write().unwrap();
     for ms in (150..10_100).step_by(50) {
         bench.at(ms).unwrap();
@@ -258,6 +258,19 @@ fn a_failed_write_is_repeated_every_50_ms_and_ends_the_process_after_10_s() {
     let reason = bench.at(10_100).unwrap_err();
     assert!(reason.contains("10 seconds"), "{reason}");
     assert_eq!(bench.events(), Vec::<String>::new());
+}
+
+#[test]
+fn a_full_disk_is_retried_without_limit() {
+    for kind in [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded] {
+        let mut bench = Bench::new(Policy::Always);
+        bench.disk.fail_writes(0, kind);
+        bench.write().unwrap();
+        bench.at(3_600_000).unwrap();
+        bench.disk.heal_writes();
+        bench.at(3_600_050).unwrap();
+        assert_eq!(bench.events()[..2], ["stalled", "resumed"]);
+    }
 }
 
 #[test]

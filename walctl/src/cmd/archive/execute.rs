@@ -136,7 +136,10 @@ fn write_control(
     epochs.sort_by_key(|entry| (entry.first_lsn, entry.epoch));
     epochs.dedup();
     // A promise reaches beyond the archived log: a restore of it in the old cluster opens an epoch above all of them.
-    let promised = known.iter().chain(&source).map(|control| control.promised_epoch);
+    let promised = known
+        .iter()
+        .chain(&source)
+        .map(|control| control.newest_epoch.number);
     let promised = promised
         .chain(epochs.iter().map(|entry| entry.epoch.number))
         .max();
@@ -144,8 +147,10 @@ fn write_control(
         node: header.node,
         cluster: header.cluster,
         role: Role::Primary,
-        promised_epoch: promised.unwrap_or(0),
-        promised_node: header.node,
+        newest_epoch: idem_protocol::Epoch {
+            number: promised.unwrap_or(0),
+            nonce: 0,
+        },
         history: epochs,
         newest_snapshot: plan
             .manifest

@@ -28,7 +28,7 @@ pub(super) fn origin(view: &View, rebuilt: &Rebuilt, same_cluster: bool) -> Resu
     let highest_epoch = known
         .values()
         .map(|entry| entry.epoch.number)
-        .chain(control.map(|control| control.promised_epoch))
+        .chain(control.map(|control| control.newest_epoch.number))
         .chain(trailer.map(|trailer| trailer.epoch.number))
         .chain(headers.iter().map(|header| header.epoch))
         .max()

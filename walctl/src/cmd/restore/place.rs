@@ -11,7 +11,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use idem_protocol::wal::{parse_segment_name, parse_snapshot_name};
-use idem_wal::control::{CONTROL_NAME, CONTROL_SPARE, CONTROL_TEMPORARY};
+use idem_wal::control::{CONTROL_NAME, CONTROL_TEMPORARY};
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use idem_wal::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX};
 use idem_wal::snapshot::SNAPSHOT_TEMPORARY_SUFFIX;
@@ -120,7 +120,7 @@ fn leftovers(storage: &DiskStorage, path: &Path) -> Result<Vec<(Dir, String)>, F
 fn is_ours(dir: Dir, name: &str) -> bool {
     match dir {
         // No server starts while the mark is there: this is the control file of the restore.
-        Dir::Root => matches!(name, CONTROL_NAME | CONTROL_TEMPORARY | CONTROL_SPARE),
+        Dir::Root => matches!(name, CONTROL_NAME | CONTROL_TEMPORARY),
         Dir::Wal => {
             name == NEW_SEGMENT_TEMPORARY
                 || name.starts_with(SPARE_PREFIX)

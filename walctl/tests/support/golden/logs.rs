@@ -123,8 +123,8 @@ pub fn epoch_start(log: &mut TestLog, ms: u64, reason: EpochReason) {
     log.group(&[(ms, 0, record)]);
     let opened = log.opened.as_mut().unwrap();
     opened.writer.set_epoch(epoch);
-    let noted = opened.control.update(|control| {
-        control.promised_epoch = number;
+    let noted = opened.control.try_update(|control| {
+        control.newest_epoch.number = number;
         control.history.push(HistoryEntry {
             epoch,
             node,
@@ -180,7 +180,7 @@ fn take_snapshot(log: &TestLog, start: Lsn) {
     write_snapshot(log.path(), cluster_of(log.path()), start, &items, trailer);
     let named = opened
         .control
-        .update(|control| control.newest_snapshot = Some(start));
+        .try_update(|control| control.newest_snapshot = Some(start));
     named.unwrap();
 }
 

@@ -1,0 +1,61 @@
+//! The errors of opening a log for writing.
+
+use std::io;
+
+use super::report::Verdict;
+use crate::error::{FatalError, WriteError, is_disk_full};
+
+/// Why a log could not be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The verdict forbids a start. The directory is unchanged.
+    #[error("the verdict is {}", .0.word())]
+    Refused(Verdict),
+    /// The disk is full.
+    #[error("no space for {what}: {bytes} bytes are needed ({source})")]
+    NoSpace {
+        /// The file or step that needs the space.
+        what: String,
+        /// The space needed.
+        bytes: u64,
+        /// The operating system's error.
+        source: io::Error,
+    },
+    /// Any other I/O error.
+    #[error("{what}: {source}")]
+    Io {
+        /// The operation and the file.
+        what: String,
+        /// The operating system's error.
+        source: io::Error,
+    },
+    /// A sync failed.
+    #[error(transparent)]
+    Fatal(#[from] FatalError),
+}
+
+impl OpenError {
+    pub(crate) fn io(what: impl Into<String>, source: io::Error) -> Self {
+        OpenError::Io {
+            what: what.into(),
+            source,
+        }
+    }
+
+    /// Classifies the error of a step that needs `bytes` of disk space.
+    pub(crate) fn space(what: impl Into<String>, bytes: u64, source: io::Error) -> Self {
+        let what = what.into();
+        if is_disk_full(&source) || source.kind() == io::ErrorKind::WriteZero {
+            OpenError::NoSpace { what, bytes, source }
+        } else {
+            OpenError::Io { what, source }
+        }
+    }
+
+    pub(super) fn write(what: impl Into<String>, bytes: u64, error: WriteError) -> Self {
+        match error {
+            WriteError::Retry(source) => OpenError::space(what, bytes, source),
+            WriteError::Fatal(fatal) => OpenError::Fatal(fatal),
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Temporary files and spares that an earlier run left behind.
+//!
+//! Their contents are never trusted, because they may not have been synced. Temporary files are removed. Spares are zeroed
+//! and synced again: on a full disk, another program could take the space of a removed spare.
+
+use std::io;
+
+use super::error::OpenError;
+use super::report::{Finding, FindingKind};
+use crate::batch::{SPARES_READY, Spare};
+use crate::control::CONTROL_TEMPORARY;
+use crate::error::FatalError;
+use crate::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX, spare_name};
+use crate::snapshot::SNAPSHOT_TEMPORARY_SUFFIX;
+use crate::storage::durable::{sync_file, zero_fill};
+use crate::storage::{Dir, Storage, StorageFile};
+
+/// Spares with higher numbers are not reused, so that the numbering cannot overflow.
+const SPARE_NUMBER_MAX: u32 = u32::MAX / 2;
+
+fn list<S: Storage>(storage: &S) -> io::Result<Vec<(Dir, String)>> {
+    let mut found = Vec::new();
+    for dir in [Dir::Root, Dir::Wal, Dir::Snap] {
+        found.extend(storage.list(dir)?.into_iter().map(|name| (dir, name)));
+    }
+    found.retain(|(dir, name)| match dir {
+        Dir::Root => name == CONTROL_TEMPORARY,
+        Dir::Wal => name == NEW_SEGMENT_TEMPORARY || name.starts_with(SPARE_PREFIX),
+        Dir::Snap => name.ends_with(SNAPSHOT_TEMPORARY_SUFFIX),
+        Dir::Diverged => false,
+    });
+    Ok(found)
+}
+
+/// Reuses up to [`SPARES_READY`] spares of length `spare_bytes` and returns them. Removes all other leftovers.
+pub(super) fn clean_up<S: Storage>(
+    storage: &S,
+    spare_bytes: Option<u64>,
+    notes: &mut Vec<String>,
+) -> Result<Vec<Spare>, OpenError> {
+    let mut spares = Vec::new();
+    for (dir, name) in list(storage).map_err(|error| OpenError::io("listing the data directory", error))? {
+        if spares.len() < SPARES_READY
+            && let Some(bytes) = spare_bytes
+            && let Some(spare) = reuse_spare(storage, &name, bytes)?
+        {
+            spares.push(spare);
+            continue;
+        }
+        match storage.remove(dir, &name) {
+            // Every run leaves spares. Only the other files indicate an interrupted operation.
+            Ok(()) if name.starts_with(SPARE_PREFIX) => {}
+            Ok(()) => notes.push(format!("removed the leftover {}", dir.join(&name))),
+            // A name that is not UTF-8 is listed lossily and cannot be found again. The server did not create it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                return Err(OpenError::io(
+                    format!("removing {}", storage.describe(dir, &name)),
+                    error,
+                ));
+            }
+        }
+    }
+    Ok(spares)
+}
+
+/// Zeroes and syncs `wal/<name>`. Returns `None` unless it is a writable spare of length `bytes`.
+fn reuse_spare<S: Storage>(storage: &S, name: &str, bytes: u64) -> Result<Option<Spare>, FatalError> {
+    let zeroed = || {
+        let number = name.strip_prefix(SPARE_PREFIX)?.parse().ok()?;
+        // Zeroing through a symlink or a hard link would destroy another file, possibly a segment.
+        if number > SPARE_NUMBER_MAX || spare_name(number) != name || !storage.is_own(Dir::Wal, name).ok()? {
+            return None;
+        }
+        let file = storage.open_write(Dir::Wal, name).ok()?;
+        (file.len().ok()? == bytes && zero_fill(&file, 0, bytes).is_ok()).then_some((number, file))
+    };
+    let Some((number, file)) = zeroed() else {
+        return Ok(None);
+    };
+    sync_file(storage, &file, Dir::Wal, name)?;
+    Ok(Some(Spare { number, bytes }))
+}
+
+/// Returns a warning for each leftover that [`clean_up`] would fail to remove.
+pub(super) fn obstacles<S: Storage>(storage: &S) -> Vec<Finding> {
+    let warning = |(dir, name): (Dir, String)| {
+        let problem = storage
+            .obstacle(dir, &name)
+            .unwrap_or_else(|error| Some(format!("it cannot be inspected ({error})")))?;
+        let message = format!(
+            "{problem}: a start fails because this name is reserved for a temporary file; move it away"
+        );
+        Some(Finding::new(FindingKind::Warning, message).at(dir, &name, 0))
+    };
+    // The verdict already reports a directory that cannot be listed.
+    list(storage)
+        .unwrap_or_default()
+        .into_iter()
+        .filter_map(warning)
+        .collect()
+}
