@@ -1,10 +1,8 @@
-//! What clients may do to the real binary, and to each other: limits, slow readers, order. Bytes that are no request, and
-//! crowds, are in `testsuite/tests/hostile_*.rs`.
+//! Client limits, slow readers and reply order on the real binary.
+//!
+//! The `hostile_*` tests in `testsuite` cover malformed requests and connection floods.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod support;
 
@@ -12,7 +10,7 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use support::{Client, PATIENCE, Server, encode};
+use support::{Client, Server, TIMEOUT, encode};
 
 fn server(extra: &[&str]) -> (tempfile::TempDir, Server) {
     let dir = tempfile::tempdir().unwrap();
@@ -20,7 +18,7 @@ fn server(extra: &[&str]) -> (tempfile::TempDir, Server) {
     (dir, server)
 }
 
-/// The server is there for others, at once.
+/// Checks that a new client is served promptly.
 fn check_alive(server: &Server) {
     let began = Instant::now();
     server.connect().check("PING", "+PONG\r\n");
@@ -32,7 +30,7 @@ fn check_alive(server: &Server) {
 }
 
 #[test]
-fn one_client_too_many() {
+fn a_client_beyond_maxclients_is_rejected() {
     let (_dir, server) = server(&["--maxclients", "2"]);
     let mut first = server.connect();
     let mut second = server.connect();
@@ -44,20 +42,20 @@ fn one_client_too_many() {
     assert_eq!(first.info("connected_clients"), "2");
     second.check("QUIT", "+OK\r\n");
     assert_eq!(second.rest(), b"");
-    // The place is free as soon as the server has noticed the end, which the client cannot see.
-    let give_up = Instant::now() + PATIENCE;
+    // The client cannot see when the server frees the connection slot, so it retries.
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let mut third = server.connect();
         third.send(b"PING\r\n");
         if third.line() == "+PONG" {
             break;
         }
-        assert!(Instant::now() < give_up, "the place stays taken");
+        assert!(Instant::now() < deadline, "the connection slot was not freed");
     }
 }
 
 #[test]
-fn a_command_over_the_query_limit() {
+fn a_command_over_the_query_limit_closes_the_connection() {
     let (_dir, server) = server(&[
         "--proto-max-bulk-len",
         "64kb",
@@ -65,7 +63,7 @@ fn a_command_over_the_query_limit() {
         "256kb",
     ]);
     let mut client = server.connect();
-    // Fits by the arguments, not by their sum.
+    // Each argument is within its limit, but their sum exceeds the query limit.
     let argument = vec![b'x'; 60 << 10];
     client.send(b"*11\r\n$3\r\nDEL\r\n");
     for _ in 0..10 {
@@ -84,10 +82,10 @@ fn a_command_over_the_query_limit() {
 }
 
 #[test]
-fn a_reply_over_the_output_limit() {
+fn a_reply_over_the_output_limit_closes_the_connection() {
     let (_dir, server) = server(&["--client-output-buffer-limit", "64kb"]);
     let mut client = server.connect();
-    // More than the limit together with what the kernel takes.
+    // Larger than the limit plus the kernel's socket buffers.
     client.command(&[b"SET", b"big", &vec![b'x'; 16 << 20]]);
     client.expect(b"+OK\r\n");
     let mut slow = server.connect();
@@ -99,7 +97,7 @@ fn a_reply_over_the_output_limit() {
 }
 
 #[test]
-fn a_slow_reader_beside_a_fast_one() {
+fn a_slow_reader_does_not_delay_other_clients() {
     let (_dir, server) = server(&[]);
     let mut fast = server.connect();
     fast.command(&[b"SET", b"big", &vec![b'x'; 1 << 20]]);
@@ -108,7 +106,7 @@ fn a_slow_reader_beside_a_fast_one() {
     let slow = server.connect();
     slow.0.set_nonblocking(true).unwrap();
     let get = encode(&[b"GET", b"big"]).repeat(1000);
-    // Asks for a gigabyte and takes nothing.
+    // Request a gigabyte and read nothing.
     let mut stream: &TcpStream = &slow.0;
     let _ = stream.write(&get);
     for key in 0..200 {
@@ -121,8 +119,8 @@ fn a_slow_reader_beside_a_fast_one() {
         );
     }
     let grown = server.resident().saturating_sub(before);
-    assert!(grown < 64 << 20, "{grown} bytes for a reader that takes nothing");
-    // It gets everything once it reads.
+    assert!(grown < 64 << 20, "{grown} bytes for a client that does not read");
+    // The replies resume once the client reads.
     slow.0.set_nonblocking(false).unwrap();
     let mut slow = slow;
     let asked = get.len() / encode(&[b"GET", b"big"]).len();
@@ -132,10 +130,10 @@ fn a_slow_reader_beside_a_fast_one() {
 }
 
 #[test]
-fn all_buffers_together() {
+fn client_buffers_total_drops_the_largest_client() {
     let (_dir, server) = server(&["--client-buffers-total", "4mb"]);
     let mut clients: Vec<Client> = (0..8).map(|_| server.connect()).collect();
-    // Seven unfinished commands of 400 KiB stay below the limit; one of 3 MiB goes over it and is the largest.
+    // Seven incomplete commands of 400 KiB stay below the limit. The eighth, of 3 MiB, exceeds it.
     for (index, client) in clients.iter_mut().enumerate() {
         let bytes = if index == 7 { 3 << 20 } else { 400 << 10 };
         client.send(b"*2\r\n$3\r\nGET\r\n$16000000\r\n");
@@ -157,7 +155,7 @@ fn an_idle_client_is_closed_and_a_busy_one_is_not() {
     idle.check("PING", "+PONG\r\n");
     let mut busy = server.connect();
     idle.0.set_nonblocking(true).unwrap();
-    let give_up = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut byte = [0];
     while idle
         .0
@@ -165,14 +163,14 @@ fn an_idle_client_is_closed_and_a_busy_one_is_not() {
         .is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     {
         busy.check("PING", "+PONG\r\n");
-        assert!(Instant::now() < give_up, "the idle client stays");
+        assert!(Instant::now() < deadline, "the idle client was not closed");
     }
     busy.check("PING", "+PONG\r\n");
     server.logged("idle for longer than timeout");
 }
 
 #[test]
-fn pipelines_keep_their_order_however_they_are_cut() {
+fn pipelines_keep_their_order_however_they_are_split() {
     let (_dir, server) = server(&[]);
     let mut commands = Vec::new();
     let mut expected = Vec::new();
@@ -191,7 +189,7 @@ fn pipelines_keep_their_order_however_they_are_cut() {
     }
     for piece in [1, 2, 7, 100, 4096, commands.len()] {
         let mut client = server.connect();
-        // One byte at a time for a part is enough; all of it would be a test of the network.
+        // Sending everything byte by byte would be slow, and a prefix covers the same code.
         let end = if piece == 1 { 2000 } else { commands.len() };
         for part in commands[..end].chunks(piece) {
             client.send(part);
@@ -202,7 +200,7 @@ fn pipelines_keep_their_order_however_they_are_cut() {
 }
 
 #[test]
-fn a_client_that_sends_no_more_still_gets_its_replies() {
+fn a_half_closed_client_still_gets_its_replies() {
     let (_dir, server) = server(&[]);
     let mut client = server.connect();
     client.send(b"SET k v\r\nGET k\r\nPING");
@@ -240,7 +238,7 @@ fn many_clients_share_syncs() {
 }
 
 #[test]
-fn values_larger_than_a_segment() {
+fn values_larger_than_a_segment_survive_a_kill() {
     let (dir, server) = server(&[]);
     let mut client = server.connect();
     for (key, bytes) in [
@@ -261,9 +259,9 @@ fn values_larger_than_a_segment() {
     client.check("DBSIZE", ":4\r\n");
 }
 
-/// A pipeline of slow commands is cut by time, not only by number: others have their turn in the middle of it.
+/// A time slice is limited by duration as well as by the number of commands.
 #[test]
-fn a_pipeline_of_slow_commands_lets_others_in() {
+fn a_pipeline_of_slow_commands_yields_to_other_clients() {
     const COMMANDS: usize = 100;
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
@@ -277,7 +275,7 @@ fn a_pipeline_of_slow_commands_lets_others_in() {
 
     let scan: [&[u8]; 6] = [b"SCAN", b"0", b"COUNT", b"10000", b"MATCH", b"nothing"];
     slow.send(&encode(&scan).repeat(COMMANDS));
-    // The first of it has been executed when the other client asks.
+    // Read the first reply, so that the pipeline is running when the other client sends PING.
     let reply: Vec<String> = (0..4).map(|_| slow.line()).collect();
     other.check("PING", "+PONG\r\n");
     let reply_bytes: usize = reply.iter().map(|line| line.len() + 2).sum();
@@ -286,11 +284,11 @@ fn a_pipeline_of_slow_commands_lets_others_in() {
     let count = std::io::Read::read(&mut slow.0, &mut answered).unwrap_or(0);
     assert!(
         count < (COMMANDS - 1) * reply_bytes,
-        "the other one waited for the last of them"
+        "the other client waited for the whole pipeline"
     );
 }
 
-/// As redis-py's pipelines are: all requests first, then all replies.
+/// redis-py sends pipelines this way.
 #[test]
 fn a_client_may_write_a_whole_pipeline_before_it_reads() {
     let (_dir, server) = server(&[]);
@@ -303,7 +301,7 @@ fn a_client_may_write_a_whole_pipeline_before_it_reads() {
     for _ in 0..PAIRS {
         client.expect(&replies);
     }
-    // And what takes much more to answer than to ask.
+    // The same with replies that are much larger than their requests.
     client.send(&encode(&[b"GET", b"key"]).repeat(10_000));
     let reply = [b"$10000\r\n", value.as_slice(), b"\r\n"].concat();
     for _ in 0..10_000 {

@@ -1,10 +1,8 @@
-//! Clients that want the server's end, against the real binary: its descriptors, its log lines, a browser in their hands.
-//! What they do to memory and to everybody else's replies is measured in `testsuite/tests/hostile_load.rs`.
+//! Attacks on the real binary: descriptor exhaustion, log flooding, and HTTP requests from a browser.
+//!
+//! The `hostile_load` tests in `testsuite` measure memory and latency under attack.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod support;
 
@@ -14,17 +12,17 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use support::{Client, PATIENCE, Server, encode};
+use support::{Client, Server, TIMEOUT, encode};
 
-/// Files that the process may open in the tests about descriptors: room for 72 clients, 32 that linger, 32 that are
-/// refused, and the 64 that are not clients'.
+/// The descriptor limit in these tests: 72 clients, 32 closing connections, 32 rejected connections, and a reserve of
+/// 64.
 const FILES: usize = 200;
 const CLIENTS: usize = 72;
 
-/// What the log and the rest of the process need at the same time, with much to spare; of the 64.
+/// Descriptors of the reserve that must stay free during a flood.
 const FILES_LEFT_MIN: usize = 30;
 
-/// Connects, sends `bytes`, and closes none of the last `HELD` connections, until it is told to stop.
+/// Until `stop` is set, connects and sends `bytes`. Keeps the last `HELD` connections open.
 fn flood(address: SocketAddr, bytes: &[u8], stop: &AtomicBool, made: &AtomicUsize) {
     const HELD: usize = 150;
     let mut held = VecDeque::new();
@@ -41,7 +39,7 @@ fn flood(address: SocketAddr, bytes: &[u8], stop: &AtomicBool, made: &AtomicUsiz
     }
 }
 
-/// While two flooders connect, somebody else writes through many segments and takes snapshots, and all of it succeeds.
+/// Checks that `writer` can fill many segments and take snapshots while two threads flood the server with connections.
 fn check_flooded(server: &Server, writer: &mut Client, bytes: &[u8]) {
     let (stop, made) = (AtomicBool::new(false), AtomicUsize::new(0));
     let address = server.address;
@@ -51,10 +49,10 @@ fn check_flooded(server: &Server, writer: &mut Client, bytes: &[u8]) {
         for _ in 0..2 {
             scope.spawn(|| flood(address, bytes, &stop, &made));
         }
-        let give_up = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut written = 0;
         // More connections than there are descriptors, and a dozen segments.
-        while (made.load(Ordering::Relaxed) < 5 * FILES || written < 400) && Instant::now() < give_up {
+        while (made.load(Ordering::Relaxed) < 5 * FILES || written < 400) && Instant::now() < deadline {
             writer.command(&[b"SET", format!("key{}", written % 20).as_bytes(), &value]);
             let reply = writer.line();
             open_max = open_max.max(server.descriptors());
@@ -82,7 +80,7 @@ fn saves(client: &mut Client) -> bool {
 }
 
 #[test]
-fn connections_that_only_err_do_not_use_up_the_descriptors() {
+fn connections_with_protocol_errors_do_not_use_up_the_descriptors() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start_with_files(dir.path(), FILES, &[]);
     server.logged(&format!("WARN maxclients is {CLIENTS} instead of 10000"));
@@ -112,18 +110,18 @@ fn refused_connections_do_not_use_up_the_descriptors() {
 }
 
 #[test]
-fn a_limit_that_leaves_nearly_nothing_still_serves_one() {
+fn a_tiny_descriptor_limit_still_allows_one_client() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start_with_files(dir.path(), 64, &[]);
     server.logged("WARN maxclients is 1 instead of 10000");
     let mut client = server.connect();
     client.check("SET k v", "+OK\r\n");
-    // Nobody can be told why, and nobody is kept open for it.
+    // No descriptor is left for rejected connections, so the server closes them without an error reply.
     assert_eq!(server.connect().rest(), b"");
     assert!(saves(&mut client));
 }
 
-/// What redis-py's `pipeline()` sends by default, in one packet.
+/// redis-py's `pipeline()` sends this by default, in one packet.
 #[test]
 fn a_pipeline_in_a_transaction() {
     let dir = tempfile::tempdir().unwrap();
@@ -135,7 +133,7 @@ fn a_pipeline_in_a_transaction() {
     ] {
         assert_eq!(client.line(), expected);
     }
-    // What is queued by a client that goes away never happens.
+    // A disconnect discards the queued commands.
     client.send(b"MULTI\r\nSET gone 1\r\n");
     assert_eq!(
         (client.line(), client.line()),
@@ -148,14 +146,14 @@ fn a_pipeline_in_a_transaction() {
 }
 
 #[test]
-fn an_http_request_is_no_command() {
+fn an_http_request_closes_the_connection_without_running_its_body() {
     let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
     let server = Server::start(dir.path(), &[]);
     let body = "SET stolen yes\r\n";
     let requests: Vec<Vec<u8>> = vec![
         format!("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 16\r\n\r\n{body}").into(),
         format!("post / HTTP/1.0\r\n\r\n{body}").into(),
-        // Not even what was right about it is answered.
+        // The server does not reply to the lines before the Host header either.
         format!("PUT / HTTP/1.1\r\nhOST: localhost\r\n\r\n{body}").into(),
         [encode(&[b"Post", b"/"]), body.into()].concat(),
         format!("PING\r\nHost:\r\n{body}").into(),
@@ -168,7 +166,7 @@ fn an_http_request_is_no_command() {
     }
     let mut client = server.connect();
     client.check("EXISTS stolen", ":0\r\n");
-    // Only the names themselves are of HTTP.
+    // Only the exact command names `POST` and `Host:` count as HTTP.
     client.check("SET Host: POST", "+OK\r\n");
     client.send(b"POSTS\r\nHost\r\n");
     assert!(client.line().starts_with("-ERR unknown command"));
@@ -181,62 +179,66 @@ fn an_http_request_is_no_command() {
             "address=127.0.0.1:",
         ],
     );
-    let told = count_lines(
+    let counts = count_lines(
         &ended.stderr,
         "client dropped: it sent an HTTP request",
         "HTTP request: … ",
     );
-    assert_eq!(told.all, requests.len());
-    assert!(told.written <= 1 + seconds(began), "{told:?} in {}", ended.stderr);
+    assert_eq!(counts.all, requests.len());
+    assert!(
+        counts.written <= 1 + seconds(began),
+        "{counts:?} in {}",
+        ended.stderr
+    );
 }
 
 #[test]
-fn a_flood_of_mistakes_is_ten_lines_a_second() {
-    const MISTAKES: usize = 300;
+fn protocol_errors_log_at_most_ten_lines_a_second() {
+    const ERRORS: usize = 300;
     let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
     let server = Server::start(dir.path(), &["--maxclients", "1"]);
-    for _ in 0..MISTAKES {
+    for _ in 0..ERRORS {
         let mut client = server.connect();
         client.send(b"*x\r\n");
         client.rest();
     }
     let ended = server.terminate();
     ended.check(0, &[]);
-    // One client at a time: those who come before the last one is gone are refused, and that is as many lines.
-    let mistakes = count_lines(&ended.stderr, "closing client: Protocol", "closing client: … ");
+    // With maxclients 1, a connection that arrives before the previous one has closed is logged as refused instead.
+    let errors = count_lines(&ended.stderr, "closing client: Protocol", "closing client: … ");
     let refusals = count_lines(&ended.stderr, "client refused: maxclients", "client refused: … ");
-    assert_eq!(mistakes.all + refusals.all, MISTAKES, "{}", ended.stderr);
+    assert_eq!(errors.all + refusals.all, ERRORS, "{}", ended.stderr);
     let lines_max = 10 * (1 + seconds(began));
     assert!(
-        mistakes.written <= lines_max && refusals.written <= lines_max,
-        "{mistakes:?} {refusals:?}"
+        errors.written <= lines_max && refusals.written <= lines_max,
+        "{errors:?} {refusals:?}"
     );
 }
 
-/// Lines of one kind: written, and with those that were only counted.
+/// Counts of one kind of log line. `all` includes the lines that the rate limit suppressed.
 #[derive(Debug)]
-struct Told {
+struct LineCounts {
     written: usize,
     all: usize,
 }
 
-fn count_lines(log: &str, line: &str, more: &str) -> Told {
+fn count_lines(log: &str, line: &str, summary: &str) -> LineCounts {
     let written = log.lines().filter(|text| text.contains(line)).count();
-    let counted = log
+    let suppressed = log
         .lines()
-        .filter_map(|text| text.split_once(more))
+        .filter_map(|text| text.split_once(summary))
         .map(|(_, rest)| {
             let number = rest.split(' ').next().unwrap();
             number.parse::<usize>().unwrap()
         });
-    let counted: usize = counted.sum();
-    Told {
+    let suppressed: usize = suppressed.sum();
+    LineCounts {
         written,
-        all: written + counted,
+        all: written + suppressed,
     }
 }
 
-/// Whole seconds since then, rounded up.
+/// Elapsed seconds, rounded up.
 fn seconds(began: Instant) -> usize {
     usize::try_from(began.elapsed().as_secs()).unwrap() + 1
 }

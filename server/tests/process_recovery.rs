@@ -1,9 +1,6 @@
-//! What the real binary makes of the log that it finds: the state in it, what it says about it, what it refuses.
+//! Recovery in the real binary: the recovered state, the warnings, and the logs that the server refuses.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod support;
 
@@ -12,7 +9,7 @@ use rustix::process::Signal;
 use support::{Server, arguments, contents, field, run, text};
 
 #[test]
-fn after_a_kill_everything_acknowledged_is_there() {
+fn acknowledged_writes_survive_a_kill() {
     for policy in ["always", "everysec", "no"] {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(dir.path(), &["--appendfsync", policy]);
@@ -32,7 +29,7 @@ fn after_a_kill_everything_acknowledged_is_there() {
 }
 
 #[test]
-fn a_log_that_needs_more_databases() {
+fn a_log_that_needs_more_databases_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
@@ -99,18 +96,17 @@ fn an_archived_log_is_refused_with_the_command_that_makes_a_directory_of_it() {
     server.logged("WARN `walctl archive` keeps logs in");
 }
 
-/// How many lines of the log say it.
 fn lines_with(log: &str, words: &str) -> usize {
     log.lines().filter(|line| line.contains(words)).count()
 }
 
 #[test]
-fn what_stands_beside_the_verdict_is_a_warning_once() {
+fn each_recovery_warning_is_logged_once() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     server.connect().check("SET first value-of-the-first", "+OK\r\n");
     server.terminate().check(0, &[]);
-    // One of the two copies of the header, and a file that looks like a snapshot.
+    // Damage one copy of the segment header, and add a file that only looks like a snapshot.
     let segment = dir.path().join("wal").join(format!("{:020}.wal", 0));
     let mut bytes = std::fs::read(&segment).unwrap();
     bytes[20] ^= 1;
@@ -125,7 +121,7 @@ fn what_stands_beside_the_verdict_is_a_warning_once() {
     for words in warnings {
         assert_eq!(lines_with(&ended.stderr, words), 1, "{words} in {}", ended.stderr);
     }
-    // A refusal says it too: the person who looks for what is left wants to know all of it.
+    // A refused start logs the warnings too, because the operator needs the full picture.
     let mut bytes = std::fs::read(&segment).unwrap();
     let at = bytes.windows(5).position(|window| window == b"first").unwrap();
     bytes[at] ^= 1;
@@ -138,12 +134,12 @@ fn what_stands_beside_the_verdict_is_a_warning_once() {
 }
 
 #[test]
-fn a_signal_while_the_log_is_read_ends_the_start_cleanly() {
+fn a_signal_during_recovery_stops_the_server_cleanly() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     server.connect().check("SET k v", "+OK\r\n");
     server.kill();
-    // Reading `control` waits for as long as nobody writes into it: a recovery that takes very long.
+    // Replace `control` with a FIFO without a writer, to simulate a very slow recovery.
     let (control, kept) = (dir.path().join("control"), dir.path().join("kept"));
     std::fs::rename(&control, &kept).unwrap();
     mkfifoat(CWD, &control, Mode::RUSR | Mode::WUSR).unwrap();
@@ -155,7 +151,7 @@ fn a_signal_while_the_log_is_read_ends_the_start_cleanly() {
         server.signal(signal);
         let ended = server.wait();
         ended.check(0, &["stopped while the log was being read"]);
-        assert_eq!(ended.stdout, "", "it was never ready");
+        assert_eq!(ended.stdout, "", "the server printed no ready line");
         assert_eq!(contents(&dir.path().join("wal")), before);
     }
     std::fs::rename(&kept, &control).unwrap();
@@ -165,7 +161,7 @@ fn a_signal_while_the_log_is_read_ends_the_start_cleanly() {
 }
 
 #[test]
-fn junk_at_the_end_is_cut_off_unless_strict() {
+fn junk_at_the_end_is_truncated_unless_strict() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     server.connect().check("SET k v", "+OK\r\n");

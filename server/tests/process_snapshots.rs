@@ -1,16 +1,13 @@
-//! Snapshots of the real binary: when they start, what they keep, that they disturb nobody.
+//! Snapshots in the real binary: triggers, contents, retention and failures.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod support;
 
 use std::path::Path;
 use std::time::Instant;
 
-use support::{PATIENCE, Server, field};
+use support::{Server, TIMEOUT, field};
 
 fn snapshots(dir: &Path) -> Vec<String> {
     let mut names: Vec<String> = std::fs::read_dir(dir.join("snap"))
@@ -30,7 +27,7 @@ fn save_waits_and_bgsave_does_not() {
         client.check("SET k v", "+OK\r\n");
         client.check("HSET h f v", ":1\r\n");
         client.check("IDEM i BEGIN f o 600000", "*1\r\n$8\r\nacquired\r\n");
-        // The commands behind SAVE wait for it, and keep their order.
+        // Commands after SAVE wait for it and keep their order.
         client.send(b"SAVE\r\nGET k\r\n");
         client.expect(b"+OK\r\n$1\r\nv\r\n");
         assert_eq!(snapshots(dir.path()).len(), 1, "{policy}");
@@ -51,7 +48,7 @@ fn save_waits_and_bgsave_does_not() {
 }
 
 #[test]
-fn a_snapshot_starts_when_enough_log_has_gathered_and_old_log_goes() {
+fn log_growth_triggers_snapshots_and_retention() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(
         dir.path(),
@@ -59,20 +56,20 @@ fn a_snapshot_starts_when_enough_log_has_gathered_and_old_log_goes() {
     );
     let mut client = server.connect();
     let value = "x".repeat(10_000);
-    let give_up = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut key = 0;
     while client.info("rdb_saves").parse::<u64>().unwrap() < 3 {
         for _ in 0..50 {
             client.check(&format!("SET key{} {value}", key % 20), "+OK\r\n");
             key += 1;
         }
-        assert!(Instant::now() < give_up, "no third snapshot");
+        assert!(Instant::now() < deadline, "no third snapshot");
     }
     let names = snapshots(dir.path());
     assert_eq!(
         names.iter().filter(|name| name.ends_with(".snap")).count(),
         2,
-        "the two newest stay: {names:?}"
+        "the two newest snapshots are kept: {names:?}"
     );
     assert!(
         !dir.path().join("wal").join(format!("{:020}.wal", 0)).exists(),
@@ -90,12 +87,12 @@ fn a_snapshot_starts_when_enough_log_has_gathered_and_old_log_goes() {
 }
 
 #[test]
-fn a_snapshot_that_fails_hurts_nobody() {
+fn a_failed_snapshot_does_not_affect_writes() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
     client.check("SET k v", "+OK\r\n");
-    // No directory, no snapshot: a disk error that also root gets.
+    // Replace the directory with a file. Unlike a permission error, this also stops root.
     std::fs::remove_dir_all(dir.path().join("snap")).unwrap();
     std::fs::write(dir.path().join("snap"), "in the way").unwrap();
     client.send(b"SAVE\r\n");
@@ -111,7 +108,7 @@ fn a_snapshot_that_fails_hurts_nobody() {
 }
 
 #[test]
-fn what_cannot_be_removed_is_no_failed_snapshot() {
+fn a_failed_removal_does_not_fail_the_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
@@ -119,7 +116,7 @@ fn what_cannot_be_removed_is_no_failed_snapshot() {
     client.check("SAVE", "+OK\r\n");
     client.check("SET k w", "+OK\r\n");
     client.check("SAVE", "+OK\r\n");
-    // The oldest of three snapshots is to go; a directory with something in it does not go the way a file does.
+    // The third snapshot triggers removal of the oldest. A directory under that name makes the removal fail.
     let oldest = dir.path().join("snap").join(&snapshots(dir.path())[0]);
     std::fs::remove_file(&oldest).unwrap();
     std::fs::create_dir_all(oldest.join("kept")).unwrap();
@@ -131,9 +128,9 @@ fn what_cannot_be_removed_is_no_failed_snapshot() {
     server.terminate().check(0, &["the log is clean"]);
 }
 
-/// Log that a restart needs, because it does not find the snapshots in whose stead the log could go, stays.
+/// A restart cannot find snapshots that were moved away, so it needs the segments that they cover.
 #[test]
-fn snapshots_that_are_moved_away_take_no_log_with_them() {
+fn retention_keeps_the_log_when_snapshots_are_moved_away() {
     let dir = tempfile::tempdir().unwrap();
     let options = ["--wal-keep-bytes", "0"];
     let server = Server::start(dir.path(), &options);
@@ -155,7 +152,7 @@ fn snapshots_that_are_moved_away_take_no_log_with_them() {
     client.send(b"SAVE\r\n");
     let line = client.line();
     assert!(line.starts_with("-ERR") && line.contains("snap/"), "{line}");
-    // The next ones go to where a restart looks.
+    // Later snapshots are written to the new directory.
     for _ in 0..3 {
         write(&mut client);
         client.check("SAVE", "+OK\r\n");

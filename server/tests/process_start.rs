@@ -1,9 +1,6 @@
-//! Starting and stopping the real binary: the ready line, what is refused with which exit code, and what a stop leaves.
+//! Start and shutdown of the real binary: the ready line, exit codes, and the state after a shutdown.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod support;
 
@@ -68,7 +65,7 @@ fn the_ready_line_and_a_clean_stop() {
 }
 
 #[test]
-fn what_is_in_flight_is_answered_before_the_end() {
+fn writes_acknowledged_during_shutdown_are_recovered() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
@@ -78,7 +75,7 @@ fn what_is_in_flight_is_answered_before_the_end() {
     }
     let ended = server.terminate();
     ended.check(0, &[]);
-    // What was not taken up is not answered; what was answered is there.
+    // Commands that the server did not read get no reply.
     let answered = client.rest().len() / b"+OK\r\n".len();
     let server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
@@ -88,10 +85,10 @@ fn what_is_in_flight_is_answered_before_the_end() {
 }
 
 #[test]
-fn sigint_is_the_same_and_a_second_signal_does_not_hurt() {
+fn sigint_stops_cleanly_even_with_a_second_signal() {
     let dir = tempfile::tempdir().unwrap();
     let mut server = Server::start(dir.path(), &[]);
-    // A client that never reads its replies does not keep the server.
+    // A client that never reads must not block the shutdown.
     let mut slow = server.connect();
     slow.command(&[b"SET", b"big", &vec![b'x'; 4 << 20]]);
     slow.expect(b"+OK\r\n");
@@ -106,13 +103,13 @@ fn sigint_is_the_same_and_a_second_signal_does_not_hurt() {
 }
 
 #[test]
-fn a_second_server_on_the_same_directory() {
+fn a_second_server_on_the_same_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     let before = contents(dir.path());
     let name = text(dir.path());
     run(&arguments(&name, &[])).check(4, &[&name, "in use by another process"]);
-    // Also when the port would be the same.
+    // The lock error takes precedence over the port conflict.
     let port = server.address.port().to_string();
     run(&["--dir", &name, "--port", &port]).check(4, &[&name]);
     assert_eq!(contents(dir.path()), before);
@@ -131,20 +128,20 @@ fn a_port_in_use_changes_nothing() {
 }
 
 #[test]
-fn directories_that_are_none() {
+fn a_path_that_cannot_be_a_directory_is_refused() {
     let parent = tempfile::tempdir().unwrap();
     let file = parent.path().join("file");
     std::fs::write(&file, "keep me").unwrap();
     run(&arguments(&text(&file), &[])).check(2, &["dir: ", "not a directory"]);
     run(&arguments(&text(&file.join("below")), &[])).check(2, &["dir: ", "not a directory"]);
     assert_eq!(std::fs::read(&file).unwrap(), b"keep me");
-    // Nobody may create anything there, root included: what a directory without write permission is to others.
+    // Even root cannot create a directory in /proc, so this simulates a missing write permission.
     run(&arguments("/proc/idemd-test", &[])).check(1, &["cannot create the data directory /proc/idemd-test"]);
 }
 
 #[test]
-fn a_directory_that_cannot_be_written() {
-    // Permissions do not bind root; a directory of the kernel's, with room for nobody, does.
+fn an_unwritable_directory_is_refused() {
+    // Root ignores permissions, but cannot create files in sysfs.
     let dir = "/sys/kernel";
     let before: Vec<_> = std::fs::read_dir(dir)
         .unwrap()
@@ -161,7 +158,7 @@ fn a_directory_that_cannot_be_written() {
 }
 
 #[test]
-fn options_that_are_refused() {
+fn invalid_options_are_refused() {
     let parent = tempfile::tempdir().unwrap();
     let dir = text(&parent.path().join("data"));
     for (extra, words) in [
@@ -224,7 +221,7 @@ fn help_version_and_generated_files() {
 }
 
 #[test]
-fn a_file_and_flags() {
+fn flags_override_the_config_file() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("idemd.toml");
     let text = format!(
@@ -241,9 +238,10 @@ fn a_file_and_flags() {
     assert!(!dir.path().join("data").exists(), "the flag wins");
 }
 
-/// Somebody restores files in place under a running server: it must not go on telling what no restart will find.
+/// An operator restores files under a running server. The server must not acknowledge writes that a restart cannot
+/// find.
 #[test]
-fn a_log_that_is_replaced_under_the_server_ends_it() {
+fn the_server_exits_when_its_log_is_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let mut server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
@@ -256,7 +254,7 @@ fn a_log_that_is_replaced_under_the_server_ends_it() {
         std::fs::copy(entry.path(), wal.join(entry.file_name())).unwrap();
     }
     client.send(b"SET after 1\r\n");
-    assert_eq!(client.rest(), b"", "nothing more is told");
+    assert_eq!(client.rest(), b"", "the write is not acknowledged");
     server.wait().check(
         1,
         &[
@@ -268,9 +266,9 @@ fn a_log_that_is_replaced_under_the_server_ends_it() {
     server.connect().check("GET before", "$1\r\n1\r\n");
 }
 
-/// The same, where nothing looks at the old segment any more: it was synced and sealed, and is followed now.
+/// The segment is already synced and sealed, so only the next rotation can notice that it is missing.
 #[test]
-fn a_quiet_segment_that_is_taken_away_ends_the_server_when_it_is_followed() {
+fn the_server_exits_at_rotation_when_the_previous_segment_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let mut server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
@@ -281,7 +279,7 @@ fn a_quiet_segment_that_is_taken_away_ends_the_server_when_it_is_followed() {
     let aside = dir.path().join("aside.wal");
     std::fs::rename(&segment, &aside).unwrap();
     set(&mut client, 700_000);
-    assert_eq!(client.rest(), b"", "nothing more is told");
+    assert_eq!(client.rest(), b"", "the write is not acknowledged");
     server.wait().check(1, &["FATAL", "removed, replaced or cut"]);
     std::fs::rename(&aside, &segment).unwrap();
     let server = Server::start(dir.path(), &[]);
@@ -289,7 +287,7 @@ fn a_quiet_segment_that_is_taken_away_ends_the_server_when_it_is_followed() {
 }
 
 #[test]
-fn a_log_that_is_cut_under_the_server_ends_it() {
+fn the_server_exits_when_its_log_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let mut server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
@@ -300,20 +298,20 @@ fn a_log_that_is_cut_under_the_server_ends_it() {
         .unwrap();
     segment.set_len(8192).unwrap();
     client.send(b"SET after 1\r\n");
-    assert_eq!(client.rest(), b"", "nothing more is told");
+    assert_eq!(client.rest(), b"", "the write is not acknowledged");
     server.wait().check(1, &["FATAL", "removed, replaced or cut"]);
 }
 
-/// However much that is, and in however many reads.
+/// The commands span many reads and time slices.
 #[test]
-fn what_had_arrived_when_a_stop_began_is_answered() {
+fn commands_received_before_shutdown_are_answered() {
     const COMMANDS: usize = 5000;
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
     let mut client = server.connect();
     client.check("PING", "+PONG\r\n");
     server.signal(Signal::STOP);
-    // On the loopback what was written has arrived, as far as the socket takes it: 64 KiB at least.
+    // On loopback, sent bytes arrive immediately, up to the socket buffer size of at least 64 KiB.
     client.send(&b"SET k v\r\n".repeat(COMMANDS));
     server.signal(Signal::TERM);
     server.signal(Signal::CONT);

@@ -1,4 +1,4 @@
-//! One server, one ledger, and strace between the server and the kernel: what tests of a single fault start from.
+//! The fixture for tests that inject one fault with strace.
 
 use std::path::PathBuf;
 
@@ -7,53 +7,53 @@ use crate::process::{Idemd, IdemdOptions, Policy, Strace};
 use crate::require::skip;
 use crate::testdir::TestDir;
 
-/// A directory, the options of its server, and what was acknowledged.
+/// A directory, the options of its server, and a ledger of acknowledged writes.
 #[derive(Debug)]
-pub struct Bench {
+pub struct Fixture {
     /// The test's directory.
     pub dir: TestDir,
     /// How the server is started.
     pub options: IdemdOptions,
-    /// What was acknowledged.
+    /// The acknowledged writes.
     pub ledger: Ledger,
 }
 
-impl Bench {
-    /// `None` when there is no strace here, after saying so.
-    pub fn new(name: &str, policy: Policy) -> Option<Bench> {
+impl Fixture {
+    /// Skips the test and returns `None` when strace is unavailable.
+    pub fn new(name: &str, policy: Policy) -> Option<Fixture> {
         if !Strace::available() {
-            skip(name, "strace is not here, or may not trace");
+            skip(name, "strace is missing or not permitted");
             return None;
         }
         let options = IdemdOptions::default().policy(policy).small_files();
-        Some(Bench {
+        Some(Fixture {
             dir: TestDir::new(name, 1),
             options,
             ledger: Ledger::default(),
         })
     }
 
-    /// A server without faults.
+    /// Starts a server without faults.
     pub fn start(&self) -> Idemd {
         Idemd::start(&self.dir.data(), &self.options)
     }
 
-    /// Where strace writes.
+    /// The path of the strace log.
     pub fn log(&self) -> PathBuf {
         self.dir.path().join("strace.log")
     }
 
-    /// Faults in every thread, counted for each.
+    /// Injects a fault into every thread. strace counts calls per thread.
     pub fn attach(&self, server: &Idemd, injection: &str) -> Strace {
         Strace::attach(server.pid(), &self.log(), &[injection])
     }
 
-    /// Faults in the thread that writes the log, and nowhere else.
-    pub fn attach_log_thread(&self, server: &Idemd, injection: &str) -> Strace {
+    /// Injects a fault into the wal thread only.
+    pub fn attach_wal_thread(&self, server: &Idemd, injection: &str) -> Strace {
         Strace::attach_thread(server.pid(), "wal", &self.log(), &[injection])
     }
 
-    /// A start without faults has everything that was acknowledged.
+    /// Restarts without faults and checks that every acknowledged write was recovered.
     pub fn check_after_restart(&self) {
         let server = self.start();
         self.ledger.check(&mut server.client());

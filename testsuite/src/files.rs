@@ -1,11 +1,11 @@
-//! The files of a data directory: what is there, and small damages to them.
+//! Lists and damages the files of a data directory.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// Every file below a directory with its bytes: two equal trees are an unchanged directory.
+/// The contents of every file under `dir`. Tests compare two results to prove that a directory is unchanged.
 pub fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
     let mut open = vec![dir.to_owned()];
@@ -32,22 +32,22 @@ pub fn snapshots(dir: &Path) -> Vec<PathBuf> {
     with_extension(&dir.join("snap"), "snap")
 }
 
-/// Writes bytes over a place in a file.
+/// Overwrites the bytes at `offset`.
 pub fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
     let file = fs::OpenOptions::new()
         .write(true)
         .open(path)
-        .expect("a file of the test is there");
+        .expect("the file exists");
     file.write_all_at(bytes, offset)
         .expect("a file of the test is writable");
 }
 
-/// Flips one bit.
+/// Flips the lowest bit of the byte at `offset`.
 pub fn flip(path: &Path, offset: u64) {
     let mut byte = [0];
     fs::File::open(path)
         .and_then(|file| file.read_exact_at(&mut byte, offset))
-        .expect("the place is in the file");
+        .expect("the offset is inside the file");
     overwrite(path, offset, &[byte[0] ^ 1]);
 }
 

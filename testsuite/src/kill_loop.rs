@@ -1,125 +1,125 @@
-//! Kill the server at random moments, start it again, and compare with what clients were told.
+//! Kills the server at random moments and compares the recovered state with the replies that clients received.
 //!
-//! One cycle: writers and a reader work; after a random time the process gets SIGKILL (now and then SIGTERM); `walctl
-//! verify` looks at what is left; the server starts again (now and then it is killed once more while it recovers); every
-//! writer's keys and the shared keys are compared; the next cycle goes on from there. Small segments and snapshots make
-//! kills fall into rotations, publications and retention, too.
+//! One cycle:
 //!
-//! A SIGKILL loses nothing that the kernel has, so every policy of `appendfsync` has to keep all that was told. On a
-//! [`LossyDisk`] the power goes first: then only `always` keeps it.
+//! 1. The server starts. Sometimes it is first killed during recovery.
+//! 2. The oracle checks the keys of every writer and the shared keys.
+//! 3. Three writers and one reader run for a random time.
+//! 4. The server gets SIGKILL, or sometimes SIGTERM.
+//! 5. `walctl verify` checks the directory.
+//!
+//! With small segments and frequent snapshots, kills also hit rotations, snapshots and retention.
+//!
+//! SIGKILL loses no data that the kernel has, so every `appendfsync` policy must pass. On a [`LossyDisk`] the power is
+//! cut first, and only `always` can pass.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::env;
 use crate::oracle::{Oracle, Reader, Writer};
 use crate::process::loopfs::LossyDisk;
 use crate::process::{Client, Idemd, IdemdOptions};
 use crate::rng::Rng;
 use crate::walctl;
 
-/// Writers of a run; there is one reader more.
-pub const WRITERS: usize = 3;
-/// Verdicts that a kill may leave: clean, torn, unproven. Anything else would be damage that nobody did.
-const VERDICTS: [i32; 3] = [0, 2, 3];
+const WRITERS: usize = 3;
+/// The exit codes of `walctl verify` that a kill can cause: clean, torn tail and unproven tail.
+const CRASH_EXIT_CODES: [i32; 3] = [0, 2, 3];
 
-/// What a run did: a run that acknowledged nothing has proved nothing.
+/// The counters of a run. Tests use them to rule out a vacuous pass.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// Cycles.
+    /// Cycles completed.
     pub cycles: u64,
     /// Operations acknowledged.
     pub acknowledged: u64,
-    /// Operations that a crash left unknown.
+    /// Operations that were in flight at a crash.
     pub unknown: u64,
-    /// Replies to the reader that told something.
-    pub told: u64,
+    /// Reads that returned a value.
+    pub observed: u64,
     /// Starts that were killed before they were ready, or shortly after.
     pub killed_starts: u64,
 }
 
-/// How many cycles: `IDEM_KILL_CYCLES` when it is set, otherwise `default`.
+/// The number of cycles: `IDEM_KILL_CYCLES` if set, otherwise `default`.
 pub fn cycles(default: u64) -> u64 {
-    match std::env::var("IDEM_KILL_CYCLES") {
-        Ok(text) => text
-            .parse()
-            .unwrap_or_else(|_| panic!("IDEM_KILL_CYCLES={text} is no number")),
-        Err(_) => default,
-    }
+    env::number("IDEM_KILL_CYCLES", default)
 }
 
-/// Where a loop runs.
+/// The directory, server options and disk of a kill loop.
 #[derive(Debug)]
-pub struct Site<'a> {
+pub struct Testbed<'a> {
     /// The data directory, as the server sees it.
     pub dir: PathBuf,
     /// How the server is started.
     pub options: IdemdOptions,
-    /// The disk whose power goes at each kill.
-    pub power: Option<&'a LossyDisk>,
+    /// The disk that loses power at each kill, if any.
+    pub lossy_disk: Option<&'a LossyDisk>,
 }
 
-impl Site<'_> {
+impl Testbed<'_> {
     /// An ordinary directory.
-    pub fn new(dir: &Path, options: IdemdOptions) -> Site<'static> {
-        Site {
+    pub fn new(dir: &Path, options: IdemdOptions) -> Testbed<'static> {
+        Testbed {
             dir: dir.to_owned(),
             options,
-            power: None,
+            lossy_disk: None,
         }
     }
 
     /// A data directory on a disk that loses power.
-    pub fn lossy(disk: &LossyDisk, options: IdemdOptions) -> Site<'_> {
-        Site {
+    pub fn lossy(disk: &LossyDisk, options: IdemdOptions) -> Testbed<'_> {
+        Testbed {
             dir: disk.path().join("data"),
             options: options.through(disk.enter()),
-            power: Some(disk),
+            lossy_disk: Some(disk),
         }
     }
 
     /// The data directory, as this process sees it.
-    fn seen(&self) -> PathBuf {
-        self.power
-            .map_or_else(|| self.dir.clone(), |disk| disk.inside().join("data"))
+    fn host_dir(&self) -> PathBuf {
+        self.lossy_disk
+            .map_or_else(|| self.dir.clone(), |disk| disk.host_path().join("data"))
     }
 
-    /// Starts a server on it.
+    /// Starts a server.
     pub fn start(&self) -> Idemd {
         Idemd::start(&self.dir, &self.options)
     }
 
-    /// Kills it at once; where the disk loses power, that comes first.
+    /// Kills the server. On a lossy disk, cuts the power first.
     pub fn kill(&self, server: &Idemd) {
-        if let Some(disk) = self.power {
-            disk.cut();
+        if let Some(disk) = self.lossy_disk {
+            disk.cut_power();
         }
         server.sigkill();
-        if let Some(disk) = self.power {
-            disk.restore();
+        if let Some(disk) = self.lossy_disk {
+            disk.restore_power();
         }
     }
 
-    /// A start that is killed so long after, ready or not.
-    fn kill_in_start(&self, after: Duration) {
+    /// Starts a server and kills it after the given time, whether or not it is ready.
+    fn kill_during_start(&self, after: Duration) {
         let dying = Idemd::start_without_waiting(&self.dir, &self.options);
         dying.wait_exit(after);
-        if let Some(disk) = self.power {
-            disk.cut();
+        if let Some(disk) = self.lossy_disk {
+            disk.cut_power();
         }
         drop(dying);
-        if let Some(disk) = self.power {
-            disk.restore();
+        if let Some(disk) = self.lossy_disk {
+            disk.restore_power();
         }
     }
 
-    /// What `walctl` says of what is left is something that a kill may leave.
+    /// Checks that `walctl verify` gives a verdict that a kill can cause.
     pub fn verify(&self) -> Result<(), String> {
-        // A kill can come before there is anything.
-        if !self.seen().exists() {
+        // The server may have been killed before it created the directory.
+        if !self.host_dir().exists() {
             return Ok(());
         }
-        let verdict = walctl::verify(&self.seen());
-        if VERDICTS.contains(&verdict.code) {
+        let verdict = walctl::verify(&self.host_dir());
+        if CRASH_EXIT_CODES.contains(&verdict.code) {
             return Ok(());
         }
         Err(format!(
@@ -130,34 +130,39 @@ impl Site<'_> {
 }
 
 /// Runs the loop on a new data directory. The error is a violation, with the cycle in which it was found.
-pub fn run(site: &Site<'_>, seed: u64, cycles: u64) -> Result<Summary, String> {
+pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Summary, String> {
     let rng = Rng::new(seed);
     let mut clients = Clients {
         oracle: Oracle::new(WRITERS),
         writers: (0..WRITERS)
-            .map(|index| Writer::new(index, rng.part(u64::try_from(index).expect("a few"))))
+            .map(|index| {
+                Writer::new(
+                    index,
+                    rng.part(u64::try_from(index).expect("the number is small")),
+                )
+            })
             .collect(),
         reader: Reader::new(WRITERS, rng.part(100)),
     };
-    clients.oracle.disk_goes_away = site.power.is_some();
+    clients.oracle.disk_may_fail = testbed.lossy_disk.is_some();
     let mut plan = rng.part(200);
     let mut summary = Summary::default();
     for cycle in 0..cycles {
-        one_cycle(site, &mut plan, &mut clients, &mut summary)
+        one_cycle(testbed, &mut plan, &mut clients, &mut summary)
             .map_err(|error| format!("cycle {cycle}: {error}"))?;
         summary.cycles += 1;
     }
-    // The last start is stopped in order: what it leaves is a clean log with everything in it.
-    let server = site.start();
+    // A final clean shutdown must leave a clean and complete log.
+    let server = testbed.start();
     clients.resume(&server)?;
     server.stop();
-    let verdict = walctl::verify(&site.seen());
+    let verdict = walctl::verify(&testbed.host_dir());
     if (verdict.code, verdict.letter()) != (0, "A") {
         return Err(format!("after a clean stop: {}", verdict.last()));
     }
     summary.acknowledged = clients.writers.iter().map(|writer| writer.acknowledged).sum();
     summary.unknown = clients.writers.iter().map(|writer| writer.unknown).sum();
-    summary.told = clients.reader.told;
+    summary.observed = clients.reader.observed;
     Ok(summary)
 }
 
@@ -168,23 +173,23 @@ struct Clients {
 }
 
 fn one_cycle(
-    site: &Site<'_>,
+    testbed: &Testbed<'_>,
     plan: &mut Rng,
     clients: &mut Clients,
     summary: &mut Summary,
 ) -> Result<(), String> {
     if plan.below(4) == 0 {
-        site.kill_in_start(Duration::from_micros(plan.below(40_000)));
+        testbed.kill_during_start(Duration::from_micros(plan.below(40_000)));
         summary.killed_starts += 1;
-        site.verify()?;
+        testbed.verify()?;
     }
-    let server = site.start();
+    let server = testbed.start();
     clients.resume(&server)?;
     let work = Duration::from_micros(plan.between(5_000, 250_000));
-    let by_order = plan.below(8) == 0;
-    clients.work_until_killed(site, &server, work, by_order)?;
+    let graceful = plan.below(8) == 0;
+    clients.work_until_killed(testbed, &server, work, graceful)?;
     drop(server);
-    site.verify()
+    testbed.verify()
 }
 
 impl Clients {
@@ -198,10 +203,10 @@ impl Clients {
 
     fn work_until_killed(
         &mut self,
-        site: &Site<'_>,
+        testbed: &Testbed<'_>,
         server: &Idemd,
         work: Duration,
-        by_order: bool,
+        graceful: bool,
     ) -> Result<(), String> {
         let oracle = &self.oracle;
         let connect = || Client::connect(server.address()).map_err(|error| format!("no connection: {error}"));
@@ -215,12 +220,12 @@ impl Clients {
             let reader = &mut self.reader;
             workers.push(scope.spawn(move || reader.work(&mut client, oracle)));
             let end = Instant::now() + work;
-            // A violation ends its worker early: no need to wait for the kill.
+            // A worker exits early on a violation, so stop waiting then.
             while Instant::now() < end && !workers.iter().any(|worker| worker.is_finished()) {
                 std::thread::sleep(Duration::from_micros(200));
             }
-            let died = server.has_ended();
-            if by_order {
+            let died = server.has_exited();
+            if graceful {
                 server.sigterm();
                 let status = server.wait_exit(Duration::from_secs(20));
                 if status.code() != Some(0) {
@@ -230,13 +235,13 @@ impl Clients {
                     ));
                 }
             } else {
-                site.kill(server);
+                testbed.kill(server);
             }
             for worker in workers {
                 worker.join().map_err(|_| "a client panicked".to_owned())??;
             }
             if died {
-                Err(format!("the server ended by itself: {}", server.stderr()))
+                Err(format!("the server exited before the kill: {}", server.stderr()))
             } else {
                 Ok(())
             }

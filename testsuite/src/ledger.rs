@@ -1,7 +1,6 @@
-//! One client's acknowledged transitions, one key after the other: the oracle for tests of one fault at a time.
+//! Records the acknowledged IDEM transitions of one sequential client, for tests that inject a single fault.
 //!
-//! Where several clients and random kills are wanted, see [`crate::oracle`]; here the point is that a reader of a test
-//! sees at once what was acknowledged before and after the fault.
+//! [`crate::oracle`] handles concurrent clients and random kills.
 
 use idem_protocol::resp::value::Value;
 
@@ -10,7 +9,7 @@ use crate::process::{Client, ClientError};
 const TTL_MS: i64 = 3_600_000;
 const FINGERPRINT: &[u8] = b"fingerprint";
 
-/// What was acknowledged, and the one operation that was not.
+/// The operations sent so far, with the outcome of each BEGIN and COMPLETE.
 #[derive(Debug, Default)]
 pub struct Ledger {
     entries: Vec<Entry>,
@@ -20,126 +19,130 @@ pub struct Ledger {
 struct Entry {
     key: String,
     result: Vec<u8>,
-    begun: Known,
+    begun: Outcome,
     deadline_ms: Option<i64>,
-    completed: Known,
+    completed: Outcome,
 }
 
-/// What is known of one transition.
+/// The outcome of one transition, as the client knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Known {
+enum Outcome {
     NotSent,
     Unknown,
     Acknowledged,
-    /// Answered with an error: it did not happen.
+    /// The server replied with an error, so the transition did not happen.
     Refused,
 }
 
-/// Why a step did not get to its end.
+/// Why a step failed.
 #[derive(Debug)]
-pub enum Refusal {
-    /// No reply: unknown.
+pub enum StepError {
+    /// No reply arrived, so the outcome is unknown.
     Lost(ClientError),
-    /// An error reply, for example `MISCONF …`: not done.
-    Error(String),
+    /// The server replied with an error, such as `MISCONF`, and wrote nothing.
+    Refused(String),
 }
 
 impl Ledger {
-    /// Begins and completes one new key with a result of so many bytes.
-    pub fn step(&mut self, client: &mut Client, result_bytes: usize) -> Result<(), Refusal> {
+    /// Begins and completes one new key with a result of `result_bytes` bytes.
+    pub fn step(&mut self, client: &mut Client, result_bytes: usize) -> Result<(), StepError> {
         let key = format!("ledger:{}", self.entries.len());
-        // The bytes differ from key to key, so that one result cannot stand in for another.
+        // Each key gets a different result, so that the check detects swapped results.
         let result = key.bytes().cycle().take(result_bytes).collect();
         self.entries.push(Entry {
             key,
             result,
-            begun: Known::NotSent,
+            begun: Outcome::NotSent,
             deadline_ms: None,
-            completed: Known::NotSent,
+            completed: Outcome::NotSent,
         });
         self.entries.last_mut().expect("it was just pushed").step(client)
     }
 
-    /// Steps until one is refused or lost; at most `most`.
-    pub fn steps(&mut self, client: &mut Client, result_bytes: usize, most: usize) -> Result<(), Refusal> {
-        (0..most).try_for_each(|_| self.step(client, result_bytes))
+    /// Runs `count` steps and stops at the first failure.
+    pub fn steps(&mut self, client: &mut Client, result_bytes: usize, count: usize) -> Result<(), StepError> {
+        (0..count).try_for_each(|_| self.step(client, result_bytes))
     }
 
-    /// Transitions that were acknowledged.
+    /// The number of acknowledged transitions.
     pub fn acknowledged(&self) -> usize {
-        let known = self
+        let outcome = self
             .entries
             .iter()
             .flat_map(|entry| [entry.begun, entry.completed]);
-        known.filter(|known| *known == Known::Acknowledged).count()
+        outcome
+            .filter(|outcome| *outcome == Outcome::Acknowledged)
+            .count()
     }
 
-    /// The keys, begun or not.
+    /// All keys, including those whose BEGIN failed.
     pub fn keys(&self) -> Vec<String> {
         self.entries.iter().map(|entry| entry.key.clone()).collect()
     }
 
-    /// A key that was completed, for reads of something settled.
+    /// A key whose completion was acknowledged.
     pub fn completed_key(&self) -> Option<&str> {
         self.entries
             .iter()
-            .find(|entry| entry.completed == Known::Acknowledged)
+            .find(|entry| entry.completed == Outcome::Acknowledged)
             .map(|entry| entry.key.as_str())
     }
 
-    /// Everything acknowledged is there, with exactly its deadline and result, and nothing that was refused is. Panics
-    /// with the first difference.
+    /// Asserts that every acknowledged transition is present with its exact deadline and result, and that no refused
+    /// one is.
     pub fn check(&self, client: &mut Client) {
         self.differences(client)
             .unwrap_or_else(|difference| panic!("{difference}"));
     }
 
-    /// As [`Ledger::check`]; the error is the first difference.
+    /// Like [`Ledger::check`], but returns the first difference.
     pub fn differences(&self, client: &mut Client) -> Result<(), String> {
         self.entries.iter().try_for_each(|entry| {
-            let known = (entry.begun, entry.completed);
-            entry
-                .check(client)
-                .map_err(|difference| format!("{}: {difference} (known: {known:?})", entry.key))
+            let outcome = (entry.begun, entry.completed);
+            entry.check(client).map_err(|difference| {
+                format!("{}: {difference} (BEGIN and COMPLETE: {outcome:?})", entry.key)
+            })
         })
     }
 }
 
 impl Entry {
-    fn step(&mut self, client: &mut Client) -> Result<(), Refusal> {
+    fn step(&mut self, client: &mut Client) -> Result<(), StepError> {
         let (key, owner) = (self.key.as_bytes(), self.owner());
         let ttl = TTL_MS.to_string();
-        self.begun = Known::Unknown;
+        self.begun = Outcome::Unknown;
         match client
             .call(&[b"IDEM", key, b"BEGIN", FINGERPRINT, &owner, ttl.as_bytes()])
-            .map_err(Refusal::Lost)?
+            .map_err(StepError::Lost)?
         {
             Value::Array(items) if items == [Value::Bulk(b"acquired".to_vec())] => {
-                self.begun = Known::Acknowledged
+                self.begun = Outcome::Acknowledged
             }
             Value::Error(text) => {
-                self.begun = Known::Refused;
-                return Err(Refusal::Error(text));
+                self.begun = Outcome::Refused;
+                return Err(StepError::Refused(text));
             }
             other => panic!("BEGIN {} answered {other:?}", self.key),
         }
-        let inspection = client.call(&[b"IDEM", key, b"INSPECT"]).map_err(Refusal::Lost)?;
+        let inspection = client
+            .call(&[b"IDEM", key, b"INSPECT"])
+            .map_err(StepError::Lost)?;
         self.deadline_ms = inspection.entry(b"deadline_ms").and_then(Value::as_int);
         assert!(
             self.deadline_ms.is_some(),
             "INSPECT {} answered {inspection:?}",
             self.key
         );
-        self.completed = Known::Unknown;
+        self.completed = Outcome::Unknown;
         let reply = client.call(&[b"IDEM", key, b"COMPLETE", FINGERPRINT, &owner, &self.result]);
-        match reply.map_err(Refusal::Lost)? {
+        match reply.map_err(StepError::Lost)? {
             Value::Int(1) => {
-                self.completed = Known::Acknowledged;
+                self.completed = Outcome::Acknowledged;
                 Ok(())
             }
             Value::Error(text) => {
-                self.completed = Known::Refused;
-                Err(Refusal::Error(text))
+                self.completed = Outcome::Refused;
+                Err(StepError::Refused(text))
             }
             other => panic!("COMPLETE {} answered {other:?}", self.key),
         }
@@ -154,18 +157,20 @@ impl Entry {
             .call(&[b"IDEM", self.key.as_bytes(), b"INSPECT"])
             .map_err(|error| error.to_string())?;
         let is_completed = match inspection.entry(b"state").and_then(Value::as_bytes) {
-            None if inspection == Value::Null && self.begun != Known::Acknowledged => return Ok(()),
-            Some(b"pending") if may_be(self.begun) && self.completed != Known::Acknowledged => false,
-            Some(b"completed") if may_be(self.begun) && may_be(self.completed) => true,
+            None if inspection == Value::Null && self.begun != Outcome::Acknowledged => return Ok(()),
+            Some(b"pending") if may_have_happened(self.begun) && self.completed != Outcome::Acknowledged => {
+                false
+            }
+            Some(b"completed") if may_have_happened(self.begun) && may_have_happened(self.completed) => true,
             _ => return Err(format!("INSPECT answered {inspection:?}")),
         };
         if inspection.entry(b"owner").and_then(Value::as_bytes) != Some(&self.owner()) {
-            return Err(format!("another owner: {inspection:?}"));
+            return Err(format!("the owner changed: {inspection:?}"));
         }
         let deadline = inspection.entry(b"deadline_ms").and_then(Value::as_int);
-        if deadline.is_none() || self.deadline_ms.is_some_and(|told| Some(told) != deadline) {
+        if deadline.is_none() || self.deadline_ms.is_some_and(|earlier| Some(earlier) != deadline) {
             return Err(format!(
-                "the deadline is {deadline:?}, told was {:?}",
+                "the deadline is {deadline:?}, but was {:?}",
                 self.deadline_ms
             ));
         }
@@ -175,7 +180,7 @@ impl Entry {
                 self.key.as_bytes(),
                 b"BEGIN",
                 FINGERPRINT,
-                b"somebody",
+                b"another owner",
                 b"1000",
             ]);
             let expected = Value::Array(vec![
@@ -183,13 +188,13 @@ impl Entry {
                 Value::Bulk(self.result.clone()),
             ]);
             if reply.map_err(|error| error.to_string())? != expected {
-                return Err("the result is another one".to_owned());
+                return Err("the result changed".to_owned());
             }
         }
         Ok(())
     }
 }
 
-fn may_be(known: Known) -> bool {
-    matches!(known, Known::Unknown | Known::Acknowledged)
+fn may_have_happened(outcome: Outcome) -> bool {
+    matches!(outcome, Outcome::Unknown | Outcome::Acknowledged)
 }

@@ -1,39 +1,36 @@
-//! The harness that kills, tears and starves everything to prove the promise.
+//! The test harness. It checks the server's guarantees under crashes, disk faults and hostile clients.
 //!
 //! # Vocabulary
 //!
-//! * **target** — something that answers the contract: a node in this process, the real binary, later a pair that fails
-//!   over ([`contract::Target`]).
-//! * **case** — a few commands with the replies that the contract demands, as text in `protocol/testdata/contract`.
-//! * **oracle** — what clients were told, kept outside of the server. What a crash left unanswered is *unknown*: it may
-//!   be there or not, and either is right ([`oracle`]).
-//! * **told** — whatever a reply revealed, a read's too. Nothing told may be taken back.
-//! * **trace** — the system calls of a run with their files, as strace saw them ([`trace`]).
-//! * **client** — a library or program that others use to talk to Redis, as it comes ([`clients`]).
-//! * **bench** — the same job beside Redis, in one run ([`bench`]).
-//! * **invariant** — a property of traces or logs that an honest build always has, one file each ([`invariants`]).
+//! * **target**: a system under test, such as an in-process node, the real binary or Redis ([`contract::Target`]).
+//! * **case**: commands and their expected replies, as text in `protocol/testdata`.
+//! * **oracle**: the clients' record of all replies, compared with the server's state after a crash ([`oracle`]).
+//! * **observed**: revealed by any reply, including the reply to a read. A crash must not undo an observed write.
+//! * **unknown**: sent, but unanswered at a crash. The write may or may not have taken effect.
+//! * **trace**: the system calls of a run, recorded by strace ([`trace`]).
+//! * **invariant**: a property of the traces or logs of every correct build ([`invariants`]).
+//!
+//! [`clients`] runs third-party client libraries, and [`mod@bench`] compares performance with Redis.
 //!
 //! # Invariants of the harness
 //!
-//! * It can fail: `tests/sabotage.rs` runs deliberately broken builds through the same checks.
-//! * Every wait is bounded, and ends at an event where there is one.
-//! * Choices come from a seed. A failing test keeps its directory and prints its path, the seed and the command that
-//!   repeats it ([`testdir`]).
-//! * Nothing is skipped silently: what a machine lacks is one line on stderr, and a failure under `IDEM_REQUIRE_ALL=1`
-//!   when installing a tool would help ([`require`]).
+//! * The harness can fail: the `sabotage` tests run deliberately broken builds through the same checks.
+//! * Every wait has a timeout, and waits for an event where one exists.
+//! * Random choices come from a seed. A failing test keeps its directory and prints the command that repeats it
+//!   ([`testdir`]).
+//! * No test is skipped silently. With `IDEM_REQUIRE_ALL=1`, a missing tool fails the test ([`require`]).
+//! * The harness panics when it cannot continue. Outcomes under test, such as a refused start, are returned as values.
 //!
 //! # Deliberately absent
 //!
-//! Stand-ins for the product's own code, and knowledge of formats: bytes are read by `idem-protocol` and by `walctl`.
-//!
-//! The functions here panic when the harness itself cannot go on: a test that cannot start a server has failed. What a
-//! test is *about* (a refused start, a lost connection) is a value.
+//! Mocks of the product, and parsers for its formats. `idem-protocol` and `walctl` read the bytes.
 
 #![forbid(unsafe_code)]
 
 pub mod bench;
 pub mod clients;
 pub mod contract;
+mod env;
 pub mod faults;
 pub mod files;
 pub mod fuzz;
@@ -48,4 +45,5 @@ pub mod rng;
 pub mod testdir;
 pub mod trace;
 pub mod transactions;
+pub mod wait;
 pub mod walctl;

@@ -1,23 +1,23 @@
-//! What a machine does not permit: said aloud, never passed over.
+//! Reports tests that cannot run on this machine.
 
-/// With this variable set to 1 (as in CI) a skipped test is a failed one.
+/// When this variable is 1, as in CI, [`skip`] fails the test.
 pub const REQUIRE_VARIABLE: &str = "IDEM_REQUIRE_ALL";
 
-/// Ends a test early because this machine lacks something: one line on stderr, or a failure under `IDEM_REQUIRE_ALL=1`.
+/// Reports that a test is skipped because a tool is missing. Panics with `IDEM_REQUIRE_ALL=1`.
 ///
-/// The line goes past the capture of the test runner, so that a run which looked green shows what it did not do.
+/// The line bypasses the test runner's output capture, so that a passing run shows it too.
 pub fn skip(test: &str, reason: &str) {
     use std::io::Write;
     let required = std::env::var_os(REQUIRE_VARIABLE).is_some_and(|value| value == "1");
     assert!(
         !required,
-        "{test} cannot run here ({reason}), and {REQUIRE_VARIABLE}=1 forbids to skip it"
+        "{test} cannot run here ({reason}), and {REQUIRE_VARIABLE}=1 forbids skipping it"
     );
     let _ = writeln!(std::io::stderr(), "SKIPPED {test}: {reason}");
 }
 
-/// Ends a test early because this machine does not let us mount: one line on stderr, and no failure. A missing tool can
-/// be installed; a container without that right cannot be given it by whoever runs the tests in it.
+/// Reports that a test is skipped for lack of a privilege, such as mounting. Never fails the test, because a job inside
+/// a container cannot grant itself privileges.
 pub fn not_permitted(test: &str, reason: &str) {
     use std::io::Write;
     let _ = writeln!(std::io::stderr(), "SKIPPED {test}: {reason}");

@@ -1,19 +1,19 @@
-//! Seeded choices. A test's whole plan comes from one number, so that a failure can be repeated.
+//! Seeded random numbers, so that a failing test can be repeated.
 
-/// The environment variable that replaces a test's own seed.
+/// The environment variable that overrides a test's default seed.
 pub const SEED_VARIABLE: &str = "IDEM_SEED";
 
-/// A small generator (SplitMix64): good enough for choices, the same on every machine.
+/// A SplitMix64 generator. It gives the same sequence on every machine.
 #[derive(Clone, Debug)]
 pub struct Rng(u64);
 
 impl Rng {
-    /// The generator of a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Rng {
         Rng(seed)
     }
 
-    /// A generator of its own for part `index` of the plan, so that parts do not shift each other.
+    /// Derives the independent stream number `index`. Draws from one stream do not affect another.
     pub fn part(&self, index: u64) -> Rng {
         let mut rng = Rng(self.0 ^ index.wrapping_add(1).wrapping_mul(0xD6E8_FEB8_6659_FD93));
         rng.next();
@@ -21,7 +21,7 @@ impl Rng {
     }
 
     /// 64 random bits.
-    #[expect(clippy::should_implement_trait, reason = "it never ends")]
+    #[expect(clippy::should_implement_trait, reason = "the sequence is infinite")]
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
@@ -30,9 +30,9 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// A number in `0..bound`. Panics when `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "there is no number below 0");
+        assert!(bound > 0, "the range is empty");
         self.next() % bound
     }
 
@@ -45,16 +45,11 @@ impl Rng {
     /// An index of a slice of `len` elements.
     pub fn index(&mut self, len: usize) -> usize {
         let bound = u64::try_from(len).expect("a usize has at most 64 bits");
-        usize::try_from(self.below(bound)).expect("it is below a usize")
+        usize::try_from(self.below(bound)).expect("the index is below `len`")
     }
 }
 
-/// The seed of this run: `IDEM_SEED` when it is set, otherwise the test's own.
+/// The seed of this run: `IDEM_SEED` if set, otherwise `default`.
 pub fn seed(default: u64) -> u64 {
-    match std::env::var(SEED_VARIABLE) {
-        Ok(text) => text
-            .parse()
-            .unwrap_or_else(|_| panic!("{SEED_VARIABLE}={text} is no number")),
-        Err(_) => default,
-    }
+    crate::env::number(SEED_VARIABLE, default)
 }

@@ -1,4 +1,4 @@
-//! A directory for one test: removed when it passes, kept with all that is needed to repeat it when it fails.
+//! A temporary directory for one test. A failing test keeps the directory and prints the command that repeats it.
 
 use std::path::{Path, PathBuf};
 
@@ -12,13 +12,12 @@ pub struct TestDir {
 }
 
 impl TestDir {
-    /// A new directory; `default_seed` counts unless `IDEM_SEED` is set.
+    /// Creates a directory. `IDEM_SEED` overrides `default_seed`.
     pub fn new(name: &str, default_seed: u64) -> TestDir {
         TestDir::under(&std::env::temp_dir(), name, default_seed)
     }
 
-    /// The same on a file system in memory, when there is one with so much free space: for tests that measure something
-    /// else than the disk.
+    /// Like [`TestDir::new`], but in `/dev/shm` if it has `bytes` free. This keeps disk latency out of measurements.
     pub fn in_memory(name: &str, default_seed: u64, bytes: u64) -> TestDir {
         let memory = Path::new("/dev/shm");
         let has_room = rustix::fs::statvfs(memory)
@@ -49,12 +48,12 @@ impl TestDir {
             .path()
     }
 
-    /// A data directory inside it; not created.
+    /// The path for a data directory inside this one. Does not create it.
     pub fn data(&self) -> PathBuf {
         self.path().join("data")
     }
 
-    /// Keeps the directory, whatever becomes of the test.
+    /// Keeps the directory even if the test passes.
     pub fn keep(&mut self) -> PathBuf {
         let directory = self.directory.take().expect("a directory is kept once");
         directory.keep()

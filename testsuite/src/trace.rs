@@ -1,47 +1,47 @@
-//! System calls as strace wrote them, in order of their beginnings and ends.
+//! Parses strace logs.
 //!
-//! A call that another thread's call interrupts in the log stands on two lines, `<unfinished ...>` and `resumed`. The
-//! line numbers are the only clock here: `begin < end` of one call, and two calls overlap when their spans do.
+//! A call that overlaps another thread's call takes two lines, `<unfinished ...>` and `resumed`. Line numbers serve as
+//! the clock: two calls overlap when their line ranges do.
 
 use std::collections::HashMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// One call.
+/// One system call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// Thread.
+    /// The thread id.
     pub thread: u32,
-    /// Its name: `pwrite64`.
+    /// The name, such as `pwrite64`.
     pub name: String,
     /// The arguments as text.
     pub args: String,
-    /// Line on which it began.
+    /// The line on which the call began, from 0.
     pub begin: usize,
-    /// Line on which it returned; `None` when it never did.
+    /// The line on which the call returned; `None` if it never did.
     pub end: Option<usize>,
-    /// What it returned; `None` as for `end`, or when strace shows no number.
+    /// The return value; `None` if the call never returned or strace shows no number.
     pub result: Option<i64>,
 }
 
 impl Call {
-    /// The file behind the descriptor that is the first argument, as `-y` shows it.
+    /// The path of the first descriptor argument, as `-y` shows it.
     pub fn file(&self) -> Option<&str> {
         let (_, rest) = self.args.split_once('<')?;
         rest.split_once('>').map(|(path, _)| path)
     }
 
     /// The quoted paths among the arguments.
-    pub fn paths(&self) -> Vec<&str> {
+    fn paths(&self) -> Vec<&str> {
         self.args.split('"').skip(1).step_by(2).collect()
     }
 
-    /// Whether it returned without an error.
+    /// Whether the call returned without an error.
     pub fn succeeded(&self) -> bool {
         self.result.is_some_and(|result| result >= 0)
     }
 
-    /// Whether it writes bytes to a file at an offset.
+    /// Whether the call is a positional write.
     pub fn is_file_write(&self) -> bool {
         matches!(self.name.as_str(), "pwrite64" | "pwritev" | "pwritev2")
     }
@@ -53,12 +53,12 @@ impl Call {
         self.is_file_write().then_some((length, offset))
     }
 
-    /// Whether it is a sync of a file or directory.
+    /// Whether the call syncs a file or directory.
     pub fn is_sync(&self) -> bool {
         matches!(self.name.as_str(), "fdatasync" | "fsync")
     }
 
-    /// Whether it hands bytes to a client.
+    /// Whether the call writes to a socket.
     pub fn is_send(&self) -> bool {
         let sends = matches!(
             self.name.as_str(),
@@ -70,7 +70,7 @@ impl Call {
                 .is_some_and(|file| file.starts_with("socket:") || file.starts_with("TCP"))
     }
 
-    /// Whether it gives a file a name, and which: the whole path, also when it is given relative to a descriptor.
+    /// The absolute destination path, if the call is a rename.
     pub fn renamed_to(&self) -> Option<String> {
         if !matches!(self.name.as_str(), "rename" | "renameat" | "renameat2") {
             return None;
@@ -96,8 +96,9 @@ pub fn read(path: &Path) -> Vec<Call> {
     parse(&String::from_utf8_lossy(&text))
 }
 
-/// Reads a log whose strace was started by [`crate::process::Strace::launch`]: it writes the last lines when the traced
-/// process is gone, and nobody can wait for it. The end is the exit of the first process in the log.
+/// Reads the log of [`crate::process::Strace::launch`] once it is complete.
+///
+/// That strace is not a child of the test, so this function polls until the log shows the exit of its first process.
 pub fn read_when_finished(path: &Path) -> Vec<Call> {
     let end = Instant::now() + Duration::from_secs(10);
     loop {
@@ -107,12 +108,12 @@ pub fn read_when_finished(path: &Path) -> Vec<Call> {
         if text.ends_with('\n') && text.lines().any(ended) {
             return parse(&text);
         }
-        assert!(Instant::now() < end, "{} does not end", path.display());
+        assert!(Instant::now() < end, "{} is still incomplete", path.display());
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Calls in the order of their beginnings. Lines that are no calls (signals, exits) are left out.
+/// Returns the calls in the order in which they began. Skips signals and exits.
 pub fn parse(text: &str) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
     let mut open: HashMap<u32, usize> = HashMap::new();
@@ -154,11 +155,11 @@ pub fn parse(text: &str) -> Vec<Call> {
     calls
 }
 
-/// The thread, and what stands behind the time. A trace of a single thread leaves its number out: it is 0 then.
+/// The thread id and the text after the timestamp. A trace of a single thread has no ids, and 0 is used.
 fn split_prefix(line: &str) -> Option<(u32, &str)> {
     let (first, rest) = line.split_once(' ')?;
     match first.parse() {
-        // Thread numbers are padded with blanks.
+        // Thread ids are padded with spaces.
         Ok(thread) => rest
             .trim_start()
             .split_once(' ')
@@ -174,7 +175,7 @@ fn is_name(name: &str) -> bool {
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
-/// Where the parenthesis is that closes the arguments: the last one with `= …` behind it.
+/// The offset of the parenthesis that closes the arguments: the last one followed by `= `.
 fn args_end(line: &str) -> Option<usize> {
     let mut closing = line.rmatch_indices(')');
     closing
@@ -187,7 +188,7 @@ fn finish(call: &mut Call, line: &str, number: usize) {
     let Some(end) = args_end(line) else { return };
     let result = line[end + 1..].trim_start().trim_start_matches("= ");
     let word = result.split(' ').next().unwrap_or_default();
-    // A call that a kill interrupts "returns" a question mark: it never did.
+    // strace prints `?` for a call that a kill interrupted.
     if word != "?" {
         call.end = Some(number);
         call.result = word.parse().ok();
@@ -211,7 +212,7 @@ mod tests {
 ";
 
     #[test]
-    fn a_log_of_one_thread_has_no_numbers() {
+    fn a_log_without_thread_ids_is_parsed() {
         let calls = parse("1700000000.000001 fdatasync(7</d/w>) = 0 <0.1>\n+++ exited with 0 +++\n");
         assert_eq!(calls.len(), 1);
         assert!(calls[0].is_sync() && calls[0].succeeded());
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_becomes_calls() {
+    fn interleaved_and_interrupted_calls_are_parsed() {
         let calls = parse(LOG);
         let names: Vec<&str> = calls.iter().map(|call| call.name.as_str()).collect();
         assert_eq!(

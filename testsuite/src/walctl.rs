@@ -1,4 +1,4 @@
-//! `walctl` as an operator runs it: a command line, an exit code, JSON on stdout.
+//! Runs `walctl` and parses its JSON output.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::process::binaries;
 
-/// What a run of walctl gave.
+/// The result of one walctl run.
 #[derive(Debug)]
 pub struct Output {
     /// Exit code; −1 after a signal.
@@ -38,22 +38,24 @@ pub fn verify(dir: &Path) -> Output {
 }
 
 /// `walctl dump DIR --json …`.
-pub fn dump(dir: &Path, more: &[&str]) -> Output {
-    run("dump", dir, more)
+pub fn dump(dir: &Path, args: &[&str]) -> Output {
+    run("dump", dir, args)
 }
 
-fn run(command: &str, dir: &Path, more: &[&str]) -> Output {
+fn run(command: &str, dir: &Path, args: &[&str]) -> Output {
     let output = Command::new(binaries::walctl())
         .arg(command)
         .arg(dir)
         .arg("--json")
-        .args(more)
+        .args(args)
         .output()
-        .unwrap_or_else(|error| panic!("walctl does not start: {error}"));
+        .unwrap_or_else(|error| panic!("walctl failed to start: {error}"));
     let stdout = String::from_utf8_lossy(&output.stdout);
     let lines = stdout
         .lines()
-        .map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("`{line}` is no JSON: {error}")))
+        .map(|line| {
+            serde_json::from_str(line).unwrap_or_else(|error| panic!("`{line}` is not JSON: {error}"))
+        })
         .collect();
     Output {
         code: output.status.code().unwrap_or(-1),

@@ -1,4 +1,4 @@
-//! The benchmark works: every part of it, with a few hundred operations. How fast anything is, no test asks.
+//! Runs every part of the benchmark with a few hundred operations. No test here asserts a speed.
 
 use std::process::{Command, Stdio};
 
@@ -8,11 +8,11 @@ use idem_testsuite::testdir::TestDir;
 
 #[test]
 fn every_part_of_the_comparison_runs_on_both_servers() {
-    let there = Command::new("redis-server")
+    let version = Command::new("redis-server")
         .arg("--version")
         .stdout(Stdio::null())
         .status();
-    if !there.is_ok_and(|status| status.success()) {
+    if !version.is_ok_and(|status| status.success()) {
         require::skip(
             "every_part_of_the_comparison_runs_on_both_servers",
             "redis-server is not installed",
@@ -30,11 +30,11 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
         .arg(binaries::walctl())
         .output()
         .expect("the benchmark starts");
-    let (report, said) = (
+    let (report, stderr) = (
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr),
     );
-    assert!(output.status.success(), "{said}");
+    assert!(output.status.success(), "{stderr}");
     for part in [
         "### Rates",
         "### Latencies",
@@ -46,17 +46,17 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
     ] {
         assert!(report.contains(part), "no `{part}` in\n{report}");
     }
-    // A few hundred operations say nothing about goals.
+    // A quick run is too short to compare with the targets.
     assert!(!report.contains("What has to be reached"), "{report}");
     let left: Vec<_> = std::fs::read_dir(directory.path())
-        .expect("the directory is there")
+        .expect("the directory exists")
         .collect();
     assert!(left.is_empty(), "the benchmark left {left:?}");
 }
 
-/// `cargo xtask bench --help` prints the kept text, because building the benchmark for it would take minutes.
+/// `cargo xtask bench --help` prints the saved text, because building the benchmark takes minutes.
 #[test]
-fn the_help_is_the_one_that_is_kept() {
+fn the_saved_help_text_is_current() {
     let output = Command::new(env!("CARGO_BIN_EXE_bench"))
         .arg("--help")
         // The width of a terminal must not matter.
@@ -65,21 +65,24 @@ fn the_help_is_the_one_that_is_kept() {
         .output()
         .expect("the benchmark starts");
     let help = String::from_utf8_lossy(&output.stdout);
-    let kept = include_str!("../src/bin/bench-help.txt");
+    let saved = include_str!("../src/bin/bench-help.txt");
     assert!(
-        help == kept,
+        help == saved,
         "testsuite/src/bin/bench-help.txt has to be:\n{help}"
     );
 }
 
 #[test]
-fn a_check_of_the_tool_is_no_result() {
+fn a_quick_run_rejects_strict_and_write_docs() {
     for flag in ["--strict", "--write-docs"] {
         let output = Command::new(env!("CARGO_BIN_EXE_bench"))
             .args(["--quick", flag])
             .output()
             .expect("the benchmark starts");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && said.contains(flag), "{flag}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && stderr.contains(flag),
+            "{flag}: {stderr}"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! The contract's cases, against a node in this process and against the real server under every policy.
+//! Runs the contract cases against an in-process node, and against the real server under every sync policy.
 
 use idem_testsuite::contract::{NodeTarget, Report, ServerTarget, Target, files, run};
 use idem_testsuite::process::{IdemdOptions, Policy};
@@ -6,7 +6,7 @@ use idem_testsuite::testdir::TestDir;
 
 fn check(target: &mut impl Target) {
     let Report { cases, failures, .. } = run(target, &files());
-    assert!(cases >= 100, "the cases were found: {cases}");
+    assert!(cases >= 100, "only {cases} cases were found");
     assert!(
         failures.is_empty(),
         "{} of {cases} cases failed:\n{}",
@@ -16,7 +16,7 @@ fn check(target: &mut impl Target) {
 }
 
 #[test]
-fn a_node_in_this_process_keeps_the_contract() {
+fn an_in_process_node_keeps_the_contract() {
     check(&mut NodeTarget::new());
 }
 

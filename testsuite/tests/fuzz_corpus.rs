@@ -1,28 +1,24 @@
-//! The fuzz targets without a fuzzer, on stable Rust, in every run of the tests: each seed, each input that fuzzing kept,
-//! and a bounded number of changes to them from a fixed seed.
+//! Runs the fuzz targets on stable Rust without a fuzzer: every seed, every saved input, and deterministic mutations.
 //!
-//! `IDEM_FUZZ_ROUNDS=n` makes `n` times as many changes. `IDEM_BLESS=1` writes the seeds into `fuzz/corpus`, for a fuzzer to
-//! start from.
+//! `IDEM_FUZZ_ROUNDS=n` multiplies the number of mutations by `n`. `IDEM_BLESS=1` writes the seeds to `fuzz/corpus` as
+//! a starting point for a fuzzer.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use idem_testsuite::fuzz::{TARGETS, Target, corpus, mutate};
 use idem_testsuite::rng::{Rng, seed};
 
-/// Changed inputs of one target in one round.
-const CHANGES: usize = 10_000;
+/// Mutated inputs per target and round.
+const MUTATIONS: usize = 10_000;
 
 fn target(name: &str) -> Target {
     let found = TARGETS.iter().find(|target| target.name == name);
     *found.unwrap_or_else(|| panic!("there is no target {name}"))
 }
 
-/// Runs a target; what it panics at is printed as a file's content, so that it can be kept.
+/// Runs a target. On a panic, prints the input in a form that can be added to the corpus.
 fn check(target: &Target, origin: &str, input: &[u8]) {
     let run = catch_unwind(AssertUnwindSafe(|| (target.run)(input)));
     assert!(
@@ -37,7 +33,7 @@ fn check(target: &Target, origin: &str, input: &[u8]) {
     );
 }
 
-fn play(name: &str) {
+fn run_target(name: &str) {
     let target = target(name);
     let seeds = corpus::seeds(&target);
     if std::env::var_os("IDEM_BLESS").is_some() {
@@ -47,53 +43,53 @@ fn play(name: &str) {
             std::fs::write(directory.join(format!("seed-{name}")), bytes).unwrap();
         }
     }
-    let inputs: Vec<(String, Vec<u8>)> = seeds.into_iter().chain(corpus::kept(&target)).collect();
+    let inputs: Vec<(String, Vec<u8>)> = seeds.into_iter().chain(corpus::saved(&target)).collect();
     for (name, input) in &inputs {
         check(&target, name, input);
     }
     let rounds: usize = std::env::var("IDEM_FUZZ_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
     let seed = seed(0x1de_f022);
     let plan = Rng::new(seed);
-    for index in 0..CHANGES * rounds {
+    for index in 0..MUTATIONS * rounds {
         let mut rng = plan.part(u64::try_from(index).unwrap());
         let (name, input) = &inputs[rng.index(inputs.len())];
         let (_, other) = &inputs[rng.index(inputs.len())];
-        let mut changed = input.clone();
-        mutate(&mut changed, other, target.bytes_max, &mut rng);
+        let mut mutated = input.clone();
+        mutate(&mut mutated, other, target.bytes_max, &mut rng);
         check(
             &target,
-            &format!("change {index} of {name} (IDEM_SEED={seed})"),
-            &changed,
+            &format!("mutation {index} of {name} (IDEM_SEED={seed})"),
+            &mutated,
         );
     }
 }
 
 #[test]
 fn resp_command() {
-    play("resp_command");
+    run_target("resp_command");
 }
 
 #[test]
 fn resp_value() {
-    play("resp_value");
+    run_target("resp_value");
 }
 
 #[test]
 fn wal_records() {
-    play("wal_records");
+    run_target("wal_records");
 }
 
 #[test]
 fn command() {
-    play("command");
+    run_target("command");
 }
 
 #[test]
 fn glob() {
-    play("glob");
+    run_target("glob");
 }
 
-/// The programs of the fuzzer, and the folders of their inputs, are those of the targets.
+/// The programs in `fuzz/` match [`TARGETS`].
 #[test]
 fn each_target_has_its_program() {
     let fuzz = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz");

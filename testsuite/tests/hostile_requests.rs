@@ -1,11 +1,9 @@
-//! Bytes that are no request, against the real binary, and against Redis where it is installed: a clear error, the
-//! connection ends where Redis ends it, everything before it is carried out and nothing behind it, memory follows what
-//! arrived, and the server is there for the next one.
+//! Malformed requests against the real binary, and against Redis when it is installed.
+//!
+//! The server replies with a clear error and closes the connection in the same cases as Redis. It runs the commands
+//! before the malformed bytes and none after them. Memory depends on the bytes received, never on declared lengths.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::io::{Read, Write};
 use std::time::Duration;
@@ -21,31 +19,31 @@ use idem_testsuite::require::skip;
 use idem_testsuite::rng::Rng;
 use idem_testsuite::testdir::TestDir;
 
-/// What every server reads at once.
+/// Both servers receive this many bytes in one read.
 const SHORT_BYTES: usize = 8 << 10;
 
-/// What answers a hostile request.
+/// The expected response to a malformed request.
 #[derive(Clone, Debug, PartialEq)]
-enum End {
-    /// This error, and the connection is closed.
+enum Expected {
+    /// The server sends this error and closes the connection.
     Closed(&'static str),
-    /// As `Closed`, but not what Redis does, for the reason given.
+    /// Like `Closed`, but Redis differs. The second field gives the reason.
     OursClosed(&'static str, &'static str),
-    /// Replies (an error's text, a string, `nothing`), and the connection goes on.
+    /// The server sends replies with these prefixes and keeps the connection open.
     Open(&'static [&'static str]),
-    /// As `Open`, but not what Redis does, for the reason given.
+    /// Like `Open`, but Redis differs. The second field gives the reason.
     OursOpen(&'static [&'static str], &'static str),
 }
 
-use End::{Closed, Open, OursClosed, OursOpen};
+use Expected::{Closed, Open, OursClosed, OursOpen};
 
 const COUNT: &str = "ERR Protocol error: invalid multibulk length";
 const LENGTH: &str = "ERR Protocol error: invalid bulk length";
 const QUOTES: &str = "ERR Protocol error: unbalanced quotes in request";
-const STRICT: &str = "a line end, or a length's spelling, that Redis does not look at";
+const STRICT: &str = "Redis does not validate this line ending";
 
-fn table() -> Vec<(Vec<u8>, End)> {
-    let mut rows: Vec<(Vec<u8>, End)> = [
+fn table() -> Vec<(Vec<u8>, Expected)> {
+    let mut rows: Vec<(Vec<u8>, Expected)> = [
         // Counts.
         (&b"*x\r\n"[..], Closed(COUNT)),
         (b"*\r\n", Closed(COUNT)),
@@ -59,7 +57,7 @@ fn table() -> Vec<(Vec<u8>, End)> {
             b"*1\0\r\n",
             OursClosed(
                 COUNT,
-                "Redis looks for the line end up to the first zero, and waits",
+                "Redis stops searching for the line ending at a NUL byte, and waits",
             ),
         ),
         (b"*1\rx", OursClosed(COUNT, STRICT)),
@@ -93,7 +91,7 @@ fn table() -> Vec<(Vec<u8>, End)> {
             b"*1\r\n$3\r\nPING\r\n",
             OursClosed("ERR Protocol error: expected CRLF after bulk string", STRICT),
         ),
-        // Other types where a string has to be.
+        // Other types in place of a bulk string.
         (
             b"*1\r\n+PING\r\n",
             Closed("ERR Protocol error: expected '$', got '+'"),
@@ -114,17 +112,17 @@ fn table() -> Vec<(Vec<u8>, End)> {
             b"*1\r\n\r\n",
             OursClosed(
                 "ERR Protocol error: expected '$', got '\\x0d'",
-                "no control character in a line",
+                "idemd escapes control characters",
             ),
         ),
         (
             b"*1\r\n\0",
             OursClosed(
                 "ERR Protocol error: expected '$', got '\\x00'",
-                "no control character in a line",
+                "idemd escapes control characters",
             ),
         ),
-        // Lines.
+        // Inline commands.
         (b"PING \"open\r\n", Closed(QUOTES)),
         (b"PING 'open\r\n", Closed(QUOTES)),
         (b"PING \"a\"b\r\n", Closed(QUOTES)),
@@ -136,25 +134,25 @@ fn table() -> Vec<(Vec<u8>, End)> {
         (b"$4\r\nPING\r\n", Open(&["ERR unknown command '$4'", "PONG"])),
         (b"-1\r\n", Open(&["ERR unknown command '-1'"])),
         (b"%1\r\n", Open(&["ERR unknown command '%1'"])),
-        // Text is UTF-8 in an error, so that it is one in every client.
+        // Error texts are valid UTF-8, so that every client can decode them.
         (
             b"\xff\xfe\r\n",
-            OursOpen(&["ERR unknown command"], "how odd bytes are shown"),
+            OursOpen(&["ERR unknown command"], "idemd escapes binary bytes"),
         ),
         (
             b"\x16\x03\x01\x02\r\n",
-            OursOpen(&["ERR unknown command"], "how odd bytes are shown"),
+            OursOpen(&["ERR unknown command"], "idemd escapes binary bytes"),
         ),
         (b"*1\r\n$0\r\n\r\n", Open(&["ERR unknown command ''"])),
     ]
     .into_iter()
     .map(|(bytes, end)| (bytes.to_vec(), end))
     .collect();
-    // Lines at their bound of 64 KiB, whole and without an end.
+    // Lines around the limit of 64 KiB, with and without a line ending.
     let long = |prefix: &[u8], count: usize, end: &[u8]| [prefix, &vec![b'a'; count], end].concat();
     rows.push((
         long(b"PING ", 60_000, b"\r\n"),
-        OursOpen(&["aaaa"], "only its length counts here"),
+        OursOpen(&["aaaa"], "the row tests only the length"),
     ));
     let inline = Closed("ERR Protocol error: too big inline request");
     rows.push((long(b"PING ", 70_000, b""), inline));
@@ -169,21 +167,22 @@ fn table() -> Vec<(Vec<u8>, End)> {
     rows
 }
 
-/// Sends the bytes between a SET and a DEL, and compares what comes. Redis's part of a row with `Ours…` is not compared.
-fn check(connect: &mut dyn FnMut() -> Client, bytes: &[u8], end: &End, key: &str) -> Result<(), String> {
+/// Sends `bytes` between a SET and a DEL, and checks the replies. The SET must take effect and the DEL must not.
+fn check(connect: &mut dyn FnMut() -> Client, bytes: &[u8], end: &Expected, key: &str) -> Result<(), String> {
     let mut client = connect();
     client.set_timeout(Duration::from_secs(10));
     let set = encode_command(&[b"SET", key.as_bytes(), b"v"]);
     let del = encode_command(&[b"DEL", key.as_bytes()]);
-    let closes = matches!(end, End::Closed(_) | End::OursClosed(..));
-    // In one piece, as a pipeline is; Redis closes without reading what is behind a long one, and its error is lost then.
+    let closes = matches!(end, Expected::Closed(_) | Expected::OursClosed(..));
+    // Pipeline the DEL only after short input. Redis would close with the DEL unread, and the reset would lose its
+    // error.
     let together = closes && bytes.len() <= SHORT_BYTES;
-    let behind = if together { del.as_slice() } else { &[] };
-    let sent = client.send_raw(&[&set, bytes, behind].concat());
+    let trailing = if together { del.as_slice() } else { &[] };
+    let sent = client.send_raw(&[&set, bytes, trailing].concat());
     sent.map_err(|error| error.to_string())?;
     match client.receive() {
         Ok(Value::Simple(text)) if text == "OK" => {}
-        other => return Err(format!("what stands before it is not answered: {other:?}")),
+        other => return Err(format!("unexpected reply to the preceding SET: {other:?}")),
     }
     let mut expect = |expected: &str| {
         let text = match client
@@ -200,69 +199,68 @@ fn check(connect: &mut dyn FnMut() -> Client, bytes: &[u8], end: &End, key: &str
         }
     };
     match end {
-        End::Closed(error) | End::OursClosed(error, _) => {
+        Expected::Closed(error) | Expected::OursClosed(error, _) => {
             expect(error)?;
             if !together {
-                // It may be closed already.
+                // The connection may already be closed.
                 let _ = client.send_raw(&del);
             }
             match client.receive() {
                 Err(ClientError::Closed) => {}
-                other => return Err(format!("it is not closed: {other:?}")),
+                other => return Err(format!("the connection is still open: {other:?}")),
             }
         }
-        End::Open(replies) | End::OursOpen(replies, _) => {
+        Expected::Open(replies) | Expected::OursOpen(replies, _) => {
             replies.iter().try_for_each(|expected| expect(expected))?;
             match client.call(&[b"PING"]) {
                 Ok(Value::Simple(text)) if text == "PONG" => {}
-                other => return Err(format!("it does not go on: {other:?}")),
+                other => return Err(format!("the connection is not usable: {other:?}")),
             }
         }
     }
     match connect().ask(&format!("GET {key}")).as_bytes() {
         Some(b"v") => Ok(()),
-        other => Err(format!("what stands behind it was carried out: {other:?}")),
+        other => Err(format!("the DEL after the malformed request ran: {other:?}")),
     }
 }
 
-/// All rows, and all that are wrong together.
+/// Checks all rows and reports all failures together. For Redis, skips the rows where it differs.
 fn check_table(connect: &mut dyn FnMut() -> Client, is_redis: bool) {
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for (index, (bytes, end)) in table().iter().enumerate() {
-        if is_redis && matches!(end, End::OursClosed(..) | End::OursOpen(..)) {
+        if is_redis && matches!(end, Expected::OursClosed(..) | Expected::OursOpen(..)) {
             continue;
         }
         if let Err(what) = check(connect, bytes, end, &format!("row{index}")) {
             let shown: String = String::from_utf8_lossy(bytes).escape_debug().take(80).collect();
-            wrong.push(format!("{shown}: {what}"));
+            failures.push(format!("{shown}: {what}"));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
-fn every_kind_of_mistake() {
-    let dir = TestDir::new("mistakes", 1);
+fn malformed_requests_get_the_expected_errors() {
+    let dir = TestDir::new("malformed", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     check_table(&mut || server.client(), false);
     let log = server.stderr();
     assert!(log.contains("closing client: Protocol error: "), "{log}");
-    // Ten lines a second: those beyond are counted.
-    assert!(!log.contains("row1"), "no key of a client is logged: {log}");
+    assert!(!log.contains("row1"), "the log contains a client's key: {log}");
     server.stop();
 }
 
 #[test]
-fn redis_ends_the_same_connections() {
-    let dir = TestDir::new("redis-mistakes", 1);
+fn redis_closes_the_same_connections() {
+    let dir = TestDir::new("redis-malformed", 1);
     match RedisTarget::start(&dir.path().join("redis")) {
         Ok(mut redis) => check_table(&mut || redis.connect(), true),
-        Err(reason) => skip("redis_ends_the_same_connections", &reason),
+        Err(reason) => skip("redis_closes_the_same_connections", &reason),
     }
 }
 
-/// 2^20 arguments are the most: just below and at the bound they are counted and answered, above it the count is refused.
-/// What is held meanwhile is what arrived and 8 bytes for each.
+/// A command may have 2^20 arguments; a larger count is a protocol error. The server holds the received bytes plus 8
+/// bytes per argument.
 #[test]
 fn a_million_arguments() {
     const BOUND: usize = 1_048_576;
@@ -286,21 +284,16 @@ fn a_million_arguments() {
         let reply = client.receive().unwrap();
         assert_eq!(reply.as_error(), Some("ERR syntax error"), "{reply:?}");
         let grown = probe.peak_bytes().saturating_sub(before);
-        // 7 bytes of each argument and 8 for its place, in buffers that double, and the old one beside the new one.
+        // Each argument takes 7 bytes plus 8 for its position. Buffers double, and the old copy lives during the move.
         assert!(grown < 96 << 20, "{grown} bytes for {count} arguments");
-        // The connection does not keep it.
-        let info = client.ask("INFO clients");
-        let text = String::from_utf8_lossy(info.as_bytes().unwrap()).into_owned();
-        let held = text
-            .lines()
-            .find_map(|line| line.strip_prefix("client_buffers_bytes:"));
-        let held: usize = held.unwrap().trim().parse().unwrap();
+        // The connection releases the large buffer afterwards.
+        let held = client.info("client_buffers_bytes");
         assert!(held < 256 << 10, "{held} bytes are kept");
     }
     let mut client = server.client();
     let _ = client.send_raw(&command(BOUND + 1, b"EXISTS"));
     assert_eq!(client.receive().unwrap().as_error(), Some(COUNT));
-    // One that never comes to an end costs what it sent.
+    // An incomplete command costs memory in proportion to the bytes received.
     let half = command(BOUND, b"EXISTS");
     let before = probe.resident_bytes();
     probe.reset_peak();
@@ -313,14 +306,18 @@ fn a_million_arguments() {
         .collect();
     assert_eq!(server.client().ask("PING"), Value::Simple("PONG".to_owned()));
     let grown = probe.peak_bytes().saturating_sub(before);
-    assert!(grown < 4 * (32 << 20), "{grown} bytes for four of them");
+    assert!(
+        grown < 4 * (32 << 20),
+        "{grown} bytes for four incomplete commands"
+    );
     drop(held);
     server.stop();
 }
 
-/// Goal: no command makes much of many small arguments. Method: every row of the command table that takes so many gets a
-/// million, so that a new one is tried too; and those that answer more for an argument than it is long refuse, in words
-/// that name their bound.
+/// Goal: no command amplifies many small arguments into much memory.
+///
+/// Method: every variadic command in the command table gets a million arguments, so new commands are covered too.
+/// Commands whose reply per argument is large must fail with an error that states their limit.
 #[test]
 fn every_command_with_a_million_arguments() {
     const COUNT: usize = 1_048_576;
@@ -337,13 +334,13 @@ fn every_command_with_a_million_arguments() {
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let probe = Probe::new(server.pid());
     let before = probe.resident_bytes();
-    let mut calls = commands_of_many_arguments();
-    // First those whose memory is looked at closely: what others have used the allocator may keep for a while.
+    let mut calls = variadic_commands();
+    // Commands with a tight memory bound run first, because the allocator may retain memory from earlier commands.
     calls.sort_by_key(|(name, ..)| !BOUNDED.contains(name));
     let bounded = calls.iter().take_while(|(name, ..)| BOUNDED.contains(name));
     assert_eq!(bounded.count(), BOUNDED.len());
     for (name, words, filler) in calls {
-        // An odd and an even number: some want pairs.
+        // Try an odd and an even count, because some commands take pairs.
         for count in [COUNT - 1, COUNT] {
             let mut bytes = format!("*{count}\r\n");
             for word in &words {
@@ -351,18 +348,18 @@ fn every_command_with_a_million_arguments() {
             }
             let filling = format!("${}\r\n{filler}\r\n", filler.len());
             bytes.push_str(&filling.repeat(count - words.len()));
-            // Some close the connection.
+            // Some commands close the connection.
             let mut client = server.client();
             client.send_raw(bytes.as_bytes()).unwrap();
             let reply = client.receive().unwrap();
             let grown = probe.peak_bytes().saturating_sub(before);
             if BOUNDED.contains(&name) {
                 assert_eq!(reply.as_error(), Some(REFUSED), "{name}");
-                // As in `a_million_arguments`: what any command costs until it is executed.
+                // The cost of parsing alone, as in `a_million_arguments`.
                 assert!(grown < 96 << 20, "{grown} bytes for {name}");
             } else {
                 assert_ne!(reply.as_error(), Some(REFUSED), "{name}");
-                // Records of half a million keys in memory and in the log, a million replies in a list.
+                // Allows for half a million keys in memory and in the log, or a reply of a million elements.
                 assert!(grown < 512 << 20, "{grown} bytes up to {name}");
             }
         }
@@ -370,8 +367,8 @@ fn every_command_with_a_million_arguments() {
     server.stop();
 }
 
-/// Names, the words that a call begins with, and the word that it repeats.
-fn commands_of_many_arguments() -> Vec<(&'static str, Vec<&'static str>, &'static str)> {
+/// For each call: its name, its leading arguments, and the argument to repeat.
+fn variadic_commands() -> Vec<(&'static str, Vec<&'static str>, &'static str)> {
     let mut calls = Vec::new();
     for spec in command::all() {
         if spec.arity < 0 && !spec.is_container() {
@@ -384,7 +381,7 @@ fn commands_of_many_arguments() -> Vec<(&'static str, Vec<&'static str>, &'stati
             calls.push((sub.full_name, words, "a"));
         }
     }
-    // Words that come through as arguments of their kind, where the first `a` is an error already.
+    // These commands reject `a` immediately, so they need valid arguments to repeat.
     calls.extend([
         ("client|list id", vec!["CLIENT", "LIST", "ID"], "1"),
         ("keys of a call", vec!["COMMAND", "GETKEYS", "DEL"], "a"),
@@ -400,9 +397,9 @@ fn commands_of_many_arguments() -> Vec<(&'static str, Vec<&'static str>, &'stati
     calls
 }
 
-/// Lengths that are allowed reserve nothing either: 200 clients claim a million arguments of 16 MiB, and send none.
+/// 200 clients each declare a million arguments and a first argument of 16 MiB, then send nothing.
 #[test]
-fn claims_cost_nothing() {
+fn declared_lengths_allocate_nothing() {
     let dir = TestDir::new("claims", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let probe = Probe::new(server.pid());
@@ -412,21 +409,21 @@ fn claims_cost_nothing() {
         .map(|number| {
             let mut stream = attack::connect(server.address(), number).unwrap();
             stream.write_all(b"PING\r\n*1048576\r\n$16777216\r\n").unwrap();
-            // Read by now, and so is what it claims.
+            // The PONG proves that the server has read the declared lengths too.
             let mut reply = [0; 7];
             stream.read_exact(&mut reply).unwrap();
             stream
         })
         .collect();
     let grown = probe.peak_bytes().saturating_sub(before);
-    assert!(grown < 16 << 20, "{grown} bytes for claims");
+    assert!(grown < 16 << 20, "{grown} bytes for declared lengths");
     drop(held);
     server.stop();
 }
 
-/// Bytes from an alphabet of what means something, and bytes of any kind.
+/// Uses both uniformly random bytes and bytes that are meaningful in RESP.
 #[test]
-fn random_bytes_never_hurt() {
+fn random_bytes_do_not_crash_the_server() {
     let dir = TestDir::new("random", 0x1de_5eed);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let alphabet = b"*$+-:\r\n0123456789 \"'\\xIDEMPINGset\0\xff";
@@ -443,7 +440,7 @@ fn random_bytes_never_hurt() {
         let mut client = server.client();
         let _ = client.send_raw(&bytes);
         let _ = client.finish_sending();
-        // Whole replies until the end, whatever they say.
+        // Any replies are fine, as long as they are well-formed.
         loop {
             match client.receive() {
                 Ok(_) => {}

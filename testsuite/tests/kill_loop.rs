@@ -1,20 +1,20 @@
-//! SIGKILL in the middle of everything, again and again, under each policy.
+//! Kills the server repeatedly under load, with each sync policy.
 //!
-//! `IDEM_KILL_CYCLES` sets the number of cycles (the long tier runs hundreds), `IDEM_SEED` the plan.
+//! `IDEM_KILL_CYCLES` sets the number of cycles (the long tier runs hundreds). `IDEM_SEED` sets the seed.
 
-use idem_testsuite::kill_loop::{Site, cycles, run};
+use idem_testsuite::kill_loop::{Testbed, cycles, run};
 use idem_testsuite::process::{IdemdOptions, Policy};
 use idem_testsuite::testdir::TestDir;
 
 fn check(policy: Policy, seed: u64) {
     let dir = TestDir::new(&format!("kill-{}", policy.word()), seed);
     let options = IdemdOptions::default().policy(policy).small_files();
-    match run(&Site::new(&dir.data(), options), dir.seed(), cycles(10)) {
+    match run(&Testbed::new(&dir.data(), options), dir.seed(), cycles(10)) {
         Ok(summary) => {
             println!("{policy:?}: {summary:?}");
             assert!(
                 summary.acknowledged > 100 * summary.cycles,
-                "too little was acknowledged: {summary:?}"
+                "too few writes were acknowledged: {summary:?}"
             );
         }
         Err(violation) => panic!("{violation}"),
@@ -22,16 +22,16 @@ fn check(policy: Policy, seed: u64) {
 }
 
 #[test]
-fn nothing_told_is_lost_with_always() {
+fn a_kill_loses_no_observed_write_with_always() {
     check(Policy::Always, 11);
 }
 
 #[test]
-fn nothing_told_is_lost_with_everysec() {
+fn a_kill_loses_no_observed_write_with_everysec() {
     check(Policy::Everysec, 12);
 }
 
 #[test]
-fn nothing_told_is_lost_with_no() {
+fn a_kill_loses_no_observed_write_with_no() {
     check(Policy::No, 13);
 }

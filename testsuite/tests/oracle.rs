@@ -1,11 +1,10 @@
-//! The oracles can fail: what a disk that lies would do to a log is noticed by what clients were told.
+//! Proves that the oracle and the ledger detect lost writes. Otherwise a passing kill loop would mean nothing.
 //!
-//! Goal: a passing kill loop means something. Method: after a kill the acknowledged end of the log is made zeros, as if it
-//! had never reached the disk. Nothing in the log vouches for it, so the server starts; the oracle has to see it.
+//! Method: after a kill, the test zeroes the acknowledged tail of the log, as if it never reached the disk. The log has
+//! no evidence that the tail was durable, so the server starts. Only the clients' history can reveal the loss.
 
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use idem_testsuite::files;
 use idem_testsuite::ledger::Ledger;
@@ -13,14 +12,15 @@ use idem_testsuite::oracle::{Oracle, Reader, Writer};
 use idem_testsuite::process::{Idemd, IdemdOptions, Policy};
 use idem_testsuite::rng::Rng;
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::wait_until;
 
-/// Frames begin here.
+/// File offset of the first frame.
 const FIRST_FRAME: usize = idem_protocol::wal::SEGMENT_HEADER_BYTES;
 
-/// The newest segment, from the middle of what is written, becomes zeros.
-fn lose_the_end(dir: &Path) {
+/// Zeroes the second half of the frames in the newest segment.
+fn zero_tail(dir: &Path) {
     let newest = files::segments(dir).pop().expect("there is a segment");
-    let mut bytes = fs::read(&newest).expect("it is readable");
+    let mut bytes = fs::read(&newest).expect("the path is readable");
     let end = bytes
         .iter()
         .rposition(|byte| *byte != 0)
@@ -28,38 +28,23 @@ fn lose_the_end(dir: &Path) {
         + 1;
     let middle = FIRST_FRAME + (end - FIRST_FRAME) / 2;
     bytes[middle..end].fill(0);
-    fs::write(&newest, bytes).expect("it is writable");
+    fs::write(&newest, bytes).expect("the path is accessible");
 }
 
-/// `no` syncs nothing and seals only at the end: no mark in the log promises what is lost.
+/// With `no`, the server does not sync, so no synced mark covers the zeroed tail.
 fn options() -> IdemdOptions {
     IdemdOptions::default().policy(Policy::No)
 }
 
-/// Waits until the server has carried out so many commands, this function's own included.
-fn wait_for_commands(server: &Idemd, least: u64) {
+/// Waits until the server has run `count` commands, including the INFO calls made here.
+fn wait_for_commands(server: &Idemd, count: u64) {
     let mut client = server.client();
-    let end = Instant::now() + Duration::from_secs(20);
-    loop {
-        let info = client.ask("INFO stats");
-        let text = String::from_utf8_lossy(info.as_bytes().expect("INFO is text")).into_owned();
-        let count = text
-            .split("\r\n")
-            .find_map(|line| line.strip_prefix("total_commands_processed:"));
-        if count
-            .expect("INFO counts commands")
-            .parse::<u64>()
-            .expect("it is a number")
-            >= least
-        {
-            return;
-        }
-        assert!(Instant::now() < end, "the clients do nothing");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    wait_until("the clients have run enough commands", || {
+        client.info("total_commands_processed") >= count
+    });
 }
 
-/// One writer and one reader until a kill; what the oracle says afterwards.
+/// Runs one writer and one reader, kills the server, applies `damage`, and returns the oracle's result after a restart.
 fn one_crash(damage: impl FnOnce(&Path)) -> Result<(), String> {
     let dir = TestDir::new("oracle", 1);
     let oracle = Oracle::new(1);
@@ -78,10 +63,10 @@ fn one_crash(damage: impl FnOnce(&Path)) -> Result<(), String> {
             worker
                 .join()
                 .expect("clients do not panic")
-                .expect("replies are right while nothing is damaged");
+                .expect("all replies are correct before the damage");
         }
     });
-    assert!(writer.acknowledged > 100 && reader.told > 0);
+    assert!(writer.acknowledged > 100 && reader.observed > 0);
     damage(&dir.data());
     let server = Idemd::start(&dir.data(), &options());
     let mut client = server.client();
@@ -90,13 +75,13 @@ fn one_crash(damage: impl FnOnce(&Path)) -> Result<(), String> {
 }
 
 #[test]
-fn a_kill_alone_is_no_violation() {
+fn a_kill_without_damage_passes() {
     one_crash(|_| {}).expect("nothing was lost");
 }
 
 #[test]
-fn a_lost_end_is_noticed() {
-    let violation = one_crash(lose_the_end).expect_err("half of the log is gone");
+fn the_oracle_detects_a_lost_tail() {
+    let violation = one_crash(zero_tail).expect_err("half of the log is gone");
     assert!(
         violation.contains("acknowledged") || violation.contains("gone"),
         "{violation}"
@@ -104,15 +89,15 @@ fn a_lost_end_is_noticed() {
 }
 
 #[test]
-fn a_lost_end_is_noticed_by_the_ledger() {
+fn the_ledger_detects_a_lost_tail() {
     let dir = TestDir::new("ledger", 1);
     let server = Idemd::start(&dir.data(), &options());
     let mut ledger = Ledger::default();
     ledger
         .steps(&mut server.client(), 100, 20)
-        .expect("nothing fails");
+        .expect("the writes succeed");
     server.sigkill();
-    lose_the_end(&dir.data());
+    zero_tail(&dir.data());
     let server = Idemd::start(&dir.data(), &options());
     let mut client = server.client();
     ledger

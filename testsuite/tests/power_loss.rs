@@ -1,12 +1,12 @@
-//! Real loss of power on a real file system: what was not synced is gone, and nothing that was told is.
+//! Power loss on a real file system, which discards unsynced data.
 //!
-//! Method: a server on an ext4 image that is shut down as a power loss would, unmounted and mounted again. `always` has to
-//! keep everything that anybody was told; `everysec` may lose the last second; that `no` loses something shows that the
-//! disk of this test really loses what was not synced.
+//! Method: the server runs on an ext4 image that the test shuts down and mounts again. `always` must keep every write
+//! that a client observed. `everysec` may lose the last second. `no` must lose writes, which proves that the method
+//! works.
 
 use std::time::Duration;
 
-use idem_testsuite::kill_loop::{Site, cycles, run};
+use idem_testsuite::kill_loop::{Testbed, cycles, run};
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::{Idemd, IdemdOptions, Policy};
@@ -22,25 +22,25 @@ fn lossy(name: &str, dir: &TestDir) -> Option<LossyDisk> {
 }
 
 #[test]
-fn with_always_a_power_loss_takes_nothing_that_was_told() {
+fn with_always_a_power_loss_keeps_every_observed_write() {
     let dir = TestDir::new("power", 21);
     let Some(disk) = lossy("power loss", &dir) else {
         return;
     };
     let options = IdemdOptions::default().policy(Policy::Always).small_files();
-    match run(&Site::lossy(&disk, options), dir.seed(), cycles(6)) {
+    match run(&Testbed::lossy(&disk, options), dir.seed(), cycles(6)) {
         Ok(summary) => {
             println!("{summary:?}");
             assert!(
                 summary.acknowledged > 50 * summary.cycles,
-                "too little was acknowledged: {summary:?}"
+                "too few writes were acknowledged: {summary:?}"
             );
         }
         Err(violation) => panic!("{violation}"),
     }
 }
 
-/// What is there after a loss of power so long after the last acknowledgement.
+/// Cuts the power `pause` after the last acknowledgement, then checks the ledger. `None` when the test is skipped.
 fn after_power_loss(policy: Policy, pause: Duration) -> Option<Result<(), String>> {
     let dir = TestDir::new("power-ledger", 1);
     let disk = lossy("power loss", &dir)?;
@@ -53,11 +53,11 @@ fn after_power_loss(policy: Policy, pause: Duration) -> Option<Result<(), String
     let mut ledger = Ledger::default();
     ledger
         .steps(&mut server.client(), 100, 50)
-        .expect("nothing fails");
+        .expect("the writes succeed");
     std::thread::sleep(pause);
-    disk.cut();
+    disk.cut_power();
     server.sigkill();
-    disk.restore();
+    disk.restore_power();
     let server = Idemd::start(&data, &options);
     let differences = ledger.differences(&mut server.client());
     server.stop();
@@ -65,22 +65,22 @@ fn after_power_loss(policy: Policy, pause: Duration) -> Option<Result<(), String
 }
 
 #[test]
-fn with_everysec_a_power_loss_takes_nothing_older_than_a_second() {
+fn with_everysec_a_power_loss_keeps_writes_older_than_a_second() {
     if let Some(outcome) = after_power_loss(Policy::Everysec, Duration::from_millis(1000)) {
         outcome.expect("a second has passed");
     }
 }
 
 #[test]
-fn with_always_nothing_has_to_pass() {
+fn with_always_an_immediate_power_loss_keeps_acknowledged_writes() {
     if let Some(outcome) = after_power_loss(Policy::Always, Duration::ZERO) {
-        outcome.expect("it was synced before it was acknowledged");
+        outcome.expect("every write was synced before its reply");
     }
 }
 
-/// The disk of these tests can lose something.
+/// Proves that the test disk really loses unsynced data.
 #[test]
-fn with_no_the_kernel_had_not_written_anything_yet() {
+fn with_no_a_power_loss_loses_writes() {
     if let Some(outcome) = after_power_loss(Policy::No, Duration::ZERO) {
         outcome.expect_err("nothing was synced, and the kernel writes later");
     }

@@ -1,5 +1,6 @@
-//! The cases of Redis's commands, against a node in this process, the real server, and a real `redis-server`. What passes
-//! there has to pass here; a case that does not belong to all three is marked in its file, with the reason.
+//! Runs the cases for Redis commands against an in-process node, the real server, and a real `redis-server`.
+//!
+//! A case that does not apply to Redis is marked in its file, with the reason.
 
 use idem_testsuite::contract::{
     NodeTarget, RedisTarget, Report, Scope, ServerTarget, Target, command_files, run,
@@ -10,7 +11,7 @@ use idem_testsuite::testdir::TestDir;
 
 fn check(target: &mut impl Target) -> Report {
     let report = run(target, &command_files());
-    assert!(report.cases > 0, "the cases were found");
+    assert!(report.cases > 0, "no cases were found");
     assert!(
         report.failures.is_empty(),
         "{} of {} cases failed:\n{}",
@@ -22,15 +23,15 @@ fn check(target: &mut impl Target) -> Report {
 }
 
 #[test]
-fn a_node_in_this_process_answers_as_redis_does() {
+fn an_in_process_node_answers_as_redis_does() {
     let report = check(&mut NodeTarget::new());
-    assert_eq!(report.left_out, 0, "every case is ours");
+    assert_eq!(report.skipped, 0, "every case applies to idemd");
 }
 
 #[test]
 fn the_server_answers_as_redis_does() {
     let dir = TestDir::new("redis-cases", 1);
-    // The promise is not what these cases are about: without syncs they take seconds.
+    // These cases do not test durability, and run much faster without syncs.
     let options = IdemdOptions::default()
         .option("appendfsync", "no")
         .option("wal-segment-bytes", "16mb");
@@ -48,8 +49,8 @@ fn redis_itself_passes_its_cases() {
                 .flat_map(|file| &file.cases)
                 .filter(|case| case.scope != Scope::Everywhere)
                 .count();
-            // Each is left out in both protocols, or, of a version that is old enough, played.
-            assert!(report.left_out <= 2 * marked);
+            // Only marked cases may be skipped, once per protocol.
+            assert!(report.skipped <= 2 * marked);
         }
         Err(reason) => skip("redis_itself_passes_its_cases", &reason),
     }

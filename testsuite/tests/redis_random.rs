@@ -1,11 +1,14 @@
-//! Random commands against a node in this process and a real `redis-server`, reply by reply.
+//! Differential test: sends random commands to an in-process node and a real `redis-server`, and compares the replies.
 //!
-//! Cases hold what somebody thought of; this looks for the rest: options in odd orders, wrong types, numbers at their
-//! borders, empty words. Few keys and few words, so that commands meet what earlier ones left.
+//! It finds what handwritten cases miss: unusual option orders, wrong types, boundary numbers and empty arguments. The
+//! key space is small, so that commands interact.
 //!
-//! Left out is what cannot be equal: times left (only whether there is a deadline is compared), encodings (Redis's depend
-//! on how a value came about), cursors that are no plain numbers, and values above Redis's limits for small hashes, whose
-//! pieces come in an order of their own. Lists without an order are compared sorted.
+//! These results legitimately differ and are not compared:
+//!
+//! * remaining TTLs (only the presence of a deadline is compared);
+//! * encodings, which in Redis depend on the history of a value;
+//! * cursors that are not plain numbers;
+//! * the order of unordered lists, and hashes above the small-hash limits of Redis.
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::contract::{Connection, NodeTarget, RedisTarget, Target};
@@ -13,14 +16,14 @@ use idem_testsuite::require::skip;
 use idem_testsuite::rng::{Rng, seed};
 use idem_testsuite::testdir::TestDir;
 
-/// Commands for each protocol: a fraction of a second.
+/// Commands per protocol.
 const COMMANDS: u64 = 15_000;
 
-/// Differences that are shown.
+/// The maximum number of differences that a failure prints.
 const SHOWN: usize = 10;
 
-/// Separated by commas. A capital letter is one of [`WORDS`], one with a `?` none to two of them, one with a `*` none to
-/// four.
+/// Command templates, separated by commas. A capital letter expands to one word from [`WORDS`]. With `?` it expands to
+/// 0–2 words, with `*` to 0–4.
 const COMMAND_LINES: &str = "get K, set K V, set K V O?, set K V O T, setnx K V, setex K T V, psetex K T V, getset K V, getdel K, \
     getex K, getex K O?, getex K O T, append K V, strlen K, incr K, decr K, incrby K I, decrby K I, mget K*, \
     mset K V K V, mset K* V, msetnx K V K V, del K*, unlink K*, exists K*, touch K*, type K, keys P, \
@@ -31,8 +34,8 @@ const COMMAND_LINES: &str = "get K, set K V, set K V O?, set K V O T, setnx K V,
     hsetnx K F, select D, select 0, select 0, flushdb O?, ping V?, echo V?, config get Q*, time V, debug O, \
     client getname O?, client O, command O V, object K?";
 
-/// The words that a letter stands for. `T` is for times from now and absolute ones; both lie far ahead, because Redis counts
-/// a key that has ended until somebody looks at it.
+/// The expansions of each letter. `T` is far in the future both as a relative and as an absolute time, because Redis
+/// counts an expired key until a command accesses it.
 const WORDS: &[(char, &[&str])] = &[
     ('K', &["a", "b", "h", "i", "", "none"]),
     ('M', &["nothing"]),
@@ -105,7 +108,7 @@ const WORDS: &[(char, &[&str])] = &[
     ('Q', &["save", "SAVE", "data*", "timeout", "s?ve", "", "none"]),
 ];
 
-fn draw(rng: &mut Rng, lines: &[&'static str]) -> Vec<&'static str> {
+fn random_command(rng: &mut Rng, lines: &[&'static str]) -> Vec<&'static str> {
     let line = lines[rng.index(lines.len())];
     let mut words = Vec::new();
     for word in line.split(' ') {
@@ -127,8 +130,8 @@ fn draw(rng: &mut Rng, lines: &[&'static str]) -> Vec<&'static str> {
     words
 }
 
-/// What can be compared of a reply.
-fn comparable(command: &str, reply: Value) -> Value {
+/// Removes the parts of a reply that may differ between the servers.
+fn normalize(command: &str, reply: Value) -> Value {
     match (command, reply) {
         ("ttl" | "pttl" | "expiretime" | "pexpiretime", Value::Int(left)) if left > 0 => Value::Int(1),
         ("keys" | "hkeys" | "hvals" | "hgetall" | "scan" | "hscan" | "config", reply) => sorted(reply),
@@ -169,7 +172,7 @@ fn random_commands_are_answered_as_redis_answers_them() {
     };
     let seed = seed(20_261_130);
     let lines: Vec<&str> = COMMAND_LINES.split(", ").collect();
-    let mut different = Vec::new();
+    let mut differences = Vec::new();
     for (part, protocol) in [(2, "2"), (3, "3")] {
         let mut rng = Rng::new(seed).part(part);
         let (mut ours, mut theirs) = (NodeTarget::new().connect(), redis.connect());
@@ -177,28 +180,28 @@ fn random_commands_are_answered_as_redis_answers_them() {
         call(&mut ours, &["HELLO", protocol]);
         call(&mut theirs, &["HELLO", protocol]);
         for step in 0..COMMANDS {
-            let words = draw(&mut rng, &lines);
-            let mine = comparable(words[0], call(&mut ours, &words));
-            let other = comparable(words[0], call(&mut theirs, &words));
+            let words = random_command(&mut rng, &lines);
+            let mine = normalize(words[0], call(&mut ours, &words));
+            let other = normalize(words[0], call(&mut theirs, &words));
             if mine != other {
-                different.push(format!(
+                differences.push(format!(
                     "RESP{protocol}, step {step}: {words:?}\n  here  {mine:?}\n  redis {other:?}"
                 ));
-                // What follows from one difference is none of its own.
+                // Reset both sides, so that one difference does not cause more.
                 call(&mut ours, &["FLUSHALL"]);
                 call(&mut theirs, &["FLUSHALL"]);
             }
         }
     }
-    let shown = different
+    let shown = differences
         .iter()
         .take(SHOWN)
         .cloned()
         .collect::<Vec<_>>()
         .join("\n");
     assert!(
-        different.is_empty(),
+        differences.is_empty(),
         "seed {seed}: {} differences, the first of them:\n{shown}",
-        different.len()
+        differences.len()
     );
 }

@@ -1,8 +1,7 @@
-//! The command table beside a real `redis-server`: what `COMMAND INFO` says of each command that both have.
+//! Compares `COMMAND INFO` with a real `redis-server` for every command that both servers have.
 //!
-//! Clients, proxies and ACL files depend on it. The table is Redis 7.2's; what an older Redis says otherwise is listed
-//! here with the reason, and so is what idemd says otherwise on purpose. A difference that is not listed fails, and so does
-//! a listed one that is none any more.
+//! Clients, proxies and ACL files depend on this data. The command table follows Redis 7.2, and [`KNOWN_DIFFERENCES`]
+//! lists where older versions differ. The test fails on an unlisted difference and on a stale entry.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +11,7 @@ use idem_testsuite::contract::{Connection, NodeTarget, RedisTarget, Target};
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 
-/// Fields of an entry, in its order.
+/// The fields of an entry, in order.
 const FIELDS: [&str; 10] = [
     "name",
     "arity",
@@ -27,14 +26,14 @@ const FIELDS: [&str; 10] = [
 ];
 
 /// Commands that Redis does not have.
-const OURS: [&str; 3] = ["idem", "limit", "once"];
+const IDEMD_ONLY: [&str; 3] = ["idem", "limit", "once"];
 
-/// `name field`, and why the two differ there.
-const DIFFERENT: &[(&str, &str)] = &[
-    ("client|no-touch entry", "came with 7.2"),
-    ("client|setinfo entry", "came with 7.2"),
-    ("client|setname tips", "7.2 says that it goes to all nodes"),
-    ("cluster|myshardid entry", "came with 7.2"),
+/// `command field`, and the reason for the difference.
+const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
+    ("client|no-touch entry", "added in 7.2"),
+    ("client|setinfo entry", "added in 7.2"),
+    ("client|setname tips", "7.2 routes it to all nodes"),
+    ("cluster|myshardid entry", "added in 7.2"),
     ("cluster|shards flags", "7.2 answers while it loads"),
     ("cluster|slots flags", "7.2 answers while it loads"),
     ("command|getkeys arity", "7.2 takes a command without arguments"),
@@ -42,56 +41,63 @@ const DIFFERENT: &[(&str, &str)] = &[
         "command|getkeysandflags arity",
         "7.2 takes a command without arguments",
     ),
-    ("config|resetstat tips", "7.2 says that it goes to all nodes"),
-    ("config|rewrite tips", "7.2 says that it goes to all nodes"),
-    ("latency|reset tips", "7.2 has the counts added"),
-    (
-        "msetnx tips",
-        "7.0 has it split over shards, which it cannot be; 7.2 has not",
-    ),
+    ("config|resetstat tips", "7.2 routes it to all nodes"),
+    ("config|rewrite tips", "7.2 routes it to all nodes"),
+    ("latency|reset tips", "7.2 sums the replies"),
+    ("msetnx tips", "7.0 wrongly splits the command across shards"),
     ("randomkey tips", "7.2 says how answers are merged"),
     ("scan tips", "7.2 says how answers are merged"),
 ];
 
 #[test]
-fn the_table_is_that_of_redis() {
+fn the_command_table_matches_redis() {
     let dir = TestDir::new("redis-table", 1);
     let mut redis = match RedisTarget::start(&dir.data()) {
         Ok(redis) => redis,
-        Err(reason) => return skip("the_table_is_that_of_redis", &reason),
+        Err(reason) => return skip("the_command_table_matches_redis", &reason),
     };
-    let listed: BTreeSet<&str> = DIFFERENT.iter().map(|(place, _)| *place).collect();
+    let listed: BTreeSet<&str> = KNOWN_DIFFERENCES.iter().map(|(location, _)| *location).collect();
     let mut found = BTreeSet::new();
     let mut shown = Vec::new();
     let mut ours = NodeTarget::new().connect();
     let mut theirs = redis.connect();
-    for spec in command::all().iter().filter(|spec| !OURS.contains(&spec.name)) {
-        let (mine, other) = (info(&mut ours, spec.name), info(&mut theirs, spec.name));
-        differences(spec.name, &mine, &other, &mut |place, text| {
-            shown.push(format!("{place}: {text}"));
-            found.insert(place);
+    for spec in command::all()
+        .iter()
+        .filter(|spec| !IDEMD_ONLY.contains(&spec.name))
+    {
+        let (mine, other) = (
+            command_info(&mut ours, spec.name),
+            command_info(&mut theirs, spec.name),
+        );
+        differences(spec.name, &mine, &other, &mut |location, text| {
+            shown.push(format!("{location}: {text}"));
+            found.insert(location);
         });
     }
-    for name in OURS {
-        assert_eq!(info(&mut theirs, name), Value::Null, "{name}");
+    for name in IDEMD_ONLY {
+        assert_eq!(command_info(&mut theirs, name), Value::Null, "{name}");
     }
     let found: BTreeSet<&str> = found.iter().map(String::as_str).collect();
     let new: Vec<_> = shown
         .iter()
-        .filter(|text| !listed.iter().any(|place| text.starts_with(&format!("{place}: "))))
+        .filter(|text| {
+            !listed
+                .iter()
+                .any(|location| text.starts_with(&format!("{location}: ")))
+        })
         .collect();
     assert!(
         new.is_empty(),
-        "not as Redis {:?} has it:\n{new:#?}",
+        "differences from Redis {:?}:\n{new:#?}",
         redis.version()
     );
-    // A Redis that is new enough has fewer of them.
+    // Redis 7.2 and later lack the listed differences.
     if redis.version() < (7, 2) {
-        assert_eq!(found, listed, "what is listed is still different");
+        assert_eq!(found, listed, "the list has stale entries");
     }
 }
 
-fn info(connection: &mut impl Connection, name: &str) -> Value {
+fn command_info(connection: &mut impl Connection, name: &str) -> Value {
     connection
         .send(&[b"COMMAND", b"INFO", name.as_bytes()])
         .unwrap_or_else(|error| panic!("COMMAND INFO {name}: {error}"));
@@ -104,7 +110,7 @@ fn info(connection: &mut impl Connection, name: &str) -> Value {
     }
 }
 
-/// Calls `report` with each place where two entries differ. Of subcommands, those that both have are compared.
+/// Calls `report` for each field in which two entries differ, including the fields of subcommands.
 fn differences(name: &str, ours: &Value, theirs: &Value, report: &mut dyn FnMut(String, String)) {
     let (Some(ours), Some(theirs)) = (ours.as_items(), theirs.as_items()) else {
         return report(format!("{name} entry"), format!("{ours:?} and {theirs:?}"));
@@ -116,10 +122,13 @@ fn differences(name: &str, ours: &Value, theirs: &Value, report: &mut dyn FnMut(
                     .as_items()
                     .unwrap_or_default()
                     .iter()
-                    .find(|other| title(other) == title(sub));
+                    .find(|other| entry_name(other) == entry_name(sub));
                 match other {
-                    Some(other) => differences(&title(sub), sub, other, report),
-                    None => report(format!("{} entry", title(sub)), "is ours only".to_owned()),
+                    Some(other) => differences(&entry_name(sub), sub, other, report),
+                    None => report(
+                        format!("{} entry", entry_name(sub)),
+                        "missing in Redis".to_owned(),
+                    ),
                 }
             }
             continue;
@@ -131,7 +140,7 @@ fn differences(name: &str, ours: &Value, theirs: &Value, report: &mut dyn FnMut(
     }
 }
 
-fn title(entry: &Value) -> String {
+fn entry_name(entry: &Value) -> String {
     let name = entry
         .as_items()
         .and_then(|items| items.first())
@@ -139,7 +148,7 @@ fn title(entry: &Value) -> String {
     String::from_utf8_lossy(name.unwrap_or_default()).into_owned()
 }
 
-/// A field as text: flags, categories and tips are sets, and key specs are flat maps whose `notes` are for people.
+/// A field as comparable text. Sorts flags, categories and tips, and drops the free-text `notes` of key specs.
 fn canonical(field: &Value) -> String {
     let Some(items) = field.as_items() else {
         return match field {
@@ -149,7 +158,7 @@ fn canonical(field: &Value) -> String {
     };
     let is_map = items.len() > 1 && items.first().and_then(Value::as_bytes) == Some(b"notes");
     let items = if is_map { &items[2..] } else { items };
-    // A map's keys come first in each pair: sorting would tear pairs apart.
+    // Sort only sets. Sorting a flat map would separate keys from values.
     let mut texts: Vec<String> = items.iter().map(canonical).collect();
     let is_set = items.iter().all(|item| matches!(item, Value::Simple(_)));
     if is_set {

@@ -176,6 +176,6 @@ fn a_disk_that_is_too_small_is_found_out_first() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
     assert!(said.contains("bytes are needed"), "{said}");
-    let left = std::fs::read_dir(disk.inside()).expect("the disk can be listed");
+    let left = std::fs::read_dir(disk.host_path()).expect("the disk can be listed");
     assert_eq!(left.count(), 0, "nothing is left of it");
 }

@@ -1,9 +1,7 @@
-//! The harness can fail: four builds that are broken on purpose are caught, each by the check that is meant to, and the
-//! honest build passes exactly the same checks.
+//! Proves that the harness can fail. Each of four deliberate bugs must fail a check that the normal build passes.
 //!
-//! The broken server is built once, with the feature `sabotage`, into a target directory of its own. The environment
-//! chooses what is broken; without it the same build is honest, which is checked, too: it shows that a failed check is
-//! due to the sabotage and not to the build.
+//! The server is built once with the feature `sabotage`, and `IDEM_SABOTAGE` selects the bug. That build must also pass
+//! without the variable, which shows that the bug causes the failure.
 
 use std::time::{Duration, Instant};
 
@@ -17,35 +15,34 @@ use idem_testsuite::testdir::TestDir;
 use idem_testsuite::trace;
 use idem_testsuite::walctl;
 
-const VARIABLE: &str = "IDEM_SABOTAGE";
+const SABOTAGE_VARIABLE: &str = "IDEM_SABOTAGE";
 /// Large enough for a rotation of segments of 1 MiB in a few steps.
 const LARGE: usize = 200_000;
 
-/// Runs a check on the honest build, on the sabotage build without its switch, and on the broken one. A check returns
-/// what it found wrong.
-fn caught(sabotage: &str, check: impl Fn(&IdemdOptions) -> Vec<String>) {
+/// Runs `check` on the normal build, then on the sabotage build without and with the bug. `check` returns violations.
+fn check_caught(sabotage: &str, check: impl Fn(&IdemdOptions) -> Vec<String>) {
     if !Strace::available() {
-        skip(sabotage, "strace is not here, or may not trace");
+        skip(sabotage, "strace is missing or not permitted");
         return;
     }
-    let honest = IdemdOptions::default().small_files();
-    assert_eq!(check(&honest), Vec::<String>::new(), "the honest build passes");
-    let switched_off = IdemdOptions::of(sabotaged_idemd()).small_files();
+    let normal = IdemdOptions::default().small_files();
+    assert_eq!(check(&normal), Vec::<String>::new(), "the normal build passes");
+    let switched_off = IdemdOptions::for_binary(sabotaged_idemd()).small_files();
     assert_eq!(
         check(&switched_off),
         Vec::<String>::new(),
-        "the sabotage build passes without its switch"
+        "the sabotage build passes when no bug is selected"
     );
-    let broken = check(&switched_off.env(VARIABLE, sabotage));
+    let broken = check(&switched_off.env(SABOTAGE_VARIABLE, sabotage));
     assert!(!broken.is_empty(), "{sabotage} is not caught");
     println!("{sabotage} is caught: {}", broken[0]);
 }
 
-/// A reply must not come before the sync has returned: seen by the clock when syncs are slow, and in the trace.
+/// A reply must not leave before the sync returns. The check uses both the timing of slow syncs and the trace.
 #[test]
 fn a_reply_before_its_sync_is_caught() {
     const DELAY: Duration = Duration::from_millis(300);
-    caught("reply-before-sync", |options| {
+    check_caught("reply-before-sync", |options| {
         let dir = TestDir::new("reply-before-sync", 1);
         let server = Idemd::start(&dir.data(), options);
         let mut client = server.client();
@@ -72,8 +69,8 @@ fn a_reply_before_its_sync_is_caught() {
     });
 }
 
-/// A message must not come before the writes that its publisher sent ahead of it, in a pipeline or in a transaction, are
-/// on disk: it may speak of them. One that can speak of nothing comes at once.
+/// A message may refer to its publisher's earlier writes in the same pipeline or transaction, so it must wait for their
+/// sync. A message without earlier writes must not wait.
 #[test]
 fn a_message_before_its_sync_is_caught() {
     const DELAY: Duration = Duration::from_millis(300);
@@ -81,7 +78,7 @@ fn a_message_before_its_sync_is_caught() {
         ("SET k v\r\nPUBLISH news k\r\n", 2),
         ("MULTI\r\nSET k w\r\nPUBLISH news k\r\nEXEC\r\n", 4),
     ];
-    caught("message-before-sync", |options| {
+    check_caught("message-before-sync", |options| {
         let dir = TestDir::new("message-before-sync", 1);
         let server = Idemd::start(&dir.data(), options);
         let (mut publisher, mut subscriber) = (server.client(), server.client());
@@ -99,7 +96,7 @@ fn a_message_before_its_sync_is_caught() {
                     begin.elapsed()
                 ));
             }
-            // Nothing of it is under way when the next one is timed.
+            // Drain the replies, so that this sync does not overlap the next measurement.
             for _ in 0..replies {
                 publisher.receive().expect("every command is answered");
             }
@@ -109,7 +106,7 @@ fn a_message_before_its_sync_is_caught() {
         subscriber.receive().expect("the message comes");
         if begin.elapsed() >= DELAY {
             violations.push(format!(
-                "a message that speaks of nothing took {:?}",
+                "a message without earlier writes took {:?}",
                 begin.elapsed()
             ));
         }
@@ -119,17 +116,17 @@ fn a_message_before_its_sync_is_caught() {
     });
 }
 
-/// A segment's name must be on disk before its first frame: seen in the trace of a rotation.
+/// A segment's directory entry must be durable before its first frame is written. The check traces a rotation.
 #[test]
 fn a_missing_directory_sync_is_caught() {
-    caught("no-directory-sync", |options| {
+    check_caught("no-directory-sync", |options| {
         let dir = TestDir::new("no-directory-sync", 1);
         let log = dir.path().join("strace.log");
         let server = Idemd::start(&dir.data(), &options.clone().through(Strace::launch(&log, &[])));
         let mut ledger = Ledger::default();
         ledger
             .steps(&mut server.client(), LARGE, 12)
-            .expect("nothing fails");
+            .expect("the writes succeed");
         server.sigkill();
         let calls = trace::read_when_finished(&log);
         let renamed = directory_synced_before_use::renamed_segments(&calls);
@@ -141,11 +138,11 @@ fn a_missing_directory_sync_is_caught() {
     });
 }
 
-/// An IDEM record and its deadline must be one record: seen in the log, and in a server that was killed between two
-/// writes.
+/// An IDEM record and its deadline must be one log record. The check kills the server between two writes, then inspects
+/// the log and the recovered state.
 #[test]
 fn a_deadline_in_a_second_record_is_caught() {
-    caught("deadline-in-second-record", |options| {
+    check_caught("deadline-in-second-record", |options| {
         let mut violations = Vec::new();
         for when in 2..=4 {
             let dir = TestDir::new("second-record", 1);

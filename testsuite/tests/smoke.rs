@@ -1,4 +1,4 @@
-//! The whole server once through its life: starts, stops, snapshots, limits, and many clients at one key.
+//! End-to-end tests of the server: restarts, snapshots, limits, and many clients on one key.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ fn bulk(bytes: &[u8]) -> Value {
     Value::Bulk(bytes.to_vec())
 }
 
-/// Clean stops and kills in turn; every start is a new epoch, and has all results and deadlines.
+/// Alternates clean stops and kills. Every start begins a new epoch.
 #[test]
 fn restarts_keep_results_and_deadlines() {
     for policy in Policy::ALL {
@@ -26,7 +26,7 @@ fn restarts_keep_results_and_deadlines() {
             assert_eq!(server.ready().role, "primary");
             let mut client = server.client();
             ledger.check(&mut client);
-            ledger.steps(&mut client, 100, 10).expect("nothing fails");
+            ledger.steps(&mut client, 100, 10).expect("the writes succeed");
             if round % 2 == 0 {
                 server.stop();
                 let verdict = walctl::verify(&dir.data());
@@ -41,7 +41,7 @@ fn restarts_keep_results_and_deadlines() {
     }
 }
 
-/// SAVE, after the snapshot that may be running already.
+/// Retries SAVE while another snapshot is running.
 fn save(client: &mut Client) {
     let end = Instant::now() + Duration::from_secs(20);
     loop {
@@ -53,7 +53,7 @@ fn save(client: &mut Client) {
     }
 }
 
-/// Snapshots by SAVE, BGSAVE and by size; old segments go; a kill afterwards loses nothing.
+/// Triggers snapshots by SAVE, BGSAVE and log size. Retention removes old segments, and a kill then loses nothing.
 #[test]
 fn snapshots_replace_old_segments() {
     let dir = TestDir::new("snapshots", 1);
@@ -61,34 +61,36 @@ fn snapshots_replace_old_segments() {
     let mut ledger = Ledger::default();
     let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
-    ledger.steps(&mut client, 1000, 5).expect("nothing fails");
+    ledger.steps(&mut client, 1000, 5).expect("the writes succeed");
     assert_eq!(client.ask("SAVE"), Value::Simple("OK".into()));
     assert_eq!(
         files::snapshots(&dir.data()).len(),
         1,
-        "SAVE answers when the snapshot is there"
+        "SAVE replies after the snapshot is published"
     );
     assert!(client.ask("LASTSAVE").as_int().unwrap() > 1_000_000_000);
-    ledger.steps(&mut client, 100_000, 60).expect("nothing fails");
+    ledger
+        .steps(&mut client, 100_000, 60)
+        .expect("the writes succeed");
     save(&mut client);
-    // One may have begun by size: then there is nothing to begin.
+    // BGSAVE fails if an automatic snapshot is already running.
     let reply = client.ask("BGSAVE");
     assert!(
         matches!(&reply, Value::Simple(text) | Value::Error(text) if text.contains("ackground")),
         "{reply:?}"
     );
-    // Six mebibytes went through segments of one; without retention there would be six of them.
+    // Without retention, the 6 MiB written would occupy six segments.
     let end = Instant::now() + Duration::from_secs(10);
     while files::segments(&dir.data()).len() > 3 {
         assert!(
             Instant::now() < end,
-            "old segments stay: {:?}",
+            "old segments were not removed: {:?}",
             files::segments(&dir.data())
         );
         save(&mut client);
     }
     assert!(files::snapshots(&dir.data()).len() <= 2);
-    ledger.steps(&mut client, 1000, 5).expect("nothing fails");
+    ledger.steps(&mut client, 1000, 5).expect("the writes succeed");
     server.sigkill();
     let verdict = walctl::verify(&dir.data());
     assert!([0, 2, 3].contains(&verdict.code), "{}", verdict.last());
@@ -97,7 +99,7 @@ fn snapshots_replace_old_segments() {
     server.stop();
 }
 
-/// Values around the size of a segment: one less, the same, one more, three times; before and after a crash.
+/// Values just below, at and above the segment size survive a crash.
 #[test]
 fn values_around_the_size_of_a_segment() {
     let dir = TestDir::new("sizes", 1);
@@ -105,7 +107,7 @@ fn values_around_the_size_of_a_segment() {
     let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
     let segment = 1 << 20;
-    // Header page, frame header, record header, key and lengths: somewhere in this span lies the exact fit.
+    // This range contains the value size that fills a segment exactly, after all headers and the key.
     let sizes =
         (segment - 4300..=segment - 4140)
             .step_by(8)
@@ -115,7 +117,7 @@ fn values_around_the_size_of_a_segment() {
         .map(|(index, size)| {
             (
                 format!("k{index}"),
-                vec![u8::try_from(index).expect("a few"); size],
+                vec![u8::try_from(index).expect("the number is small"); size],
             )
         })
         .collect();
@@ -140,9 +142,8 @@ fn values_around_the_size_of_a_segment() {
     server.stop();
 }
 
-/// Two hundred clients begin one key at the same time: one of them acquires it (idem-1).
 #[test]
-fn two_hundred_clients_and_one_key() {
+fn exactly_one_of_200_concurrent_clients_acquires_a_key() {
     let dir = TestDir::new("crowd", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let mut clients: Vec<_> = (0..200).map(|_| server.client()).collect();
@@ -166,10 +167,10 @@ fn two_hundred_clients_and_one_key() {
     server.stop();
 }
 
-/// COMPLETE just before the deadline against BEGIN just after it: once a second owner has acquired, the first one
-/// completes nothing (idem-5, idem-11).
+/// Races a COMPLETE near the deadline against another owner's BEGIN. Once the second owner has acquired the key, the
+/// first cannot complete it.
 #[test]
-fn the_deadline_belongs_to_one_side_only() {
+fn complete_and_begin_race_at_the_deadline() {
     let dir = TestDir::new("deadline", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default().policy(Policy::No));
     let (mut first, mut second) = (server.client(), server.client());
@@ -180,7 +181,7 @@ fn the_deadline_belongs_to_one_side_only() {
             first.ask(&format!("IDEM {key} BEGIN f first 3")),
             Value::Array(vec![bulk(b"acquired")])
         );
-        // The second one asks until it is told something else than pending; the first one completes somewhere in it.
+        // The second client repeats BEGIN while the key is pending. Meanwhile, the first client sends COMPLETE.
         let complete_at = Instant::now() + Duration::from_micros(2000 + (round % 20) * 100);
         let mut completed = None;
         let answer = loop {
@@ -204,7 +205,7 @@ fn the_deadline_belongs_to_one_side_only() {
         let stored = first.receive().unwrap();
         if answer == [bulk(b"acquired")] {
             taken_over += 1;
-            // It can have been stored and have ended before the second one came; then nothing of it is left.
+            // COMPLETE may have succeeded and then expired. Either way, the record now belongs to the second client.
             let now = second.ask(&format!("IDEM {key} BEGIN f third 60000"));
             assert_eq!(now, Value::Array(vec![bulk(b"pending")]), "after {stored:?}");
             assert_eq!(
@@ -222,7 +223,10 @@ fn the_deadline_belongs_to_one_side_only() {
             );
         }
     }
-    assert!((1..300).contains(&taken_over), "both sides won: {taken_over}");
+    assert!(
+        (1..300).contains(&taken_over),
+        "each side must win some rounds: {taken_over}"
+    );
     server.stop();
 }
 
@@ -257,9 +261,9 @@ fn a_record_has_to_fit_the_value_limit() {
     server.stop();
 }
 
-/// A log that needs more databases than there are: exit code 2, and the number is named.
+/// The start exits with code 2.
 #[test]
-fn too_few_databases_are_refused_by_number() {
+fn a_start_with_too_few_databases_reports_the_number_needed() {
     let dir = TestDir::new("databases", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let mut client = server.client();
@@ -275,7 +279,7 @@ fn too_few_databases_are_refused_by_number() {
     Idemd::start(&dir.data(), &IdemdOptions::default().option("databases", "10")).stop();
 }
 
-/// The directory belongs to one server; the second one says so soon, and the first one is not disturbed.
+/// A second server on the same directory exits promptly and does not disturb the first.
 #[test]
 fn a_second_server_is_refused() {
     let dir = TestDir::new("second", 1);
@@ -286,13 +290,12 @@ fn a_second_server_is_refused() {
     assert!(begin.elapsed() < Duration::from_secs(3));
     assert_eq!(server.client().ask("PING"), Value::Simple("PONG".into()));
     server.sigkill();
-    // The lock goes with the process, however that ended.
+    // The kernel releases the lock of a killed process.
     Idemd::start(&dir.data(), &IdemdOptions::default()).stop();
 }
 
-/// INFO has the documented sections and names, and counts what was answered.
 #[test]
-fn info_counts_what_was_answered() {
+fn info_has_the_documented_fields_and_counts_outcomes() {
     let dir = TestDir::new("info", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let mut client = server.client();
@@ -324,7 +327,7 @@ fn info_counts_what_was_answered() {
     let number = |name: &str| {
         field(name)
             .parse::<u64>()
-            .unwrap_or_else(|_| panic!("{name} is no number"))
+            .unwrap_or_else(|_| panic!("{name} is not a number"))
     };
     for (name, count) in [
         ("idem_acquired", 2),
@@ -348,7 +351,7 @@ fn info_counts_what_was_answered() {
     assert_eq!(
         number("wal_synced_lsn"),
         number("wal_lsn"),
-        "what was answered is synced"
+        "every acknowledged write is synced"
     );
     for name in [
         "wal_bytes",
@@ -385,14 +388,14 @@ fn info_counts_what_was_answered() {
     server.stop();
 }
 
-/// walctl looks at the directory of a running server without its lock and without disturbing it.
+/// walctl needs no lock and does not disturb the server.
 #[test]
-fn tools_read_a_live_directory() {
+fn walctl_reads_a_live_directory() {
     let dir = TestDir::new("live", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let mut client = server.client();
     let mut ledger = Ledger::default();
-    ledger.steps(&mut client, 100, 10).expect("nothing fails");
+    ledger.steps(&mut client, 100, 10).expect("the writes succeed");
     let verdict = walctl::verify(&dir.data());
     assert_eq!(verdict.code, 0, "{:?} {}", verdict.lines, verdict.stderr);
     assert_eq!(verdict.last()["live"], true, "{}", verdict.last());
@@ -400,10 +403,10 @@ fn tools_read_a_live_directory() {
     assert_eq!(dump.code, 0, "{}", dump.stderr);
     assert!(
         dump.lines.len() >= 19,
-        "everything but what is still being sealed is there: {}",
+        "only the last record may still be unsealed: {}",
         dump.lines.len()
     );
-    ledger.steps(&mut client, 100, 10).expect("nothing fails");
+    ledger.steps(&mut client, 100, 10).expect("the writes succeed");
     server.stop();
     let dump = walctl::dump(&dir.data(), &["--opcode", "53"]);
     assert_eq!(dump.lines.len(), 40, "{}", dump.stderr);

@@ -1,28 +1,34 @@
-//! Faults at the writes of the real server: no space, short ones, calls that a file system does not know.
+//! Injects faults into the writes of the real server: ENOSPC, short writes and unsupported calls.
 //!
-//! Goal and method as in `strace.rs`; the faults reach only the thread that writes the log.
+//! The method is that of `strace.rs`. Write faults affect only the wal thread.
 
 use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
-use idem_testsuite::faults::Bench;
+use idem_testsuite::faults::Fixture;
 use idem_testsuite::process::{ClientError, Idemd, Policy, Strace};
 use idem_testsuite::trace;
 
-/// Results of this size go through a segment of 1 MiB in a few steps.
+/// Results of this size fill a segment of 1 MiB in a few steps.
 const LARGE: usize = 200_000;
 
-/// No space for one write inside of reserved space: it is repeated at the same place, and its reply only comes later.
+/// After ENOSPC inside reserved space, the wal thread retries at the same offset. The reply is only delayed.
 #[test]
-fn a_write_without_space_is_repeated() {
-    let Some(mut bench) = Bench::new("enospc-once", Policy::Always) else {
+fn a_write_that_fails_with_enospc_is_retried() {
+    let Some(mut fixture) = Fixture::new("enospc-once", Policy::Always) else {
         return;
     };
-    let server = bench.start();
+    let server = fixture.start();
     let mut client = server.client();
-    bench.ledger.steps(&mut client, 10, 2).expect("nothing fails");
-    let strace = bench.attach_log_thread(&server, "pwrite64:error=ENOSPC:when=2");
-    bench.ledger.steps(&mut client, 10, 5).expect("late, not refused");
+    fixture
+        .ledger
+        .steps(&mut client, 10, 2)
+        .expect("the writes succeed");
+    let strace = fixture.attach_wal_thread(&server, "pwrite64:error=ENOSPC:when=2");
+    fixture
+        .ledger
+        .steps(&mut client, 10, 5)
+        .expect("late, not refused");
     server.sigkill();
     let calls = trace::read(&strace.finish());
     let failed = calls
@@ -35,35 +41,37 @@ fn a_write_without_space_is_repeated() {
     assert_eq!(
         next.map(|call| call.args.as_str()),
         Some(failed.args.as_str()),
-        "the same bytes to the same place"
+        "the retry has the same length and offset"
     );
-    bench.check_after_restart();
+    fixture.check_after_restart();
 }
 
-/// No space for a while: what was begun waits, new writes are refused with MISCONF, reads go on, and so do writes when
-/// space is back.
+/// While ENOSPC lasts, accepted writes wait and new writes get MISCONF. Writes resume when space is free.
 #[test]
-fn while_writes_fail_new_ones_are_refused_and_reads_go_on() {
-    let Some(mut bench) = Bench::new("enospc-while", Policy::Always) else {
+fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
+    let Some(mut fixture) = Fixture::new("enospc-while", Policy::Always) else {
         return;
     };
-    let server = bench.start();
+    let server = fixture.start();
     let (mut client, mut other) = (server.client(), server.client());
-    bench.ledger.steps(&mut client, 10, 2).expect("nothing fails");
-    let settled = bench
+    fixture
+        .ledger
+        .steps(&mut client, 10, 2)
+        .expect("the writes succeed");
+    let completed = fixture
         .ledger
         .completed_key()
-        .expect("two are completed")
+        .expect("two operations are completed")
         .to_owned();
-    // Repeated every 50 ms: about a second and a half.
-    let strace = bench.attach_log_thread(&server, "pwrite64:error=ENOSPC:when=1..30");
+    // With a retry every 50 ms, 30 failures last about 1.5 s.
+    let strace = fixture.attach_wal_thread(&server, "pwrite64:error=ENOSPC:when=1..30");
     client.send(&[b"SET", b"waits", b"v"]).unwrap();
     let end = Instant::now() + Duration::from_secs(10);
     let mut probes = 0;
     let refused = loop {
         assert!(Instant::now() < end, "no write is refused");
         probes += 1;
-        // Before the failure is noticed, a write joins what waits.
+        // Until the server notices the failure, it accepts new writes, which then wait.
         let mut probe = server.client();
         probe.set_timeout(Duration::from_millis(100));
         let key = format!("probe {probes}");
@@ -75,32 +83,38 @@ fn while_writes_fail_new_ones_are_refused_and_reads_go_on() {
     };
     assert!(refused.starts_with("MISCONF"), "{refused}");
     assert!(
-        matches!(other.ask(&format!("GET {settled}")), Value::Bulk(_)),
-        "reads go on"
+        matches!(other.ask(&format!("GET {completed}")), Value::Bulk(_)),
+        "reads still work"
     );
     assert!(
         matches!(client.receive(), Ok(Value::Simple(_))),
-        "what waited is answered"
+        "the waiting write is acknowledged"
     );
-    bench.ledger.steps(&mut client, 10, 3).expect("writes go on");
+    fixture
+        .ledger
+        .steps(&mut client, 10, 3)
+        .expect("writes succeed again");
     assert_eq!(client.ask("GET waits"), Value::Bulk(b"v".to_vec()));
     server.sigkill();
     strace.finish();
-    bench.check_after_restart();
+    fixture.check_after_restart();
 }
 
-/// A short write is continued where it stopped. (The injected one writes nothing at all, so that the frame is damaged on
-/// purpose: what is looked at is only the next call.)
+/// The injected short write really writes nothing and so damages the frame. The test therefore checks only the next
+/// call.
 #[test]
 fn a_short_write_is_continued() {
-    let Some(mut bench) = Bench::new("short-write", Policy::Always) else {
+    let Some(mut fixture) = Fixture::new("short-write", Policy::Always) else {
         return;
     };
-    let server = bench.start();
+    let server = fixture.start();
     let mut client = server.client();
-    bench.ledger.steps(&mut client, 10, 2).expect("nothing fails");
-    let strace = bench.attach_log_thread(&server, "pwrite64:retval=100:when=2");
-    bench
+    fixture
+        .ledger
+        .steps(&mut client, 10, 2)
+        .expect("the writes succeed");
+    let strace = fixture.attach_wal_thread(&server, "pwrite64:retval=100:when=2");
+    fixture
         .ledger
         .steps(&mut client, 1000, 3)
         .expect("nothing is refused");
@@ -113,21 +127,24 @@ fn a_short_write_is_continued() {
         .expect("one write was short");
     let span = |index: usize| writes[index].span().expect("a write has a length and an offset");
     let ((length, offset), next) = (span(short), span(short + 1));
-    assert_eq!(next, (length - 100, offset + 100), "the rest follows");
+    assert_eq!(
+        next,
+        (length - 100, offset + 100),
+        "the next call writes the rest"
+    );
 }
 
-/// An optional call that a file system does not know is no reason to give up.
 #[test]
-fn a_file_system_without_fallocate_is_fine() {
-    let Some(mut bench) = Bench::new("fallocate", Policy::Always) else {
+fn the_server_works_without_fallocate() {
+    let Some(mut fixture) = Fixture::new("fallocate", Policy::Always) else {
         return;
     };
-    let launch = Strace::launch(&bench.log(), &["fallocate:error=EOPNOTSUPP"]);
-    let server = Idemd::start(&bench.dir.data(), &bench.options.clone().through(launch));
-    bench
+    let launch = Strace::launch(&fixture.log(), &["fallocate:error=EOPNOTSUPP"]);
+    let server = Idemd::start(&fixture.dir.data(), &fixture.options.clone().through(launch));
+    fixture
         .ledger
         .steps(&mut server.client(), LARGE, 10)
-        .expect("nothing fails");
+        .expect("the writes succeed");
     server.sigkill();
-    bench.check_after_restart();
+    fixture.check_after_restart();
 }

@@ -1,13 +1,13 @@
-//! The real `idemd` as a process, and a client that compares bytes.
+//! The real `idemd` as a child process, and a client that compares raw bytes.
 //!
-//! Nothing here sleeps where an event can be awaited: a start is awaited by the ready line, an end by the exit, a log line by
-//! the line itself. Whatever a test leaves behind (a process, a directory) goes when its value is dropped.
+//! The helpers wait for events (the ready line, a log line, the exit), never for a fixed time.
 
-#![allow(dead_code, unreachable_pub, reason = "each test binary uses its part of this")]
 #![allow(
-    clippy::unwrap_used,
-    reason = "in a helper of tests as in a test: what is not so fails the test"
+    dead_code,
+    unreachable_pub,
+    reason = "each test binary uses only some helpers"
 )]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -18,19 +18,19 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How long anything may take before the test gives up.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+/// The limit for every wait.
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How a process ended.
+/// The exit code and output of a finished process.
 #[derive(Debug)]
-pub struct Ended {
+pub struct Exited {
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
 }
 
-impl Ended {
-    /// The exit code, and words that stderr has to hold.
+impl Exited {
+    /// Asserts the exit code, and that stderr contains all `words`.
     pub fn check(&self, code: i32, words: &[&str]) {
         assert_eq!(self.code, Some(code), "{self:?}");
         for word in words {
@@ -39,13 +39,13 @@ impl Ended {
     }
 }
 
-/// Runs `idemd` until it ends by itself.
-pub fn run(arguments: &[&str]) -> Ended {
+/// Runs `idemd` until it exits.
+pub fn run(arguments: &[&str]) -> Exited {
     let mut server = Server::spawn(arguments);
     server.wait()
 }
 
-/// The arguments of a start in `dir` on a free port.
+/// Arguments that start a server in `dir` on a free port.
 pub fn arguments<'a>(dir: &'a str, extra: &[&'a str]) -> Vec<&'a str> {
     [
         &["--port", "0", "--dir", dir, "--wal-segment-bytes", "1mb"],
@@ -58,8 +58,8 @@ pub fn text(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// Every file below `dir` with its length and a checksum, except spares, which a running server makes at any time: to prove
-/// that nothing changed.
+/// The path, length and checksum of every file under `dir`, to prove that nothing changed. Ignores spare segments,
+/// which a running server creates at any time.
 pub fn contents(dir: &Path) -> Vec<(String, usize, u64)> {
     use std::hash::{DefaultHasher, Hasher};
     let mut all = Vec::new();
@@ -78,7 +78,7 @@ pub fn contents(dir: &Path) -> Vec<(String, usize, u64)> {
     all
 }
 
-/// Lines that a stream has given so far.
+/// The lines read from a stream so far, and whether the stream has ended.
 #[derive(Default)]
 struct Lines {
     text: Mutex<(String, bool)>,
@@ -103,15 +103,15 @@ impl Lines {
         lines
     }
 
-    /// The first line with `word` in it; none when the stream ended without one.
+    /// Waits for a line that contains `word`. `None` at the end of the stream or after the timeout.
     fn find(&self, word: &str) -> Option<String> {
-        let give_up = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut text = self.text.lock().unwrap();
         loop {
             if let Some(line) = text.0.lines().find(|line| line.contains(word)) {
                 return Some(line.to_owned());
             }
-            let left = give_up.saturating_duration_since(Instant::now());
+            let left = deadline.saturating_duration_since(Instant::now());
             if text.1 || left.is_zero() {
                 return None;
             }
@@ -119,12 +119,12 @@ impl Lines {
         }
     }
 
-    /// Everything, once the stream has ended.
+    /// Waits for the end of the stream and returns all lines.
     fn all(&self) -> String {
         let mut text = self.text.lock().unwrap();
         while !text.1 {
-            let (next, timeout) = self.more.wait_timeout(text, PATIENCE).unwrap();
-            assert!(!timeout.timed_out(), "the stream does not end");
+            let (next, timeout) = self.more.wait_timeout(text, TIMEOUT).unwrap();
+            assert!(!timeout.timed_out(), "the stream did not end");
             text = next;
         }
         text.0.clone()
@@ -143,13 +143,10 @@ pub struct Server {
 impl Server {
     /// Starts on a free port and waits for the ready line.
     pub fn start(dir: &Path, extra: &[&str]) -> Server {
-        let dir = dir.display().to_string();
-        let mut arguments = vec!["--port", "0", "--dir", &dir, "--wal-segment-bytes", "1mb"];
-        arguments.extend_from_slice(extra);
-        Server::spawn(&arguments).wait_ready()
+        Server::spawn(&arguments(&text(dir), extra)).wait_ready()
     }
 
-    /// The same, in a process that may open only so many files, and cannot change that.
+    /// Like [`Server::start`], with a hard limit of `files` open descriptors.
     pub fn start_with_files(dir: &Path, files: usize, extra: &[&str]) -> Server {
         let script = format!("ulimit -n {files} && exec \"$0\" \"$@\"");
         let mut command = Command::new("sh");
@@ -167,7 +164,7 @@ impl Server {
         self
     }
 
-    /// Starts and waits for nothing.
+    /// Starts the process without waiting for the ready line.
     pub fn spawn(arguments: &[&str]) -> Server {
         let mut command = Command::new(env!("CARGO_BIN_EXE_idemd"));
         command.args(arguments);
@@ -193,7 +190,7 @@ impl Server {
         }
     }
 
-    /// Waits for a log line with `word` in it.
+    /// Waits for a log line that contains `word`.
     pub fn logged(&self, word: &str) -> String {
         self.stderr
             .find(word)
@@ -205,31 +202,31 @@ impl Server {
         kill_process(pid, signal).unwrap();
     }
 
-    /// SIGTERM, and the end.
-    pub fn terminate(mut self) -> Ended {
+    /// Sends SIGTERM and waits for the exit.
+    pub fn terminate(mut self) -> Exited {
         self.signal(Signal::TERM);
         self.wait()
     }
 
-    /// SIGKILL, and the end.
+    /// Sends SIGKILL and waits for the exit.
     pub fn kill(mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    pub fn wait(&mut self) -> Ended {
-        let give_up = Instant::now() + PATIENCE;
+    pub fn wait(&mut self) -> Exited {
+        let deadline = Instant::now() + TIMEOUT;
         let status = loop {
-            // The one thing without an event to wait for that also has a time limit.
+            // Poll, because `Child::wait` has no timeout.
             match self.child.try_wait().unwrap() {
                 Some(status) => break status,
-                None if Instant::now() >= give_up => {
-                    panic!("the server does not end: {:?}", self.stderr.text)
+                None if Instant::now() >= deadline => {
+                    panic!("the server did not exit: {:?}", self.stderr.text)
                 }
                 None => std::thread::sleep(Duration::from_millis(2)),
             }
         };
-        Ended {
+        Exited {
             code: status.code(),
             stdout: self.stdout.all(),
             stderr: self.stderr.all(),
@@ -240,7 +237,7 @@ impl Server {
         Client::connect(self.address)
     }
 
-    /// Descriptors that are open.
+    /// The number of open descriptors.
     pub fn descriptors(&self) -> usize {
         let all = std::fs::read_dir(format!("/proc/{}/fd", self.child.id())).unwrap();
         all.count()
@@ -275,8 +272,8 @@ impl Client {
     pub fn connect(address: SocketAddr) -> Client {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         Client(stream)
     }
 
@@ -289,7 +286,7 @@ impl Client {
         self.send(&encode(arguments));
     }
 
-    /// The next bytes have to be these.
+    /// Asserts that the next bytes equal `expected`.
     pub fn expect(&mut self, expected: &[u8]) {
         let mut bytes = vec![0; expected.len()];
         self.0.read_exact(&mut bytes).unwrap();
@@ -302,7 +299,7 @@ impl Client {
         self.expect(expected.as_bytes());
     }
 
-    /// The next line, without its end.
+    /// The next line, without CRLF.
     pub fn line(&mut self) -> String {
         let mut line = Vec::new();
         let mut byte = [0];
@@ -332,7 +329,7 @@ impl Client {
         value.unwrap_or_else(|| panic!("no {field} in {text}")).to_owned()
     }
 
-    /// Everything until the server closes; an abrupt end counts as an end.
+    /// Reads until the server closes or resets the connection.
     pub fn rest(&mut self) -> Vec<u8> {
         let mut all = Vec::new();
         let mut chunk = [0; 4096];
@@ -342,7 +339,7 @@ impl Client {
                 Ok(count) => all.extend_from_slice(&chunk[..count]),
                 Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return all,
                 Err(error) => panic!(
-                    "the server does not close: {error}; got {}",
+                    "the server did not close the connection: {error}; got {}",
                     String::from_utf8_lossy(&all)
                 ),
             }

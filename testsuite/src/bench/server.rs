@@ -236,7 +236,7 @@ fn bound_to_us() -> Vec<OsString> {
 }
 
 fn start_idemd(site: &Site, policy: Policy, dir: &Path) -> Result<(Running, SocketAddr), Failure> {
-    let options = IdemdOptions::of(&site.idemd)
+    let options = IdemdOptions::for_binary(&site.idemd)
         .through(bound_to_us())
         .policy(policy)
         // As Redis is told to rewrite nothing: a snapshot comes when the benchmark asks for one.

@@ -1,35 +1,34 @@
-//! `chaos`: the kill loop as a command, for hours instead of seconds.
+//! `chaos`: runs the kill loop for hours instead of seconds.
 //!
-//! Without `--seed` every run has a new plan, and says which; the same seed gives the same plan again (the machine's own
-//! timing stays the machine's). `idemd` and `walctl` are built by cargo when it started this command, otherwise taken
-//! from beside it.
+//! Each run prints its seed. The same seed repeats the same random choices, but not the timing of the machine.
+//! `idem_testsuite::process::binaries` explains where `idemd` and `walctl` come from.
 
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
-use idem_testsuite::kill_loop::{Site, run};
+use idem_testsuite::kill_loop::{Testbed, run};
 use idem_testsuite::process::{IdemdOptions, Policy};
 use idem_testsuite::testdir::TestDir;
 
-/// Kills a server again and again, and compares what is there with what clients were told.
+/// Kills a server repeatedly and checks that it recovers every write that a client observed.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Flags {
     /// Cycles for each policy.
     #[arg(long, default_value_t = 100)]
     cycles: u64,
-    /// The plan [default: a new one].
+    /// Seed for the random choices [default: the current time].
     #[arg(long)]
     seed: Option<u64>,
-    /// Only this appendfsync policy: always, everysec, no [default: all three, one after the other].
+    /// Test only this policy: always, everysec or no [default: all three in turn].
     #[arg(long, value_parser = policy)]
     appendfsync: Option<Policy>,
 }
 
 fn main() -> ExitCode {
     let flags = Flags::parse();
-    let seed = flags.seed.unwrap_or_else(seed_of_now);
+    let seed = flags.seed.unwrap_or_else(seed_from_clock);
     let policies = flags
         .appendfsync
         .map_or(Policy::ALL.to_vec(), |policy| vec![policy]);
@@ -42,7 +41,7 @@ fn main() -> ExitCode {
             flags.cycles,
             dir.path().display()
         );
-        match run(&Site::new(&dir.data(), options), seed, flags.cycles) {
+        match run(&Testbed::new(&dir.data(), options), seed, flags.cycles) {
             Ok(summary) => println!("{}: {summary:?}", policy.word()),
             Err(violation) => {
                 eprintln!("{violation}");
@@ -58,11 +57,10 @@ fn main() -> ExitCode {
 
 fn policy(text: &str) -> Result<Policy, String> {
     let found = Policy::ALL.into_iter().find(|policy| policy.word() == text);
-    found.ok_or_else(|| "none of always, everysec, no".to_owned())
+    found.ok_or_else(|| "expected always, everysec or no".to_owned())
 }
 
-/// Any number will do, as long as it is printed.
-fn seed_of_now() -> u64 {
+fn seed_from_clock() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     since.as_secs()
 }

@@ -1,4 +1,4 @@
-//! Case files: text to steps.
+//! The parser for case files.
 
 use super::pattern::Pattern;
 use super::text::Reader;
@@ -6,38 +6,38 @@ use super::text::Reader;
 /// One file of cases.
 #[derive(Clone, Debug)]
 pub struct CaseFile {
-    /// Its name, for messages.
+    /// The file name, for error messages.
     pub name: String,
-    /// Its cases, in order.
+    /// The cases, in order.
     pub cases: Vec<Case>,
 }
 
-/// One case: it begins on empty databases.
+/// One case. It starts with empty databases.
 #[derive(Clone, Debug)]
 pub struct Case {
-    /// What it shows.
+    /// The text after `==`.
     pub title: String,
-    /// Line of its title, from 1.
+    /// The line number of the title, from 1.
     pub line: usize,
-    /// Where it is played.
+    /// The targets that the case applies to.
     pub scope: Scope,
-    /// What is done, each with its line.
+    /// The steps with their line numbers.
     pub steps: Vec<(usize, Step)>,
 }
 
-/// Where a case is played. The reasons are for people; a mark without one is refused.
+/// The targets that a case applies to. Every restriction must state a reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Against everything.
+    /// All targets.
     Everywhere,
     /// `ours-only REASON`: Redis has no such command, or idemd differs on purpose.
     OursOnly(String),
-    /// `redis>=7.2 REASON`: a Redis of an older version answers otherwise.
+    /// `redis>=7.2 REASON`: older versions of Redis reply differently.
     RedisFrom((u32, u32), String),
 }
 
 impl Scope {
-    /// A mark, when the line is one.
+    /// `None` when the line is not a scope mark.
     fn parse(line: &str) -> Option<Result<Scope, String>> {
         let (word, reason) = line.split_once(' ').unwrap_or((line, ""));
         let reason = reason.trim().to_owned();
@@ -50,7 +50,7 @@ impl Scope {
                 .and_then(|(major, minor)| Some((major.parse().ok()?, minor.parse().ok()?)));
             match numbers {
                 Some(numbers) => Scope::RedisFrom(numbers, reason.clone()),
-                None => return Some(Err(format!("`{version}` is no version"))),
+                None => return Some(Err(format!("`{version}` is not a version"))),
             }
         };
         Some(if reason.is_empty() {
@@ -66,37 +66,36 @@ impl Scope {
 pub enum Step {
     /// `> COMMAND …` or `name> COMMAND …`: sent without waiting.
     Send {
-        /// Which connection; `a` when the line does not say.
+        /// The connection's name; `a` by default.
         connection: String,
         /// The command.
         args: Vec<Vec<u8>>,
     },
     /// `< pattern` or `name< pattern`: the connection's next reply.
     Expect {
-        /// Which connection.
+        /// The connection's name.
         connection: String,
-        /// What the reply looks like.
+        /// The expected reply.
         pattern: Pattern,
-        /// The pattern as the file has it.
+        /// The source text of the pattern.
         text: String,
     },
-    /// `<< pattern` or `name<< pattern`: what comes next on the connection and answers no command: a message, or one more
-    /// reply to a command that has several.
+    /// `<< pattern` or `name<< pattern`: a Pub/Sub message, or a further reply to a command that has several.
     Message {
-        /// Which connection.
+        /// The connection's name.
         connection: String,
-        /// What it looks like.
+        /// The expected message.
         pattern: Pattern,
-        /// The pattern as the file has it.
+        /// The source text of the pattern.
         text: String,
     },
-    /// `until-ended KEY`: asks EXISTS until the key's deadline has come.
+    /// `until-ended KEY`: polls EXISTS until the key has expired.
     UntilEnded(Vec<u8>),
-    /// `restart`: the target crashes and comes back; connections are lost.
+    /// `restart`: the target crashes and restarts. All connections are lost.
     Restart,
 }
 
-/// Reads a file. The error names file and line.
+/// Parses a case file. The error names the file and line.
 pub fn parse(name: &str, text: &str) -> Result<CaseFile, String> {
     let mut file = CaseFile {
         name: name.to_owned(),
@@ -121,12 +120,12 @@ pub fn parse(name: &str, text: &str) -> Result<CaseFile, String> {
         let case = file
             .cases
             .last_mut()
-            .ok_or_else(|| at("no `== title` before it".to_owned()))?;
+            .ok_or_else(|| at("no `== title` before this line".to_owned()))?;
         match Scope::parse(line) {
             Some(scope) if case.steps.is_empty() && case.scope == Scope::Everywhere => {
                 case.scope = scope.map_err(at)?;
             }
-            Some(_) => return Err(at("one mark a case, right under its title".to_owned())),
+            Some(_) => return Err(at("a case may have one mark, directly under its title".to_owned())),
             None => case.steps.push((number, parse_step(line).map_err(at)?)),
         }
     }
@@ -174,10 +173,10 @@ fn parse_step(line: &str) -> Result<Step, String> {
             text: pattern.trim().to_owned(),
         });
     }
-    Err(format!("`{line}` is no step"))
+    Err(format!("`{line}` is not a step"))
 }
 
-/// A forgotten reply would make every later line look at the wrong one.
+/// Checks that every command has one expected reply. A missing one would shift all later comparisons.
 fn check_replies(case: &Case) -> Result<(), String> {
     let mut waiting = std::collections::BTreeMap::new();
     for (line, step) in &case.steps {
@@ -185,7 +184,7 @@ fn check_replies(case: &Case) -> Result<(), String> {
             Step::Send { connection, .. } => *waiting.entry(connection.clone()).or_insert(0) += 1,
             Step::Expect { connection, .. } => match waiting.get_mut(connection) {
                 Some(count) if *count > 0 => *count -= 1,
-                _ => return Err(format!("line {line} expects a reply to nothing")),
+                _ => return Err(format!("line {line} expects a reply without a command")),
             },
             Step::UntilEnded(_) | Step::Restart if waiting.values().any(|count| *count > 0) => {
                 return Err(format!("replies are still missing at line {line}"));
@@ -205,7 +204,7 @@ mod tests {
     use super::{Scope, Step, parse};
 
     #[test]
-    fn a_file_becomes_steps_with_their_lines() {
+    fn steps_keep_their_line_numbers() {
         let text = "# about\n== one\n> PING\nb> ECHO \"a b\"\n< +PONG\nb< \"a b\"\n\n== two\nuntil-ended k\nrestart\n";
         let file = parse("x.case", text).unwrap();
         assert_eq!(file.cases.len(), 2);
@@ -220,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_says_where_a_case_is_played_and_why() {
+    fn marks_set_the_scope_and_reason() {
         let text = "== a\nours-only no such command\n> PING\n< any\n== b\nredis>=7.2 new\n== c\n";
         let scopes: Vec<Scope> = parse("x.case", text)
             .unwrap()
@@ -237,17 +236,17 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_found_with_their_line() {
+    fn syntax_errors_name_their_line() {
         for (text, expected) in [
             ("> PING", "x.case:1: no `== title`"),
-            ("== a\nPING", "x.case:2: `PING` is no step"),
+            ("== a\nPING", "x.case:2: `PING` is not a step"),
             ("== a\nours-only", "x.case:2: `ours-only` needs a reason"),
             ("== a\nredis>=7.2", "needs a reason"),
-            ("== a\nredis>=new things", "`new` is no version"),
+            ("== a\nredis>=new things", "`new` is not a version"),
             ("== a\n> PING\n< any\nours-only late", "under its title"),
             ("== a\nours-only x\nours-only y", "one mark"),
             ("== a\n> PING", "replies are missing"),
-            ("== a\n< +OK", "a reply to nothing"),
+            ("== a\n< +OK", "a reply without a command"),
             ("== a\n> PING\nrestart\n< any", "still missing"),
             ("== a\n>", "no command"),
             ("== a\n> PING \"", "no closing quote"),

@@ -1,15 +1,13 @@
-//! The contract as data, and the one function that runs it.
+//! Runs the contract cases against any [`Target`].
 //!
-//! The cases are text in `protocol/testdata/contract/*.case`; the format is described in the README beside them. A case
-//! knows nothing of what answers it: [`run`] is generic over a [`Target`], so that a node in this process, the real
-//! server and whatever comes later (a pair that fails over, a stand-in in a client's tests) pass the same suite or fail
-//! it at the same line.
+//! The cases are text files in `protocol/testdata/contract`; the README there describes the format. An in-process node
+//! and the real server must pass the same cases.
 //!
-//! The cases of Redis's own commands are in `protocol/testdata/commands`, in the same format. They are played against a
-//! real `redis-server` as well ([`RedisTarget`]), so that a difference shows; what is ours only is marked ([`Scope`]).
+//! Cases for Redis commands are in `protocol/testdata/commands`. They also run against a real `redis-server`
+//! ([`RedisTarget`]), unless their [`Scope`] excludes it.
 //!
-//! Each case starts on empty databases, and runs in RESP2 and in RESP3. Waiting for a deadline is polling with a bound:
-//! a target that owns its clock moves it instead of sleeping.
+//! Each case starts with empty databases and runs in RESP2 and RESP3. A case waits for an expiry by polling. A target
+//! with a simulated clock advances that clock instead of sleeping.
 
 mod case;
 mod node;
@@ -28,12 +26,12 @@ pub use server::ServerTarget;
 
 use std::path::{Path, PathBuf};
 
-/// The contract's cases, by name.
+/// The contract cases, sorted by file name.
 pub fn files() -> Vec<CaseFile> {
     files_in("contract")
 }
 
-/// The cases of Redis's commands, by name.
+/// The cases for Redis commands, sorted by file name.
 pub fn command_files() -> Vec<CaseFile> {
     files_in("commands")
 }

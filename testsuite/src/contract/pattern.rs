@@ -1,4 +1,4 @@
-//! What a reply has to look like.
+//! Patterns that describe expected replies.
 
 use idem_protocol::escape::escape;
 use idem_protocol::resp::value::Value;
@@ -14,7 +14,7 @@ pub enum Pattern {
     Null,
     /// `+text`: exactly this simple string.
     Simple(String),
-    /// `-CODE text…more`: an error that begins with the first piece and has the others in this order.
+    /// `-CODE text…more`: an error that starts with the first piece and contains the remaining pieces in order.
     Error(Vec<String>),
     /// `!CODE text`: exactly this error.
     WholeError(String),
@@ -22,7 +22,7 @@ pub enum Pattern {
     Int(i64, i64),
     /// `"bytes"`
     Bulk(Vec<u8>),
-    /// `="text"`: text for people; in RESP2 a bulk string.
+    /// `="text"`: a verbatim string; in RESP2 a bulk string.
     Verbatim(Vec<u8>),
     /// `[a, b]`
     Array(Vec<Pattern>),
@@ -37,14 +37,14 @@ pub enum Pattern {
 }
 
 impl Pattern {
-    /// Reads a pattern that takes the whole text.
+    /// Parses a pattern that spans all of `text`.
     pub(super) fn parse(text: &str) -> Result<Pattern, String> {
         let mut reader = Reader::new(text);
         let pattern = Pattern::read(&mut reader)?;
         if reader.at_end() {
             Ok(pattern)
         } else {
-            Err(format!("`{}` is too much", reader.rest()))
+            Err(format!("unexpected `{}` after the pattern", reader.rest()))
         }
     }
 
@@ -57,7 +57,7 @@ impl Pattern {
         }
         if reader.take("+") {
             return Ok(Pattern::Simple(
-                reader.while_in(|c| !",]}".contains(c)).trim_end().to_owned(),
+                reader.take_while(|c| !",]}".contains(c)).trim_end().to_owned(),
             ));
         }
         if reader.take("-") {
@@ -81,13 +81,13 @@ impl Pattern {
             return match Pattern::read(reader)? {
                 Pattern::Array(items) => Ok(Pattern::AnyOrder(items)),
                 Pattern::Map(pairs) => Ok(Pattern::MapAnyOrder(pairs)),
-                _ => Err("only an array or a map has an order to leave open".to_owned()),
+                _ => Err("`~` must precede an array or a map".to_owned()),
             };
         }
         if reader.take(":") {
-            let word = reader.while_in(|c| c.is_ascii_digit() || c == '-' || c == '.');
+            let word = reader.take_while(|c| c.is_ascii_digit() || c == '-' || c == '.');
             let (low, high) = word.split_once("..").unwrap_or((word, word));
-            let number = |text: &str| text.parse().map_err(|_| format!("`{word}` is no range"));
+            let number = |text: &str| text.parse().map_err(|_| format!("`{word}` is not a range"));
             return Ok(Pattern::Int(number(low)?, number(high)?));
         }
         if reader.take("[") {
@@ -111,13 +111,13 @@ impl Pattern {
         Ok(Pattern::Bulk(reader.quoted()?))
     }
 
-    /// One item of an array: an error ends with the item here, and not with the line.
+    /// Parses one array item. Here an error pattern ends at `,` or `]` instead of at the end of the line.
     fn read_item(reader: &mut Reader<'_>) -> Result<Pattern, String> {
         let is_whole = reader.take("!");
         if !is_whole && !reader.take("-") {
             return Pattern::read(reader);
         }
-        let text = reader.while_in(|c| !",]".contains(c)).trim_end();
+        let text = reader.take_while(|c| !",]".contains(c)).trim_end();
         Ok(if is_whole {
             Pattern::WholeError(text.to_owned())
         } else {
@@ -133,14 +133,14 @@ impl Pattern {
             }
             let key = Pattern::read(reader)?;
             if !reader.take(":") {
-                return Err("`:` is missing behind a key".to_owned());
+                return Err("`:` is missing after a key".to_owned());
             }
             pairs.push((key, Pattern::read(reader)?));
             reader.take(",");
         }
     }
 
-    /// Whether a reply fits.
+    /// Whether `value` matches this pattern.
     pub fn matches(&self, value: &Value) -> bool {
         match (self, value) {
             (Pattern::Any, _) | (Pattern::Null, Value::Null) => true,
@@ -155,7 +155,7 @@ impl Pattern {
                 all_match(patterns.iter(), values)
             }
             (Pattern::AnyOrder(patterns), Value::Array(values) | Value::Set(values)) => {
-                match_once(patterns, values, Pattern::matches)
+                match_unordered(patterns, values, Pattern::matches)
             }
             (Pattern::Map(pairs), Value::Array(values)) => {
                 all_match(pairs.iter().flat_map(|(key, value)| [key, value]), values)
@@ -169,21 +169,21 @@ impl Pattern {
             }
             (Pattern::MapAnyOrder(pairs), Value::Array(values)) if values.len().is_multiple_of(2) => {
                 let found: Vec<&[Value]> = values.chunks_exact(2).collect();
-                match_once(pairs, &found, |(k, v), pair| {
+                match_unordered(pairs, &found, |(k, v), pair| {
                     k.matches(&pair[0]) && v.matches(&pair[1])
                 })
             }
             (Pattern::MapAnyOrder(pairs), Value::Map(found)) => {
-                match_once(pairs, found, |(k, v), (fk, fv)| k.matches(fk) && v.matches(fv))
+                match_unordered(pairs, found, |(k, v), (fk, fv)| k.matches(fk) && v.matches(fv))
             }
             _ => false,
         }
     }
 }
 
-/// Each pattern takes the first value that fits and that none before it took. That is exact while no two patterns fit
-/// one value, as with constants; a case that needs more has to say the order.
-fn match_once<P, V>(patterns: &[P], values: &[V], fits: impl Fn(&P, &V) -> bool) -> bool {
+/// Matches greedily: each pattern takes the first unused value that fits. The result is exact only when no value fits
+/// two patterns.
+fn match_unordered<P, V>(patterns: &[P], values: &[V], fits: impl Fn(&P, &V) -> bool) -> bool {
     let mut left: Vec<&V> = values.iter().collect();
     patterns.len() == values.len()
         && patterns.iter().all(|pattern| {
@@ -217,7 +217,7 @@ fn has_pieces(text: &str, pieces: &[String]) -> bool {
     true
 }
 
-/// A reply as a case would write it, shortened so that a megabyte does not fill the screen.
+/// Formats a reply in the syntax of case files. Truncates long strings.
 pub(super) fn show(value: &Value) -> String {
     const SHOWN_BYTES: usize = 200;
     match value {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_match_what_they_say_and_nothing_else() {
+    fn patterns_match_only_the_described_replies() {
         let pair = || Value::Array(vec![bulk("completed"), bulk("r")]);
         for (pattern, value, expected) in [
             ("any", Value::Null, true),
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pattern_is_refused() {
+    fn malformed_patterns_are_rejected() {
         for text in [
             "",
             "\"a",

@@ -1,8 +1,7 @@
-//! A real `redis-server` as a target, so that what is Redis's own is compared with Redis and not with our memory of it.
+//! A private `redis-server` as a target, for differential tests.
 //!
-//! The process is private: its own directory, a port of the loopback that was free a moment before, no files. It cannot be
-//! told to take port 0 and say what it got, so a port is looked for and the start is tried again when somebody else was
-//! quicker; that the answers come from our own child is asked of it (`process_id`).
+//! Redis cannot pick a free port itself. The harness therefore picks one and retries if another process takes it first.
+//! The `process_id` in INFO confirms that the replies come from the child process.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -16,24 +15,24 @@ use crate::process::kill::Process;
 
 /// How long a start may take.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
-/// Between two tries to connect: Redis says that it is ready on its log only.
+/// The interval between connection attempts. Redis announces readiness only in its log.
 const START_POLL: Duration = Duration::from_millis(10);
 /// Ports tried before the start counts as failed.
 const PORTS: usize = 8;
 
-/// A running server. It keeps nothing: a restart begins with empty databases.
+/// A running `redis-server` without persistence. A restart empties its databases.
 #[derive(Debug)]
 pub struct RedisTarget {
     dir: PathBuf,
     address: SocketAddr,
     version: (u32, u32),
-    /// Killed by its id when this is dropped.
+    /// Dropping this field kills the process.
     _process: Process,
 }
 
 impl RedisTarget {
-    /// Starts the `redis-server` of the path, its directory below `dir`. The error says that there is none; one that does
-    /// not start fails the test.
+    /// Starts the `redis-server` from `PATH` in `dir`. Returns an error when Redis is not installed, and panics when it
+    /// fails to start.
     pub fn start(dir: &Path) -> Result<RedisTarget, String> {
         let found = Command::new("redis-server")
             .arg("--version")
@@ -45,23 +44,23 @@ impl RedisTarget {
             Ok(status) if status.success() => Ok(Self::launch(dir)),
             Ok(status) => Err(format!("redis-server --version ended with {status}")),
             Err(error) => Err(format!(
-                "redis-server is not here ({error}); apt-get install redis-server"
+                "redis-server is not installed ({error}); apt-get install redis-server"
             )),
         }
     }
 
-    /// Major and minor number of its version.
+    /// The major and minor version.
     pub fn version(&self) -> (u32, u32) {
         self.version
     }
 
-    /// Where it listens.
+    /// The listening address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
     fn launch(dir: &Path) -> RedisTarget {
-        std::fs::create_dir_all(dir).expect("a test can make a directory in its own");
+        std::fs::create_dir_all(dir).expect("the test directory is writable");
         for _ in 0..PORTS {
             if let Some(target) = Self::try_port(dir, free_port()) {
                 return target;
@@ -70,13 +69,13 @@ impl RedisTarget {
         panic!("redis-server did not start on any of {PORTS} ports that were free");
     }
 
-    /// `None` when the server ended at once, as it does when the port has been taken meanwhile.
+    /// `None` when the server exits immediately, for example because the port is taken.
     fn try_port(dir: &Path, port: u16) -> Option<RedisTarget> {
         let mut command = Command::new("redis-server");
         command
             .args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--dir"])
             .arg(dir)
-            // The value limit of idemd by default, so that it is met at the same size.
+            // Use the same value limit as idemd's default.
             .args(["--save", "", "--appendonly", "no", "--proto-max-bulk-len", "16mb"])
             .args(["--daemonize", "no", "--loglevel", "warning"])
             .stdin(Stdio::null())
@@ -84,7 +83,7 @@ impl RedisTarget {
             .stderr(Stdio::null());
         let child = command
             .spawn()
-            .unwrap_or_else(|error| panic!("{command:?} does not start: {error}"));
+            .unwrap_or_else(|error| panic!("{command:?} failed to start: {error}"));
         let process = Process::new(child);
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let end = Instant::now() + START_TIMEOUT;
@@ -114,7 +113,7 @@ fn free_port() -> u16 {
     address.expect("a bound listener has an address").port()
 }
 
-/// What whoever listens there says of itself; `None` while nobody does.
+/// `INFO server` from `address`; `None` while no server replies there.
 fn server_info(address: SocketAddr) -> Option<String> {
     let mut client = Client::connect(address).ok()?;
     let info = client.call(&[b"INFO", b"server"]).ok()?;
@@ -139,7 +138,7 @@ impl Target for RedisTarget {
 
     fn connect(&mut self) -> Client {
         Client::connect(self.address)
-            .unwrap_or_else(|error| panic!("no connection to {}: {error}", self.address))
+            .unwrap_or_else(|error| panic!("cannot connect to {}: {error}", self.address))
     }
 
     fn idle(&mut self, time: Duration) {
@@ -150,7 +149,7 @@ impl Target for RedisTarget {
         *self = Self::launch(&self.dir);
     }
 
-    fn plays(&self, scope: &Scope) -> bool {
+    fn supports(&self, scope: &Scope) -> bool {
         match scope {
             Scope::Everywhere => true,
             Scope::OursOnly(_) => false,

@@ -1,4 +1,4 @@
-//! The one function that runs cases.
+//! The case runner, and the traits that a target implements.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,42 +8,42 @@ use idem_protocol::resp::value::Value;
 use super::case::{Case, CaseFile, Scope, Step};
 use super::pattern::show;
 
-/// One connection to whatever is tested.
+/// A connection to a [`Target`].
 pub trait Connection {
-    /// Sends a command without waiting for its reply. The error says why it could not.
+    /// Sends a command without waiting for its reply.
     fn send(&mut self, args: &[&[u8]]) -> Result<(), String>;
     /// The next reply, in the order of the commands.
     fn receive(&mut self) -> Result<Value, String>;
 }
 
-/// Whatever is tested.
+/// The system under test.
 pub trait Target {
-    /// Its connections.
+    /// The connection type.
     type Connection: Connection;
     /// A new connection, in RESP2 and on database 0.
     fn connect(&mut self) -> Self::Connection;
-    /// Lets time pass: really, or on the target's own clock.
+    /// Sleeps, or advances the target's simulated clock.
     fn idle(&mut self, time: Duration);
-    /// A crash and a new start (or a failover). Everything that was told is there afterwards; connections are not.
+    /// Crashes and restarts the target. Acknowledged writes survive; connections do not.
     fn restart(&mut self);
-    /// Whether a case of this scope can be asked of this target. All of them can be asked of ours.
-    fn plays(&self, _scope: &Scope) -> bool {
+    /// Whether cases of this scope apply to the target. All cases apply to idemd.
+    fn supports(&self, _scope: &Scope) -> bool {
         true
     }
 }
 
-/// What a run found.
+/// The result of a run.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// Cases run, each protocol counted.
+    /// Cases run, counted once per protocol.
     pub cases: usize,
-    /// Cases that the target does not play, each protocol counted.
-    pub left_out: usize,
-    /// One text for each failed case: file, line, what was expected and what came.
+    /// Cases skipped, counted once per protocol.
+    pub skipped: usize,
+    /// One message per failed case: file, line, expected and actual reply.
     pub failures: Vec<String>,
 }
 
-/// How often, and how far apart, a deadline is waited for: ten seconds in all, far beyond any deadline in the cases.
+/// Polling for an expiry stops after ten seconds, far beyond any deadline in the cases.
 const POLLS: u32 = 2000;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -53,8 +53,8 @@ pub fn run<T: Target>(target: &mut T, files: &[CaseFile]) -> Report {
     for protocol in ["2", "3"] {
         for file in files {
             for case in &file.cases {
-                if !target.plays(&case.scope) {
-                    report.left_out += 1;
+                if !target.supports(&case.scope) {
+                    report.skipped += 1;
                     continue;
                 }
                 report.cases += 1;
@@ -65,9 +65,9 @@ pub fn run<T: Target>(target: &mut T, files: &[CaseFile]) -> Report {
                 })
                 .case(case)
                 {
-                    let place = format!("{}:{}", file.name, failure.0);
+                    let location = format!("{}:{}", file.name, failure.0);
                     report.failures.push(format!(
-                        "{place} (RESP{protocol}, `{}`): {}",
+                        "{location} (RESP{protocol}, `{}`): {}",
                         case.title, failure.1
                     ));
                 }
@@ -111,8 +111,11 @@ impl<T: Target> Run<'_, T> {
                         .get_mut(connection.as_str())
                         .and_then(std::collections::VecDeque::pop_front);
                     if !pattern.matches(&reply) {
-                        let asked = args.map(show_command).unwrap_or_default();
-                        return Err((*line, format!("`{asked}` answered {}, not {text}", show(&reply))));
+                        let command = args.map(show_command).unwrap_or_default();
+                        return Err((
+                            *line,
+                            format!("`{command}` answered {}, not {text}", show(&reply)),
+                        ));
                     }
                 }
                 Step::Message {
@@ -122,10 +125,10 @@ impl<T: Target> Run<'_, T> {
                 } => {
                     let message = self.connection(connection).map_err(at)?.receive().map_err(at)?;
                     if !pattern.matches(&message) {
-                        return Err((*line, format!("{} came, not {text}", show(&message))));
+                        return Err((*line, format!("received {}, expected {text}", show(&message))));
                     }
                 }
-                Step::UntilEnded(key) => self.until_ended(key).map_err(at)?,
+                Step::UntilEnded(key) => self.wait_for_expiry(key).map_err(at)?,
                 Step::Restart => {
                     self.connections.clear();
                     self.target.restart();
@@ -154,7 +157,7 @@ impl<T: Target> Run<'_, T> {
         Ok(self
             .connections
             .get_mut(name)
-            .expect("it is there or was just put there"))
+            .expect("the connection was inserted above"))
     }
 
     fn call(&mut self, connection: &str, args: &[&[u8]]) -> Result<Value, String> {
@@ -163,7 +166,7 @@ impl<T: Target> Run<'_, T> {
         connection.receive()
     }
 
-    fn until_ended(&mut self, key: &[u8]) -> Result<(), String> {
+    fn wait_for_expiry(&mut self, key: &[u8]) -> Result<(), String> {
         for _ in 0..POLLS {
             match self.call("a", &[b"EXISTS", key])? {
                 Value::Int(0) => return Ok(()),
@@ -171,7 +174,7 @@ impl<T: Target> Run<'_, T> {
                 other => return Err(format!("EXISTS answered {}", show(&other))),
             }
         }
-        Err("the key's deadline does not come".to_owned())
+        Err("the key did not expire".to_owned())
     }
 }
 

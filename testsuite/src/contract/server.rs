@@ -8,7 +8,7 @@ use idem_protocol::resp::value::Value;
 use super::run::{Connection, Target};
 use crate::process::{Client, Idemd, IdemdOptions};
 
-/// A server that a restart kills with SIGKILL and starts again on the same directory.
+/// A running `idemd`. A restart kills it with SIGKILL and starts it on the same directory.
 #[derive(Debug)]
 pub struct ServerTarget {
     dir: PathBuf,
@@ -17,7 +17,7 @@ pub struct ServerTarget {
 }
 
 impl ServerTarget {
-    /// Starts it.
+    /// Starts a server in `dir`.
     pub fn start(dir: &Path, options: IdemdOptions) -> ServerTarget {
         let server = Some(Idemd::start(dir, &options));
         ServerTarget {
@@ -28,7 +28,9 @@ impl ServerTarget {
     }
 
     fn server(&self) -> &Idemd {
-        self.server.as_ref().expect("it runs except within a restart")
+        self.server
+            .as_ref()
+            .expect("the server is down only inside `restart`")
     }
 }
 

@@ -1,8 +1,8 @@
-//! Words of a case: bare, or quoted and perhaps repeated.
+//! The tokenizer for case files: bare words, and quoted strings with an optional repeat count.
 
 use idem_protocol::escape::unescape;
 
-/// A place in a line that is being read.
+/// A cursor in one line.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reader<'a> {
     rest: &'a str,
@@ -17,12 +17,12 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// All that is left.
+    /// Consumes the rest of the line.
     pub(super) fn rest(&mut self) -> &'a str {
         std::mem::take(&mut self.rest)
     }
 
-    /// Takes `token` when it comes next.
+    /// Consumes `token` if it comes next.
     pub(super) fn take(&mut self, token: &str) -> bool {
         match self.rest.strip_prefix(token) {
             Some(rest) => {
@@ -33,15 +33,15 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Takes characters as long as `belongs` says so, and the blanks behind them.
-    pub(super) fn while_in(&mut self, belongs: impl Fn(char) -> bool) -> &'a str {
-        let end = self.rest.find(|c| !belongs(c)).unwrap_or(self.rest.len());
+    /// Consumes the characters that satisfy `predicate`, and the whitespace after them.
+    pub(super) fn take_while(&mut self, predicate: impl Fn(char) -> bool) -> &'a str {
+        let end = self.rest.find(|c| !predicate(c)).unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
         self.rest = rest.trim_start();
         word
     }
 
-    /// `"bytes"` or `"bytes"*N`: the bytes inside in the escapes of every tool, a quote as `\x22`.
+    /// Parses `"bytes"` or `"bytes"*N`, with the escapes of [`unescape`]. A quote inside is written `\x22`.
     pub(super) fn quoted(&mut self) -> Result<Vec<u8>, String> {
         let inner = self
             .rest
@@ -58,17 +58,17 @@ impl<'a> Reader<'a> {
         }
         self.rest = &rest[1..];
         let count: usize = self
-            .while_in(|c| c.is_ascii_digit())
+            .take_while(|c| c.is_ascii_digit())
             .parse()
-            .map_err(|_| "no count behind `*`")?;
+            .map_err(|_| "expected a count after `*`")?;
         Ok(bytes.repeat(count))
     }
 
-    /// One argument: quoted, or the characters up to the next blank (with escapes too).
+    /// Parses a quoted string or a bare word. Both may contain escapes.
     pub(super) fn argument(&mut self) -> Result<Vec<u8>, String> {
         if self.rest.starts_with('"') {
             return self.quoted();
         }
-        unescape(self.while_in(|c| !c.is_whitespace())).map_err(|error| error.to_string())
+        unescape(self.take_while(|c| !c.is_whitespace())).map_err(|error| error.to_string())
     }
 }

@@ -1,7 +1,6 @@
-//! Reading a plan from the front of a fuzzer's input.
+//! Reads control bytes from the start of a fuzzer's input.
 //!
-//! The fuzzer learns best when one byte means one thing wherever it stands, and when a missing byte means something too:
-//! everything here answers 0 at the end of the input.
+//! Missing bytes read as 0, so every input is valid and the fuzzer wastes no runs.
 
 /// The next byte.
 pub(super) fn byte(input: &mut &[u8]) -> u8 {
@@ -12,15 +11,15 @@ pub(super) fn byte(input: &mut &[u8]) -> u8 {
     *first
 }
 
-/// Splits the input in two: a plan of up to `most` bytes, whose length the first byte says, and the rest.
-pub(super) fn plan<'a>(input: &mut &'a [u8], most: u8) -> &'a [u8] {
-    let count = usize::from(byte(input) % (most + 1)).min(input.len());
+/// Takes a length byte, then a plan of up to `len_max` control bytes, from the start of `input`.
+pub(super) fn plan<'a>(input: &mut &'a [u8], len_max: u8) -> &'a [u8] {
+    let count = usize::from(byte(input) % (len_max + 1)).min(input.len());
     let (plan, rest) = input.split_at(count);
     *input = rest;
     plan
 }
 
-/// Where `input` is cut: piece by piece, as the bytes of `plan` say, over and over. No plan: one piece.
+/// Splits `input` into pieces whose sizes cycle through `plan`, each plus one. An empty plan gives one piece.
 pub(super) fn pieces<'a>(input: &'a [u8], plan: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
     let mut sizes = plan.iter().cycle().map(|size| usize::from(*size) + 1);
     let mut rest = input;

@@ -1,8 +1,7 @@
-//! What fuzzing starts from.
+//! The starting inputs for fuzzing.
 //!
-//! Seeds are made from what the repository has anyway: the golden vectors of every format and the contract's cases. So a
-//! new format or command has seeds the day it has vectors or cases. Beside them are the inputs that the fuzzer found worth
-//! keeping, as files in `fuzz/corpus/TARGET/`.
+//! Seeds are generated from the golden vectors and the contract cases, so a new format or command gets seeds
+//! automatically. Inputs that the fuzzer found are saved in `fuzz/corpus/TARGET/`.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +10,7 @@ use super::wal_records::FORMATS;
 use crate::contract::{self, CaseFile, Step};
 use crate::process::client::encode_command;
 
-/// The files of golden vectors, each with the number by which `wal_records` knows its format.
+/// The golden vector files, each with its format number in `wal_records`.
 const VECTORS: [(&str, u8); 7] = [
     ("idem-record", 0),
     ("limit-record", 1),
@@ -22,7 +21,7 @@ const VECTORS: [(&str, u8); 7] = [
     ("link", 8),
 ];
 
-/// Requests at the bounds of the small limits that the decoder's target has.
+/// Requests at and around the limits of the `resp_command` target.
 const REQUESTS: [&[u8]; 12] = [
     b"*1\r\n$4\r\nPING\r\n",
     b"*2\r\n$3\r\nGET\r\n$0\r\n\r\n*0\r\n*-1\r\nPING\r\n",
@@ -38,7 +37,7 @@ const REQUESTS: [&[u8]; 12] = [
     b"*00000000000000000000000000000000000000000000000001\r\n",
 ];
 
-/// Replies of every type, whole and nested.
+/// Replies of every type, flat and nested.
 const REPLIES: [&[u8]; 12] = [
     b"+OK\r\n-ERR no\r\n:42\r\n$3\r\nabc\r\n$-1\r\n*-1\r\n_\r\n",
     b"*2\r\n$8\r\nacquired\r\n:1\r\n",
@@ -54,7 +53,7 @@ const REPLIES: [&[u8]; 12] = [
     b"*?\r\n",
 ];
 
-/// Patterns with texts, as the target wants them: the pattern's length first.
+/// Inputs for the `glob` target: pattern length, pattern, text.
 const PATTERNS: [&[u8]; 8] = [
     b"\x04h*llhello",
     b"\x05h?llohello",
@@ -66,9 +65,9 @@ const PATTERNS: [&[u8]; 8] = [
     b"\x14-9223372036854775808",
 ];
 
-/// All seeds of a target, with names for files.
+/// All seeds of a target, each with a file name.
 pub fn seeds(target: &Target) -> Vec<(String, Vec<u8>)> {
-    let uncut = |bytes: &[u8]| [&[0], bytes].concat();
+    let without_plan = |bytes: &[u8]| [&[0], bytes].concat();
     match target.name {
         "resp_command" => numbered("request", &REQUESTS, |bytes| [&[2, 0, 5], bytes].concat()),
         "resp_value" => numbered("reply", &REPLIES, |bytes| [&[2, 0, 5], bytes].concat()),
@@ -76,21 +75,21 @@ pub fn seeds(target: &Target) -> Vec<(String, Vec<u8>)> {
         "wal_records" => records(),
         "command" => cases()
             .into_iter()
-            .map(|(name, requests)| (name, uncut(&requests)))
+            .map(|(name, requests)| (name, without_plan(&requests)))
             .collect(),
         other => panic!("the target {other} has no seeds"),
     }
 }
 
-/// The folder of what the fuzzer found.
+/// The directory of a target's saved inputs.
 pub fn directory(target: &Target) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../fuzz/corpus")
         .join(target.name)
 }
 
-/// The inputs in [`directory`], with their file names, in the order of the names.
-pub fn kept(target: &Target) -> Vec<(String, Vec<u8>)> {
+/// The inputs in [`directory`], sorted by file name.
+pub fn saved(target: &Target) -> Vec<(String, Vec<u8>)> {
     let directory = directory(target);
     let mut all: Vec<(String, Vec<u8>)> = std::fs::read_dir(&directory)
         .unwrap_or_else(|error| panic!("{}: {error}", directory.display()))
@@ -111,7 +110,7 @@ fn numbered(name: &str, all: &[&[u8]], make: impl Fn(&[u8]) -> Vec<u8>) -> Vec<(
         .collect()
 }
 
-/// The golden vectors; a snapshot's parts are formats of their own.
+/// Seeds from the golden vectors. The header and trailer of a snapshot are separate formats.
 fn records() -> Vec<(String, Vec<u8>)> {
     let mut all = Vec::new();
     for (file, format) in VECTORS {
@@ -123,7 +122,7 @@ fn records() -> Vec<(String, Vec<u8>)> {
     for (name, bytes) in vectors("snapshot") {
         let (header, rest) = bytes.split_at(44);
         all.push((format!("snapshot-header-{name}"), [&[5], header].concat()));
-        // The trailer's mark is no length that an item has.
+        // The trailer starts with a marker that is never a valid item length.
         let mark = rest.windows(4).rposition(|window| window == [0xff; 4]);
         if let Some(trailer) = mark.and_then(|mark| rest.get(mark + 8..rest.len() - 4)) {
             all.push((format!("snapshot-trailer-{name}"), [&[6], trailer].concat()));
@@ -161,8 +160,8 @@ fn cases() -> Vec<(String, Vec<u8>)> {
     all
 }
 
-/// The vectors of a golden file: `[name] N bytes`, then lines `offset | bytes | comment`. That the file is right is tested
-/// in `protocol`; here a line that is not understood is left out.
+/// Parses a golden file: `[name] N bytes`, then lines `offset | bytes | comment`. Skips other lines, because the tests
+/// of `idem-protocol` validate the file.
 fn vectors(file: &str) -> Vec<(String, Vec<u8>)> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../protocol/testdata")

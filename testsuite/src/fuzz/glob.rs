@@ -1,27 +1,31 @@
-//! Patterns of KEYS and SCAN: the matcher against the definition, and its bound on time.
+//! Fuzzes the glob matcher of KEYS and SCAN against a reference implementation, and the integer parsers.
 
 use idem_protocol::command::args::{glob_matches, parse_i64, parse_u64};
 
 use super::bytes::byte;
 
-/// Any bytes as a pattern and a text, and as a number. Input: the pattern's length, pattern, text.
+/// The input is the pattern length, the pattern and the text. The whole input is also parsed as an integer.
 ///
 /// # Panics
-/// When the matcher or a reader of numbers is wrong.
+/// When the matcher or an integer parser is wrong.
 pub fn glob(mut data: &[u8]) {
     number(data);
     let length = usize::from(byte(&mut data)).min(data.len());
     let (pattern, text) = data.split_at(length);
     let matches = glob_matches(pattern, text, false);
-    assert_eq!(matches, defined(pattern, text), "{pattern:02x?} on {text:02x?}");
-    // Without regard to case there are only more matches, for patterns without classes.
+    assert_eq!(
+        matches,
+        reference_matches(pattern, text),
+        "{pattern:02x?} on {text:02x?}"
+    );
+    // For patterns without classes, ignoring case can only add matches.
     if !pattern.contains(&b'[') {
         assert!(!matches || glob_matches(pattern, text, true));
     }
     glob_matches(pattern, text, true);
 }
 
-/// An integer is taken in one spelling only.
+/// The parsers accept only the canonical spelling of an integer.
 fn number(text: &[u8]) {
     if let Some(value) = parse_i64(text) {
         assert_eq!(value.to_string().as_bytes(), text);
@@ -31,58 +35,57 @@ fn number(text: &[u8]) {
     }
 }
 
-/// The definition, unit by unit: which lengths of the text the pattern so far can have taken. No going back, and so no
-/// shortcut that the matcher could share.
-fn defined(mut pattern: &[u8], text: &[u8]) -> bool {
-    // taken[n]: the pattern so far matches the first n bytes.
-    let mut taken = vec![false; text.len() + 1];
-    taken[0] = true;
+/// The reference matcher. It uses dynamic programming, so it cannot share a backtracking bug with the real matcher.
+fn reference_matches(mut pattern: &[u8], text: &[u8]) -> bool {
+    // matched[n]: the pattern so far matches the first n bytes.
+    let mut matched = vec![false; text.len() + 1];
+    matched[0] = true;
     while let Some((&first, rest)) = pattern.split_first() {
         if first == b'*' {
             let mut any = false;
-            for place in &mut taken {
-                any |= *place;
-                *place = any;
+            for slot in &mut matched {
+                any |= *slot;
+                *slot = any;
             }
             pattern = rest;
             continue;
         }
-        let (unit, after) = match (first, rest) {
-            (b'?', _) => (Unit::Any, rest),
-            (b'\\', [byte, after @ ..]) => (Unit::Byte(*byte), after),
+        let (token, after) = match (first, rest) {
+            (b'?', _) => (Token::Any, rest),
+            (b'\\', [byte, after @ ..]) => (Token::Byte(*byte), after),
             (b'[', _) => class(rest),
-            _ => (Unit::Byte(first), rest),
+            _ => (Token::Byte(first), rest),
         };
-        let mut next = vec![false; taken.len()];
+        let mut next = vec![false; matched.len()];
         for (at, byte) in text.iter().enumerate() {
-            next[at + 1] = taken[at] && unit.takes(*byte);
+            next[at + 1] = matched[at] && token.accepts(*byte);
         }
-        taken = next;
+        matched = next;
         pattern = after;
     }
-    taken[text.len()]
+    matched[text.len()]
 }
 
-enum Unit {
+enum Token {
     Any,
     Byte(u8),
     Class { negated: bool, ranges: Vec<(u8, u8)> },
 }
 
-impl Unit {
-    fn takes(&self, byte: u8) -> bool {
+impl Token {
+    fn accepts(&self, byte: u8) -> bool {
         match self {
-            Unit::Any => true,
-            Unit::Byte(own) => *own == byte,
-            Unit::Class { negated, ranges } => {
+            Token::Any => true,
+            Token::Byte(literal) => *literal == byte,
+            Token::Class { negated, ranges } => {
                 ranges.iter().any(|(low, high)| (*low..=*high).contains(&byte)) != *negated
             }
         }
     }
 }
 
-/// A class, from behind its `[`; one that is not closed ends with the pattern.
-fn class(rest: &[u8]) -> (Unit, &[u8]) {
+/// Parses a character class after its `[`. An unclosed class extends to the end of the pattern.
+fn class(rest: &[u8]) -> (Token, &[u8]) {
     let (negated, mut rest) = match rest {
         [b'^', after @ ..] => (true, after),
         _ => (false, rest),
@@ -109,5 +112,5 @@ fn class(rest: &[u8]) -> (Unit, &[u8]) {
             }
         }
     }
-    (Unit::Class { negated, ranges }, rest)
+    (Token::Class { negated, ranges }, rest)
 }

@@ -1,25 +1,15 @@
-//! What any bytes may do to the code that reads them: one function for each target, and the seeds they start from.
+//! Fuzz targets and their seeds.
 //!
-//! # Vocabulary
-//!
-//! * **target** — a function that is given any bytes and panics when something that must always hold does not. It is the
-//!   body of a libFuzzer program in `fuzz/`, and is played by `tests/fuzz_corpus.rs` in every run of the tests.
-//! * **corpus** — inputs that once led somewhere: seeds made from golden vectors and contract cases ([`corpus`]), and what
-//!   the fuzzer found (`fuzz/corpus/TARGET/`).
-//! * **cut** — a place at which the network, and so a target, hands over bytes in two pieces.
+//! A target is a function that takes arbitrary bytes and panics when an invariant fails. The libFuzzer programs in
+//! `fuzz/` call these functions (see `fuzz/README.md`). The `fuzz_corpus` tests run them on stable Rust with the inputs
+//! of [`corpus`].
 //!
 //! # Invariants
 //!
-//! * A target depends on its bytes alone: no clock, no randomness, nothing kept from one input to the next. What failed
-//!   once fails again.
-//! * A target has an opinion about what is right (one spelling of each value, the same result however the input is cut,
-//!   the state of a replay), and does not only wait for a crash.
-//! * Work is bounded by the length of the input, so that a fuzzer's timeout means an endless loop and nothing else.
-//!
-//! # Deliberately absent
-//!
-//! The fuzzer: libFuzzer needs a compiler flag and a crate of its own (`fuzz/README.md`). What is here is ordinary code
-//! for stable Rust.
+//! * A target is deterministic: it uses no clock, randomness or state from earlier inputs.
+//! * A target checks results as well as the absence of panics. Examples are canonical encodings, and equal results for
+//!   any split of the input.
+//! * The input length bounds the work, so a fuzzer timeout always means an endless loop.
 
 mod bytes;
 mod command;
@@ -42,9 +32,9 @@ pub use wal_records::wal_records;
 pub struct Target {
     /// The name of the program in `fuzz/` and of the folder of its corpus.
     pub name: &'static str,
-    /// Its body.
+    /// The function under test.
     pub run: fn(&[u8]),
-    /// Inputs longer than this teach nothing new and cost time, in bytes.
+    /// The maximum useful input length. Longer inputs add time but no coverage.
     pub bytes_max: usize,
 }
 

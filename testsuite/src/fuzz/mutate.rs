@@ -1,8 +1,8 @@
-//! Changes to inputs, for runs without a fuzzer: seeded, and the same on every machine.
+//! Deterministic input mutation, for runs without a fuzzer.
 
 use crate::rng::Rng;
 
-/// Bytes and words that stand near a bound of some format.
+/// Delimiters and boundary values of the formats.
 const WORDS: [&[u8]; 24] = [
     b"\r\n",
     b"\r",
@@ -30,15 +30,15 @@ const WORDS: [&[u8]; 24] = [
     &[0; 8],
 ];
 
-/// Changes `input` in one to eight places; `other` is a second input to take a part from. Never longer than `bytes_max`.
+/// Applies one to eight mutations to `input`, then truncates it to `bytes_max`. A mutation may copy bytes from `other`.
 pub fn mutate(input: &mut Vec<u8>, other: &[u8], bytes_max: usize, rng: &mut Rng) {
     for _ in 0..=rng.below(8) {
-        change(input, other, rng);
+        mutate_once(input, other, rng);
     }
     input.truncate(bytes_max);
 }
 
-fn change(input: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
+fn mutate_once(input: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
     let at = rng.index(input.len() + 1);
     match rng.below(8) {
         0 => {
@@ -52,7 +52,7 @@ fn change(input: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
                 *byte = random;
             }
         }
-        // A neighbour: lengths and counts that are wrong by one.
+        // Off-by-one lengths and counts.
         2 => {
             if let Some(byte) = input.get_mut(at) {
                 *byte = if rng.below(2) == 0 {
@@ -75,8 +75,8 @@ fn change(input: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
         6 => {
             let end = at + rng.index(input.len() - at + 1).min(256);
             let part = input[at..end].to_vec();
-            let place = rng.index(input.len() + 1);
-            insert(input, place, &part);
+            let position = rng.index(input.len() + 1);
+            insert(input, position, &part);
         }
         _ => {
             let from = rng.index(other.len() + 1);

@@ -1,4 +1,5 @@
-//! The decoder of requests: the same commands and the same error however the bytes are cut, and memory by what arrived.
+//! Fuzzes the request decoder. Its result must not depend on how the input is split, and the received bytes bound its
+//! memory.
 
 use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::decode::{Decoder, Limits, Step};
@@ -12,47 +13,47 @@ const LIMITS: Limits = Limits {
     inline_bytes: 48,
 };
 
-/// What came out of an input: commands, where each ended, and the error that ended it all.
+/// The decoded commands with their end offsets, and the error that stopped decoding.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Found {
+struct Decoded {
     commands: Vec<(usize, Vec<Vec<u8>>)>,
     error: Option<ProtocolError>,
 }
 
-/// Any bytes as requests. Input: a plan of cuts (first byte: how many, up to 8), then the stream.
+/// Decodes arbitrary bytes as requests. The input is a length byte (0–8), that many piece sizes, and the stream.
 ///
 /// # Panics
 /// When the decoder is wrong.
 pub fn resp_command(mut data: &[u8]) {
-    let cuts = plan(&mut data, 8);
+    let piece_sizes = plan(&mut data, 8);
     let whole = decode(data, &[], &LIMITS);
     assert_eq!(
-        decode(data, cuts, &LIMITS),
+        decode(data, piece_sizes, &LIMITS),
         whole,
-        "the result depends on how the input is cut"
+        "the result depends on how the input is split"
     );
     assert_eq!(
         decode(data, &[0], &LIMITS),
         whole,
         "the result depends on being fed byte by byte"
     );
-    // The bounds of a real server, too: none of them may make a shorter input mean something else, or nothing.
-    decode(data, cuts, &Limits::with_bulk_bytes(16 << 20));
+    // The assertions in `decode` must also hold with the limits of a real server.
+    decode(data, piece_sizes, &Limits::with_bulk_bytes(16 << 20));
 }
 
-/// Feeds a decoder as a connection does: everything since the first byte of the current command, again and again.
-fn decode(stream: &[u8], cuts: &[u8], limits: &Limits) -> Found {
-    let mut found = Found::default();
+/// Feeds the decoder as a connection does: each step gets all bytes since the start of the current command.
+fn decode(stream: &[u8], piece_sizes: &[u8], limits: &Limits) -> Decoded {
+    let mut found = Decoded::default();
     let mut decoder = Decoder::new();
     let (mut start, mut end) = (0, 0);
-    for piece in pieces(stream, cuts) {
+    for piece in pieces(stream, piece_sizes) {
         end += piece.len();
         loop {
             let input = &stream[start..end];
             let step = decoder.step(input, limits);
             let held = decoder.held_bytes();
-            // Positions take 8 bytes each, an argument at least 6 on the wire; a vector doubles. What is kept from
-            // larger commands is bounded.
+            // An argument takes at least 6 bytes on the wire and 8 in a vector that doubles. The constant covers
+            // capacity kept from earlier commands.
             assert!(
                 held <= 16 * input.len() + (16 << 10),
                 "{held} bytes are held for {} received",
@@ -74,10 +75,10 @@ fn decode(stream: &[u8], cuts: &[u8], limits: &Limits) -> Found {
                     start += consumed;
                 }
                 Step::NeedMore { at_least } => {
-                    assert!(at_least > 0, "it asks for nothing");
+                    assert!(at_least > 0, "the decoder requests zero bytes");
                     assert!(
                         at_least <= limits.bulk_bytes + 2,
-                        "it asks for more than any argument has"
+                        "the decoder requests more than the largest argument"
                     );
                     break;
                 }

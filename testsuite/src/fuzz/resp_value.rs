@@ -1,4 +1,4 @@
-//! The decoder of replies, which clients of any server use: the same values however the bytes are cut, within its limits.
+//! Fuzzes the reply decoder. It must enforce its limits, and its result must not depend on how the input is split.
 
 use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::value::{ReplyDecoder, ReplyLimits, Value};
@@ -14,32 +14,32 @@ const LIMITS: ReplyLimits = ReplyLimits {
     total_bytes: 512,
 };
 
-/// Any bytes as replies. Input: a plan of cuts (first byte: how many, up to 8), then the stream.
+/// Decodes arbitrary bytes as replies. The input is a length byte (0–8), that many piece sizes, and the stream.
 ///
 /// # Panics
 /// When the decoder is wrong.
 pub fn resp_value(mut data: &[u8]) {
-    let cuts = plan(&mut data, 8);
+    let piece_sizes = plan(&mut data, 8);
     let whole = decode(data, &[], LIMITS);
-    same(&decode(data, cuts, LIMITS), &whole);
-    same(&decode(data, &[0], LIMITS), &whole);
-    let generous = decode(data, cuts, ReplyLimits::default());
+    assert_same(&decode(data, piece_sizes, LIMITS), &whole);
+    assert_same(&decode(data, &[0], LIMITS), &whole);
+    let generous = decode(data, piece_sizes, ReplyLimits::default());
     for value in &whole.0 {
         assert!(
             depth(value) <= LIMITS.depth,
             "a reply is nested deeper than allowed: {value:?}"
         );
     }
-    // Limits only ever refuse: what was read within them is read without them.
+    // Larger limits never decode fewer values.
     assert!(generous.0.len() >= whole.0.len());
 }
 
-type Found = (Vec<Value>, Option<ProtocolError>);
+type Decoded = (Vec<Value>, Option<ProtocolError>);
 
-fn decode(stream: &[u8], cuts: &[u8], limits: ReplyLimits) -> Found {
+fn decode(stream: &[u8], piece_sizes: &[u8], limits: ReplyLimits) -> Decoded {
     let mut decoder = ReplyDecoder::with_limits(limits);
     let mut found = Vec::new();
-    for piece in pieces(stream, cuts) {
+    for piece in pieces(stream, piece_sizes) {
         decoder.push(piece);
         loop {
             match decoder.next() {
@@ -55,12 +55,12 @@ fn decode(stream: &[u8], cuts: &[u8], limits: ReplyLimits) -> Found {
     (found, None)
 }
 
-/// Compared as text: a NaN is not equal to itself, and here it should be.
-fn same(found: &Found, whole: &Found) {
+/// Compares the debug text, so that NaN equals NaN.
+fn assert_same(found: &Decoded, whole: &Decoded) {
     assert_eq!(
         format!("{found:?}"),
         format!("{whole:?}"),
-        "the result depends on how the input is cut"
+        "the result depends on how the input is split"
     );
 }
 

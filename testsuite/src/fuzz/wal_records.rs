@@ -1,7 +1,7 @@
-//! Every format that is read from disk or from the link: no panic, and one spelling for each value.
+//! Fuzzes every disk and replication format. Decoders must not panic, and each value must have exactly one encoding.
 //!
-//! A checksum keeps nearly every input out, so each is tried twice: as it is, and with its checksums put right, so that the
-//! layout alone has to object.
+//! Checksums reject nearly every random input. Each input therefore runs a second time with corrected checksums, to
+//! reach the structural checks.
 
 use idem_protocol::control::ControlCopy;
 use idem_protocol::escape;
@@ -17,27 +17,27 @@ use idem_protocol::wal::{
 
 use super::bytes::byte;
 
-/// The salt of the golden vectors, so that a frame among the seeds is a frame.
+/// The salt of the golden vectors, so that the seed frames are valid.
 const SALT: Salt = Salt([0x50, 0x51, 0x52, 0x53, 0x54, 0x55, 0x56, 0x57]);
 
 /// How many formats [`wal_records`] chooses from by its first byte.
 pub(super) const FORMATS: u8 = 10;
 
-/// Any bytes as something read from a disk or a link. Input: which format, then its bytes.
+/// The first byte selects a format, and the rest is decoded in that format.
 ///
 /// # Panics
 /// When a decoder is wrong.
 pub fn wal_records(mut data: &[u8]) {
     let format = byte(&mut data) % FORMATS;
     try_format(format, data);
-    let mut sealed = data.to_vec();
-    if seal(format, &mut sealed) {
-        try_format(format, &sealed);
+    let mut fixed = data.to_vec();
+    if fix_checksums(format, &mut fixed) {
+        try_format(format, &fixed);
     }
 }
 
 fn try_format(format: u8, bytes: &[u8]) {
-    let again = match format {
+    let encoded = match format {
         0 => idem(bytes),
         1 => LimitRecord::decode(bytes).map(|record| record.encode().to_vec()),
         2 => record(bytes),
@@ -53,10 +53,10 @@ fn try_format(format: u8, bytes: &[u8]) {
         8 => link(bytes),
         _ => return text(bytes),
     };
-    if let Some(again) = again {
+    if let Some(encoded) = encoded {
         assert!(
-            bytes.starts_with(&again),
-            "two spellings of one value in format {format}: {bytes:02x?} was read, {again:02x?} would be written"
+            bytes.starts_with(&encoded),
+            "format {format} has two encodings of one value: read {bytes:02x?}, encoded {encoded:02x?}"
         );
     }
 }
@@ -67,11 +67,7 @@ fn idem(bytes: &[u8]) -> Option<Vec<u8>> {
     assert!(stored.is_err() || stored == Ok(record));
     let mut out = Vec::new();
     record.encode(&mut out);
-    assert_eq!(
-        out.len(),
-        bytes.len(),
-        "a stored string has no byte behind its record"
-    );
+    assert_eq!(out.len(), bytes.len(), "a stored record has no trailing bytes");
     Some(out)
 }
 
@@ -88,7 +84,7 @@ fn record(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// Looks at every part of a record: lists are checked when a record is decoded, and walked later without a check.
+/// Iterates over every list in a record. The iterators rely on the validation done by `decode`.
 fn walk(record: &Record<'_>) {
     match record {
         Record::HashPut { fields, .. } => assert_eq!(fields.iter().count(), fields.len()),
@@ -125,7 +121,7 @@ fn frame(bytes: &[u8]) -> Option<Vec<u8>> {
     assert_eq!(
         (count, out.len()),
         (header.count, end),
-        "a good payload is all records"
+        "a valid payload contains only records"
     );
     Some(out)
 }
@@ -134,7 +130,7 @@ fn trailer(bytes: &[u8]) -> Option<Vec<u8>> {
     let trailer = SnapshotTrailer::decode(bytes).ok()?;
     let mut out = Vec::new();
     trailer.encode(&mut out);
-    // Mark and length stand in front of what is decoded.
+    // `encode` writes a marker and a length that `decode` does not take.
     Some(out.split_off(8))
 }
 
@@ -146,13 +142,13 @@ fn link(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// File names, and bytes as people type them.
+/// Round-trips file names and escaped bytes.
 fn text(bytes: &[u8]) {
     let shown = escape::escape(bytes);
     assert_eq!(
         escape::unescape(&shown).as_deref(),
         Ok(bytes),
-        "what is printed can be typed"
+        "escaping round-trips"
     );
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
@@ -166,23 +162,23 @@ fn text(bytes: &[u8]) {
     }
 }
 
-/// Puts the checksums of a format right, and the length of a record; false for a format without one.
-fn seal(format: u8, bytes: &mut [u8]) -> bool {
+/// Corrects the checksums, and the length of a record. Returns false for a format without a checksum.
+fn fix_checksums(format: u8, bytes: &mut [u8]) -> bool {
     match format {
-        2 => seal_record(bytes),
-        3 => seal_frame(bytes),
-        4 => seal_at(bytes, 100),
-        5 => seal_at(bytes, 40),
+        2 => fix_record(bytes),
+        3 => fix_frame(bytes),
+        4 => fix_crc_at(bytes, 100),
+        5 => fix_crc_at(bytes, 40),
         7 => match bytes.len().checked_sub(4) {
-            Some(at) => seal_at(bytes, at),
+            Some(at) => fix_crc_at(bytes, at),
             None => false,
         },
         _ => false,
     }
 }
 
-/// The CRC of what is before `at`, at `at`.
-fn seal_at(bytes: &mut [u8], at: usize) -> bool {
+/// Writes the CRC of `bytes[..at]` at offset `at`.
+fn fix_crc_at(bytes: &mut [u8], at: usize) -> bool {
     let Some((checked, crc)) = bytes.split_at_mut_checked(at) else {
         return false;
     };
@@ -193,7 +189,7 @@ fn seal_at(bytes: &mut [u8], at: usize) -> bool {
     true
 }
 
-fn seal_record(bytes: &mut [u8]) -> bool {
+fn fix_record(bytes: &mut [u8]) -> bool {
     let Some(body) = bytes.len().checked_sub(RECORD_HEADER_BYTES) else {
         return false;
     };
@@ -206,8 +202,8 @@ fn seal_record(bytes: &mut [u8]) -> bool {
     true
 }
 
-/// Only the header: its payload's records are sealed where their claimed lengths say that they end.
-fn seal_frame(bytes: &mut [u8]) -> bool {
+/// Corrects the checksums of the frame header and of each record, using the declared record lengths.
+fn fix_frame(bytes: &mut [u8]) -> bool {
     let Some((header, mut rest)) = bytes.split_at_mut_checked(FRAME_HEADER_BYTES) else {
         return false;
     };
@@ -219,7 +215,7 @@ fn seal_frame(bytes: &mut [u8]) -> bool {
         let Some((record, after)) = rest.split_at_mut_checked(length) else {
             break;
         };
-        seal_record(record);
+        fix_record(record);
         rest = after;
     }
     true

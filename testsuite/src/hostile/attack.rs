@@ -1,4 +1,4 @@
-//! What hostile clients do: one function an attack, each for a bounded time.
+//! The attacks, one function each. Every attack is bounded by a count or a duration.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -10,37 +10,37 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::cores;
 
-/// How long a connection may take. Beyond it the server's queue is full, which is what an attack is for.
+/// A connect times out when an attack has filled the server's accept queue.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Source addresses that attackers take in turn: each has its own range of ports.
+/// The number of source addresses. Each has its own range of ephemeral ports.
 const SOURCES: u8 = 8;
 
-/// Runs `attack` on `threads` threads on the attackers' core, each with its number, and waits for their end.
-pub fn from_threads(threads: usize, attack: impl Fn(usize) + Sync) {
+/// Runs `attack(index)` on `threads` threads pinned to the attackers' core, and joins them.
+fn from_threads(threads: usize, attack: impl Fn(usize) + Sync) {
     std::thread::scope(|scope| {
         for index in 0..threads {
             let attack = &attack;
             scope.spawn(move || {
-                cores::become_attacker();
+                cores::pin_to_attacker_core();
                 attack(index);
             });
         }
     });
 }
 
-/// A hostile connection, from one of several addresses of the loopback. Closing it resets it: no port stays in TIME_WAIT.
+/// Connects from one of several loopback addresses. Closing sends a reset, so that no port stays in TIME_WAIT.
 pub fn connect(address: SocketAddr, number: usize) -> std::io::Result<TcpStream> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, Some(Protocol::TCP))?;
-    let source = u8::try_from(number % usize::from(SOURCES)).expect("it is below a u8");
+    let source = u8::try_from(number % usize::from(SOURCES)).expect("the remainder fits a u8");
     socket.bind(&SocketAddr::from((Ipv4Addr::new(127, 0, 1, source + 1), 0)).into())?;
     socket.set_linger(Some(Duration::ZERO))?;
     socket.connect_timeout(&address.into(), CONNECT_TIMEOUT)?;
     Ok(socket.into())
 }
 
-/// What a connection of [`open_and_drop`] does before it goes.
-const LAST_WORDS: [&[u8]; 5] = [
+/// The connections of [`open_and_drop`] send one of these before they close.
+const PAYLOADS: [&[u8]; 5] = [
     b"",
     b"PING\r\n",
     b"*5\r\n$4\r\nIDEM\r\n$6\r\nstolen",
@@ -48,15 +48,15 @@ const LAST_WORDS: [&[u8]; 5] = [
     b"*x\r\n",
 ];
 
-/// Opens and drops `count` connections from two threads; how many were made.
+/// Opens and drops `count` connections from two threads. Returns the number of successful connects.
 pub fn open_and_drop(address: SocketAddr, count: usize) -> u64 {
     const THREADS: usize = 2;
     let made = AtomicU64::new(0);
     from_threads(THREADS, |thread| {
         for number in (thread..count).step_by(THREADS) {
             if let Ok(mut stream) = connect(address, number) {
-                // The server may have closed it already: not this loop's business.
-                let _ = stream.write_all(LAST_WORDS[number / THREADS % LAST_WORDS.len()]);
+                // The server may already have closed the connection.
+                let _ = stream.write_all(PAYLOADS[number / THREADS % PAYLOADS.len()]);
                 made.fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -64,37 +64,37 @@ pub fn open_and_drop(address: SocketAddr, count: usize) -> u64 {
     made.into_inner()
 }
 
-/// `count` connections that have asked for something once, got it, and are silent since.
+/// Opens `count` connections that each send one PING and then stay idle.
 ///
 /// # Panics
-/// When one of them is not served.
-pub fn idle_crowd(address: SocketAddr, count: usize) -> Vec<TcpStream> {
-    let crowd = Mutex::new(Vec::with_capacity(count));
+/// When a connection gets no PONG.
+pub fn idle_connections(address: SocketAddr, count: usize) -> Vec<TcpStream> {
+    let connections = Mutex::new(Vec::with_capacity(count));
     const THREADS: usize = 2;
     from_threads(THREADS, |thread| {
         for number in (thread..count).step_by(THREADS) {
-            let mut stream = connect(address, number).expect("an idle client is let in");
+            let mut stream = connect(address, number).expect("the server accepts the connection");
             let mut reply = [0; 7];
             stream
                 .write_all(b"PING\r\n")
                 .and_then(|()| stream.set_read_timeout(Some(Duration::from_secs(20))))
                 .and_then(|()| stream.read_exact(&mut reply))
-                .expect("an idle client was served once");
+                .expect("the server replies to PING");
             assert_eq!(&reply, b"+PONG\r\n");
-            let mut crowd = crowd.lock().expect("no thread panicked");
-            crowd.push(stream);
+            let mut connections = connections.lock().expect("no thread panicked");
+            connections.push(stream);
         }
     });
-    crowd.into_inner().expect("no thread panicked")
+    connections.into_inner().expect("no thread panicked")
 }
 
-/// Closes them, on the attackers' core: a reset is work for whoever closes, too.
-pub fn leave(crowd: Vec<TcpStream>) {
-    let crowd = Mutex::new(crowd);
-    from_threads(1, |_| crowd.lock().expect("no thread panicked").clear());
+/// Closes the connections on the attackers' core, because a reset costs the sender CPU time too.
+pub fn close_all(connections: Vec<TcpStream>) {
+    let connections = Mutex::new(connections);
+    from_threads(1, |_| connections.lock().expect("no thread panicked").clear());
 }
 
-/// Connections that are given as many copies of `request` as the kernel takes, and never read.
+/// Opens connections that pipeline about 64 KiB of copies of `request` and never read.
 pub fn never_read(address: SocketAddr, connections: usize, request: &[u8]) -> Vec<TcpStream> {
     let all = Mutex::new(Vec::new());
     from_threads(1, |_| {
@@ -120,16 +120,16 @@ fn pipeline(address: SocketAddr, connections: usize, request: &[u8]) -> Vec<TcpS
     all
 }
 
-/// Connections that pipeline `request` and read a little of the replies every millisecond, for `time`.
+/// For `time`, connections pipeline `request` and read 256 bytes of the replies per millisecond.
 pub fn read_slowly(address: SocketAddr, connections: usize, request: &[u8], time: Duration) {
     let end = Instant::now() + time;
     from_threads(1, |_| {
         let mut streams = pipeline(address, connections, request);
-        let mut crumbs = [0; 256];
+        let mut buffer = [0; 256];
         while Instant::now() < end {
             // Pacing is the attack: there is no event to wait for.
             std::thread::sleep(Duration::from_millis(1));
-            streams.retain_mut(|stream| match stream.read(&mut crumbs) {
+            streams.retain_mut(|stream| match stream.read(&mut buffer) {
                 Ok(count) => count > 0,
                 Err(error) => error.kind() == ErrorKind::WouldBlock,
             });
@@ -137,8 +137,8 @@ pub fn read_slowly(address: SocketAddr, connections: usize, request: &[u8], time
     });
 }
 
-/// One connection after the other sends `bytes`, and goes once the server has closed it, for `time`; how many did.
-pub fn err_and_reconnect(address: SocketAddr, bytes: &[u8], time: Duration) -> u64 {
+/// For `time`, repeatedly connects, sends `bytes` and waits for the server to close. Returns the number of connections.
+pub fn send_and_reconnect(address: SocketAddr, bytes: &[u8], time: Duration) -> u64 {
     let end = Instant::now() + time;
     let made = AtomicU64::new(0);
     from_threads(2, |thread| {
@@ -158,8 +158,7 @@ pub fn err_and_reconnect(address: SocketAddr, bytes: &[u8], time: Duration) -> u
     made.into_inner()
 }
 
-/// Connections that send `bytes` over and over as fast as the server takes them, and read what comes, for `time`; how many
-/// bytes went out.
+/// For `time`, connections send `bytes` in a loop at full speed and discard the replies. Returns the bytes sent.
 pub fn send_without_pause(address: SocketAddr, connections: usize, bytes: &[u8], time: Duration) -> u64 {
     let end = Instant::now() + time;
     let sent = AtomicU64::new(0);

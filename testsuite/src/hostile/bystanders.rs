@@ -1,13 +1,10 @@
-//! Clients that behave well, and how long their commands take.
+//! Well-behaved clients that measure their latency.
 //!
-//! Each runs the main job in a closed loop on a connection of its own: BEGIN, BEGIN again (`pending`), COMPLETE, BEGIN
-//! (`completed`), on a new key each time.
+//! Each client runs a closed loop with a new key per round: BEGIN, BEGIN (`pending`), COMPLETE, BEGIN (`completed`).
 //!
-//! Who asks one question after the other asks few during a pause, so that a server which stands still half of the time
-//! would have an excellent p99. A reply that took long therefore counts as often as somebody who asks once a
-//! [`QUESTION_EVERY`] would have met the same pause, each a question later (the correction of HdrHistogram for
-//! "coordinated omission"). Each of these questions belongs to the window in which it would have been asked: a pause that
-//! begins before an attack and ends in it is counted to both, each its part.
+//! A closed loop sends few requests during a stall, which hides the stall from the p99 (coordinated omission). As in
+//! HdrHistogram, a slow reply therefore adds one sample per [`EXPECTED_INTERVAL`] of its duration. Each added sample
+//! counts in the window in which it would have been sent.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,22 +17,21 @@ use idem_protocol::resp::value::Value;
 use super::cores;
 use crate::process::Client;
 
-/// Clients at one time. More than two, so that a group of the log has several writers; few, so that they leave most of
-/// two cores to the server.
+/// Enough clients for group commits with several writers, and few enough to leave most of two cores to the server.
 const BYSTANDERS: usize = 4;
 
-/// The steadiest asker that is thought of; see the module.
-const QUESTION_EVERY: Duration = Duration::from_millis(1);
+/// The request interval assumed by the correction for coordinated omission.
+const EXPECTED_INTERVAL: Duration = Duration::from_millis(1);
 
-/// A window with fewer commands says nothing about a p99.
+/// Fewer samples do not give a meaningful p99.
 const SAMPLES_MIN: usize = 20;
 
 /// Running clients.
 #[derive(Debug)]
-pub struct Bystanders {
+pub(super) struct Bystanders {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<Vec<Sample>>>,
-    /// In the order of time; they do not overlap.
+    /// In chronological order, without overlap.
     windows: Vec<Window>,
 }
 
@@ -46,7 +42,7 @@ struct Sample {
     took: Duration,
 }
 
-/// A time in which samples count.
+/// A measurement interval.
 #[derive(Clone, Copy, Debug)]
 struct Window {
     kind: Kind,
@@ -56,20 +52,20 @@ struct Window {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    Calm,
+    Baseline,
     Attacked,
 }
 
 impl Bystanders {
-    /// Starts the clients. Their keys begin with `name`, which is not used twice on one server.
-    pub fn start(address: SocketAddr, name: &str) -> Bystanders {
+    /// Starts the clients. `name` is their key prefix and must be unique per server.
+    pub(super) fn start(address: SocketAddr, name: &str) -> Bystanders {
         let stop = Arc::new(AtomicBool::new(false));
         let threads = (0..BYSTANDERS)
             .map(|index| {
-                let client = Client::connect(address).expect("a well-behaved client is let in");
+                let client = Client::connect(address).expect("the server accepts a bystander");
                 let (stop, name) = (Arc::clone(&stop), format!("{name}:{index}"));
                 std::thread::spawn(move || {
-                    cores::become_everybody();
+                    cores::pin_to_server_cores();
                     work(client, &stop, &name)
                 })
             })
@@ -81,13 +77,13 @@ impl Bystanders {
         }
     }
 
-    /// A window in which nobody attacks.
-    pub fn calm(&mut self, length: Duration) {
-        self.window(Kind::Calm, || std::thread::sleep(length));
+    /// Measures a window without an attack.
+    pub(super) fn baseline(&mut self, length: Duration) {
+        self.window(Kind::Baseline, || std::thread::sleep(length));
     }
 
-    /// A window as long as `attack` takes.
-    pub fn attacked<T>(&mut self, attack: impl FnOnce() -> T) -> T {
+    /// Measures a window that lasts while `attack` runs.
+    pub(super) fn attacked<T>(&mut self, attack: impl FnOnce() -> T) -> T {
         self.window(Kind::Attacked, attack)
     }
 
@@ -99,34 +95,34 @@ impl Bystanders {
         result
     }
 
-    /// Ends the clients. A wrong reply, or none, has failed the test by then.
-    pub fn finish(self) -> Measured {
+    /// Stops the clients. Panics if one of them received a wrong reply or none.
+    pub(super) fn finish(self) -> Measurement {
         self.stop.store(true, Ordering::Relaxed);
-        let mut waits: Vec<Vec<Duration>> = vec![Vec::new(); self.windows.len()];
+        let mut latencies: Vec<Vec<Duration>> = vec![Vec::new(); self.windows.len()];
         for thread in self.threads {
-            let samples = thread.join().expect("a bystander was served wrongly");
-            for (asked, wait) in samples.into_iter().flat_map(met_by_a_steady_asker) {
-                let after = self.windows.partition_point(|window| window.began <= asked);
+            let samples = thread.join().expect("every bystander received correct replies");
+            for (sent_at, latency) in samples.into_iter().flat_map(with_omitted_samples) {
+                let after = self.windows.partition_point(|window| window.began <= sent_at);
                 if let Some(index) = after.checked_sub(1)
-                    && asked < self.windows[index].ended
+                    && sent_at < self.windows[index].ended
                 {
-                    waits[index].push(wait);
+                    latencies[index].push(latency);
                 }
             }
         }
         let p99s = |kind| {
-            let windows = self.windows.iter().zip(&waits);
+            let windows = self.windows.iter().zip(&latencies);
             let of_kind = windows.filter(|(window, _)| window.kind == kind);
-            of_kind.map(|(_, waits)| p99(waits)).collect::<Vec<_>>()
+            of_kind.map(|(_, latencies)| p99(latencies)).collect::<Vec<_>>()
         };
-        Measured {
-            calm: p99s(Kind::Calm),
+        Measurement {
+            baseline: p99s(Kind::Baseline),
             attacked: p99s(Kind::Attacked),
         }
     }
 }
 
-/// One client, until it is told to stop.
+/// Runs one client until `stop` is set.
 fn work(mut client: Client, stop: &AtomicBool, name: &str) -> Vec<Sample> {
     let mut samples = Vec::new();
     let word = |text: &str| Value::Array(vec![Value::Bulk(text.as_bytes().to_vec())]);
@@ -158,21 +154,20 @@ fn work(mut client: Client, stop: &AtomicBool, name: &str) -> Vec<Sample> {
     samples
 }
 
-/// When this command was asked and how long it took; then the same for those who would have asked during its wait.
-fn met_by_a_steady_asker(sample: Sample) -> impl Iterator<Item = (Instant, Duration)> {
+/// The send time and latency of `sample`, then of each request that would have been sent while it waited.
+fn with_omitted_samples(sample: Sample) -> impl Iterator<Item = (Instant, Duration)> {
     let Sample { sent, took } = sample;
-    std::iter::successors(Some((sent, took)), |(asked, left)| {
-        let left = left.checked_sub(QUESTION_EVERY)?;
-        (!left.is_zero()).then_some((*asked + QUESTION_EVERY, left))
+    std::iter::successors(Some((sent, took)), |(sent_at, left)| {
+        let left = left.checked_sub(EXPECTED_INTERVAL)?;
+        (!left.is_zero()).then_some((*sent_at + EXPECTED_INTERVAL, left))
     })
 }
 
-/// The duration that 99 of 100 stay below; the longest of few.
 fn p99(samples: &[Duration]) -> Duration {
     let mut sorted = samples.to_vec();
     sorted.sort_unstable();
     let index = (sorted.len() * 99 / 100).min(sorted.len().saturating_sub(1));
-    // A window in which hardly anybody was answered is the worst there is, not the best.
+    // A window with almost no replies counts as the worst case.
     if sorted.len() < SAMPLES_MIN {
         return Duration::MAX;
     }
@@ -181,24 +176,23 @@ fn p99(samples: &[Duration]) -> Duration {
 
 /// The p99 of each window.
 #[derive(Clone, Debug, Default)]
-pub struct Measured {
-    /// Undisturbed.
-    pub calm: Vec<Duration>,
+pub(super) struct Measurement {
+    /// Without an attack.
+    pub(super) baseline: Vec<Duration>,
     /// During the attack.
-    pub attacked: Vec<Duration>,
+    pub(super) attacked: Vec<Duration>,
 }
 
-impl Measured {
-    /// Whether the median of the attacked windows is within twice that of the calm ones. Below `floor` everything is
-    /// good: a few ticks of the scheduler are nobody's doing.
-    pub fn is_within_twice(&self, floor: Duration) -> bool {
-        median(&self.attacked) <= median(&self.calm).saturating_mul(2).max(floor)
+impl Measurement {
+    /// Whether the median p99 under attack is at most twice the baseline. Values up to `floor` pass as scheduler noise.
+    pub(super) fn is_within_twice(&self, floor: Duration) -> bool {
+        median(&self.attacked) <= median(&self.baseline).saturating_mul(2).max(floor)
     }
 
-    /// One line for people.
-    pub fn describe(&self) -> String {
+    /// A one-line summary.
+    pub(super) fn describe(&self) -> String {
         let ms = |p99: Duration| match p99 {
-            Duration::MAX => "(few answers)".to_owned(),
+            Duration::MAX => "(too few replies)".to_owned(),
             p99 => format!("{:.2}", p99.as_secs_f64() * 1e3),
         };
         let all = |windows: &[Duration]| {
@@ -206,10 +200,10 @@ impl Measured {
             windows.join(" ")
         };
         format!(
-            "p99 calm {} ms, attacked {} ms (windows: {} | {})",
-            ms(median(&self.calm)),
+            "p99 baseline {} ms, attacked {} ms (windows: {} | {})",
+            ms(median(&self.baseline)),
             ms(median(&self.attacked)),
-            all(&self.calm),
+            all(&self.baseline),
             all(&self.attacked)
         )
     }
@@ -225,13 +219,13 @@ fn median(windows: &[Duration]) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use super::{Measured, Sample, met_by_a_steady_asker, p99};
+    use super::{Measurement, Sample, p99, with_omitted_samples};
     use std::time::{Duration, Instant};
 
-    fn check(calm: &[u64], attacked: &[u64], expected: bool) {
+    fn check(baseline: &[u64], attacked: &[u64], expected: bool) {
         let durations = |all: &[u64]| all.iter().map(|ms| Duration::from_millis(*ms)).collect();
-        let measured = Measured {
-            calm: durations(calm),
+        let measured = Measurement {
+            baseline: durations(baseline),
             attacked: durations(attacked),
         };
         assert_eq!(
@@ -255,16 +249,16 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_counts_as_often_as_it_would_be_met() {
+    fn a_stall_adds_the_omitted_samples() {
         let sent = Instant::now();
         let check = |micros: u64, expected: &[(u64, u64)]| {
             let took = Duration::from_micros(micros);
-            let met: Vec<_> = met_by_a_steady_asker(Sample { sent, took }).collect();
+            let samples: Vec<_> = with_omitted_samples(Sample { sent, took }).collect();
             let expected: Vec<_> = expected
                 .iter()
                 .map(|(ms, left)| (sent + Duration::from_millis(*ms), Duration::from_micros(*left)))
                 .collect();
-            assert_eq!(met, expected, "{micros}");
+            assert_eq!(samples, expected, "{micros}");
         };
         check(150, &[(0, 150)]);
         check(0, &[(0, 0)]);

@@ -1,29 +1,29 @@
-//! Attackers on one core, everybody else on the others.
+//! Pins the attackers to one core, and the server and bystanders to the remaining cores.
 //!
-//! Without it most of what is measured is the scheduler: an attacker that copies megabytes into a socket holds its core for
-//! milliseconds, and a bystander that was woken there waits. Where there is only one core, or it is not ours to choose,
-//! nothing is moved, and the verdicts are only harder to pass.
+//! Otherwise the tests would mostly measure the scheduler: an attacker that fills a socket holds its core for
+//! milliseconds. Where pinning is impossible, nothing is pinned and the tests are harder to pass.
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
-/// The calling thread, from now on: with the attackers.
-pub(super) fn become_attacker() {
+/// Pins the calling thread to the attackers' core.
+pub(super) fn pin_to_attacker_core() {
     if let Some((attackers, _)) = split() {
         let _ = sched_setaffinity(None, &attackers);
     }
 }
 
-/// The calling thread, from now on: with the server.
-pub(super) fn become_everybody() {
-    if let Some((_, everybody)) = split() {
-        let _ = sched_setaffinity(None, &everybody);
+/// Pins the calling thread to the server's cores.
+pub(super) fn pin_to_server_cores() {
+    if let Some((_, server)) = split() {
+        let _ = sched_setaffinity(None, &server);
     }
 }
 
-/// Runs `start` among everybody else; processes and threads that it makes stay there. The calling thread comes back.
-pub(super) fn as_everybody<T>(start: impl FnOnce() -> T) -> T {
+/// Runs `start` on the server's cores, then restores the caller's affinity. Processes and threads that `start` creates
+/// stay pinned.
+pub(super) fn on_server_cores<T>(start: impl FnOnce() -> T) -> T {
     let before = sched_getaffinity(None);
-    become_everybody();
+    pin_to_server_cores();
     let result = start();
     if let Ok(before) = before {
         let _ = sched_setaffinity(None, &before);
@@ -31,26 +31,26 @@ pub(super) fn as_everybody<T>(start: impl FnOnce() -> T) -> T {
     result
 }
 
-/// The last of the cores that the process was given, and all others; `None` with fewer than two.
+/// The last allowed core, and the remaining cores. `None` with fewer than two cores.
 fn split() -> Option<(CpuSet, CpuSet)> {
-    // The main thread's: a thread of ours may have been moved already.
+    // Use the affinity of the main thread, because the calling thread may already be pinned.
     let pid = rustix::process::getpid();
-    let mut everybody = sched_getaffinity(Some(pid)).ok()?;
-    let last = (0..CpuSet::MAX_CPU).rev().find(|core| everybody.is_set(*core))?;
-    everybody.unset(last);
+    let mut server = sched_getaffinity(Some(pid)).ok()?;
+    let last = (0..CpuSet::MAX_CPU).rev().find(|core| server.is_set(*core))?;
+    server.unset(last);
     let mut attackers = CpuSet::new();
     attackers.set(last);
-    (everybody.count() > 0).then_some((attackers, everybody))
+    (server.count() > 0).then_some((attackers, server))
 }
 
 #[cfg(test)]
 mod tests {
     use rustix::thread::{CpuSet, sched_getaffinity};
 
-    use super::{as_everybody, become_attacker};
+    use super::{on_server_cores, pin_to_attacker_core};
 
     #[test]
-    fn attackers_and_everybody_share_no_core() {
+    fn attackers_and_the_server_share_no_core() {
         let cores = || {
             let set = sched_getaffinity(None).unwrap();
             (0..CpuSet::MAX_CPU)
@@ -61,14 +61,14 @@ mod tests {
         if before.len() < 2 {
             return;
         }
-        let everybody = as_everybody(cores);
-        assert_eq!(cores(), before, "the caller is where it was");
+        let server = on_server_cores(cores);
+        assert_eq!(cores(), before, "the caller's affinity is restored");
         let attackers = std::thread::spawn(move || {
-            become_attacker();
+            pin_to_attacker_core();
             cores()
         });
         let attackers = attackers.join().unwrap();
         assert_eq!(attackers.len(), 1);
-        assert_eq!([everybody, attackers].concat(), before);
+        assert_eq!([server, attackers].concat(), before);
     }
 }

@@ -1,17 +1,17 @@
-//! A process as `/proc` shows it, and how many files this one may open.
+//! Resource usage of a process from `/proc`, and the descriptor limit.
 
 use std::fs;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Reads of one process.
+/// Reads the resource usage of one process.
 #[derive(Clone, Copy, Debug)]
 pub struct Probe {
     pid: u32,
 }
 
 impl Probe {
-    /// Of the process with this id, which belongs to the same user.
+    /// The process must belong to the same user.
     pub fn new(pid: u32) -> Probe {
         Probe { pid }
     }
@@ -21,27 +21,26 @@ impl Probe {
         self.status("VmRSS:")
     }
 
-    /// The most resident bytes since [`Probe::reset_peak`].
+    /// Peak resident bytes since [`Probe::reset_peak`].
     pub fn peak_bytes(&self) -> u64 {
         self.status("VmHWM:")
     }
 
-    /// The highest value begins again with the present one.
+    /// Resets the peak to the current resident size.
     pub fn reset_peak(&self) {
-        // 5 is the kernel's number for exactly this.
-        fs::write(format!("/proc/{}/clear_refs", self.pid), "5")
-            .expect("a process of one's own can be told to forget its peak");
+        // See `clear_refs` in proc(5).
+        fs::write(format!("/proc/{}/clear_refs", self.pid), "5").expect("clear_refs is writable");
     }
 
-    /// Open descriptors.
+    /// The number of open descriptors.
     pub fn descriptors(&self) -> usize {
         fs::read_dir(format!("/proc/{}/fd", self.pid))
-            .expect("a process of one's own shows its descriptors")
+            .expect("the fd directory is readable")
             .count()
     }
 
     fn status(&self, name: &str) -> u64 {
-        let text = fs::read_to_string(format!("/proc/{}/status", self.pid)).expect("the process is there");
+        let text = fs::read_to_string(format!("/proc/{}/status", self.pid)).expect("the process is running");
         let kib = text.lines().find_map(|line| {
             line.strip_prefix(name)?
                 .split_whitespace()
@@ -53,15 +52,15 @@ impl Probe {
     }
 }
 
-/// How many files this process may open, after it was allowed as many as it may be; its children inherit this.
-pub fn open_files_allowed() -> u64 {
+/// Raises the soft descriptor limit to the hard limit and returns the result. Child processes inherit the limit.
+pub fn raise_open_files_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {
         let all = Rlimit {
             current: limit.maximum,
             maximum: limit.maximum,
         };
-        // Refused or not, what counts is asked for below.
+        // After a failure, the old limit is returned below.
         let _ = setrlimit(Resource::Nofile, all);
     }
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)

@@ -1,16 +1,15 @@
-//! At most one caller is told `acquired` for one key and one lifetime.
+//! At most one client receives `acquired` per key and lifetime.
 //!
-//! The oracle of a single writer cannot see this: each writer's own keys can be right while two writers are both told
-//! that a shared key is theirs. The keys watched here are begun by everybody, never aborted, and live longer than the
-//! test; their whole life is *absent → pending → completed*, and nobody may ever be told an earlier stage after
-//! somebody was told a later one, across any number of crashes.
+//! The per-writer oracle cannot check this, because it covers only keys with a single writer. All writers send BEGIN
+//! for the keys tracked here. These keys are never aborted and outlive the test, so they only move *absent → pending →
+//! completed*. No reply may show an earlier stage than a previous reply did, even across crashes.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 
-/// A stage of a watched key, as a reply revealed it.
+/// The stage of a key that one reply revealed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum Observation {
     /// `acquired`, to this owner.
     Acquired(String),
     /// `pending`
@@ -19,24 +18,26 @@ pub enum Told {
     Completed(Vec<u8>),
 }
 
-/// What was told about each watched key.
+/// The observed stage of each shared key.
 #[derive(Debug, Default)]
-pub struct Watch(Mutex<HashMap<String, Stage>>);
+pub struct History(Mutex<HashMap<String, Stage>>);
 
-/// The latest that anybody knows about a key. Taken before asking, compared after the answer: what somebody else is told
-/// in between binds only questions asked later.
+/// Everything that replies have revealed about a key.
+///
+/// A client copies this before its request and compares the reply with the copy. Concurrent replies to other clients
+/// constrain only later requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stage {
-    /// Who was told `acquired`.
+    /// The owner that received `acquired`.
     pub owner: Option<String>,
-    /// Whether anybody was told that the key is begun.
+    /// Whether any reply showed that the key exists.
     pub begun: bool,
-    /// The result that anybody was told.
+    /// The result, if a reply showed one.
     pub result: Option<Vec<u8>>,
 }
 
-impl Watch {
-    /// What binds a question asked now.
+impl History {
+    /// The stage that a request sent now must not contradict.
     pub fn before(&self, key: &str) -> Stage {
         self.0
             .lock()
@@ -46,28 +47,26 @@ impl Watch {
             .unwrap_or_default()
     }
 
-    /// Takes an answer to a question that was asked when `before` was known. The error is the violation.
-    pub fn told(&self, key: &str, before: &Stage, told: Told) -> Result<(), String> {
+    /// Records the reply to a request that was sent at stage `before`. Returns the violation, if any.
+    pub fn record(&self, key: &str, before: &Stage, observed: Observation) -> Result<(), String> {
         let mut stages = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let stage = stages.entry(key.to_owned()).or_default();
-        match told {
-            Told::Acquired(owner) => {
+        match observed {
+            Observation::Acquired(owner) => {
                 if let Some(first) = &stage.owner {
                     return Err(format!("{key} was acquired by {first}, and again by {owner}"));
                 }
                 if before.begun {
-                    return Err(format!(
-                        "{key} was told to be begun, and then acquired by {owner}"
-                    ));
+                    return Err(format!("{key} was already begun, and then acquired by {owner}"));
                 }
                 stage.owner = Some(owner);
             }
-            Told::Pending => {
+            Observation::Pending => {
                 if before.result.is_some() {
-                    return Err(format!("{key} was told to be completed, and then pending"));
+                    return Err(format!("{key} was completed, and then pending"));
                 }
             }
-            Told::Completed(result) => {
+            Observation::Completed(result) => {
                 if let Some(first) = stage.result.as_ref().filter(|first| **first != result) {
                     return Err(format!("{key} has two results: {first:?} and {result:?}"));
                 }
@@ -81,50 +80,50 @@ impl Watch {
 
 #[cfg(test)]
 mod tests {
-    use super::{Stage, Told, Watch};
+    use super::{History, Observation, Stage};
 
-    fn check(told: &[(bool, Told)], violation: Option<&str>) {
-        let watch = Watch::default();
-        let outcome = told.iter().try_for_each(|(late, told)| {
-            // A question asked before anything was known binds nothing.
-            let before = if *late {
-                watch.before("k")
+    fn check(observed: &[(bool, Observation)], violation: Option<&str>) {
+        let history = History::default();
+        let outcome = observed.iter().try_for_each(|(sequential, observed)| {
+            // Earlier replies do not constrain a concurrent request.
+            let before = if *sequential {
+                history.before("k")
             } else {
                 Stage::default()
             };
-            watch.told("k", &before, told.clone())
+            history.record("k", &before, observed.clone())
         });
         match (outcome, violation) {
             (Ok(()), None) => {}
             (Err(found), Some(expected)) => assert!(found.contains(expected), "{found}"),
-            (found, expected) => panic!("{found:?} instead of {expected:?} for {told:?}"),
+            (found, expected) => panic!("{found:?} instead of {expected:?} for {observed:?}"),
         }
     }
 
     #[test]
-    fn violations_are_found_and_overlaps_are_none() {
-        let acquired = |owner: &str| Told::Acquired(owner.into());
-        let completed = |result: &[u8]| Told::Completed(result.into());
+    fn violations_are_detected_and_concurrent_requests_pass() {
+        let acquired = |owner: &str| Observation::Acquired(owner.into());
+        let completed = |result: &[u8]| Observation::Completed(result.into());
         check(
             &[
                 (true, acquired("a")),
-                (true, Told::Pending),
+                (true, Observation::Pending),
                 (true, completed(b"r")),
             ],
             None,
         );
-        check(&[(true, Told::Pending), (false, acquired("a"))], None);
-        check(&[(true, completed(b"r")), (false, Told::Pending)], None);
+        check(&[(true, Observation::Pending), (false, acquired("a"))], None);
+        check(&[(true, completed(b"r")), (false, Observation::Pending)], None);
         check(
             &[(true, acquired("a")), (false, acquired("b"))],
             Some("acquired by a"),
         );
         check(
-            &[(true, Told::Pending), (true, acquired("b"))],
-            Some("told to be begun"),
+            &[(true, Observation::Pending), (true, acquired("b"))],
+            Some("already begun"),
         );
         check(
-            &[(true, completed(b"r")), (true, Told::Pending)],
+            &[(true, completed(b"r")), (true, Observation::Pending)],
             Some("then pending"),
         );
         check(

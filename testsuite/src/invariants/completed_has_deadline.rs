@@ -1,15 +1,15 @@
-//! An IDEM record never exists without its deadline: not in the log, not after a crash, not in a reply.
+//! An IDEM record always has its deadline: in the log, after a crash, and in replies.
 //!
-//! Durability alone does not give this. A build that writes the value first and its deadline in a second record loses
-//! nothing that it acknowledged, and still a crash between the two leaves a completion that never ends.
+//! Durability does not imply this. A build that writes the deadline in a second record loses no acknowledged write. But
+//! a crash between the two records leaves a completion that never expires.
 
 use idem_protocol::resp::value::Value as Reply;
 use serde_json::Value;
 
 use crate::process::Client;
 
-/// Looks at the lines of `walctl dump --json`: whatever gives a key an IDEM record is one record of opcode 53 with a
-/// deadline. `is_idem_key` names the keys that only IDEM wrote to.
+/// Checks the output of `walctl dump --json`. Every record for a key that satisfies `is_idem_key` must have opcode 53
+/// and a deadline.
 pub fn in_log(lines: &[Value], is_idem_key: impl Fn(&str) -> bool) -> Vec<String> {
     let mut violations = Vec::new();
     for line in lines {
@@ -27,7 +27,7 @@ pub fn in_log(lines: &[Value], is_idem_key: impl Fn(&str) -> bool) -> Vec<String
     violations
 }
 
-/// Asks a running server about keys that only IDEM wrote to: each is absent, or has a deadline.
+/// Checks on a running server that each of these IDEM keys is absent or has a deadline.
 pub fn in_server(client: &mut Client, keys: &[String]) -> Vec<String> {
     let mut violations = Vec::new();
     for key in keys {
@@ -48,13 +48,13 @@ mod tests {
 
     #[test]
     fn a_value_without_its_deadline_is_found() {
-        let honest = json!({"lsn": 0, "opcode": 53, "key": "k", "deadline_ms": 5});
+        let valid = json!({"lsn": 0, "opcode": 53, "key": "k", "deadline_ms": 5});
         let epoch = json!({"lsn": 1, "opcode": 48});
         let other = json!({"lsn": 2, "opcode": 1, "key": "other"});
         let value = json!({"lsn": 3, "opcode": 1, "key": "k"});
         let deadline = json!({"lsn": 4, "opcode": 3, "key": "k", "deadline_ms": 5});
         let of_key = |key: &str| key == "k";
-        assert!(in_log(&[honest.clone(), epoch, other], of_key).is_empty());
-        assert_eq!(in_log(&[honest, value, deadline], of_key).len(), 2);
+        assert!(in_log(&[valid.clone(), epoch, other], of_key).is_empty());
+        assert_eq!(in_log(&[valid, value, deadline], of_key).len(), 2);
     }
 }

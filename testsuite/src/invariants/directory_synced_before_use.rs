@@ -1,17 +1,16 @@
-//! A segment's name is on disk before its first frame.
+//! A segment's directory entry is durable before its first frame is written.
 //!
-//! No SIGKILL shows a missing directory sync: the kernel keeps the name. Only a power loss takes it, and with it every
-//! frame of that segment, synced or not. So this is looked for in the order of the system calls.
+//! SIGKILL cannot reveal a missing directory sync, because the kernel keeps the entry. A power loss would drop the
+//! entry and with it all frames of the segment. The check therefore uses the order of system calls.
 
 use std::path::Path;
 
 use crate::trace::Call;
 
-/// Frames begin behind the header page; what is written below is the header.
+/// Writes below this offset belong to the segment header.
 const HEADER_BYTES: u64 = idem_protocol::wal::SEGMENT_HEADER_BYTES as u64;
 
-/// Each rename to a segment's name in the trace is followed by a sync of the directory before anything is written
-/// behind the segment's header.
+/// Returns a violation for each segment without a directory sync between its rename and its first frame.
 pub fn check(calls: &[Call]) -> Vec<String> {
     let renames = calls
         .iter()
@@ -19,7 +18,7 @@ pub fn check(calls: &[Call]) -> Vec<String> {
     renames.filter_map(|rename| check_rename(calls, rename)).collect()
 }
 
-/// Segments that got their names in the trace: a check of none of them proves nothing.
+/// The number of renames that [`check`] covers. Tests use it to rule out a vacuous pass.
 pub fn renamed_segments(calls: &[Call]) -> usize {
     calls
         .iter()

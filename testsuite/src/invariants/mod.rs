@@ -1,7 +1,7 @@
-//! Properties that every honest build has, one file each. Each says why the others do not imply it.
+//! Properties of every correct build, one per file. Each file explains why the other checks do not imply its property.
 //!
-//! A property is a function from what was seen to a list of violations, so that the same function that passes an honest
-//! build can be shown to catch a broken one.
+//! The checks return violations instead of panicking. The sabotage tests can thus assert that a broken build fails
+//! them.
 
 pub mod at_most_one_acquired;
 pub mod completed_has_deadline;

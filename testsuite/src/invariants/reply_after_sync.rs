@@ -1,9 +1,8 @@
-//! Under `always`, no reply leaves while the record that it reveals is only in the kernel's hands.
+//! With `always`, no reply leaves before the record that it reveals is synced.
 //!
-//! No SIGKILL shows a reply that came too early: the kernel keeps what was written. Only a power loss takes it. So this
-//! is looked for in the order of the system calls of a run in which *one* client asks one thing after the other: at each
-//! send, every frame written so far has been synced, successfully. Seals are no frames here: they hold nothing that a
-//! reply could reveal.
+//! SIGKILL cannot reveal an early reply, because the kernel keeps written data. The check therefore uses the system
+//! calls of a run with one sequential client. At each send, every frame written so far must be synced successfully.
+//! Seals are exempt, because they contain no records.
 
 use std::path::Path;
 
@@ -11,7 +10,7 @@ use idem_protocol::wal::FRAME_HEADER_BYTES;
 
 use crate::trace::Call;
 
-/// Looks at a trace of one client that waits for each reply.
+/// Returns the violations in the trace of one client that waits for each reply.
 pub fn check(calls: &[Call]) -> Vec<String> {
     let mut violations = Vec::new();
     for send in calls.iter().filter(|call| call.is_send()) {
@@ -39,7 +38,7 @@ pub fn check(calls: &[Call]) -> Vec<String> {
     violations
 }
 
-/// Replies in the trace: a check of none of them proves nothing.
+/// The number of replies that [`check`] covers. Tests use it to rule out a vacuous pass.
 pub fn replies(calls: &[Call]) -> usize {
     calls.iter().filter(|call| call.is_send()).count()
 }
@@ -51,7 +50,7 @@ fn is_frame(call: &Call) -> bool {
             .is_some_and(|extension| extension == "wal")
     };
     let of_segment = call.file().is_some_and(segment);
-    // A seal is a frame's header alone.
+    // A seal is a frame header without a payload.
     of_segment
         && call
             .span()

@@ -1,30 +1,30 @@
-//! The deadlines of IDEM records: told once, the same for ever.
+//! Checks that the deadline of an IDEM record never changes after a reply has revealed it.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// How far the server's clock may be from this process's, both on one machine, and how long a reply may lie around.
-const SLACK_MS: u64 = 20_000;
+/// The tolerance for clock differences and delayed replies.
+pub(super) const SLACK_MS: u64 = 20_000;
 
-/// What is known about the deadline of each BEGIN, by its owner: an owner names one attempt.
+/// The deadline of each BEGIN, indexed by owner. Every attempt has a unique owner.
 #[derive(Debug, Default)]
-pub struct Deadlines(Mutex<HashMap<Vec<u8>, Known>>);
+pub struct Deadlines(Mutex<HashMap<Vec<u8>, Deadline>>);
 
 #[derive(Debug)]
-struct Known {
-    /// `now + ttl` when the BEGIN was sent, by our clock.
-    about_ms: u64,
-    /// What a reply said.
-    told_ms: Option<u64>,
+struct Deadline {
+    /// `now + ttl` on the client's clock when it sent BEGIN.
+    estimate_ms: u64,
+    /// The deadline in the first reply that contained one.
+    observed_ms: Option<u64>,
 }
 
 impl Deadlines {
-    /// A BEGIN is about to be sent.
+    /// Call this before sending BEGIN.
     pub fn begin(&self, owner: &[u8], ttl_ms: u64) {
-        let known = Known {
-            about_ms: now_ms() + ttl_ms,
-            told_ms: None,
+        let known = Deadline {
+            estimate_ms: now_ms() + ttl_ms,
+            observed_ms: None,
         };
         self.0
             .lock()
@@ -32,33 +32,33 @@ impl Deadlines {
             .insert(owner.to_vec(), known);
     }
 
-    /// A reply told the deadline of the record that `owner` began. The error is the violation.
-    pub fn told(&self, owner: &[u8], deadline_ms: i64) -> Result<(), String> {
+    /// Records the deadline that a reply showed for the record of `owner`. Returns the violation, if any.
+    pub fn observe(&self, owner: &[u8], deadline_ms: i64) -> Result<(), String> {
         let name = String::from_utf8_lossy(owner);
         let found =
             u64::try_from(deadline_ms).map_err(|_| format!("{name} has the deadline {deadline_ms}"))?;
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = all
             .get_mut(owner)
-            .ok_or_else(|| format!("nobody began as {name}"))?;
-        match known.told_ms {
-            Some(told) if told != found => Err(format!(
-                "the deadline of {name} was told to be {told}, now it is {found}"
-            )),
+            .ok_or_else(|| format!("no BEGIN was sent with the owner {name}"))?;
+        match known.observed_ms {
+            Some(first) if first != found => {
+                Err(format!("the deadline of {name} changed from {first} to {found}"))
+            }
             Some(_) => Ok(()),
-            None if found.abs_diff(known.about_ms) > SLACK_MS => Err(format!(
-                "the deadline of {name} is {found}, about {} was asked for",
-                known.about_ms
+            None if found.abs_diff(known.estimate_ms) > SLACK_MS => Err(format!(
+                "the deadline of {name} is {found}, expected about {}",
+                known.estimate_ms
             )),
             None => {
-                known.told_ms = Some(found);
+                known.observed_ms = Some(found);
                 Ok(())
             }
         }
     }
 }
 
-/// Unix milliseconds of this process.
+/// The current Unix time in milliseconds.
 pub(super) fn now_ms() -> u64 {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -71,18 +71,18 @@ mod tests {
     use super::{Deadlines, now_ms};
 
     #[test]
-    fn the_first_telling_binds() {
+    fn the_first_observed_deadline_must_not_change() {
         let deadlines = Deadlines::default();
         deadlines.begin(b"o", 3_600_000);
-        let told = i64::try_from(now_ms()).unwrap() + 3_600_000;
+        let first = i64::try_from(now_ms()).unwrap() + 3_600_000;
         assert!(
-            deadlines.told(b"o", told + 60_000).is_err(),
-            "a minute beside what was asked for"
+            deadlines.observe(b"o", first + 60_000).is_err(),
+            "the deadline is a minute later than requested"
         );
-        deadlines.told(b"o", told).unwrap();
-        deadlines.told(b"o", told).unwrap();
-        assert!(deadlines.told(b"o", told + 1).is_err());
-        assert!(deadlines.told(b"o", -1).is_err());
-        assert!(deadlines.told(b"p", told).is_err());
+        deadlines.observe(b"o", first).unwrap();
+        deadlines.observe(b"o", first).unwrap();
+        assert!(deadlines.observe(b"o", first + 1).is_err());
+        assert!(deadlines.observe(b"o", -1).is_err());
+        assert!(deadlines.observe(b"p", first).is_err());
     }
 }

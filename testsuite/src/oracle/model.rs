@@ -1,42 +1,34 @@
-//! The model: what each operation does to a writer's keys, and what it answers.
+//! The reference model: the effect of each operation on a writer's keys, and the expected reply.
 
 use std::collections::BTreeMap;
 
 use idem_protocol::idem::{IdemRecord, IdemState, transition};
 use idem_protocol::resp::value::Value;
 
-use super::deadlines::{Deadlines, now_ms};
+use super::deadlines::{Deadlines, SLACK_MS, now_ms};
 
-/// How far `now + PTTL` may be from a deadline: the time that a reply may lie around.
-const SLACK_MS: u64 = 20_000;
-
-/// What a key holds.
+/// The state of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Nothing.
     Absent,
     /// An ordinary string.
     Text {
-        /// Its bytes.
         value: Vec<u8>,
-        /// Its deadline, Unix ms.
+        /// Unix time.
         deadline_ms: Option<u64>,
     },
-    /// An IDEM record. Its deadline is fixed by its owner ([`Deadlines`]).
+    /// An IDEM record. [`Deadlines`] tracks its deadline by owner.
     Idem {
-        /// Whether it is completed.
         completed: bool,
-        /// Its fingerprint.
         fingerprint: Vec<u8>,
-        /// Its owner.
         owner: Vec<u8>,
-        /// Its result, empty while pending.
+        /// Empty while pending.
         result: Vec<u8>,
     },
 }
 
 /// A writer's keys.
-pub(super) type World = BTreeMap<String, State>;
+pub(super) type Model = BTreeMap<String, State>;
 
 /// One operation of a writer.
 #[derive(Clone, Debug)]
@@ -75,7 +67,7 @@ pub(super) enum Op {
     Inspect { key: String },
 }
 
-/// What the reply has to be.
+/// The expected reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Expected {
     /// An array of these bulk strings.
@@ -88,12 +80,11 @@ pub(super) enum Expected {
     Bytes(Option<Vec<u8>>),
     /// `WRONGTYPE`
     WrongType,
-    /// What INSPECT says about this state.
+    /// The reply to INSPECT for this state.
     Inspection(State),
 }
 
 impl Op {
-    /// The key.
     pub(super) fn key(&self) -> &str {
         match self {
             Op::Begin { key, .. }
@@ -106,7 +97,7 @@ impl Op {
         }
     }
 
-    /// The command.
+    /// The arguments of the command.
     pub(super) fn args(&self) -> Vec<Vec<u8>> {
         let words: Vec<&[u8]> = match self {
             Op::Begin {
@@ -162,9 +153,9 @@ impl Op {
         words.into_iter().map(<[u8]>::to_vec).collect()
     }
 
-    /// Does it to the model, and says what the reply has to be.
-    pub(super) fn apply(&self, world: &mut World) -> Expected {
-        let state = world.entry(self.key().to_owned()).or_insert(State::Absent);
+    /// Applies the operation to the model and returns the expected reply.
+    pub(super) fn apply(&self, model: &mut Model) -> Expected {
+        let state = model.entry(self.key().to_owned()).or_insert(State::Absent);
         match self {
             Op::Set {
                 value, deadline_ms, ..
@@ -176,9 +167,9 @@ impl Op {
                 Expected::Ok
             }
             Op::Del { .. } => {
-                let there = *state != State::Absent;
+                let existed = *state != State::Absent;
                 *state = State::Absent;
-                Expected::Int(i64::from(there))
+                Expected::Int(i64::from(existed))
             }
             Op::Get { .. } => Expected::Bytes(state.stored_bytes()),
             Op::Inspect { .. } => match state {
@@ -240,7 +231,7 @@ impl Op {
 }
 
 impl State {
-    /// As the codec sees it.
+    /// The IDEM record, if the key holds one.
     pub(super) fn record(&self) -> Option<IdemRecord<'_>> {
         let State::Idem {
             completed,
@@ -264,7 +255,7 @@ impl State {
         })
     }
 
-    /// What GET answers.
+    /// The value that GET returns.
     pub(super) fn stored_bytes(&self) -> Option<Vec<u8>> {
         match self {
             State::Absent => None,
@@ -277,7 +268,7 @@ impl State {
         }
     }
 
-    /// What a key holds, from the replies to GET and PTTL.
+    /// Derives the state of a key from the replies to GET and PTTL.
     pub(super) fn observe(get: &Value, pttl: &Value) -> Result<State, String> {
         let (Value::Bulk(bytes), Value::Int(left_ms)) = (get, pttl) else {
             return match (get, pttl) {
@@ -303,7 +294,8 @@ impl State {
         })
     }
 
-    /// Whether an observed state is this one. A string's deadline was computed from what was left of it.
+    /// Whether `observed` equals this state. A string's deadline is derived from PTTL, so it is compared with a
+    /// tolerance.
     pub(super) fn is_observed_as(&self, observed: &State) -> bool {
         match (self, observed) {
             (
@@ -325,7 +317,7 @@ impl State {
 }
 
 impl Expected {
-    /// Compares with the reply, and takes note of a deadline in it. The error is the violation.
+    /// Checks the reply and records any deadline in it. Returns the violation, if any.
     pub(super) fn check(&self, reply: &Value, deadlines: &Deadlines) -> Result<(), String> {
         let as_expected = match (self, reply) {
             (Expected::Words(words), Value::Array(items)) => {
@@ -347,13 +339,19 @@ impl Expected {
         if as_expected {
             Ok(())
         } else {
-            Err(format!("expected {}, got {}", short(self), short(reply)))
+            Err(format!("expected {}, got {}", truncated(self), truncated(reply)))
         }
     }
 }
 
 fn check_inspection(state: &State, reply: &Value, deadlines: &Deadlines) -> Result<(), String> {
-    let wrong = || format!("expected an inspection of {}, got {}", short(state), short(reply));
+    let wrong = || {
+        format!(
+            "expected an inspection of {}, got {}",
+            truncated(state),
+            truncated(reply)
+        )
+    };
     let record = state.record().ok_or_else(wrong)?;
     let field = |name: &str| reply.entry(name.as_bytes());
     let bytes = |name| field(name).and_then(Value::as_bytes);
@@ -364,14 +362,14 @@ fn check_inspection(state: &State, reply: &Value, deadlines: &Deadlines) -> Resu
     if !same {
         return Err(wrong());
     }
-    deadlines.told(
+    deadlines.observe(
         record.owner,
         field("deadline_ms").and_then(Value::as_int).ok_or_else(wrong)?,
     )
 }
 
-/// The beginning of a value's debug form: results can be large.
-pub(super) fn short(value: &impl std::fmt::Debug) -> String {
+/// The debug text of a value, truncated because results can be large.
+pub(super) fn truncated(value: &impl std::fmt::Debug) -> String {
     const SHOWN: usize = 400;
     let text = format!("{value:?}");
     match text.char_indices().nth(SHOWN) {

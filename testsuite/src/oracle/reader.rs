@@ -1,10 +1,10 @@
-//! A client that only reads what writers write. What it is told binds, although it never wrote anything.
+//! A client that reads the writers' keys. Every write that it observes must survive a crash.
 
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::resp::value::Value;
 
-use super::Oracle;
-use super::writer::{some_key, token_seq};
+use super::state::Oracle;
+use super::writer::{random_key, token_seq};
 use crate::process::{Client, ClientError};
 use crate::rng::Rng;
 
@@ -13,31 +13,31 @@ use crate::rng::Rng;
 pub struct Reader {
     rng: Rng,
     writers: usize,
-    /// Replies that told an operation.
-    pub told: u64,
+    /// Reads that returned a value.
+    pub observed: u64,
 }
 
 impl Reader {
-    /// For a run with so many writers.
+    /// A reader for the keys of `writers` writers.
     pub fn new(writers: usize, rng: Rng) -> Reader {
         Reader {
             rng,
             writers,
-            told: 0,
+            observed: 0,
         }
     }
 
     /// Reads until the connection breaks. The error is a violation.
     pub fn work(&mut self, client: &mut Client, oracle: &Oracle) -> Result<(), String> {
         loop {
-            let key = some_key(self.writers, &mut self.rng);
+            let key = random_key(self.writers, &mut self.rng);
             match client.call(&[b"GET", key.as_bytes()]) {
                 Ok(Value::Null) => {}
                 Ok(Value::Bulk(bytes)) => {
-                    let (writer, seq) =
-                        told_by(&bytes).ok_or_else(|| format!("{key} holds what nobody wrote"))?;
-                    oracle.tell(writer, seq);
-                    self.told += 1;
+                    let (writer, seq) = revealed_operation(&bytes)
+                        .ok_or_else(|| format!("{key} holds a value that no client wrote"))?;
+                    oracle.observe(writer, seq);
+                    self.observed += 1;
                 }
                 Ok(other) => return Err(format!("GET {key} answered {other:?}")),
                 Err(ClientError::Closed | ClientError::Io(_)) => return Ok(()),
@@ -47,8 +47,8 @@ impl Reader {
     }
 }
 
-/// The newest operation that a stored value reveals: of a record, its completion, or else its beginning.
-fn told_by(bytes: &[u8]) -> Option<(usize, u64)> {
+/// The writer and number of the newest operation that a stored value reveals.
+fn revealed_operation(bytes: &[u8]) -> Option<(usize, u64)> {
     match IdemRecord::decode_stored(bytes) {
         Ok(record) => token_seq(record.result).or_else(|| token_seq(record.owner)),
         Err(_) => token_seq(bytes),

@@ -1,41 +1,41 @@
-//! Keys that every writer begins: who is told `acquired`, and what is told afterwards.
+//! Keys that all writers compete for, to check that only one writer acquires each.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use idem_protocol::resp::value::Value;
 
-use super::model::{State, short};
-use super::writer::{Stop, is_refusal};
-use crate::invariants::at_most_one_acquired::{Told, Watch};
+use super::error::{WorkError, is_misconf};
+use super::model::{State, truncated};
+use crate::invariants::at_most_one_acquired::{History, Observation};
 use crate::process::Client;
 use crate::rng::Rng;
 
-/// Several writers meet on the newest few keys; older ones are asked for now and then.
-const MEETING_KEYS: u64 = 2;
+/// The writers compete for this many new keys at a time, and sometimes retry an older key.
+const CONTENDED_KEYS: u64 = 2;
 const FINGERPRINT: &[u8] = b"shared";
 const TTL_MS: &[u8] = b"604800000";
 
 /// The shared keys of one run. They are never aborted and outlive it.
 #[derive(Debug, Default)]
 pub struct SharedKeys {
-    watch: Watch,
-    /// Keys from 0 up to this one, and a little beyond, were begun by somebody.
+    history: History,
+    /// The number of the first contended key. No key beyond the contended ones has been begun.
     newest: AtomicU64,
     attempts: AtomicU64,
 }
 
 impl SharedKeys {
-    /// One attempt: BEGIN, and COMPLETE when it was acquired (not always: some stay pending).
-    pub(super) fn work(&self, client: &mut Client, rng: &mut Rng, writer: usize) -> Result<(), Stop> {
+    /// Sends BEGIN, and usually COMPLETE after `acquired`. Some keys stay pending on purpose.
+    pub(super) fn work(&self, client: &mut Client, rng: &mut Rng, writer: usize) -> Result<(), WorkError> {
         let newest = self.newest.load(Ordering::SeqCst);
         let number = if rng.below(4) == 0 {
             rng.below(newest + 1)
         } else {
-            newest + rng.below(MEETING_KEYS)
+            newest + rng.below(CONTENDED_KEYS)
         };
         let key = name(number);
         let owner = format!("s{writer}-{}", self.attempts.fetch_add(1, Ordering::SeqCst));
-        let before = self.watch.before(&key);
+        let before = self.history.before(&key);
         let reply = client.call(&[
             b"IDEM",
             key.as_bytes(),
@@ -44,13 +44,15 @@ impl SharedKeys {
             owner.as_bytes(),
             TTL_MS,
         ])?;
-        if is_refusal(&reply) {
-            return Err(Stop::Refused);
+        if is_misconf(&reply) {
+            return Err(WorkError::Refused);
         }
-        let told =
-            told(&reply, &owner).ok_or_else(|| Stop::Violation(format!("BEGIN {key}: {}", short(&reply))))?;
-        let acquired = matches!(told, Told::Acquired(_));
-        self.watch.told(&key, &before, told).map_err(Stop::Violation)?;
+        let observed = parse_begin_reply(&reply, &owner)
+            .ok_or_else(|| WorkError::Violation(format!("BEGIN {key}: {}", truncated(&reply))))?;
+        let acquired = matches!(observed, Observation::Acquired(_));
+        self.history
+            .record(&key, &before, observed)
+            .map_err(WorkError::Violation)?;
         if !acquired {
             self.newest.fetch_max(number + 1, Ordering::SeqCst);
             return Ok(());
@@ -59,7 +61,7 @@ impl SharedKeys {
             return Ok(());
         }
         let result = format!("result of {owner}").into_bytes();
-        let before = self.watch.before(&key);
+        let before = self.history.before(&key);
         let reply = client.call(&[
             b"IDEM",
             key.as_bytes(),
@@ -68,32 +70,35 @@ impl SharedKeys {
             owner.as_bytes(),
             &result,
         ])?;
-        if is_refusal(&reply) {
-            return Err(Stop::Refused);
+        if is_misconf(&reply) {
+            return Err(WorkError::Refused);
         }
         if reply != Value::Int(1) {
-            return Err(Stop::Violation(format!(
+            return Err(WorkError::Violation(format!(
                 "COMPLETE {key} by its owner: {}",
-                short(&reply)
+                truncated(&reply)
             )));
         }
-        self.watch
-            .told(&key, &before, Told::Completed(result))
-            .map_err(Stop::Violation)
+        self.history
+            .record(&key, &before, Observation::Completed(result))
+            .map_err(WorkError::Violation)
     }
 
-    /// After a crash: nothing that was told is taken back.
+    /// Checks after a crash that no observed transition was lost.
     pub fn check(&self, client: &mut Client) -> Result<(), String> {
-        for number in 0..=self.newest.load(Ordering::SeqCst) + MEETING_KEYS {
+        for number in 0..=self.newest.load(Ordering::SeqCst) + CONTENDED_KEYS {
             let key = name(number);
             let mut ask = |args: &[&[u8]]| client.call(args).map_err(|error| format!("{key}: {error}"));
             let (get, pttl) = (ask(&[b"GET", key.as_bytes()])?, ask(&[b"PTTL", key.as_bytes()])?);
-            let before = self.watch.before(&key);
+            let before = self.history.before(&key);
             match State::observe(&get, &pttl).map_err(|error| format!("{key}: {error}"))? {
                 State::Absent if before.begun => return Err(format!("{key} was begun, and is gone")),
                 State::Absent => {}
                 State::Text { value, .. } => {
-                    return Err(format!("{key} holds what nobody wrote: {}", short(&value)));
+                    return Err(format!(
+                        "{key} holds a value that no client wrote: {}",
+                        truncated(&value)
+                    ));
                 }
                 State::Idem {
                     completed,
@@ -105,12 +110,12 @@ impl SharedKeys {
                     if let Some(first) = before.owner.as_ref().filter(|first| **first != owner) {
                         return Err(format!("{key} was acquired by {first}, and belongs to {owner}"));
                     }
-                    let told = if completed {
-                        Told::Completed(result)
+                    let observed = if completed {
+                        Observation::Completed(result)
                     } else {
-                        Told::Pending
+                        Observation::Pending
                     };
-                    self.watch.told(&key, &before, told)?;
+                    self.history.record(&key, &before, observed)?;
                 }
             }
         }
@@ -122,12 +127,12 @@ fn name(number: u64) -> String {
     format!("shared:{number}")
 }
 
-fn told(reply: &Value, owner: &str) -> Option<Told> {
+fn parse_begin_reply(reply: &Value, owner: &str) -> Option<Observation> {
     let items = reply.as_items()?;
     match (items.first()?.as_bytes()?, items.len()) {
-        (b"acquired", 1) => Some(Told::Acquired(owner.to_owned())),
-        (b"pending", 1) => Some(Told::Pending),
-        (b"completed", 2) => Some(Told::Completed(items[1].as_bytes()?.to_vec())),
+        (b"acquired", 1) => Some(Observation::Acquired(owner.to_owned())),
+        (b"pending", 1) => Some(Observation::Pending),
+        (b"completed", 2) => Some(Observation::Completed(items[1].as_bytes()?.to_vec())),
         _ => None,
     }
 }

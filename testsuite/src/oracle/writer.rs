@@ -1,23 +1,22 @@
-//! A client with keys of its own.
+//! A client that writes private keys and checks every reply against the model.
 
-use idem_protocol::resp::value::Value;
-
-use super::Oracle;
-use super::model::{Expected, Op, State, World, short};
+use super::error::{WorkError, is_misconf};
+use super::model::{Expected, Model, Op, State, truncated};
+use super::state::Oracle;
 use crate::process::{Client, ClientError};
 use crate::rng::Rng;
 
-/// Keys of one writer.
+/// Keys per writer.
 const KEYS: u64 = 12;
-/// Operations sent together at most.
+/// The maximum number of operations per pipeline.
 const PIPELINE_MAX: u64 = 8;
-/// Results and values are up to so large, most of them small.
+/// The maximum size of results and values. Most are much smaller.
 const VALUE_BYTES_MAX: u64 = 24 << 10;
-/// Deadlines lie far beyond any run.
-const TTL_MS_LEAST: u64 = 3_600_000;
-/// Deadlines of strings: a day apart from each other, so that one cannot pass for another.
+/// Longer than any run, so that no record expires.
+const TTL_MS_MIN: u64 = 3_600_000;
+/// The deadlines of strings are a day apart, so that the tolerance cannot confuse two of them.
 const DAY_MS: u64 = 86_400_000;
-const FAR_MS: u64 = 4_000_000_000_000;
+const FAR_FUTURE_MS: u64 = 4_000_000_000_000;
 
 /// A writer across all cycles of a run.
 #[derive(Debug)]
@@ -26,8 +25,8 @@ pub struct Writer {
     rng: Rng,
     /// The newest operation's number; the first is 1.
     seq: u64,
-    /// After the last acknowledged operation.
-    world: World,
+    /// The state after the last acknowledged operation.
+    model: Model,
     /// Sent without a reply so far, in order.
     in_flight: Vec<(u64, Op)>,
     /// Operations acknowledged.
@@ -39,21 +38,21 @@ pub struct Writer {
 impl Writer {
     /// Writer `index` of a run.
     pub fn new(index: usize, rng: Rng) -> Writer {
-        let world = (0..KEYS)
+        let model = (0..KEYS)
             .map(|number| (key_name(index, number), State::Absent))
             .collect();
         Writer {
             index,
             rng,
             seq: 0,
-            world,
+            model,
             in_flight: Vec::new(),
             acknowledged: 0,
             unknown: 0,
         }
     }
 
-    /// Works until the connection breaks, which is the normal end, or a reply is wrong, which is the error.
+    /// Writes until the connection breaks. Returns an error when a reply is wrong.
     pub fn work(&mut self, client: &mut Client, oracle: &Oracle) -> Result<(), String> {
         loop {
             let step = if self.rng.below(10) == 0 {
@@ -63,19 +62,23 @@ impl Writer {
             };
             match step {
                 Ok(()) => {}
-                Err(Stop::Broken(ClientError::Protocol(error))) => return Err(format!("no RESP: {error}")),
-                Err(Stop::Broken(ClientError::Timeout)) => return Err("no reply for a long time".to_owned()),
-                Err(Stop::Broken(ClientError::Closed | ClientError::Io(_))) => return Ok(()),
-                Err(Stop::Refused) if oracle.disk_goes_away => return Ok(()),
-                Err(Stop::Refused) => return Err("refused for lack of space, and there is space".to_owned()),
-                Err(Stop::Violation(text)) => return Err(format!("writer {}: {text}", self.index)),
+                Err(WorkError::Broken(ClientError::Protocol(error))) => {
+                    return Err(format!("malformed reply: {error}"));
+                }
+                Err(WorkError::Broken(ClientError::Timeout)) => {
+                    return Err("timed out waiting for a reply".to_owned());
+                }
+                Err(WorkError::Broken(ClientError::Closed | ClientError::Io(_))) => return Ok(()),
+                Err(WorkError::Refused) if oracle.disk_may_fail => return Ok(()),
+                Err(WorkError::Refused) => return Err("MISCONF although the disk has space".to_owned()),
+                Err(WorkError::Violation(text)) => return Err(format!("writer {}: {text}", self.index)),
             }
         }
     }
 
-    /// Sends some operations together, then takes their replies one by one.
-    fn batch(&mut self, client: &mut Client, oracle: &Oracle) -> Result<(), Stop> {
-        let mut ahead = self.world.clone();
+    /// Pipelines some operations, then checks their replies.
+    fn batch(&mut self, client: &mut Client, oracle: &Oracle) -> Result<(), WorkError> {
+        let mut ahead = self.model.clone();
         let mut bytes = Vec::new();
         let mut expected = Vec::new();
         for _ in 0..self.rng.between(1, PIPELINE_MAX) {
@@ -88,30 +91,32 @@ impl Writer {
             let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
             bytes.extend(crate::process::client::encode_command(&args));
             expected.push(op.apply(&mut ahead));
-            // From here on it may take effect, whether or not sending fails.
+            // The operation may take effect even if sending fails.
             self.in_flight.push((self.seq, op));
         }
         client.send_raw(&bytes)?;
         for expected in expected {
             let reply = client.receive()?;
             let (seq, op) = self.in_flight.remove(0);
-            if is_refusal(&reply) {
-                // It was not done. What was sent behind it stays in flight.
-                return Err(Stop::Refused);
+            if is_misconf(&reply) {
+                // This operation did not happen. The later ones remain in flight.
+                return Err(WorkError::Refused);
             }
-            op.apply(&mut self.world);
+            op.apply(&mut self.model);
             self.acknowledged += 1;
             let found = expected.check(&reply, &oracle.deadlines);
-            found.map_err(|error| Stop::Violation(format!("operation {seq} {}: {error}", short(&op))))?;
+            found.map_err(|error| {
+                WorkError::Violation(format!("operation {seq} {}: {error}", truncated(&op)))
+            })?;
         }
         Ok(())
     }
 
-    fn choose(&mut self, world: &World) -> Op {
+    fn choose(&mut self, model: &Model) -> Op {
         let key = key_name(self.index, self.rng.below(KEYS));
-        let state = world.get(&key).unwrap_or(&State::Absent);
+        let state = model.get(&key).unwrap_or(&State::Absent);
         let fresh = || (format!("f{}", self.seq).into_bytes(), token(self.index, self.seq));
-        // Mostly with what the record itself says, so that commands are not only refused.
+        // Usually reuse the record's tokens, so that most commands succeed.
         let (fingerprint, owner) = match state {
             State::Idem {
                 fingerprint, owner, ..
@@ -121,7 +126,7 @@ impl Writer {
         match self.rng.below(20) {
             0..=5 => {
                 let owner = token(self.index, self.seq);
-                let ttl_ms = self.rng.between(TTL_MS_LEAST, idem_protocol::idem::TTL_MS_MAX);
+                let ttl_ms = self.rng.between(TTL_MS_MIN, idem_protocol::idem::TTL_MS_MAX);
                 Op::Begin {
                     key,
                     fingerprint,
@@ -141,7 +146,7 @@ impl Writer {
                 owner,
             },
             11..=12 => {
-                let deadline_ms = (self.rng.below(2) == 0).then(|| FAR_MS + self.seq * DAY_MS);
+                let deadline_ms = (self.rng.below(2) == 0).then(|| FAR_FUTURE_MS + self.seq * DAY_MS);
                 Op::Set {
                     key,
                     value: self.payload(),
@@ -154,15 +159,15 @@ impl Writer {
         }
     }
 
-    /// Bytes that say which operation they are from, so that whoever reads them can tell.
+    /// A value that identifies its operation to readers.
     fn payload(&mut self) -> Vec<u8> {
         let mut bytes = token(self.index, self.seq);
-        let most = if self.rng.below(8) == 0 {
+        let filler_max = if self.rng.below(8) == 0 {
             VALUE_BYTES_MAX
         } else {
             64
         };
-        let filler = self.rng.between(0, most);
+        let filler = self.rng.between(0, filler_max);
         let seed = self.rng.next().to_le_bytes();
         bytes.extend(
             seed.iter()
@@ -172,25 +177,29 @@ impl Writer {
         bytes
     }
 
-    /// After a crash: what is there has to be the state after some prefix of what was in flight, and one that holds all
-    /// that anybody was told. From there the writer goes on.
+    /// Checks the state after a crash and continues from it. The state must reflect a prefix of the operations in
+    /// flight that includes every observed one.
     pub fn resume(&mut self, client: &mut Client, oracle: &Oracle) -> Result<(), String> {
         let observed = self.observe(client, oracle)?;
-        let told = oracle.told(self.index);
-        let least = self.in_flight.iter().take_while(|(seq, _)| *seq <= told).count();
-        let mut candidate = self.world.clone();
+        let observed_seq = oracle.observed(self.index);
+        let prefix_min = self
+            .in_flight
+            .iter()
+            .take_while(|(seq, _)| *seq <= observed_seq)
+            .count();
+        let mut candidate = self.model.clone();
         let mut differences = String::new();
         for prefix in 0..=self.in_flight.len() {
             if prefix > 0 {
                 self.in_flight[prefix - 1].1.apply(&mut candidate);
             }
-            if prefix < least {
+            if prefix < prefix_min {
                 continue;
             }
             match difference(&candidate, &observed) {
                 None => {
-                    self.world = candidate;
-                    self.unknown += u64::try_from(self.in_flight.len()).expect("a few");
+                    self.model = candidate;
+                    self.unknown += u64::try_from(self.in_flight.len()).expect("the number is small");
                     self.in_flight.clear();
                     return Ok(());
                 }
@@ -199,17 +208,17 @@ impl Writer {
                 }
             }
         }
-        let in_flight = short(&self.in_flight);
+        let in_flight = truncated(&self.in_flight);
         Err(format!(
-            "writer {}: what is there is not what was acknowledged plus a prefix of what was in flight ({least} of \
-             them told): {in_flight}{differences}",
+            "writer {}: the recovered state is not the acknowledged state plus a prefix of the operations in \
+             flight ({prefix_min} of them observed): {in_flight}{differences}",
             self.index
         ))
     }
 
-    fn observe(&self, client: &mut Client, oracle: &Oracle) -> Result<World, String> {
-        let mut observed = World::new();
-        for key in self.world.keys() {
+    fn observe(&self, client: &mut Client, oracle: &Oracle) -> Result<Model, String> {
+        let mut observed = Model::new();
+        for key in self.model.keys() {
             let mut ask = |args: &[&[u8]]| client.call(args).map_err(|error| format!("{key}: {error}"));
             let get = ask(&[b"GET", key.as_bytes()])?;
             let pttl = ask(&[b"PTTL", key.as_bytes()])?;
@@ -227,31 +236,12 @@ impl Writer {
     }
 }
 
-/// Whether the server said that it could not write.
-pub(super) fn is_refusal(reply: &Value) -> bool {
-    reply.as_error().is_some_and(|text| text.starts_with("MISCONF"))
-}
-
-/// Why a writer stops.
-#[derive(Debug)]
-pub(super) enum Stop {
-    Broken(ClientError),
-    Refused,
-    Violation(String),
-}
-
-impl From<ClientError> for Stop {
-    fn from(error: ClientError) -> Stop {
-        Stop::Broken(error)
-    }
-}
-
 /// The first key that differs.
-fn difference(expected: &World, observed: &World) -> Option<String> {
+fn difference(expected: &Model, observed: &Model) -> Option<String> {
     expected.iter().find_map(|(key, state)| {
         let found = observed.get(key).unwrap_or(&State::Absent);
         (!state.is_observed_as(found))
-            .then(|| format!("{key} should be {}, is {}", short(state), short(found)))
+            .then(|| format!("{key} should be {}, is {}", truncated(state), truncated(found)))
     })
 }
 
@@ -261,7 +251,7 @@ pub(super) fn key_name(writer: usize, number: u64) -> String {
 }
 
 /// A random key of a random writer.
-pub(super) fn some_key(writers: usize, rng: &mut Rng) -> String {
+pub(super) fn random_key(writers: usize, rng: &mut Rng) -> String {
     key_name(rng.index(writers), rng.below(KEYS))
 }
 
@@ -270,7 +260,7 @@ fn token(writer: usize, seq: u64) -> Vec<u8> {
     format!("w{writer}-{seq}-").into_bytes()
 }
 
-/// The operation that a token or payload is from.
+/// The writer and operation number in a token or payload.
 pub(super) fn token_seq(bytes: &[u8]) -> Option<(usize, u64)> {
     let mut parts = bytes.strip_prefix(b"w")?.splitn(3, |byte| *byte == b'-');
     let mut number = || std::str::from_utf8(parts.next()?).ok()?.parse::<u64>().ok();
@@ -283,7 +273,7 @@ mod tests {
     use super::{token, token_seq};
 
     #[test]
-    fn a_token_says_where_it_is_from() {
+    fn a_token_identifies_its_operation() {
         let mut bytes = token(3, 77);
         bytes.extend_from_slice(b"\xff--\0");
         assert_eq!(token_seq(&bytes), Some((3, 77)));

@@ -1,4 +1,4 @@
-//! A blocking client that hides nothing: what was sent, what came back, and how a connection ended.
+//! A minimal blocking RESP client without retries or reconnects.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -7,22 +7,21 @@ use std::time::{Duration, Instant};
 use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 
-/// How long a reply may take before a test gives up. Generous: a busy machine must not fail a test.
-pub const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
+use crate::wait::TIMEOUT;
 
-/// Why there is no reply. Whatever was asked is then unknown, never "not done".
+/// Why no reply arrived. The command may or may not have taken effect.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The server closed the connection; also when it was killed.
+    /// The server closed the connection or was killed.
     #[error("the connection was closed")]
     Closed,
-    /// Nothing came within the timeout.
+    /// No reply arrived within the timeout.
     #[error("no reply within the timeout")]
     Timeout,
     /// The socket failed in another way.
     #[error("the socket failed: {0}")]
     Io(#[source] io::Error),
-    /// The bytes that came are no reply.
+    /// The received bytes are not valid RESP.
     #[error("malformed reply: {0}")]
     Protocol(ProtocolError),
 }
@@ -36,18 +35,18 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects, with [`REPLY_TIMEOUT`].
+    /// Connects. The connect and each reply time out after [`TIMEOUT`].
     pub fn connect(address: SocketAddr) -> io::Result<Client> {
-        let stream = TcpStream::connect_timeout(&address, REPLY_TIMEOUT)?;
+        let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
         stream.set_nodelay(true)?;
         Ok(Client {
             stream,
             decoder: ReplyDecoder::new(),
-            timeout: REPLY_TIMEOUT,
+            timeout: TIMEOUT,
         })
     }
 
-    /// How long [`Client::receive`] waits from now on.
+    /// Sets the timeout of [`Client::receive`].
     pub fn set_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout;
     }
@@ -58,11 +57,20 @@ impl Client {
         self.receive()
     }
 
-    /// A command of words without blanks in them; the test ends when there is no reply.
+    /// Splits `words` at whitespace, sends the command and returns its reply. Panics when no reply arrives.
     pub fn ask(&mut self, words: &str) -> Value {
         let args: Vec<&[u8]> = words.split_ascii_whitespace().map(str::as_bytes).collect();
         self.call(&args)
             .unwrap_or_else(|error| panic!("`{words}`: {error}"))
+    }
+
+    /// A numeric field of INFO. Panics when the field is missing or not a number.
+    pub fn info(&mut self, field: &str) -> u64 {
+        let reply = self.ask("INFO");
+        let text = String::from_utf8_lossy(reply.as_bytes().expect("INFO is text"));
+        text.lines()
+            .find_map(|line| line.strip_prefix(field)?.strip_prefix(':')?.parse().ok())
+            .unwrap_or_else(|| panic!("INFO has no numeric field {field}:\n{text}"))
     }
 
     /// Sends one command without waiting.
@@ -70,7 +78,7 @@ impl Client {
         self.send_raw(&encode_command(args))
     }
 
-    /// Sends any bytes.
+    /// Sends raw bytes.
     pub fn send_raw(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
         self.stream.write_all(bytes).map_err(classify)
     }
@@ -99,13 +107,13 @@ impl Client {
         }
     }
 
-    /// Says that nothing more will be sent; replies can still come.
+    /// Shuts down the sending side. Replies can still arrive.
     pub fn finish_sending(&mut self) -> Result<(), ClientError> {
         self.stream.shutdown(Shutdown::Write).map_err(ClientError::Io)
     }
 }
 
-/// The bytes of one command as every client library sends them.
+/// Encodes a command as a RESP array of bulk strings.
 pub fn encode_command(args: &[&[u8]]) -> Vec<u8> {
     let mut out = format!("*{}\r\n", args.len()).into_bytes();
     for arg in args {
@@ -136,7 +144,7 @@ mod tests {
 
     use super::{Client, ClientError};
 
-    /// A peer that takes `request` and answers `reply`, then closes.
+    /// Sends `request` to a fake server that writes `reply` byte by byte and then closes.
     fn check(
         request: &[&[u8]],
         on_the_wire: &'static [u8],
@@ -144,7 +152,7 @@ mod tests {
     ) -> Vec<Result<Value, ClientError>> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let address = listener.local_addr().unwrap();
-        let peer = std::thread::spawn(move || {
+        let server = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             let mut found = vec![0; on_the_wire.len()];
             stream.read_exact(&mut found).unwrap();
@@ -156,12 +164,12 @@ mod tests {
         let mut client = Client::connect(address).unwrap();
         client.send(request).unwrap();
         let replies = (0..2).map(|_| client.receive()).collect();
-        peer.join().unwrap();
+        server.join().unwrap();
         replies
     }
 
     #[test]
-    fn a_reply_in_pieces_and_then_the_end() {
+    fn a_split_reply_is_decoded_before_the_close() {
         let replies = check(
             &[b"GET", b"\r\n"],
             b"*2\r\n$3\r\nGET\r\n$2\r\n\r\n\r\n",
@@ -172,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_a_timeout() {
+    fn a_missing_reply_times_out() {
         let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let mut client = Client::connect(listener.local_addr().unwrap()).unwrap();
         client.set_timeout(Duration::from_millis(20));

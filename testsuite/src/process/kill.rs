@@ -1,15 +1,17 @@
-//! A child process whose end can be awaited with a bound, and that is signalled only while it is ours.
+//! A child process with a timed wait, and signals that are safe from pid reuse.
 //!
-//! The standard library cannot wait with a timeout. A thread waits instead, *without* reaping: the pid stays taken until
-//! the lock is held, so that no signal can ever hit a stranger that got the same number.
+//! The standard library cannot wait with a timeout, so a thread waits for the exit. The thread reaps the child only
+//! under the lock that [`Process::signal`] also takes. A signal can thus never reach another process with the same pid.
 
+use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ExitStatus};
+use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
-/// A running or ended child. Dropping it kills it and waits for its end.
+/// A child process. Dropping it kills the child and waits for its exit.
 #[derive(Debug)]
 pub struct Process {
     pid: Pid,
@@ -17,7 +19,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Takes over a child that was just started.
+    /// Takes ownership of a newly started child.
     pub fn new(mut child: Child) -> Process {
         let pid = Pid::from_child(&child);
         let end = Arc::new((Mutex::new(None), Condvar::new()));
@@ -27,27 +29,27 @@ impl Process {
             while matches!(waitid(WaitId::Pid(pid), options), Err(rustix::io::Errno::INTR)) {}
             let (status, changed) = &*shared;
             let mut status = lock(status);
-            *status = Some(child.wait().expect("an ended child can be reaped once"));
+            *status = Some(child.wait().expect("an exited child can be reaped"));
             changed.notify_all();
         });
         Process { pid, end }
     }
 
-    /// The process id, as `/proc` and strace want it.
+    /// The process id.
     pub fn pid(&self) -> u32 {
         u32::try_from(self.pid.as_raw_pid()).expect("a process id is positive")
     }
 
-    /// Sends a signal; nothing happens when the process has ended.
+    /// Sends a signal, unless the process has exited.
     pub fn signal(&self, signal: Signal) {
         let status = lock(&self.end.0);
         if status.is_none() {
-            // It can have ended since: its number is still taken, and a zombie takes any signal.
-            kill_process(self.pid, signal).expect("a child takes signals from its parent");
+            // A child that has just exited is still a zombie, so the call succeeds.
+            kill_process(self.pid, signal).expect("a parent may signal its child");
         }
     }
 
-    /// How the process ended; `None` when it still runs after `timeout`.
+    /// Waits for the exit status. `None` when the process is still running after `timeout`.
     pub fn wait_exit(&self, timeout: Duration) -> Option<ExitStatus> {
         let end = Instant::now() + timeout;
         let mut status = lock(&self.end.0);
@@ -70,9 +72,21 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         self.signal(Signal::KILL);
-        // The directory of the test is removed next; nobody may still write into it.
+        // The test directory is removed next, so the process must have stopped writing.
         self.wait_exit(Duration::from_secs(10));
     }
+}
+
+/// Forwards the lines of a child's pipe to a channel.
+pub fn read_lines(pipe: impl Read + Send + 'static) -> Receiver<String> {
+    let (sender, lines) = channel();
+    std::thread::spawn(move || {
+        // Keep reading after the receiver is dropped, so that the child never blocks on a full pipe.
+        for line in BufReader::new(pipe).lines().map_while(Result::ok) {
+            let _ = sender.send(line);
+        }
+    });
+    lines
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -90,7 +104,7 @@ mod tests {
     use super::Process;
 
     #[test]
-    fn an_end_is_seen_and_a_signal_after_it_is_nothing() {
+    fn a_signal_after_the_exit_is_ignored() {
         let process = Process::new(Command::new("true").spawn().unwrap());
         assert!(process.wait_exit(Duration::from_secs(10)).unwrap().success());
         process.signal(Signal::KILL);
@@ -98,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_is_bounded_and_killing_ends_it() {
+    fn waiting_times_out_until_the_child_is_killed() {
         let process = Process::new(Command::new("sleep").arg("60").spawn().unwrap());
         assert_eq!(process.wait_exit(Duration::from_millis(10)), None);
         process.signal(Signal::KILL);

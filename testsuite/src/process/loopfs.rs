@@ -1,13 +1,12 @@
-//! A real file system that can lose power: what was synced stays, what was not is gone.
+//! A real file system that can lose power and with it all unsynced data.
 //!
-//! An ext4 image is mounted through a loop device in a mount namespace of its own. `EXT4_IOC_SHUTDOWN` stops it as a
-//! power loss would: nothing more reaches the image, the journal's open transaction included. After unmounting and
-//! mounting again, only what had been synced is there.
+//! An ext4 image is loop-mounted in a private mount namespace. After `EXT4_IOC_SHUTDOWN`, no more writes reach the
+//! image, not even the open journal transaction. A remount then shows only the synced data.
 //!
-//! What this shows and a SIGKILL cannot: that a reply came after its sync. What it cannot show: ext4 commits a file's name
-//! together with its data, so that a forgotten directory sync loses nothing here (traces show that one).
+//! Unlike SIGKILL, this detects a reply sent before its sync. It cannot detect a missing directory sync, because ext4
+//! commits a file's name with its data. The trace invariants cover that case.
 //!
-//! The ioctl is sent by perl, which every Debian has: this workspace has no `unsafe` to send one itself.
+//! Perl sends the ioctl, because this workspace forbids `unsafe`.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -16,7 +15,7 @@ use std::process::{Command, Stdio};
 use super::namespace::Namespace;
 
 /// `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`.
-const CUT: &str = "open(my $fs, '<', $ARGV[0]) or die $!; my $flags = pack('L', 2); ioctl($fs, 0x8004587D, $flags) or die $!;";
+const SHUTDOWN_SCRIPT: &str = "open(my $fs, '<', $ARGV[0]) or die $!; my $flags = pack('L', 2); ioctl($fs, 0x8004587D, $flags) or die $!;";
 
 /// A mounted image.
 #[derive(Debug)]
@@ -27,13 +26,14 @@ pub struct LossyDisk {
 }
 
 impl LossyDisk {
-    /// Makes an image of `bytes` in `directory` and mounts it at `directory/disk`. The error says what this machine does
-    /// not permit.
+    /// Creates an image of `bytes` in `directory` and mounts it at `directory/disk`. Fails when the machine lacks the
+    /// tools or the permission.
     pub fn new(directory: &Path, bytes: u64) -> Result<LossyDisk, String> {
         let (image, mount_point) = (directory.join("image"), directory.join("disk"));
         let file = std::fs::File::create(&image).and_then(|file| file.set_len(bytes));
-        file.map_err(|error| format!("no image: {error}"))?;
-        std::fs::create_dir(&mount_point).map_err(|error| format!("no mount point: {error}"))?;
+        file.map_err(|error| format!("cannot create the image: {error}"))?;
+        std::fs::create_dir(&mount_point)
+            .map_err(|error| format!("cannot create the mount point: {error}"))?;
         run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
         run(Command::new("perl").args(["-e", "1"]))?;
         let namespace = Namespace::new(MOUNT, &[image.as_os_str(), mount_point.as_os_str()])?;
@@ -50,23 +50,24 @@ impl LossyDisk {
     }
 
     /// The mounted directory, as seen from outside of the namespace.
-    pub fn inside(&self) -> PathBuf {
-        self.namespace.inside(&self.mount_point)
+    pub fn host_path(&self) -> PathBuf {
+        self.namespace.host_path(&self.mount_point)
     }
 
-    /// The words before a command that runs in the namespace.
+    /// The command prefix that runs a program in the namespace.
     pub fn enter(&self) -> Vec<OsString> {
         self.namespace.enter()
     }
 
-    /// The power goes: from now on nothing reaches the disk. Whoever still runs on it gets errors.
-    pub fn cut(&self) {
+    /// Cuts the power. No more writes reach the image, and processes that use it get I/O errors.
+    pub fn cut_power(&self) {
         let mut command = self.command("perl");
-        run(command.args(["-e", CUT]).arg(&self.mount_point)).expect("a mounted ext4 can be shut down");
+        run(command.args(["-e", SHUTDOWN_SCRIPT]).arg(&self.mount_point))
+            .expect("a mounted ext4 can be shut down");
     }
 
-    /// The power is back. Nobody may use the old mount any more.
-    pub fn restore(&self) {
+    /// Remounts the image. All processes that used the old mount must have exited.
+    pub fn restore_power(&self) {
         let mut command = self.command("sh");
         command.args(["-c", "umount \"$2\" && mount -o loop \"$1\" \"$2\"", "sh"]);
         run(command.arg(&self.image).arg(&self.mount_point))
@@ -87,7 +88,7 @@ const MOUNT: &str = "mount -o loop \"$1\" \"$2\"";
 fn run(command: &mut Command) -> Result<(), String> {
     let output = command.stdin(Stdio::null()).output();
     let output =
-        output.map_err(|error| format!("{} does not start: {error}", command.get_program().display()))?;
+        output.map_err(|error| format!("{} failed to start: {error}", command.get_program().display()))?;
     if output.status.success() {
         return Ok(());
     }

@@ -1,11 +1,10 @@
-//! The real binaries, from outside: built, started, traced, killed.
+//! Starts, traces and kills the real binaries.
 
 pub mod binaries;
 pub mod client;
 pub mod kill;
 pub mod loopfs;
 pub mod namespace;
-pub mod ports;
 pub mod ready;
 pub mod spawn;
 pub mod strace;

@@ -1,7 +1,7 @@
-//! File systems that only one server sees, and that go away by themselves.
+//! Private mounts that are cleaned up automatically.
 //!
-//! A mount namespace lives as long as a process is in it. The holder does nothing but wait for the end of its stdin:
-//! when the test dies, however it dies, the pipe closes, the holder ends, and the mounts are gone.
+//! A mount namespace exists while a process is in it. A holder process waits there for the end of its stdin. When the
+//! test exits for any reason, the pipe closes, the holder exits, and the kernel removes the mounts.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{BufRead, BufReader};
@@ -19,8 +19,8 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// Runs a line of shell in a new namespace, with `arguments` as `$1`, `$2` …, and holds the namespace. The error says
-    /// what this machine does not permit.
+    /// Creates a namespace and runs a shell script in it, with `arguments` as `$1`, `$2` …. Fails when the machine does
+    /// not permit that.
     pub fn new(script: &str, arguments: &[&OsStr]) -> Result<Namespace, String> {
         let user_namespace = !rustix::process::geteuid().is_root();
         let mut command = Command::new("unshare");
@@ -38,27 +38,27 @@ impl Namespace {
             .stderr(Stdio::null());
         let mut child = command
             .spawn()
-            .map_err(|error| format!("unshare does not start: {error}"))?;
+            .map_err(|error| format!("unshare failed to start: {error}"))?;
         let stdin = child.stdin.take().expect("stdin is a pipe");
         let stdout = child.stdout.take().expect("stdout is a pipe");
         let holder = Process::new(child);
-        // Either the word or the end of the pipe comes: no timeout is needed.
+        // No timeout is needed: the script either prints the line or exits.
         let mut line = String::new();
         let read = BufReader::new(stdout).read_line(&mut line);
         if read.is_err() || line != "mounted\n" {
-            return Err("a mount in a namespace of its own is not permitted".to_owned());
+            return Err("mounting in a private namespace is not permitted".to_owned());
         }
         let namespace = Namespace {
             holder,
             user_namespace,
             _stdin: stdin,
         };
-        let root = namespace.inside(Path::new("/"));
-        std::fs::read_dir(root).map_err(|error| format!("no look into the namespace: {error}"))?;
+        let root = namespace.host_path(Path::new("/"));
+        std::fs::read_dir(root).map_err(|error| format!("cannot read the root of the namespace: {error}"))?;
         Ok(namespace)
     }
 
-    /// The words before a command that runs in the namespace. The command keeps the pid.
+    /// The command prefix that runs a program in the namespace. The program keeps the pid.
     pub fn enter(&self) -> Vec<OsString> {
         let target = self.holder.pid().to_string();
         let mut words: Vec<OsString> = vec!["nsenter".into(), "--target".into(), target.into()];
@@ -70,7 +70,7 @@ impl Namespace {
     }
 
     /// An absolute path of the namespace, as seen from outside.
-    pub fn inside(&self, path: &Path) -> PathBuf {
+    pub fn host_path(&self, path: &Path) -> PathBuf {
         let relative = path.strip_prefix("/").expect("paths in a namespace are absolute");
         Path::new("/proc")
             .join(self.holder.pid().to_string())
@@ -79,7 +79,7 @@ impl Namespace {
     }
 }
 
-/// A tmpfs of a few megabytes: it can be full.
+/// A small tmpfs for full-disk tests.
 #[derive(Debug)]
 pub struct SmallDisk {
     namespace: Namespace,
@@ -87,7 +87,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Mounts a tmpfs of `bytes` over `mount_point`. The error says what this machine does not permit.
+    /// Mounts a tmpfs of `bytes` over `mount_point`. Fails when the machine does not permit that.
     pub fn mount(mount_point: &Path, bytes: u64) -> Result<SmallDisk, String> {
         let script = "mount -t tmpfs -o \"size=$1\" idem-test \"$2\"";
         let namespace = Namespace::new(script, &[bytes.to_string().as_ref(), mount_point.as_os_str()])?;
@@ -97,13 +97,13 @@ impl SmallDisk {
         })
     }
 
-    /// The words before a command that runs in the namespace.
+    /// The command prefix that runs a program in the namespace.
     pub fn enter(&self) -> Vec<OsString> {
         self.namespace.enter()
     }
 
     /// The mounted directory, as seen from outside of the namespace.
-    pub fn inside(&self) -> PathBuf {
-        self.namespace.inside(&self.mount_point)
+    pub fn host_path(&self) -> PathBuf {
+        self.namespace.host_path(&self.mount_point)
     }
 }

@@ -1,4 +1,4 @@
-//! The one line that a server prints on stdout when it serves.
+//! Parses the line that the server prints on stdout when it is ready.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,9 +6,9 @@ use std::time::Duration;
 /// `ready addr=… role=… epoch=… lsn=… records=… seconds=… dir=…`
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ready {
-    /// Where it listens.
+    /// The listening address.
     pub address: SocketAddr,
-    /// `primary` or `follower`.
+    /// `primary` or `replica`.
     pub role: String,
     /// Number of the epoch that this start began.
     pub epoch: u64,
@@ -21,11 +21,11 @@ pub struct Ready {
 }
 
 impl Ready {
-    /// Reads the line. The error says what is missing.
+    /// Parses the line. The error names the missing or invalid field.
     pub fn parse(line: &str) -> Result<Ready, String> {
         let rest = line
             .strip_prefix("ready ")
-            .ok_or_else(|| format!("`{line}` is no ready line"))?;
+            .ok_or_else(|| format!("`{line}` is not a ready line"))?;
         let field = |name: &str| {
             rest.split(' ')
                 .find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
@@ -34,22 +34,22 @@ impl Ready {
         let number = |name: &str| {
             field(name)?
                 .parse::<u64>()
-                .map_err(|_| format!("`{line}`: {name} is no number"))
+                .map_err(|_| format!("`{line}`: {name} is not a number"))
         };
         let seconds: f64 = field("seconds")?
             .parse()
-            .map_err(|_| format!("`{line}`: seconds is no number"))?;
+            .map_err(|_| format!("`{line}`: seconds is not a number"))?;
         field("dir")?;
         Ok(Ready {
             address: field("addr")?
                 .parse()
-                .map_err(|_| format!("`{line}`: addr is no address"))?,
+                .map_err(|_| format!("`{line}`: addr is not an address"))?,
             role: field("role")?.to_owned(),
             epoch: number("epoch")?,
             lsn: number("lsn")?,
             records: number("records")?,
             took: Duration::try_from_secs_f64(seconds)
-                .map_err(|_| format!("`{line}`: seconds is no time"))?,
+                .map_err(|_| format!("`{line}`: seconds is not a duration"))?,
         })
     }
 }
@@ -59,7 +59,7 @@ mod tests {
     use super::Ready;
 
     #[test]
-    fn the_documented_line_is_read() {
+    fn the_documented_line_is_parsed() {
         let line = "ready addr=127.0.0.1:6379 role=primary epoch=1 lsn=64 records=0 seconds=0.01 dir=/a b/c";
         let ready = Ready::parse(line).unwrap();
         assert_eq!(ready.address.port(), 6379);
@@ -71,21 +71,21 @@ mod tests {
     }
 
     #[test]
-    fn other_lines_are_refused_in_words() {
+    fn malformed_lines_are_rejected() {
         for (line, expected) in [
-            ("Ready", "is no ready line"),
+            ("Ready", "is not a ready line"),
             ("ready addr=127.0.0.1:1 role=primary", "has no"),
             (
                 "ready addr=nowhere role=primary epoch=1 lsn=64 records=0 seconds=0.01 dir=.",
-                "is no address",
+                "is not an address",
             ),
             (
                 "ready addr=127.0.0.1:1 role=primary epoch=x lsn=64 records=0 seconds=0.01 dir=.",
-                "is no number",
+                "is not a number",
             ),
             (
                 "ready addr=127.0.0.1:1 role=primary epoch=1 lsn=64 records=0 seconds=-1 dir=.",
-                "is no time",
+                "is not a duration",
             ),
         ] {
             let error = Ready::parse(line).unwrap_err();

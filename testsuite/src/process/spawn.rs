@@ -1,7 +1,7 @@
-//! A running `idemd`: started on a free port, awaited by its ready line, killed when the test lets go of it.
+//! Starts `idemd`, waits for its ready line, and kills it on drop.
 
 use std::ffi::{OsStr, OsString};
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
@@ -12,11 +12,11 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::client::Client;
-use super::kill::Process;
+use super::kill::{Process, read_lines};
 use super::ready::Ready;
 
-/// How long a start may take. A start that hangs is a failure, a slow machine is none.
-pub const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// The limit for a start or a shutdown, with margin for slow machines.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `appendfsync`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,10 +30,10 @@ pub enum Policy {
 }
 
 impl Policy {
-    /// All three.
+    /// All policies.
     pub const ALL: [Policy; 3] = [Policy::Always, Policy::Everysec, Policy::No];
 
-    /// As the option spells it.
+    /// The value of the option.
     pub fn word(self) -> &'static str {
         match self {
             Policy::Always => "always",
@@ -55,13 +55,13 @@ pub struct IdemdOptions {
 
 impl Default for IdemdOptions {
     fn default() -> Self {
-        IdemdOptions::of(super::binaries::idemd())
+        IdemdOptions::for_binary(super::binaries::idemd())
     }
 }
 
 impl IdemdOptions {
-    /// The defaults of another executable: a sabotaged build.
-    pub fn of(binary: &Path) -> IdemdOptions {
+    /// Default options for another executable, such as the sabotage build.
+    pub fn for_binary(binary: &Path) -> IdemdOptions {
         IdemdOptions {
             binary: binary.to_owned(),
             prefix: Vec::new(),
@@ -71,7 +71,7 @@ impl IdemdOptions {
         }
     }
 
-    /// A port of its own instead of any that is free: for a server that is started again where its clients look for it.
+    /// Uses a fixed port, so that clients can reconnect after a restart.
     #[must_use]
     pub fn port(mut self, port: u16) -> Self {
         self.port = port;
@@ -107,7 +107,8 @@ impl IdemdOptions {
         self
     }
 
-    /// Starts the server through another program, which must `exec` it and so leave it the pid: `strace -D`, `nsenter`.
+    /// Starts the server through a wrapper such as `strace -D` or `nsenter`. The wrapper must `exec` the server, so
+    /// that the pid stays the same.
     #[must_use]
     pub fn through(mut self, prefix: Vec<OsString>) -> Self {
         self.prefix = prefix;
@@ -136,11 +137,11 @@ impl IdemdOptions {
 /// A start that did not end in a ready line.
 #[derive(Debug)]
 pub struct StartFailure {
-    /// `None` when it neither got ready nor ended in time; it is killed then.
+    /// `None` when the start timed out and the harness killed the process.
     pub status: Option<ExitStatus>,
-    /// What it printed on stdout.
+    /// The parse error, when stdout had a line other than the ready line.
     pub stdout: String,
-    /// What it printed on stderr.
+    /// The server's stderr.
     pub stderr: String,
 }
 
@@ -151,23 +152,21 @@ impl StartFailure {
     }
 }
 
-/// A server of ours.
+/// A running server.
 #[derive(Debug)]
 pub struct Idemd {
     process: Process,
     ready: Ready,
     stderr: Captured,
-    dir: PathBuf,
 }
 
 impl Idemd {
-    /// Starts a server and waits until it is ready. The test ends with the server's own words when it does not get so
-    /// far.
+    /// Starts a server and waits until it is ready. Panics with the server's output when the start fails.
     pub fn start(dir: &Path, options: &IdemdOptions) -> Idemd {
         match Idemd::try_start(dir, options) {
             Ok(server) => server,
             Err(failure) => panic!(
-                "idemd on {} did not get ready ({:?})\nstdout: {}\nstderr:\n{}",
+                "idemd failed to start in {} ({:?})\nstdout: {}\nstderr:\n{}",
                 dir.display(),
                 failure.status,
                 failure.stdout,
@@ -176,7 +175,7 @@ impl Idemd {
         }
     }
 
-    /// Starts a server that may refuse to.
+    /// Like [`Idemd::start`], but returns the failure.
     pub fn try_start(dir: &Path, options: &IdemdOptions) -> Result<Idemd, StartFailure> {
         let mut command = options.command(dir);
         let mut child = command
@@ -184,7 +183,7 @@ impl Idemd {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .unwrap_or_else(|error| panic!("{command:?} does not start: {error}"));
+            .unwrap_or_else(|error| panic!("{command:?} failed to start: {error}"));
         let stdout = child.stdout.take().expect("stdout is a pipe");
         let stderr = Captured::new(child.stderr.take().expect("stderr is a pipe"));
         let lines = read_lines(stdout);
@@ -195,7 +194,6 @@ impl Idemd {
                     process,
                     ready,
                     stderr,
-                    dir: dir.to_owned(),
                 }),
                 Err(error) => {
                     process.signal(Signal::KILL);
@@ -227,7 +225,7 @@ impl Idemd {
         }
     }
 
-    /// Starts a server that is killed soon, ready or not: dropping the process does it.
+    /// Starts a server without waiting for the ready line. Dropping the result kills it.
     pub fn start_without_waiting(dir: &Path, options: &IdemdOptions) -> Process {
         let mut command = options.command(dir);
         command
@@ -235,25 +233,20 @@ impl Idemd {
             .stdout(Stdio::null())
             .stderr(Stdio::null());
         let child = command.spawn();
-        Process::new(child.unwrap_or_else(|error| panic!("{command:?} does not start: {error}")))
+        Process::new(child.unwrap_or_else(|error| panic!("{command:?} failed to start: {error}")))
     }
 
-    /// Where it listens.
+    /// The listening address.
     pub fn address(&self) -> SocketAddr {
         self.ready.address
     }
 
-    /// What the ready line said.
+    /// The parsed ready line.
     pub fn ready(&self) -> &Ready {
         &self.ready
     }
 
-    /// Its data directory.
-    pub fn dir(&self) -> &Path {
-        &self.dir
-    }
-
-    /// Its process id.
+    /// The process id.
     pub fn pid(&self) -> u32 {
         self.process.pid()
     }
@@ -261,42 +254,45 @@ impl Idemd {
     /// A new connection.
     pub fn client(&self) -> Client {
         Client::connect(self.address())
-            .unwrap_or_else(|error| panic!("no connection to {}: {error}", self.address()))
+            .unwrap_or_else(|error| panic!("cannot connect to {}: {error}", self.address()))
     }
 
-    /// What it has printed on stderr; complete after its end.
+    /// The stderr output so far. It is complete once [`Idemd::wait_exit`] has returned.
     pub fn stderr(&self) -> String {
         self.stderr.text()
     }
 
-    /// SIGKILL, and its end awaited: nothing of it is left when this returns.
+    /// Sends SIGKILL and waits for the exit.
     pub fn sigkill(&self) -> ExitStatus {
         self.process.signal(Signal::KILL);
         self.wait_exit(START_TIMEOUT)
     }
 
-    /// SIGTERM; its end is for [`Idemd::wait_exit`].
+    /// Sends SIGTERM without waiting for the exit.
     pub fn sigterm(&self) {
         self.process.signal(Signal::TERM);
     }
 
-    /// Waits for its end. The test fails when it still runs after `timeout`.
+    /// Waits for the exit. Panics when the server is still running after `timeout`.
     pub fn wait_exit(&self, timeout: Duration) -> ExitStatus {
         match self.process.wait_exit(timeout) {
             Some(status) => {
                 self.stderr.wait_end();
                 status
             }
-            None => panic!("idemd still runs after {timeout:?}; stderr:\n{}", self.stderr()),
+            None => panic!(
+                "idemd is still running after {timeout:?}; stderr:\n{}",
+                self.stderr()
+            ),
         }
     }
 
-    /// Whether it has ended, for whatever reason.
-    pub fn has_ended(&self) -> bool {
+    /// Whether the process has exited.
+    pub fn has_exited(&self) -> bool {
         self.process.wait_exit(Duration::ZERO).is_some()
     }
 
-    /// A clean stop: SIGTERM, exit code 0.
+    /// Sends SIGTERM and asserts exit code 0.
     pub fn stop(self) {
         self.sigterm();
         let status = self.wait_exit(START_TIMEOUT);
@@ -337,13 +333,14 @@ impl Captured {
         }
     }
 
-    /// Waits until the pipe has ended. Bounded: a tracer that outlives the server holds the pipe open.
+    /// Waits for the end of the pipe. The wait has a timeout, because a tracer can hold the pipe open after the server
+    /// exits.
     fn wait_end(&self) {
         let end = self.end.lock().unwrap_or_else(PoisonError::into_inner);
         let _ = end.recv_timeout(Duration::from_secs(2));
     }
 
-    /// The text of a process that has ended: waits until all of it has arrived.
+    /// The complete output of a process that has exited.
     fn whole_text(&self) -> String {
         self.wait_end();
         self.text()
@@ -352,15 +349,4 @@ impl Captured {
     fn text(&self) -> String {
         String::from_utf8_lossy(&self.bytes.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
     }
-}
-
-fn read_lines(pipe: impl Read + Send + 'static) -> Receiver<String> {
-    let (sender, lines) = channel();
-    std::thread::spawn(move || {
-        // The pipe is read to its end even when nobody listens any more: a server must not block on a full one.
-        for line in BufReader::new(pipe).lines().map_while(Result::ok) {
-            let _ = sender.send(line);
-        }
-    });
-    lines
 }

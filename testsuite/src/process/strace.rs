@@ -1,21 +1,20 @@
-//! Faults and traces at the system calls of the real binary, by strace.
+//! Traces the system calls of the real binary with strace, and injects faults.
 //!
-//! Two ways, which differ in where counting begins (`when=K` counts per thread):
-//! * [`Strace::launch`] gives words to put before the server's command: everything from the first call on is seen.
-//!   `strace -D` leaves the server our direct child with its own exit code.
-//! * [`Strace::attach`] takes a server that is ready: its log thread has made no call yet that counts.
+//! `when=K` counts calls per thread. The two modes differ in where the count starts:
+//!
+//! * [`Strace::launch`] counts from the start of the process. With `strace -D`, the server stays a direct child and
+//!   keeps its exit code.
+//! * [`Strace::attach`] counts from the moment of attaching, which skips the calls of the start.
 
 use std::ffi::OsString;
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
-use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-use super::kill::Process;
+use super::kill::{Process, read_lines};
 
-/// The calls that matter to the promise: what reaches files, names, and clients.
+/// The calls that matter for durability: writes, syncs, renames, removals and sends.
 const TRACED: &str = "trace=write,writev,pwrite64,pwritev,pwritev2,fdatasync,fsync,sync_file_range,ftruncate,\
                       fallocate,rename,renameat,renameat2,unlink,unlinkat,sendto,sendmsg,sendmmsg";
 
@@ -27,7 +26,7 @@ pub struct Strace {
 }
 
 impl Strace {
-    /// Whether strace is here and may trace and inject.
+    /// Whether strace is installed and permitted to trace and inject.
     pub fn available() -> bool {
         static AVAILABLE: OnceLock<bool> = OnceLock::new();
         *AVAILABLE.get_or_init(|| {
@@ -49,20 +48,20 @@ impl Strace {
         })
     }
 
-    /// The words before a command that is traced from its start. `injections` as strace takes them after `inject=`.
+    /// The command prefix that traces a program from its start. Each injection is the text after strace's `inject=`.
     pub fn launch(log: &Path, injections: &[&str]) -> Vec<OsString> {
         let mut words: Vec<OsString> = ["strace", "-D", "-f"].map(OsString::from).into();
         words.extend(arguments(log, injections));
         words
     }
 
-    /// Attaches to all threads of a running process, and returns when it has.
+    /// Attaches to all threads of a running process. Returns once strace is attached.
     pub fn attach(pid: u32, log: &Path, injections: &[&str]) -> Strace {
         Strace::attach_to(pid, &["-f"], log, injections)
     }
 
-    /// Attaches to the thread of that name alone: what other threads do (spares are written with the same calls as
-    /// groups) neither counts nor fails.
+    /// Attaches only to the named thread. Calls of other threads, such as writes of spare segments, neither count nor
+    /// fail.
     pub fn attach_thread(pid: u32, name: &str, log: &Path, injections: &[&str]) -> Strace {
         Strace::attach_to(thread_id(pid, name), &[], log, injections)
     }
@@ -79,20 +78,13 @@ impl Strace {
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
             .spawn()
-            .unwrap_or_else(|error| panic!("{command:?} does not start: {error}"));
+            .unwrap_or_else(|error| panic!("{command:?} failed to start: {error}"));
         let stderr = child.stderr.take().expect("stderr is a pipe");
         let process = Process::new(child);
-        let (attached, wait) = channel();
-        std::thread::spawn(move || {
-            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-                if attached.send(line).is_err() {
-                    // Nobody waits any more; the pipe is still emptied.
-                }
-            }
-        });
+        let lines = read_lines(stderr);
         let end = Instant::now() + Duration::from_secs(10);
         loop {
-            match wait.recv_timeout(end.saturating_duration_since(Instant::now())) {
+            match lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
                 Ok(line) if line.contains("attached") => break,
                 Ok(_) => {}
                 Err(_) => panic!("strace did not attach to {pid} within ten seconds"),
@@ -104,7 +96,7 @@ impl Strace {
         }
     }
 
-    /// Waits until strace has written its log out, which it does when the traced process has ended.
+    /// Waits for strace to exit and returns the path of its log. strace exits with the traced process.
     pub fn finish(self) -> PathBuf {
         self.process
             .wait_exit(Duration::from_secs(10))
@@ -113,7 +105,7 @@ impl Strace {
     }
 }
 
-/// The thread of a process that has this name. A thread names itself, and a new one may not have come to it yet.
+/// Finds a thread by name. Polls, because a new thread may not have set its name yet.
 fn thread_id(pid: u32, name: &str) -> u32 {
     let has_name = |id: &u32| {
         std::fs::read_to_string(format!("/proc/{pid}/task/{id}/comm")).is_ok_and(|found| found.trim() == name)

@@ -1,4 +1,4 @@
-//! Who is listed, and who is ended.
+//! CLIENT LIST, INFO and KILL.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -8,12 +8,15 @@ use idem_testsuite::contract::{RedisTarget, Target};
 use idem_testsuite::process::{Idemd, IdemdOptions, Strace};
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::TIMEOUT;
 
-use super::{PATIENCE, fields, id, is_closed, listed, ok, options, own, send, text, until};
+use super::support::{
+    client_info, fields, id, is_closed, listed_ids, ok, options, send, text, wait_for_info,
+};
 
-/// Names and order are Redis's; an older Redis ends before the library's two.
+/// Field names and order match Redis. Redis before 7.2 lacks the two `lib-` fields at the end.
 #[test]
-fn the_fields_are_those_of_redis() {
+fn client_list_has_the_fields_of_redis() {
     let dir = TestDir::new("client-fields", 1);
     let server = Idemd::start(&dir.data(), &options());
     let ours = text(server.client().ask("CLIENT LIST"));
@@ -23,7 +26,7 @@ fn the_fields_are_those_of_redis() {
         .collect();
     let redis = match RedisTarget::start(&dir.path().join("redis")) {
         Ok(mut redis) => text(redis.connect().ask("CLIENT LIST")),
-        Err(reason) => return skip("the_fields_are_those_of_redis", &reason),
+        Err(reason) => return skip("client_list_has_the_fields_of_redis", &reason),
     };
     let theirs: Vec<&str> = fields(redis.lines().next().unwrap())
         .iter()
@@ -34,7 +37,7 @@ fn the_fields_are_those_of_redis() {
 }
 
 #[test]
-fn a_line_says_what_a_connection_is() {
+fn client_list_shows_the_state_of_a_connection() {
     let dir = TestDir::new("client-line", 1);
     let server = Idemd::start(&dir.data(), &options());
     let (mut client, mut watcher) = (server.client(), server.client());
@@ -51,7 +54,7 @@ fn a_line_says_what_a_connection_is() {
     ] {
         client.ask(line);
     }
-    // The second reply of SUBSCRIBE shifts all others by one.
+    // `SUBSCRIBE a b` has two replies, so one reply is still unread.
     client.receive().unwrap();
     let number = id(&mut client);
     client.ask("MULTI");
@@ -81,8 +84,8 @@ fn a_line_says_what_a_connection_is() {
     }
     client.ask("DISCARD");
     client.ask("RESET");
-    // It says the same of itself, and where it really is.
-    let own = own(&mut client);
+    // CLIENT INFO shows the state after RESET, and the same addresses as CLIENT LIST.
+    let own = client_info(&mut client);
     assert_eq!(
         (own["flags"].as_str(), own["resp"].as_str(), own["name"].as_str()),
         ("N", "2", "")
@@ -99,13 +102,13 @@ fn a_line_says_what_a_connection_is() {
     let mut subscriber = server.client();
     let number = id(&mut subscriber);
     subscriber.ask("SUBSCRIBE a");
-    assert_eq!(listed(&mut watcher, " TYPE pubsub"), [number.as_str()]);
-    assert_eq!(listed(&mut watcher, " TYPE normal").len(), 2);
-    let both = listed(&mut watcher, &format!(" ID {number} 999 {number}"));
+    assert_eq!(listed_ids(&mut watcher, " TYPE pubsub"), [number.as_str()]);
+    assert_eq!(listed_ids(&mut watcher, " TYPE normal").len(), 2);
+    let both = listed_ids(&mut watcher, &format!(" ID {number} 999 {number}"));
     assert_eq!(both, [number.as_str(), &number]);
-    // What was sent and is not complete is seen.
+    // `qbuf` counts the bytes of an incomplete command.
     client.send_raw(b"*2\r\n$3\r\nGET\r\n$100\r\nhalf of it").unwrap();
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let line = text(watcher.ask(&format!("CLIENT LIST ID {}", own["id"])));
         if line.contains(" qbuf=29 ") {
@@ -116,19 +119,18 @@ fn a_line_says_what_a_connection_is() {
 }
 
 #[test]
-fn who_is_killed_is_gone() {
+fn client_kill_closes_only_matching_connections() {
     let dir = TestDir::new("client-kill", 1);
     let server = Idemd::start(&dir.data(), &options());
     let mut operator = server.client();
-    // By number, by address in either form, by what it does; and not by what it is not.
-    for how in ["ID", "ADDR", "old form", "TYPE pubsub", "LADDR", "SKIPME no"] {
+    for filter in ["ID", "ADDR", "old form", "TYPE pubsub", "LADDR", "SKIPME no"] {
         let (mut victim, mut bystander) = (server.client(), server.client());
-        let line = own(&mut victim);
+        let line = client_info(&mut victim);
         let (number, address) = (&line["id"], &line["addr"]);
-        if how == "TYPE pubsub" {
+        if filter == "TYPE pubsub" {
             victim.ask("SUBSCRIBE news");
         }
-        let (command, expected) = match how {
+        let (command, expected) = match filter {
             "ID" => (format!("CLIENT KILL ID {number}"), Value::Int(1)),
             "ADDR" => (format!("CLIENT KILL ADDR {address} USER default"), Value::Int(1)),
             "old form" => (format!("CLIENT KILL {address}"), ok()),
@@ -143,23 +145,23 @@ fn who_is_killed_is_gone() {
             _ => (format!("CLIENT KILL SKIPME no ID {number}"), Value::Int(1)),
         };
         assert_eq!(operator.ask(&command), expected, "{command}");
-        // At once, for whoever looks.
+        // The killed client disappears from CLIENT KILL and CLIENT LIST immediately.
         let again = operator.ask(&command);
         assert!(
             matches!(again, Value::Int(0) | Value::Error(_)),
             "{command}: {again:?}"
         );
-        assert!(!listed(&mut operator, "").contains(number), "{command}");
+        assert!(!listed_ids(&mut operator, "").contains(number), "{command}");
         assert!(is_closed(&mut victim), "{command}");
         assert_eq!(bystander.ask("PING"), Value::Simple("PONG".into()), "{command}");
-        until(&mut operator, "connected_clients", 2);
+        wait_for_info(&mut operator, "connected_clients", 2);
         drop(bystander);
-        until(&mut operator, "connected_clients", 1);
+        wait_for_info(&mut operator, "connected_clients", 1);
     }
-    // Itself, when it says so, behind its reply.
+    // A client that kills itself receives its reply first.
     for command in ["CLIENT KILL TYPE normal SKIPME no", "CLIENT KILL own"] {
         let (mut client, mut other) = (server.client(), server.client());
-        let address = own(&mut client)["addr"].clone();
+        let address = client_info(&mut client)["addr"].clone();
         let command = command.replace("own", &address);
         let all = command.contains("TYPE");
         let expected = if all { Value::Int(3) } else { ok() };
@@ -177,9 +179,9 @@ fn who_is_killed_is_gone() {
     );
 }
 
-/// What Sentinel does to a node that it demotes, in one transaction; its own connection stays.
+/// Sentinel sends this transaction to a node that it demotes. Its own connection stays open.
 #[test]
-fn a_transaction_that_kills_everybody_else() {
+fn client_kill_in_a_transaction_closes_all_other_connections() {
     let dir = TestDir::new("client-kill-multi", 1);
     let server = Idemd::start(&dir.data(), &options());
     let (mut sentinel, mut normal, mut subscriber) = (server.client(), server.client(), server.client());
@@ -205,13 +207,13 @@ fn a_transaction_that_kills_everybody_else() {
     assert_eq!(sentinel.ask("PING"), Value::Simple("PONG".into()));
 }
 
-/// A reply that waits for the disk is not sent to a client that is killed meanwhile.
+/// The reply is still waiting for the sync when the client is killed.
 #[test]
-fn a_reply_that_waits_is_not_sent_any_more() {
+fn a_killed_client_does_not_receive_its_pending_reply() {
     if !Strace::available() {
         return skip(
-            "a_reply_that_waits_is_not_sent_any_more",
-            "strace may not trace here",
+            "a_killed_client_does_not_receive_its_pending_reply",
+            "strace is missing or not permitted",
         );
     }
     let dir = TestDir::new("client-kill-waiting", 1);
@@ -221,14 +223,14 @@ fn a_reply_that_waits_is_not_sent_any_more() {
     let slow = ["fdatasync:delay_enter=700000"];
     let strace = Strace::attach_thread(server.pid(), "wal", &dir.path().join("trace"), &slow);
     send(&mut victim, "SET k v");
-    let end = Instant::now() + PATIENCE;
-    // Its command was executed, so its reply is there and waits.
+    let end = Instant::now() + TIMEOUT;
+    // Once SET has run, its reply waits at the barrier.
     while !text(operator.ask(&format!("CLIENT LIST ID {number}"))).contains(" cmd=set ") {
-        assert!(Instant::now() < end, "the command arrives");
+        assert!(Instant::now() < end, "SET did not run");
     }
     assert_eq!(operator.ask(&format!("CLIENT KILL ID {number}")), Value::Int(1));
-    assert!(is_closed(&mut victim), "nothing came before the end");
+    assert!(is_closed(&mut victim), "the connection closes without a reply");
     drop(strace);
-    // Unknown to its client, as after any lost connection; here it was carried out.
+    // The write took effect, although its client cannot know that.
     assert_eq!(operator.ask("GET k"), Value::Bulk(b"v".to_vec()));
 }

@@ -1,28 +1,29 @@
-//! What a pause holds, and whom it lets go.
+//! CLIENT PAUSE and UNPAUSE.
 
 use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions};
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::TIMEOUT;
 
-use super::{LONG, PATIENCE, id, info, is_closed, is_silent, ok, options, send, text, until};
+use super::support::{LONG_PAUSE_MS, id, is_closed, is_silent, ok, options, send, text, wait_for_info};
 
 #[test]
-fn a_pause_holds_and_lets_go() {
+fn paused_commands_resume_in_arrival_order() {
     let dir = TestDir::new("client-pause", 1);
     let server = Idemd::start(&dir.data(), &options());
     let mut operator = server.client();
     let mut clients: Vec<Client> = (0..20).map(|_| server.client()).collect();
-    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG} WRITE")), ok());
+    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS} WRITE")), ok());
     for (index, client) in clients.iter_mut().enumerate() {
-        // A pipeline stays in order behind what is held.
+        // The GET must not overtake the paused APPEND.
         send(
             client,
             &format!("APPEND log {}", char::from(b'a' + u8::try_from(index).unwrap())),
         );
         send(client, "GET log");
-        until(
+        wait_for_info(
             &mut operator,
             "blocked_clients",
             u64::try_from(index).unwrap() + 1,
@@ -31,7 +32,7 @@ fn a_pause_holds_and_lets_go() {
     assert_eq!(
         operator.ask("GET log"),
         Value::Null,
-        "nothing of it has happened, and reads go on"
+        "reads work, and no paused write has run"
     );
     let flags = text(operator.ask("CLIENT LIST"));
     assert_eq!(flags.matches(" flags=b ").count(), 20);
@@ -50,8 +51,8 @@ fn a_pause_holds_and_lets_go() {
         operator.ask("GET log"),
         Value::Bulk(b"abcdefghijklmnopqrst".to_vec())
     );
-    // Everything is held but what ends it, from whatever connection; and it ends by itself.
-    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG}")), ok());
+    // PAUSE ALL blocks every command except CLIENT UNPAUSE. The pause also ends at its timeout.
+    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS}")), ok());
     send(&mut clients[0], "PING");
     send(&mut clients[1], "CLIENT LIST");
     assert!(is_silent(&mut clients[0]) && is_silent(&mut clients[1]));
@@ -66,57 +67,57 @@ fn a_pause_holds_and_lets_go() {
     }
 }
 
-/// Who gives up while it is held has not had its command carried out, and its place is free at once.
+/// The server drops the paused commands of a client that disconnects, and frees its connection slot immediately.
 #[test]
-fn who_leaves_during_a_pause_is_gone() {
+fn a_disconnect_during_a_pause_drops_the_paused_commands() {
     let dir = TestDir::new("client-pause-leave", 1);
     let server = Idemd::start(&dir.data(), &options().option("maxclients", "4"));
     let (mut operator, mut killed) = (server.client(), server.client());
     let number = id(&mut killed);
-    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG} WRITE")), ok());
+    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS} WRITE")), ok());
     send(&mut killed, "SET killed v");
     for round in 0..10 {
         let mut leaver = server.client();
         send(&mut leaver, "SET left v");
-        // More of it arrives while it waits, and some of it is not complete.
+        // Unread input must not hide the disconnect.
         send(&mut leaver, "SET left again");
         leaver.send_raw(b"*3\r\n$3\r\nSET\r\n").unwrap();
-        until(&mut operator, "blocked_clients", 2);
+        wait_for_info(&mut operator, "blocked_clients", 2);
         drop(leaver);
-        until(&mut operator, "connected_clients", 2);
-        assert_eq!(info(&mut operator, "rejected_connections"), 0, "{round}");
+        wait_for_info(&mut operator, "connected_clients", 2);
+        assert_eq!(operator.info("rejected_connections"), 0, "{round}");
     }
     assert_eq!(operator.ask(&format!("CLIENT KILL ID {number}")), Value::Int(1));
     assert!(is_closed(&mut killed));
-    until(&mut operator, "blocked_clients", 0);
+    wait_for_info(&mut operator, "blocked_clients", 0);
     assert_eq!(operator.ask("CLIENT UNPAUSE"), ok());
     assert_eq!(operator.ask("EXISTS left killed"), Value::Int(0));
 }
 
-/// A stop does not wait for a pause: what had arrived is answered.
+/// A shutdown does not wait for the pause to end. The server answers the paused commands.
 #[test]
-fn a_pause_ends_with_the_server() {
+fn a_shutdown_ends_a_pause() {
     let dir = TestDir::new("client-pause-stop", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let (mut operator, mut client) = (server.client(), server.client());
-    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG}")), ok());
+    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS}")), ok());
     send(&mut client, "SET k v");
     assert!(is_silent(&mut client));
     let begun = Instant::now();
     server.sigterm();
     assert_eq!(client.receive().unwrap(), ok());
-    assert_eq!(server.wait_exit(PATIENCE).code(), Some(0));
+    assert_eq!(server.wait_exit(TIMEOUT).code(), Some(0));
     assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
 }
 
-/// Who is held is not idle, and an idle client of a paused server still is.
+/// The idle timeout still closes idle clients during a pause.
 #[test]
-fn a_pause_and_the_timeout() {
+fn a_paused_client_is_not_idle() {
     let dir = TestDir::new("client-pause-timeout", 1);
     let server = Idemd::start(&dir.data(), &options().option("timeout", "1"));
-    let (mut operator, mut held, mut idle) = (server.client(), server.client(), server.client());
-    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG} WRITE")), ok());
-    send(&mut held, "SET k v");
+    let (mut operator, mut paused, mut idle) = (server.client(), server.client(), server.client());
+    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS} WRITE")), ok());
+    send(&mut paused, "SET k v");
     let end = Instant::now() + Duration::from_secs(4);
     while Instant::now() < end {
         operator.ask("PING");
@@ -124,5 +125,5 @@ fn a_pause_and_the_timeout() {
     }
     assert!(is_closed(&mut idle));
     assert_eq!(operator.ask("CLIENT UNPAUSE"), ok());
-    assert_eq!(held.receive().unwrap(), ok());
+    assert_eq!(paused.receive().unwrap(), ok());
 }

@@ -1,4 +1,4 @@
-//! Which replies are sent.
+//! CLIENT REPLY.
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::client::encode_command;
@@ -6,11 +6,10 @@ use idem_testsuite::process::{Idemd, IdemdOptions, Strace};
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 
-use super::{is_silent, ok, send};
+use super::support::{is_silent, ok, send};
 
-/// Replies are off, messages are not: what comes is what was asked for, and nothing out of place.
 #[test]
-fn replies_that_are_off() {
+fn client_reply_suppresses_replies_but_not_messages() {
     let dir = TestDir::new("client-reply", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let (mut client, mut publisher) = (server.client(), server.client());
@@ -35,12 +34,12 @@ fn replies_that_are_off() {
     assert_eq!(publisher.ask("PUBLISH news hello"), Value::Int(1));
     let message = client.receive().unwrap();
     assert!(matches!(&message, Value::Push(items) if items[2] == Value::Bulk(b"hello".to_vec())));
-    // Published to itself: the reply is off, the message comes.
+    // A client that publishes to itself receives the message, but no reply.
     send(&mut client, "PUBLISH news own");
     let message = client.receive().unwrap();
     assert!(matches!(&message, Value::Push(items) if items[2] == Value::Bulk(b"own".to_vec())));
     assert_eq!(client.ask("CLIENT REPLY ON"), ok());
-    // A whole pipeline in which every other reply is skipped.
+    // A pipeline in which every second reply is skipped.
     let mut bytes = Vec::new();
     for number in 0..1000 {
         let number = number.to_string();
@@ -57,13 +56,13 @@ fn replies_that_are_off() {
     }
 }
 
-/// A message tells that the writes before it have happened, also when their replies are off: it waits for the disk.
+/// A message reveals the earlier writes of its publisher, even when their replies are suppressed.
 #[test]
-fn a_message_waits_for_what_no_reply_tells() {
+fn a_message_waits_for_the_sync_when_replies_are_off() {
     if !Strace::available() {
         return skip(
-            "a_message_waits_for_what_no_reply_tells",
-            "strace may not trace here",
+            "a_message_waits_for_the_sync_when_replies_are_off",
+            "strace is missing or not permitted",
         );
     }
     let dir = TestDir::new("client-reply-publish", 1);

@@ -1,10 +1,10 @@
-//! What libraries of other platforms send when they connect, and the shape of each answer.
+//! The commands that client libraries of other platforms send on connect, and the shape of each reply.
 //!
-//! Of a reply only the shape is compared, save for statuses and errors, which libraries read: `+text` and `-text` whole,
-//! `$` for a string, `:` for an integer, `_` for null, `[…]`, `{…}` and `>[…]` for arrays, maps and pushes. Each command
-//! gets exactly one reply; a handshake is sent in one write, as most libraries do, and its replies are counted.
+//! Libraries parse statuses and errors, so `+text` and `-text` are compared in full. Other replies are compared by
+//! type: `$` string, `:` integer, `_` null, `[…]` array, `{…}` map, `>[…]` push. Each handshake goes out in one write,
+//! as in most libraries, and its replies are counted.
 //!
-//! Each line is asked of a real `redis-server`, too.
+//! The handshakes also run against a real `redis-server`.
 
 use std::net::SocketAddr;
 
@@ -14,21 +14,21 @@ use idem_testsuite::process::Client;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::require::skip;
 
-use crate::{Server, redis};
+use super::support::{Server, redis};
 
-/// From when on a `redis-server` answers like this.
+/// The Redis versions that give the expected reply.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Since {
     Always,
-    /// Redis 7.2, whose replies ours are.
-    Seven2,
-    /// Ours differs on purpose, or Redis answers it with something that is not ours to offer.
+    /// Redis 7.2 and later. idemd copies the replies of 7.2.
+    V7_2,
+    /// idemd differs on purpose.
     Never,
 }
 
-use Since::{Always, Never, Seven2};
+use Since::{Always, Never, V7_2};
 
-/// A command in words (escapes as in every tool, no blanks in a word), the shape of its reply, and where it holds.
+/// A command (escaped words separated by spaces), the shape of its reply, and the Redis versions that agree.
 type Line = (&'static str, &'static str, Since);
 
 const HELLO: &str = "{server: $, version: $, proto: :, id: :, mode: $, role: $, modules: []}";
@@ -42,8 +42,8 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
         "StackExchange.Redis: the interactive connection, then the one for messages",
         &[
             ("CLIENT SETNAME web-1(SE.Redis-v2.8.58)", "+OK", Always),
-            ("CLIENT SETINFO lib-name SE.Redis", "+OK", Seven2),
-            ("CLIENT SETINFO lib-ver 2.8.58.64597", "+OK", Seven2),
+            ("CLIENT SETINFO lib-name SE.Redis", "+OK", V7_2),
+            ("CLIENT SETINFO lib-ver 2.8.58.64597", "+OK", V7_2),
             ("CLIENT ID", ":", Always),
             ("CONFIG GET timeout", "[$, $]", Always),
             ("CONFIG GET databases", "[$, $]", Always),
@@ -51,7 +51,7 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
             ("INFO server", "$", Always),
             ("CLUSTER NODES", NO_CLUSTER, Always),
             ("GET __Booksleeve_TieBreak", "_", Always),
-            // The tracer: 16 random bytes that have to come back.
+            // The library expects these 16 random bytes back.
             ("ECHO \\xe9\\x00\\x0d\\x0a\\xff\\xfe123456789a", "$", Always),
             ("SUBSCRIBE __Booksleeve_MasterChanged", "[$, $, :]", Always),
             ("PING", "[$, $]", Always),
@@ -62,8 +62,8 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
         "Lettuce",
         &[
             ("HELLO 3 SETNAME lettuce-1", HELLO, Always),
-            ("CLIENT SETINFO lib-name Lettuce", "+OK", Seven2),
-            ("CLIENT SETINFO lib-ver 6.8.1.RELEASE/8e5ae5b", "+OK", Seven2),
+            ("CLIENT SETINFO lib-name Lettuce", "+OK", V7_2),
+            ("CLIENT SETINFO lib-ver 6.8.1.RELEASE/8e5ae5b", "+OK", V7_2),
             (
                 "CLIENT MAINT_NOTIFICATIONS ON moving-endpoint-type external-ip",
                 "-ERR",
@@ -88,9 +88,9 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
             (
                 "CLIENT SETINFO LIB-NAME jedis(spring-data-redis_v3.5)",
                 "+OK",
-                Seven2,
+                V7_2,
             ),
-            ("CLIENT SETINFO LIB-VER 6.2.0", "+OK", Seven2),
+            ("CLIENT SETINFO LIB-VER 6.2.0", "+OK", V7_2),
             ("CLIENT SETNAME pool-1", "+OK", Always),
             ("SELECT 1", "+OK", Always),
             ("PING", "+PONG", Always),
@@ -104,8 +104,8 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
         "go-redis",
         &[
             ("hello 3", HELLO, Always),
-            ("client setinfo LIB-NAME go-redis(,go1.24.1)", "+OK", Seven2),
-            ("client setinfo LIB-VER 9.12.0", "+OK", Seven2),
+            ("client setinfo LIB-NAME go-redis(,go1.24.1)", "+OK", V7_2),
+            ("client setinfo LIB-VER 9.12.0", "+OK", V7_2),
             (
                 "client maint_notifications on moving-endpoint-type none",
                 "-ERR",
@@ -116,17 +116,17 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
         ],
     ),
     (
-        "redis-rb, and what it falls back to when HELLO is refused",
+        "redis-rb, including its fallback when HELLO fails",
         &[
             ("HELLO 3", HELLO, Always),
-            ("CLIENT SETINFO LIB-NAME redis-client", "+OK", Seven2),
+            ("CLIENT SETINFO LIB-NAME redis-client", "+OK", V7_2),
             ("RESET", "+RESET", Always),
             ("HELLO 2", HELLO_2, Always),
             ("ECHO x", "$", Always),
         ],
     ),
     (
-        "phpredis and predis: nothing but SELECT, and cluster clients that find out that there is none",
+        "phpredis and predis: SELECT, and probes for cluster support",
         &[
             ("SELECT 0", "+OK", Always),
             ("SELECT 99", "-ERR DB index is out of range", Always),
@@ -142,7 +142,7 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
         ],
     ),
     (
-        "HELLO that is refused leaves the connection, its protocol and its name as they were",
+        "a failed HELLO changes neither the protocol nor the client name",
         &[
             ("CLIENT SETNAME before", "+OK", Always),
             ("HELLO 4", "-NOPROTO unsupported protocol version", Always),
@@ -167,7 +167,7 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
                 "-ERR Client names cannot contain spaces, newlines or special characters.",
                 Always,
             ),
-            // Still RESP2: a map would be one.
+            // Still RESP2: RESP3 would return a map.
             ("CONFIG GET databases", "[$, $]", Always),
             ("CLIENT GETNAME", "$", Always),
             ("HELLO 2 SETNAME after", HELLO_2, Always),
@@ -178,7 +178,7 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
         ],
     ),
     (
-        "AUTH where there are no users is an error, also of a user (Redis takes any password of the default user then)",
+        "AUTH fails when no users are configured (Redis accepts any password for the default user)",
         &[
             ("AUTH default x", NO_PASSWORD, Never),
             ("HELLO 3 AUTH default x SETNAME n", NO_PASSWORD, Never),
@@ -187,7 +187,7 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
                 "-ERR Syntax error in HELLO option 'AUTH'",
                 Always,
             ),
-            // Neither name nor protocol have changed.
+            // The name and the protocol are unchanged.
             ("CLIENT GETNAME", "_", Never),
             ("CONFIG GET databases", "[$, $]", Never),
             ("RESET", "+RESET", Always),
@@ -195,27 +195,27 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
         ],
     ),
     (
-        "SETINFO that is refused is an error and no more",
+        "a failed SETINFO leaves the connection usable",
         &[
             (
                 "CLIENT SETINFO lib-name with\\x20blank",
                 "-ERR lib-name cannot contain spaces, newlines or special characters.",
-                Seven2,
+                V7_2,
             ),
             (
                 "CLIENT SETINFO lib-nosuch x",
                 "-ERR Unrecognized option 'lib-nosuch'",
-                Seven2,
+                V7_2,
             ),
-            ("CLIENT SETINFO lib-name \"\"", "+OK", Seven2),
+            ("CLIENT SETINFO lib-name \"\"", "+OK", V7_2),
             ("CLIENT NO-EVICT on", "+OK", Always),
-            ("CLIENT NO-TOUCH on", "+OK", Seven2),
+            ("CLIENT NO-TOUCH on", "+OK", V7_2),
             ("CLIENT INFO", "$", Always),
             ("PING", "+PONG", Always),
         ],
     ),
     (
-        "every command of a pipeline gets one reply, also those that are refused",
+        "every command of a pipeline gets one reply, including failed commands",
         &[
             ("PING", "+PONG", Always),
             ("AUTH wrong", NO_PASSWORD, Always),
@@ -240,18 +240,18 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
 #[test]
 fn handshakes() {
     let server = Server::start("handshakes");
-    let problems = played(server.address(), |_| true);
+    let problems = run_handshakes(server.address(), |_| true);
     assert!(problems.is_empty(), "\n{}", problems.join("\n"));
 }
 
 #[test]
-fn handshakes_are_answered_so_by_redis_itself() {
-    let test = "handshakes_are_answered_so_by_redis_itself";
+fn handshakes_against_redis_itself() {
+    let test = "handshakes_against_redis_itself";
     match redis(test) {
         Ok((_dir, redis)) => {
             let is_72 = redis.version() >= (7, 2);
-            let problems = played(redis.address(), |since| {
-                since == Always || (since == Seven2 && is_72)
+            let problems = run_handshakes(redis.address(), |since| {
+                since == Always || (since == V7_2 && is_72)
             });
             assert!(problems.is_empty(), "\n{}", problems.join("\n"));
         }
@@ -260,7 +260,7 @@ fn handshakes_are_answered_so_by_redis_itself() {
 }
 
 #[test]
-fn connections_that_say_nothing_stay() {
+fn idle_connections_stay_open() {
     let server = Server::start("idle");
     let mut idle: Vec<Client> = (0..300)
         .map(|_| Client::connect(server.address()).unwrap())
@@ -273,7 +273,7 @@ fn connections_that_say_nothing_stay() {
             client.ask("SUBSCRIBE idle");
         }
     }
-    // Others work meanwhile, and whoever comes back finds its connection.
+    // The idle connections must survive traffic on another connection.
     let mut busy = server.idemd().client();
     for _ in 0..1_000 {
         assert_eq!(busy.ask("INCR n").as_error(), None);
@@ -288,8 +288,8 @@ fn connections_that_say_nothing_stay() {
     }
 }
 
-/// What was answered otherwise; lines for which `holds` says no are sent, and may be answered with anything.
-fn played(address: SocketAddr, holds: impl Fn(Since) -> bool) -> Vec<String> {
+/// Runs all handshakes and returns the mismatches. Any reply is accepted for a line whose version fails `applies`.
+fn run_handshakes(address: SocketAddr, applies: impl Fn(Since) -> bool) -> Vec<String> {
     let mut problems = Vec::new();
     for (library, lines) in HANDSHAKES {
         let mut client = Client::connect(address).unwrap();
@@ -305,15 +305,15 @@ fn played(address: SocketAddr, holds: impl Fn(Since) -> bool) -> Vec<String> {
                 }
             };
             let as_expected = found == *expected || (*expected == "-ERR" && found.starts_with("-ERR "));
-            if holds(*since) && !as_expected {
+            if applies(*since) && !as_expected {
                 problems.push(format!("{library}: `{command}` answered {found}, not {expected}"));
             }
         }
-        // Not one reply more: the next is that of this command.
+        // An extra reply would arrive before the reply to this ECHO.
         if !lines.iter().any(|(command, ..)| *command == "QUIT") {
             let echo = client.call(&[b"ECHO", b"the end"]);
             if !matches!(&echo, Ok(Value::Bulk(bytes)) if bytes == b"the end") {
-                problems.push(format!("{library}: a reply too many: {echo:?}"));
+                problems.push(format!("{library}: unexpected extra reply: {echo:?}"));
             }
         }
     }

@@ -1,13 +1,13 @@
-//! Libraries of other languages: one script each, in the protocol that the library chooses by itself and in RESP2.
+//! Python and Node libraries. Each script runs with the library's default protocol and with RESP2.
 
-use idem_testsuite::clients::{Library, Peer, Protocol};
+use idem_testsuite::clients::{Library, Protocol, ServerKind};
 use idem_testsuite::require::skip;
 
-use crate::{Server, redis};
+use super::support::{Server, redis};
 
-/// What Redis answers as well. `reconnect` is not among it: this `redis-server` keeps nothing over a restart.
-const OF_REDIS: [&str; 5] = ["connect", "pipeline", "multi", "watch", "pubsub"];
-const ALL: [&str; 7] = [
+/// The steps that Redis supports. `reconnect` is excluded because this `redis-server` runs without persistence.
+const REDIS_STEPS: [&str; 5] = ["connect", "pipeline", "multi", "watch", "pubsub"];
+const ALL_STEPS: [&str; 7] = [
     "connect",
     "pipeline",
     "multi",
@@ -26,8 +26,10 @@ fn check(test: &str, library: Library) {
     for protocol in PROTOCOLS {
         let address = server.address();
         library
-            .play(protocol, Peer::Idemd, address, &ALL, || server.restart())
-            .unwrap_or_else(|error| panic!("{error}\nthe server said:\n{}", server.idemd().stderr()));
+            .run(protocol, ServerKind::Idemd, address, &ALL_STEPS, || {
+                server.restart()
+            })
+            .unwrap_or_else(|error| panic!("{error}\nserver log:\n{}", server.idemd().stderr()));
     }
 }
 
@@ -59,8 +61,8 @@ fn the_scripts_pass_against_redis_itself() {
         }
         for protocol in PROTOCOLS {
             library
-                .play(protocol, Peer::Redis, redis.address(), &OF_REDIS, || {
-                    unreachable!("no step of these restarts")
+                .run(protocol, ServerKind::Redis, redis.address(), &REDIS_STEPS, || {
+                    unreachable!("these steps do not restart the server")
                 })
                 .unwrap_or_else(|error| panic!("{error}"));
         }

@@ -1,4 +1,4 @@
-//! Programs that are started, given their stdin, and awaited with a bound.
+//! Runs external programs with given input and a timeout.
 
 use std::io::{Read, Write};
 use std::process::{ChildStdout, Command, Stdio};
@@ -6,19 +6,18 @@ use std::time::Duration;
 
 use idem_testsuite::process::kill::Process;
 
-/// How long one may take.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What became of one.
+/// The result of a finished program.
 #[derive(Debug)]
-pub(crate) struct Ran {
-    /// `None` when a signal ended it.
+pub(crate) struct Output {
+    /// `None` when a signal killed the program.
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-/// Why this machine has it not.
+/// The reason why `program` cannot run on this machine, if any.
 pub(crate) fn missing(program: &str) -> Option<String> {
     let found = Command::new(program)
         .arg("--version")
@@ -28,11 +27,11 @@ pub(crate) fn missing(program: &str) -> Option<String> {
         .status();
     found
         .err()
-        .map(|error| format!("{program} is not here ({error}); apt-get install redis-tools"))
+        .map(|error| format!("{program} is not installed ({error}); apt-get install redis-tools"))
 }
 
-/// Runs it to its end.
-pub(crate) fn run(command: &mut Command, stdin: &[u8]) -> Ran {
+/// Runs the command to completion. Panics after [`TIMEOUT`].
+pub(crate) fn run(command: &mut Command, stdin: &[u8]) -> Output {
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -45,22 +44,22 @@ pub(crate) fn run(command: &mut Command, stdin: &[u8]) -> Ran {
     let stderr = read(child.stderr.take().expect("stderr is a pipe"));
     let process = Process::new(child);
     let status = std::thread::scope(|scope| {
-        // It may end without having read everything.
+        // The program may exit without reading all input.
         scope.spawn(move || drop(input.write_all(stdin)));
         let status = process.wait_exit(TIMEOUT);
-        // Dropped before the scope ends: a program that hangs must not hold the writer for ever.
+        // Kill a hung program here, or the scope would wait forever for the writing thread.
         drop(process);
         status
     });
-    let status = status.unwrap_or_else(|| panic!("{command:?} still ran after {TIMEOUT:?}"));
-    Ran {
+    let status = status.unwrap_or_else(|| panic!("{command:?} is still running after {TIMEOUT:?}"));
+    Output {
         code: status.code(),
-        stdout: stdout.join().expect("it only reads"),
-        stderr: stderr.join().expect("it only reads"),
+        stdout: stdout.join().expect("the reader thread does not panic"),
+        stderr: stderr.join().expect("the reader thread does not panic"),
     }
 }
 
-/// Starts one that runs until its process is dropped.
+/// Starts a program that runs until the returned process is dropped.
 pub(crate) fn start(command: &mut Command) -> (Process, ChildStdout) {
     command
         .stdin(Stdio::null())
@@ -76,7 +75,7 @@ pub(crate) fn start(command: &mut Command) -> (Process, ChildStdout) {
 fn read(mut pipe: impl Read + Send + 'static) -> std::thread::JoinHandle<String> {
     std::thread::spawn(move || {
         let mut bytes = Vec::new();
-        // A pipe that breaks has said what it said.
+        // After a read error, return the output so far.
         let _ = pipe.read_to_end(&mut bytes);
         String::from_utf8_lossy(&bytes).into_owned()
     })

@@ -1,17 +1,17 @@
-//! `redis-benchmark` comes through: its tests of commands that there are, by itself, deeply pipelined and as CSV, and
-//! with commands of one's own. What it measures is no matter here.
+//! `redis-benchmark` runs without errors: its built-in tests, with and without pipelining, and custom commands. The
+//! measured rates are ignored.
 
 use std::net::SocketAddr;
 use std::process::Command;
 
 use idem_testsuite::require::skip;
 
-use crate::program::{self, Ran};
-use crate::{Server, redis};
+use super::program::{self, Output};
+use super::support::{Server, redis};
 
 const PROGRAM: &str = "redis-benchmark";
-/// Its tests of commands that idemd has. Without `-t` it asks for lists, sets and sorted sets, and stops at the first
-/// error.
+/// The built-in tests that idemd supports. Without `-t`, the program also uses lists, sets and sorted sets, and stops
+/// at the first error.
 const TESTS: &str = "ping,set,get,incr,hset,mset";
 const NAMES: [&str; 7] = [
     "PING_INLINE",
@@ -29,8 +29,8 @@ fn redis_benchmark() {
         return skip("redis_benchmark", &reason);
     }
     let server = Server::start("redis-benchmark");
-    everything(server.address());
-    // A key of its own for each call, and one for all.
+    check_redis_features(server.address());
+    // `__rand_int__` spreads the calls over many keys. Without it, all calls use one key.
     for args in [
         "-n 5000 -r 100000 -P 16 IDEM job:__rand_int__ BEGIN fp owner 60000",
         "-n 5000 IDEM job:1 BEGIN fp owner 60000",
@@ -46,36 +46,36 @@ fn redis_benchmark() {
 fn redis_benchmark_against_redis_itself() {
     let test = "redis_benchmark_against_redis_itself";
     match redis(test) {
-        Ok((_dir, redis)) => everything(redis.address()),
+        Ok((_dir, redis)) => check_redis_features(redis.address()),
         Err(reason) => skip(test, &reason),
     }
 }
 
-fn everything(address: SocketAddr) {
-    for how in ["", "-P 16 -r 1000", "-3 -c 5", "-d 2000 -k 0 -c 5"] {
-        let ran = run(address, &format!("-t {TESTS} -n 2000 --csv {how}"));
-        let names: Vec<&str> = ran
+fn check_redis_features(address: SocketAddr) {
+    for flags in ["", "-P 16 -r 1000", "-3 -c 5", "-d 2000 -k 0 -c 5"] {
+        let output = run(address, &format!("-t {TESTS} -n 2000 --csv {flags}"));
+        let names: Vec<&str> = output
             .stdout
             .lines()
             .skip(1)
             .filter_map(|line| line.split('"').nth(1))
             .collect();
-        assert_eq!(names, NAMES, "{how}: {ran:?}");
+        assert_eq!(names, NAMES, "{flags}: {output:?}");
     }
 }
 
-/// It warns on stderr when CONFIG GET does not tell it what it shows (`save`, `appendonly`), and prints errors there.
-fn run(address: SocketAddr, args: &str) -> Ran {
+/// Fails on any warning. For example, the program warns when CONFIG GET does not return `save` and `appendonly`.
+fn run(address: SocketAddr, args: &str) -> Output {
     let mut command = Command::new(PROGRAM);
     command.args(["-h", &address.ip().to_string(), "-p", &address.port().to_string()]);
-    let ran = program::run(command.args(args.split_ascii_whitespace()), b"");
-    let complaints = ran
+    let output = program::run(command.args(args.split_ascii_whitespace()), b"");
+    let warnings = output
         .stderr
         .lines()
-        // What it says of `-k 0` itself.
+        // `-k 0` always prints this warning.
         .filter(|line| !line.starts_with("WARNING: Keepalive disabled"))
         .count();
-    let is_clean = ran.code == Some(0) && complaints == 0 && !ran.stdout.contains("WARN");
-    assert!(is_clean, "{args}: {ran:?}");
-    ran
+    let is_clean = output.code == Some(0) && warnings == 0 && !output.stdout.contains("WARN");
+    assert!(is_clean, "{args}: {output:?}");
+    output
 }

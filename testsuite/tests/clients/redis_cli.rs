@@ -1,17 +1,16 @@
-//! `redis-cli`, not at a terminal: commands, commands from stdin, mass insertion, and its modes that look at a server.
+//! `redis-cli` without a terminal: commands from arguments and stdin, mass insertion, and the monitoring modes.
 
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::process::Command;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::Receiver;
 
 use idem_testsuite::process::Client;
 use idem_testsuite::process::client::encode_command;
-use idem_testsuite::process::kill::Process;
+use idem_testsuite::process::kill::{Process, read_lines};
 use idem_testsuite::require::skip;
 
-use crate::program::{self, Ran};
-use crate::{Server, redis};
+use super::program::{self, Output};
+use super::support::{Server, redis};
 
 const PROGRAM: &str = "redis-cli";
 
@@ -21,20 +20,20 @@ fn redis_cli() {
         return skip("redis_cli", &reason);
     }
     let server = Server::start("redis-cli");
-    everything(server.address());
-    ours(server.address());
+    check_redis_features(server.address());
+    idem(server.address());
 }
 
 #[test]
 fn redis_cli_against_redis_itself() {
     let test = "redis_cli_against_redis_itself";
     match redis(test) {
-        Ok((_dir, redis)) => everything(redis.address()),
+        Ok((_dir, redis)) => check_redis_features(redis.address()),
         Err(reason) => skip(test, &reason),
     }
 }
 
-fn cli(address: SocketAddr, args: &[&str], stdin: &[u8]) -> Ran {
+fn cli(address: SocketAddr, args: &[&str], stdin: &[u8]) -> Output {
     let mut command = command(address);
     program::run(command.args(args), stdin)
 }
@@ -45,23 +44,23 @@ fn command(address: SocketAddr) -> Command {
     command
 }
 
-/// Runs with these words and this stdin print exactly this and end with 0.
+/// Checks that the program prints exactly `expected` and exits with 0.
 fn check(address: SocketAddr, args: &str, stdin: &str, expected: &str) {
     let args: Vec<&str> = args.split_ascii_whitespace().collect();
-    let ran = cli(address, &args, stdin.as_bytes());
+    let output = cli(address, &args, stdin.as_bytes());
     assert_eq!(
-        (ran.code, ran.stdout.as_str()),
+        (output.code, output.stdout.as_str()),
         (Some(0), expected),
         "{args:?}: {}",
-        ran.stderr
+        output.stderr
     );
 }
 
-fn everything(address: SocketAddr) {
+fn check_redis_features(address: SocketAddr) {
     commands(address);
     transactions(address);
     mass_insertion(address);
-    looking(address);
+    monitoring_modes(address);
     subscribed(address);
 }
 
@@ -91,19 +90,19 @@ fn commands(address: SocketAddr) {
         ("-n 5 DBSIZE", "", "1\n"),
         ("-x SET stdin", "\r\n\0x", "OK\n"),
         ("--no-raw GET stdin", "", "\"\\r\\n\\x00x\"\n"),
-        // Without words commands come from stdin. It asks for COMMAND DOCS first, for its hints.
+        // Without arguments, redis-cli reads commands from stdin. It first sends COMMAND DOCS for its hints.
         ("", "SET \"a b\" \"\\xff\"\nSTRLEN \"a b\"\n", "OK\n1\n"),
         ("GET", "", "ERR wrong number of arguments for 'get' command\n\n"),
     ] {
         check(address, args, stdin, expected);
     }
-    // With -e an error is an exit code.
-    let ran = cli(address, &["-e", "NOSUCH"], b"");
-    assert_eq!(ran.code, Some(1));
+    // With -e, an error reply gives exit code 1.
+    let output = cli(address, &["-e", "NOSUCH"], b"");
+    assert_eq!(output.code, Some(1));
     assert!(
-        ran.stderr.starts_with("ERR unknown command 'NOSUCH'"),
+        output.stderr.starts_with("ERR unknown command 'NOSUCH'"),
         "{}",
-        ran.stderr
+        output.stderr
     );
 }
 
@@ -115,7 +114,7 @@ fn transactions(address: SocketAddr) {
             "OK\nERR wrong number of arguments for 'set' command\n\nEXECABORT Transaction discarded because of previous errors.\n\n2\n",
         ),
         ("MULTI\nSET a 9\nDISCARD\nGET a\n", "OK\nQUEUED\nOK\n2\n"),
-        // A change by the watcher itself counts.
+        // A write by the watching client also aborts the transaction.
         ("WATCH a\nSET a 3\nMULTI\nGET a\nEXEC\n", "OK\nOK\nOK\nQUEUED\n\n"),
         (
             "WATCH a\nUNWATCH\nSET a 4\nMULTI\nGET a\nEXEC\n",
@@ -127,7 +126,7 @@ fn transactions(address: SocketAddr) {
     }
 }
 
-/// `--pipe` sends protocol as it is and counts the replies.
+/// `--pipe` sends raw RESP and counts the replies.
 fn mass_insertion(address: SocketAddr) {
     let mut bytes = Vec::new();
     for index in 0..20_000 {
@@ -137,21 +136,30 @@ fn mass_insertion(address: SocketAddr) {
             b"\xff\r\n",
         ]));
     }
-    let ran = cli(address, &["--pipe"], &bytes);
-    assert_eq!(ran.code, Some(0), "{} {}", ran.stdout, ran.stderr);
+    let output = cli(address, &["--pipe"], &bytes);
+    assert_eq!(output.code, Some(0), "{} {}", output.stdout, output.stderr);
     assert!(
-        ran.stdout.ends_with("errors: 0, replies: 20000\n"),
+        output.stdout.ends_with("errors: 0, replies: 20000\n"),
         "{}",
-        ran.stdout
+        output.stdout
     );
     bytes.truncate(encode_command(&[b"SET", b"mass:0", b"\xff\r\n"]).len());
     bytes.extend(encode_command(&[b"GET"]));
-    let ran = cli(address, &["--pipe"], &bytes);
-    assert_eq!(ran.code, Some(1), "an error is an exit code here: {}", ran.stdout);
-    assert!(ran.stdout.ends_with("errors: 1, replies: 2\n"), "{}", ran.stdout);
+    let output = cli(address, &["--pipe"], &bytes);
+    assert_eq!(
+        output.code,
+        Some(1),
+        "an error reply gives exit code 1: {}",
+        output.stdout
+    );
+    assert!(
+        output.stdout.ends_with("errors: 1, replies: 2\n"),
+        "{}",
+        output.stdout
+    );
 }
 
-fn looking(address: SocketAddr) {
+fn monitoring_modes(address: SocketAddr) {
     let scanned = cli(address, &["--scan", "--pattern", "mass:1999?"], b"");
     let mut keys: Vec<&str> = scanned.stdout.lines().collect();
     keys.sort_unstable();
@@ -164,7 +172,7 @@ fn looking(address: SocketAddr) {
     ] {
         assert!(big.stdout.contains(line), "{line}: {}", big.stdout);
     }
-    // Least, greatest, average, samples.
+    // The output is: minimum, maximum, average, number of samples.
     let latency = cli(address, &["--latency", "-i", "0.1"], b"");
     let numbers: Vec<f64> = latency
         .stdout
@@ -172,8 +180,8 @@ fn looking(address: SocketAddr) {
         .map(|word| word.parse().unwrap())
         .collect();
     assert!(numbers.len() == 4 && numbers[3] > 0.0, "{latency:?}");
-    // It goes on for ever; keys, memory, clients … come from INFO.
-    let (_process, lines) = started(address, &["--stat", "-i", "0.02"]);
+    // `--stat` runs until it is killed. Its columns come from INFO.
+    let (_process, lines) = spawn(address, &["--stat", "-i", "0.02"]);
     let stat: Vec<String> = lines.iter().skip(2).take(2).collect();
     for line in stat {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
@@ -184,10 +192,10 @@ fn looking(address: SocketAddr) {
 
 fn subscribed(address: SocketAddr) {
     for protocol in ["-2", "-3"] {
-        let (_process, lines) = started(address, &[protocol, "--csv", "PSUBSCRIBE", "n[ae]ws", "other"]);
+        let (_process, lines) = spawn(address, &[protocol, "--csv", "PSUBSCRIBE", "n[ae]ws", "other"]);
         let next = || {
             let mut lines = lines.iter();
-            // Said on subscribing, to a person.
+            // Skip the banner.
             lines.find(|line| !line.starts_with("Reading messages")).unwrap()
         };
         assert_eq!(next(), "\"psubscribe\",\"n[ae]ws\",1");
@@ -198,8 +206,8 @@ fn subscribed(address: SocketAddr) {
     }
 }
 
-/// IDEM from a shell, its results byte for byte.
-fn ours(address: SocketAddr) {
+/// IDEM works from a shell and preserves binary results.
+fn idem(address: SocketAddr) {
     check(address, "IDEM job:1 BEGIN fp owner 60000", "", "acquired\n");
     check(address, "-x IDEM job:1 COMPLETE fp owner", "a\r\n\0", "1\n");
     check(
@@ -214,26 +222,18 @@ fn ours(address: SocketAddr) {
         "IDEM job:2 BEGIN fp owner 60000\nMULTI\nIDEM job:2 COMPLETE fp owner \"\\xff\\xfe\"\nSET effect x\nEXEC\nSTRLEN job:2\n",
         "acquired\nOK\nQUEUED\nQUEUED\n1\nOK\n20\n",
     );
-    let ran = cli(address, &["--json", "IDEM", "job:1", "INSPECT"], b"");
+    let output = cli(address, &["--json", "IDEM", "job:1", "INSPECT"], b"");
     assert!(
-        ran.stdout
+        output
+            .stdout
             .starts_with("{\"state\":\"completed\",\"fingerprint\":\"fp\""),
-        "{ran:?}"
+        "{output:?}"
     );
 }
 
-/// One that runs until it is dropped, and its lines.
-fn started(address: SocketAddr, args: &[&str]) -> (Process, Receiver<String>) {
+/// Starts redis-cli in the background. Returns the process and its output lines.
+fn spawn(address: SocketAddr, args: &[&str]) -> (Process, Receiver<String>) {
     let mut command = command(address);
     let (process, stdout) = program::start(command.args(args));
-    let (sender, lines) = channel();
-    std::thread::spawn(move || {
-        for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-            if sender.send(line).is_err() {
-                // Nobody listens any more: the pipe breaks, and with it the program.
-                return;
-            }
-        }
-    });
-    (process, lines)
+    (process, read_lines(stdout))
 }

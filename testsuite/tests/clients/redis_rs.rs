@@ -1,28 +1,26 @@
-//! redis-rs, blocking, as `Client::open(url)` gives it: RESP2 by itself, RESP3 when the URL says so.
+//! The blocking client of redis-rs with default settings: RESP2, or RESP3 when the URL selects it.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use idem_testsuite::require::skip;
+use idem_testsuite::wait::TIMEOUT;
 use redis::{Client, Commands, Connection, ErrorKind, PushInfo, PushKind, RedisResult, Value, cmd, pipe};
 
-use crate::{Server, redis};
+use super::support::{Server, redis};
 
-/// For what comes by itself: a message, a server that is starting.
-const PATIENCE: Duration = Duration::from_secs(20);
-
-struct Peer {
+struct Endpoint {
     client: Client,
     resp3: bool,
     is_idemd: bool,
 }
 
-impl Peer {
-    fn new(address: SocketAddr, resp3: bool, is_idemd: bool) -> Peer {
+impl Endpoint {
+    fn new(address: SocketAddr, resp3: bool, is_idemd: bool) -> Endpoint {
         let query = if resp3 { "?protocol=resp3" } else { "" };
         let client = Client::open(format!("redis://{address}/{query}")).unwrap();
-        Peer {
+        Endpoint {
             client,
             resp3,
             is_idemd,
@@ -31,7 +29,7 @@ impl Peer {
 
     fn connect(&self) -> Connection {
         let connection = self.client.get_connection().unwrap();
-        connection.set_read_timeout(Some(PATIENCE)).unwrap();
+        connection.set_read_timeout(Some(TIMEOUT)).unwrap();
         connection
     }
 }
@@ -40,10 +38,10 @@ impl Peer {
 fn redis_rs() {
     let mut server = Server::start("redis-rs");
     for resp3 in [false, true] {
-        let peer = Peer::new(server.address(), resp3, true);
-        everything(&peer);
-        idem(&peer);
-        reconnect(&peer, &mut server);
+        let endpoint = Endpoint::new(server.address(), resp3, true);
+        check_redis_features(&endpoint);
+        idem(&endpoint);
+        reconnect(&endpoint, &mut server);
     }
 }
 
@@ -52,54 +50,57 @@ fn redis_rs_against_redis_itself() {
     match redis("redis-rs-redis") {
         Ok((_dir, redis)) => {
             for resp3 in [false, true] {
-                everything(&Peer::new(redis.address(), resp3, false));
+                check_redis_features(&Endpoint::new(redis.address(), resp3, false));
             }
         }
         Err(reason) => skip("redis_rs_against_redis_itself", &reason),
     }
 }
 
-fn everything(peer: &Peer) {
-    peer.connect().flushall::<()>().unwrap();
-    connect(peer);
-    pipeline(peer);
-    multi(peer);
-    watch(peer);
-    if peer.resp3 {
-        pushes(peer);
+fn check_redis_features(endpoint: &Endpoint) {
+    endpoint.connect().flushall::<()>().unwrap();
+    connect(endpoint);
+    pipeline(endpoint);
+    multi(endpoint);
+    watch(endpoint);
+    if endpoint.resp3 {
+        pushes(endpoint);
     } else {
-        subscribed_mode(peer);
+        subscribed_mode(endpoint);
     }
 }
 
 /// The text of an error reply.
-fn refusal<T: std::fmt::Debug>(result: RedisResult<T>) -> String {
+fn error_text<T: std::fmt::Debug>(result: RedisResult<T>) -> String {
     result.unwrap_err().to_string()
 }
 
-fn connect(peer: &Peer) {
-    let mut con = peer.connect();
+fn connect(endpoint: &Endpoint) {
+    let mut con = endpoint.connect();
     assert_eq!(con.ping::<String>().unwrap(), "PONG");
     let line: String = cmd("CLIENT").arg("INFO").query(&mut con).unwrap();
-    let resp = if peer.resp3 { " resp=3" } else { " resp=2" };
-    assert!(!peer.is_idemd || line.contains(resp), "{line}");
-    assert!(!peer.is_idemd || line.contains(" lib-name=redis-rs "), "{line}");
+    let resp = if endpoint.resp3 { " resp=3" } else { " resp=2" };
+    assert!(!endpoint.is_idemd || line.contains(resp), "{line}");
+    assert!(
+        !endpoint.is_idemd || line.contains(" lib-name=redis-rs "),
+        "{line}"
+    );
     let info: redis::InfoDict = cmd("INFO").query(&mut con).unwrap();
     assert_eq!(info.get::<String>("role").as_deref(), Some("master"));
     let found: HashMap<String, String> = cmd("CONFIG").arg("GET").arg("maxmem*").query(&mut con).unwrap();
     assert!(found.contains_key("maxmemory"), "{found:?}");
-    assert!(refusal(cmd("NOSUCH").query::<Value>(&mut con)).contains("unknown command"));
+    assert!(error_text(cmd("NOSUCH").query::<Value>(&mut con)).contains("unknown command"));
     let cluster = cmd("CLUSTER").arg("SLOTS").query::<Value>(&mut con);
-    assert!(refusal(cluster).contains("cluster support disabled"));
+    assert!(error_text(cluster).contains("cluster support disabled"));
     assert!(con.set::<_, _, bool>("still", "there").unwrap());
     // A database in the URL is selected on connect.
-    let url = format!("redis://{}/5", peer.client.get_connection_info().addr());
+    let url = format!("redis://{}/5", endpoint.client.get_connection_info().addr());
     let mut other = Client::open(url).unwrap().get_connection().unwrap();
     assert_eq!(other.exists::<_, i64>("still").unwrap(), 0);
 }
 
-fn pipeline(peer: &Peer) {
-    let mut con = peer.connect();
+fn pipeline(endpoint: &Endpoint) {
+    let mut con = endpoint.connect();
     let mut many = pipe();
     for index in 0..5_000 {
         many.set(format!("p:{index}"), index).ignore();
@@ -122,8 +123,8 @@ fn pipeline(peer: &Peer) {
     assert_eq!(con.scan_match::<_, String>("p:49*").unwrap().count(), 111);
 }
 
-fn multi(peer: &Peer) {
-    let mut con = peer.connect();
+fn multi(endpoint: &Endpoint) {
+    let mut con = endpoint.connect();
     let mut atomic = pipe();
     atomic.atomic();
     let query = atomic
@@ -133,7 +134,7 @@ fn multi(peer: &Peer) {
         .get("a")
         .query::<(i64, Vec<u8>)>(&mut con);
     assert_eq!(query.unwrap(), (3, b"\xff".to_vec()));
-    // An error while queueing leaves nothing done, one inside of EXEC leaves the others done.
+    // An error while queueing aborts the transaction. After an error inside EXEC, the other commands still run.
     let mut wrong = pipe();
     wrong
         .atomic()
@@ -144,13 +145,13 @@ fn multi(peer: &Peer) {
     assert_eq!(con.get::<_, i64>("b").unwrap(), 3);
     let mut partly = pipe();
     partly.atomic().hset("a", "f", "v").set("b", "4");
-    let text = refusal(partly.query::<Value>(&mut con));
+    let text = error_text(partly.query::<Value>(&mut con));
     assert!(text.contains("WRONGTYPE"), "{text}");
     assert_eq!(con.get::<_, i64>("b").unwrap(), 4);
 }
 
-fn watch(peer: &Peer) {
-    let (mut con, mut other) = (peer.connect(), peer.connect());
+fn watch(endpoint: &Endpoint) {
+    let (mut con, mut other) = (endpoint.connect(), endpoint.connect());
     con.set::<_, _, ()>("w", 1).unwrap();
     let mut tries = Vec::new();
     let (found,): (i64,) = redis::transaction(&mut con, &["w"], |con, pipe| {
@@ -165,8 +166,8 @@ fn watch(peer: &Peer) {
     assert_eq!((found, tries), (11, vec![1, 10]));
 }
 
-fn subscribed_mode(peer: &Peer) {
-    let (mut con, mut listening) = (peer.connect(), peer.connect());
+fn subscribed_mode(endpoint: &Endpoint) {
+    let (mut con, mut listening) = (endpoint.connect(), endpoint.connect());
     let mut listener = listening.as_pubsub();
     listener.subscribe(&["news", "more"]).unwrap();
     listener.psubscribe("n[ae]*").unwrap();
@@ -191,21 +192,21 @@ fn subscribed_mode(peer: &Peer) {
     listener.unsubscribe("news").unwrap();
     assert_eq!(con.publish::<_, _, i64>("news", "x").unwrap(), 0);
     drop(listener);
-    // Dropping it unsubscribes: an ordinary connection again.
+    // Dropping the listener unsubscribes, so the connection accepts all commands again.
     assert_eq!(listening.get::<_, Option<String>>("none").unwrap(), None);
     assert_eq!(con.publish::<_, _, i64>("more", "x").unwrap(), 0);
 }
 
-fn pushes(peer: &Peer) {
-    let (mut con, mut listener) = (peer.connect(), peer.connect());
+fn pushes(endpoint: &Endpoint) {
+    let (mut con, mut listener) = (endpoint.connect(), endpoint.connect());
     let (sender, arrivals) = std::sync::mpsc::channel::<PushInfo>();
     listener.set_push_sender(sender);
     listener.subscribe_resp3("news").unwrap();
     listener.psubscribe_resp3("n[ae]*").unwrap();
-    // In RESP3 a subscribed connection takes every command; what arrives is read beside its replies.
+    // In RESP3, a subscribed connection accepts every command. The library collects pushes while it reads replies.
     listener.set::<_, _, ()>("a", "1").unwrap();
     assert_eq!(con.publish::<_, _, i64>("news", b"\0\xff").unwrap(), 2);
-    // The message was on its way before this reply.
+    // The message was sent before this reply, so the library has read it afterwards.
     assert_eq!(listener.get::<_, String>("a").unwrap(), "1");
     listener.unsubscribe_resp3("news").unwrap();
     listener.punsubscribe_resp3("n[ae]*").unwrap();
@@ -226,8 +227,8 @@ fn pushes(peer: &Peer) {
     assert_eq!(found, expected);
 }
 
-fn idem(peer: &Peer) {
-    let mut con = peer.connect();
+fn idem(endpoint: &Endpoint) {
+    let mut con = endpoint.connect();
     for (index, result) in binary().into_iter().enumerate() {
         let key = [b"job:\xff\r\n", index.to_string().as_bytes()].concat();
         let mut call = |action: &str, args: &[&[u8]]| {
@@ -255,11 +256,11 @@ fn idem(peer: &Peer) {
         );
         assert_eq!(call("BEGIN", &begin), words(&[b"completed", &result]));
         let found = call("INSPECT", &[]);
-        assert_eq!(matches!(found, Value::Map(_)), peer.resp3, "{found:?}");
+        assert_eq!(matches!(found, Value::Map(_)), endpoint.resp3, "{found:?}");
         let found: HashMap<String, Value> = redis::from_redis_value(found).unwrap();
         assert_eq!(found["owner"], Value::BulkString(b"owner \x80".to_vec()));
     }
-    // With the effect that it guards, in one transaction.
+    // COMPLETE and its side effect in one transaction.
     cmd("IDEM")
         .arg(&["job:tx", "BEGIN", "f", "o", "60000"])
         .exec(&mut con)
@@ -277,17 +278,17 @@ fn idem(peer: &Peer) {
     assert_eq!(found, (1, true, vec!["completed".into(), "\0".into()]));
 }
 
-fn reconnect(peer: &Peer, server: &mut Server) {
-    let mut con = peer.connect();
+fn reconnect(endpoint: &Endpoint, server: &mut Server) {
+    let mut con = endpoint.connect();
     con.set::<_, _, ()>("kept", b"\xff").unwrap();
     server.restart();
-    // The blocking client does not connect again by itself: it says that the connection is gone.
+    // The blocking client does not reconnect. It reports the dropped connection.
     let error = con.get::<_, Vec<u8>>("kept").unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Io, "{error}");
     assert!(error.is_connection_dropped(), "{error}");
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let mut con = loop {
-        match peer.client.get_connection() {
+        match endpoint.client.get_connection() {
             Ok(con) => break con,
             Err(error) => assert!(Instant::now() < end, "{error}"),
         }
@@ -295,7 +296,7 @@ fn reconnect(peer: &Peer, server: &mut Server) {
     assert_eq!(con.get::<_, Vec<u8>>("kept").unwrap(), b"\xff");
 }
 
-/// Bytes that text handling breaks.
+/// Values that a client would corrupt if it treated them as text.
 fn binary() -> Vec<Vec<u8>> {
     vec![
         Vec::new(),

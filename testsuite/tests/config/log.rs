@@ -1,15 +1,16 @@
-//! The log, its syncs, its snapshots; the server's own log; the totals.
+//! CONFIG SET of the WAL, sync, snapshot and logging options, and CONFIG RESETSTAT.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use idem_testsuite::faults::Bench;
+use idem_testsuite::faults::Fixture;
 use idem_testsuite::process::{Client, Idemd, Policy};
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::wait_until;
 
-use crate::support::{info, must_set, small, text, until};
+use super::support::{must_set, small_segments, text};
 
-/// Lengths of the segments, by their names.
+/// The length of each segment, oldest first. Skips segments that retention removes meanwhile.
 fn segments(data: &Path) -> Vec<u64> {
     let mut all: Vec<(String, u64)> = std::fs::read_dir(data.join("wal"))
         .expect("there is a log")
@@ -25,56 +26,58 @@ fn segments(data: &Path) -> Vec<u64> {
 }
 
 #[test]
-fn the_log_follows() {
+fn segment_snapshot_and_retention_sizes_apply_at_run_time() {
     let dir = TestDir::new("config-log", 1);
-    let server = Idemd::start(&dir.data(), &small().policy(Policy::No));
+    let server = Idemd::start(&dir.data(), &small_segments().policy(Policy::No));
     let mut client = server.client();
     let value = vec![b'v'; 100 << 10];
     let fill = |client: &mut Client, megabytes: u32| {
         for _ in 0..megabytes * 10 {
-            let reply = client.call(&[b"SET", b"k", &value]).expect("it is answered");
+            let reply = client.call(&[b"SET", b"k", &value]).expect("the server replies");
             assert_eq!(text(&reply), "OK");
         }
     };
     fill(&mut client, 4);
     assert!(segments(&dir.data()).iter().all(|length| *length == 1 << 20));
     must_set(&mut client, &[("wal-segment-bytes", "3mb")]);
-    until("a segment of the new length", || {
+    wait_until("a segment has the new length", || {
         fill(&mut client, 1);
         segments(&dir.data()).last() == Some(&(3 << 20))
     });
-    // A snapshot starts because of the distance of now; of two, the log behind the older one may go.
-    assert_eq!(info(&mut client, "rdb_saves"), 0);
+    // Retention needs two snapshots: it removes only segments before the older one.
+    assert_eq!(client.info("rdb_saves"), 0);
     must_set(&mut client, &[("snapshot-wal-bytes", "1mb")]);
-    until("two snapshots", || {
+    wait_until("two snapshots are complete", || {
         fill(&mut client, 1);
-        info(&mut client, "rdb_saves") >= 2
+        client.info("rdb_saves") >= 2
     });
     must_set(&mut client, &[("snapshot-wal-bytes", "1gb")]);
-    until("no snapshot is being made", || {
-        info(&mut client, "rdb_bgsave_in_progress") == 0
+    wait_until("no snapshot is running", || {
+        client.info("rdb_bgsave_in_progress") == 0
     });
     let before = segments(&dir.data()).len();
     assert!(before > 4, "{before} segments");
     must_set(&mut client, &[("wal-keep-bytes", "0")]);
-    until("less log is kept", || segments(&dir.data()).len() < before);
+    wait_until("old segments are removed", || {
+        segments(&dir.data()).len() < before
+    });
     server.stop();
 }
 
-/// `no` to `always` and back: what an answer means is what it says then.
+/// Switches between the policies. Each reply carries the guarantee of the current policy.
 #[test]
-fn appendfsync_follows() {
+fn appendfsync_applies_at_run_time() {
     let dir = TestDir::new("config-fsync", 1);
-    let server = Idemd::start(&dir.data(), &small().policy(Policy::No));
+    let server = Idemd::start(&dir.data(), &small_segments().policy(Policy::No));
     let mut client = server.client();
     let writes = |client: &mut Client| {
-        let before = info(client, "wal_syncs");
+        let before = client.info("wal_syncs");
         for _ in 0..20 {
             assert_eq!(text(&client.ask("SET k v")), "OK");
         }
         (
-            info(client, "wal_syncs") - before,
-            info(client, "wal_lsn") - info(client, "wal_synced_lsn"),
+            client.info("wal_syncs") - before,
+            client.info("wal_lsn") - client.info("wal_synced_lsn"),
         )
     };
     let (syncs, unsynced) = writes(&mut client);
@@ -84,9 +87,9 @@ fn appendfsync_follows() {
     );
     for _ in 0..3 {
         must_set(&mut client, &[("appendfsync", "always")]);
-        // A look at what was written before waits for its sync, too.
+        // A read of an earlier write also waits for the sync of that write.
         assert_eq!(text(&client.ask("GET k")), "v");
-        assert_eq!(info(&mut client, "wal_lsn"), info(&mut client, "wal_synced_lsn"));
+        assert_eq!(client.info("wal_lsn"), client.info("wal_synced_lsn"));
         let (syncs, unsynced) = writes(&mut client);
         assert!(
             syncs >= 20 && unsynced == 0,
@@ -94,8 +97,8 @@ fn appendfsync_follows() {
         );
         must_set(&mut client, &[("appendfsync", "no")]);
         client.ask("SET k v");
-        until("everything handed over under always is done", || {
-            info(&mut client, "wal_written_lsn") == info(&mut client, "wal_lsn")
+        wait_until("the wal thread has written all records", || {
+            client.info("wal_written_lsn") == client.info("wal_lsn")
         });
         let (syncs, unsynced) = writes(&mut client);
         assert!(
@@ -104,47 +107,48 @@ fn appendfsync_follows() {
         );
     }
     must_set(&mut client, &[("appendfsync", "everysec")]);
-    until("what nobody was to sync is synced", || {
-        info(&mut client, "wal_lsn") == info(&mut client, "wal_synced_lsn")
+    wait_until("the writes made under `no` are synced", || {
+        client.info("wal_lsn") == client.info("wal_synced_lsn")
     });
     client.ask("SET k v");
-    until("and so is what comes after it", || {
-        info(&mut client, "wal_lsn") == info(&mut client, "wal_synced_lsn")
+    wait_until("the write made under `everysec` is synced", || {
+        client.info("wal_lsn") == client.info("wal_synced_lsn")
     });
     server.stop();
 }
 
-/// Goal: from the change on nothing is told that a loss of power could take back, also when it was written before. Method:
-/// every sync of the log takes 300 ms, and the first reply that reveals the write has to wait for one.
+/// Goal: after a switch to `always`, no reply reveals an unsynced write, including writes made before the switch.
+///
+/// Method: each sync takes 300 ms, so the first reply that reveals the write must take at least that long.
 #[test]
-fn what_no_has_written_is_synced_before_always_tells_of_it() {
+fn a_switch_to_always_syncs_earlier_writes_before_revealing_them() {
     const DELAY: Duration = Duration::from_millis(300);
-    let Some(bench) = Bench::new("config-slow-sync", Policy::No) else {
+    let Some(fixture) = Fixture::new("config-slow-sync", Policy::No) else {
         return;
     };
-    let server = bench.start();
+    let server = fixture.start();
     let (mut client, mut other) = (server.client(), server.client());
-    let _strace = bench.attach_log_thread(&server, "fdatasync:delay_enter=300000");
+    let _strace = fixture.attach_wal_thread(&server, "fdatasync:delay_enter=300000");
     assert_eq!(text(&client.ask("SET k v")), "OK");
     assert_eq!(text(&other.ask("GET k")), "v");
     let begun = Instant::now();
     must_set(&mut client, &[("appendfsync", "always")]);
     for reader in [&mut other, &mut client] {
         assert_eq!(text(&reader.ask("GET k")), "v");
-        assert!(begun.elapsed() >= DELAY, "told after {:?}", begun.elapsed());
+        assert!(begun.elapsed() >= DELAY, "replied after {:?}", begun.elapsed());
     }
     server.stop();
 }
 
 #[test]
-fn the_log_level_follows() {
+fn log_level_applies_at_run_time() {
     let dir = TestDir::new("config-level", 1);
-    let server = Idemd::start(&dir.data(), &small());
+    let server = Idemd::start(&dir.data(), &small_segments());
     let mut client = server.client();
     server.client().ask("PING");
     assert!(!server.stderr().contains("client connected"));
     must_set(&mut client, &[("log-level", "debug")]);
-    until("lines of the new level", || {
+    wait_until("debug lines are logged", || {
         server.client().ask("PING");
         server.stderr().contains("client connected")
     });
@@ -152,7 +156,7 @@ fn the_log_level_follows() {
     must_set(&mut client, &[("timeout", "77")]);
     must_set(&mut client, &[("log-level", "info")]);
     must_set(&mut client, &[("timeout", "78")]);
-    until("the change is logged", || {
+    wait_until("the change is logged", || {
         server.stderr().contains("CONFIG SET timeout 78")
     });
     assert!(!server.stderr().contains("CONFIG SET timeout 77"));
@@ -160,9 +164,9 @@ fn the_log_level_follows() {
 }
 
 #[test]
-fn totals_begin_again_and_the_rest_stays() {
+fn resetstat_resets_counters_but_not_gauges() {
     let dir = TestDir::new("config-resetstat", 1);
-    let server = Idemd::start(&dir.data(), &small());
+    let server = Idemd::start(&dir.data(), &small_segments());
     let mut client = server.client();
     for words in ["SET k v", "NOSUCH", "IDEM i BEGIN f o 60000", "HGET k f"] {
         client.ask(words);

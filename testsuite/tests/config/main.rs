@@ -1,8 +1,9 @@
-//! CONFIG on the real server: what can be changed while it runs, with which values, and that it has its effect.
+//! CONFIG on the real server.
 //!
-//! Goal: a value is taken exactly when the start would take it; what is refused changes nothing, whatever came with it; what
-//! is taken is shown, holds for those who are connected already, and survives a restart through REWRITE. Method: one table
-//! of options with good and bad values, CONFIG GET before and after, and a client that feels each limit.
+//! * CONFIG SET accepts exactly the values that a start accepts.
+//! * A rejected CONFIG SET changes no option, including the valid ones in the same command.
+//! * An accepted value shows in CONFIG GET, applies to existing connections, and survives a restart after CONFIG
+//!   REWRITE.
 
 mod clients;
 mod log;

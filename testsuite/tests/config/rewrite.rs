@@ -1,4 +1,4 @@
-//! The file of CONFIG REWRITE.
+//! CONFIG REWRITE.
 
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
@@ -8,16 +8,17 @@ use idem_protocol::resp::value::Value;
 use idem_testsuite::process::{Idemd, IdemdOptions};
 use idem_testsuite::rng::Rng;
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::TIMEOUT;
 
-use crate::support::{FILE, PATIENCE, get, must_set, read, text, with_file};
+use super::support::{FILE, get, must_set, read, text, with_file};
 
 #[test]
-fn a_rewritten_file_keeps_what_is_not_changed_and_starts_the_same_server() {
+fn rewrite_keeps_unchanged_lines_and_the_settings_survive_a_restart() {
     let dir = TestDir::new("config-rewrite", 1);
     let (path, _) = with_file(&dir, FILE);
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o640)).expect("it is ours");
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o640)).expect("the path is accessible");
     let link = dir.path().join("link.toml");
-    symlink("idemd.toml", &link).expect("the directory is ours");
+    symlink("idemd.toml", &link).expect("the path is accessible");
     let options = IdemdOptions::default()
         .option("config", &link)
         .option("wal-segment-bytes", "1mb")
@@ -33,7 +34,7 @@ fn a_rewritten_file_keeps_what_is_not_changed_and_starts_the_same_server() {
             ("idem-evictable", "yes"),
         ],
     );
-    // What is as it was, in another spelling or after a detour, is no change.
+    // An equal value in another spelling, or a value that was changed back, leaves its line unchanged.
     must_set(
         &mut client,
         &[("snapshot-wal-bytes", "524288"), ("log-level", "debug")],
@@ -56,13 +57,13 @@ idem-evictable = true\n";
     assert_eq!(read(&path), expected);
     assert!(link.is_symlink());
     let mode = std::fs::metadata(&path)
-        .expect("it is there")
+        .expect("the file exists")
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o640);
-    // Once more changes nothing, not even the file's identity.
+    // A second REWRITE has nothing to change and does not replace the file.
     let inode =
-        |path: &Path| std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(path).expect("it is there"));
+        |path: &Path| std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(path).expect("the file exists"));
     let before = inode(&path);
     assert_eq!(text(&client.ask("CONFIG REWRITE")), "OK");
     assert_eq!(inode(&path), before);
@@ -71,8 +72,8 @@ idem-evictable = true\n";
     let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
     assert_eq!(get(&mut client, "*"), shown);
-    // Nothing is left beside it.
-    let names = std::fs::read_dir(dir.path()).expect("it is ours");
+    // No temporary file remains.
+    let names = std::fs::read_dir(dir.path()).expect("the path is accessible");
     assert!(
         names
             .filter_map(Result::ok)
@@ -81,9 +82,9 @@ idem-evictable = true\n";
     server.stop();
 }
 
-/// What a failover tool sends: within one transaction the file says what the commands before said.
+/// Failover tools send SET and REWRITE in one transaction.
 #[test]
-fn a_transaction_sets_shows_and_writes() {
+fn get_and_rewrite_see_earlier_sets_of_their_transaction() {
     let dir = TestDir::new("config-multi", 1);
     let (path, options) = with_file(&dir, FILE);
     let server = Idemd::start(&dir.data(), &options);
@@ -92,7 +93,7 @@ fn a_transaction_sets_shows_and_writes() {
         "MULTI",
         "CONFIG SET timeout 7",
         "CONFIG SET client-query-buffer-limit 20mb",
-        // Each would do alone; after the other it does not.
+        // This value is valid alone, but conflicts with the previous one.
         "CONFIG SET proto-max-bulk-len 30mb",
         "CONFIG GET timeout",
         "CONFIG REWRITE",
@@ -145,8 +146,8 @@ fn a_transaction_that_does_not_take_place_writes_no_file() {
     let refused = text(&queued(&whole));
     assert!(refused.starts_with("EXECABORT"), "{refused}");
     assert_eq!(read(&path), FILE, "nothing took place");
-    std::fs::remove_file(&path).expect("it is ours");
-    std::fs::create_dir(&path).expect("the directory is ours");
+    std::fs::remove_file(&path).expect("the path is accessible");
+    std::fs::create_dir(&path).expect("the path is accessible");
     let Value::Array(replies) = queued(&config) else {
         panic!("EXEC answers an array")
     };
@@ -156,24 +157,24 @@ fn a_transaction_that_does_not_take_place_writes_no_file() {
 }
 
 #[test]
-fn a_file_that_cannot_be_rewritten_stays() {
+fn a_failed_rewrite_leaves_the_file_unchanged() {
     let dir = TestDir::new("config-refused", 1);
     let (path, options) = with_file(&dir, FILE);
     let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
     must_set(&mut client, &[("timeout", "5")]);
-    // Somebody is editing it.
-    for half in ["timeout = \n", "[clients]\ntimeout = 5\n", "nosuch = 1\n"] {
-        std::fs::write(&path, half).expect("it is ours");
+    // An operator is editing the file.
+    for invalid in ["timeout = \n", "[clients]\ntimeout = 5\n", "nosuch = 1\n"] {
+        std::fs::write(&path, invalid).expect("the path is accessible");
         let reply = text(&client.ask("CONFIG REWRITE"));
         assert!(reply.starts_with("ERR Rewriting config file: "), "{reply}");
-        assert_eq!(read(&path), half);
+        assert_eq!(read(&path), invalid);
     }
-    std::fs::remove_file(&path).expect("it is ours");
+    std::fs::remove_file(&path).expect("the path is accessible");
     let reply = text(&client.ask("CONFIG REWRITE"));
     assert!(reply.starts_with("ERR Rewriting config file: "), "{reply}");
     assert!(!path.exists());
-    std::fs::write(&path, FILE).expect("it is ours");
+    std::fs::write(&path, FILE).expect("the path is accessible");
     assert_eq!(text(&client.ask("CONFIG REWRITE")), "OK");
     assert!(read(&path).contains("timeout    =  5   # a minute"));
     server.stop();
@@ -187,30 +188,30 @@ fn a_file_that_cannot_be_rewritten_stays() {
     server.stop();
 }
 
-/// SIGKILL while files are being written: the old one or the new one, whole, with everything of it that is not ours.
+/// After SIGKILL during REWRITE, the file is complete and still has the operator's comments.
 #[test]
 fn a_kill_leaves_the_old_file_or_the_new_one() {
     const CYCLES: u32 = 8;
     let dir = TestDir::new("config-kill", 1);
     let mut rng = Rng::new(dir.seed());
     let (path, options) = with_file(&dir, FILE);
-    let mut last_told = 60;
+    let mut last_acknowledged = 60;
     for _ in 0..CYCLES {
         let server = Idemd::start(&dir.data(), &options);
         let mut client = server.client();
         let first: u64 = get(&mut client, "timeout")["timeout"].parse().expect("a number");
         assert!(
-            first == last_told || first == last_told + 1,
-            "{first} after {last_told}"
+            first == last_acknowledged || first == last_acknowledged + 1,
+            "{first} after {last_acknowledged}"
         );
-        last_told = first;
+        last_acknowledged = first;
         let pid = rustix::process::Pid::from_raw(i32::try_from(server.pid()).expect("a pid")).expect("a pid");
         let after = Duration::from_micros(rng.below(30_000));
         let killer = std::thread::spawn(move || {
             std::thread::sleep(after);
             rustix::process::kill_process(pid, rustix::process::Signal::KILL)
         });
-        // As fast as it goes, until there is nobody any more.
+        // Rewrite in a loop until the server is killed.
         for timeout in first + 1.. {
             let value = timeout.to_string();
             let words: [&[u8]; 4] = [b"CONFIG", b"SET", b"timeout", value.as_bytes()];
@@ -221,13 +222,13 @@ fn a_kill_leaves_the_old_file_or_the_new_one() {
                 Ok(reply) => assert_eq!(text(&reply), "OK"),
                 Err(_) => break,
             }
-            last_told = timeout;
+            last_acknowledged = timeout;
         }
         killer
             .join()
-            .expect("it only kills")
-            .expect("the process was there");
-        server.wait_exit(PATIENCE);
+            .expect("the killer thread does not panic")
+            .expect("the server is running");
+        server.wait_exit(TIMEOUT);
         let text = read(&path);
         let value = text.lines().find_map(|line| line.strip_prefix("timeout    =  "));
         let value = value.and_then(|rest| rest.strip_suffix("   # a minute"));
@@ -235,8 +236,8 @@ fn a_kill_leaves_the_old_file_or_the_new_one() {
             .and_then(|value| value.parse().ok())
             .unwrap_or_else(|| panic!("{text}"));
         assert!(
-            value == last_told || value == last_told + 1,
-            "{value} after {last_told}"
+            value == last_acknowledged || value == last_acknowledged + 1,
+            "{value} after {last_acknowledged}"
         );
         assert_eq!(text, FILE.replace("=  60", &format!("=  {value}")));
     }

@@ -1,20 +1,20 @@
-//! What is taken and what is refused.
+//! The values that CONFIG SET accepts and rejects.
 
 use idem_server::config::Options;
 use idem_server::config::table::{OPTIONS, option};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::testdir::TestDir;
 
-use crate::support::{get, must_set, read, set, small, text, with_file};
+use super::support::{get, must_set, read, set, small_segments, text, with_file};
 
-/// An option that can be changed while the server runs: values with what GET shows then, and texts that are none.
+/// A run-time option: its name, valid values with the text that CONFIG GET then returns, and invalid values.
 type Row = (
     &'static str,
     &'static [(&'static str, &'static str)],
     &'static [&'static str],
 );
 
-const SIZE: &[&str] = &[
+const BAD_SIZES: &[&str] = &[
     "",
     "x",
     "-1",
@@ -27,7 +27,7 @@ const SIZE: &[&str] = &[
     "0x10",
 ];
 
-const NUMBER: &[&str] = &[
+const BAD_NUMBERS: &[&str] = &[
     "",
     "x",
     "-1",
@@ -55,7 +55,7 @@ const TABLE: &[Row] = &[
     (
         "maxmemory",
         &[("1gb", "1073741824"), ("100", "100"), ("0", "0")],
-        SIZE,
+        BAD_SIZES,
     ),
     (
         "maxmemory-policy",
@@ -80,7 +80,7 @@ const TABLE: &[Row] = &[
     (
         "timeout",
         &[("3600", "3600"), ("4294967295", "4294967295"), ("0", "0")],
-        NUMBER,
+        BAD_NUMBERS,
     ),
     (
         "client-output-buffer-limit",
@@ -102,7 +102,7 @@ const TABLE: &[Row] = &[
         &[("2mb", "2097152"), ("1mb", "1048576")],
         &["0", "1023kb", "5gb"],
     ),
-    ("wal-keep-bytes", &[("0", "0"), ("1gb", "1073741824")], SIZE),
+    ("wal-keep-bytes", &[("0", "0"), ("1gb", "1073741824")], BAD_SIZES),
     (
         "snapshot-wal-bytes",
         &[("4kb", "4096"), ("256mb", "268435456")],
@@ -123,15 +123,19 @@ const TABLE: &[Row] = &[
         &[("0", "0"), ("1000", "1000"), ("128", "128")],
         &["", "-1", "100001"],
     ),
-    ("latency-monitor-threshold", &[("100", "100"), ("0", "0")], NUMBER),
+    (
+        "latency-monitor-threshold",
+        &[("100", "100"), ("0", "0")],
+        BAD_NUMBERS,
+    ),
 ];
 
 #[test]
-fn every_option_takes_what_a_start_takes_and_nothing_else() {
+fn config_set_accepts_the_same_values_as_a_start() {
     let dir = TestDir::new("config-table", 1);
-    let server = Idemd::start(&dir.data(), &small());
+    let server = Idemd::start(&dir.data(), &small_segments());
     let mut client = server.client();
-    let begun = get(&mut client, "*");
+    let initial = get(&mut client, "*");
     let named: Vec<&str> = TABLE.iter().map(|row| row.0).collect();
     for row in OPTIONS {
         assert_eq!(named.contains(&row.name), row.at_run_time, "{}", row.name);
@@ -143,7 +147,7 @@ fn every_option_takes_what_a_start_takes_and_nothing_else() {
         }
         let before = get(&mut client, "*");
         for value in *bad {
-            // Not even with something good in front of it or behind it.
+            // A valid pair before or after the invalid one must not take effect either.
             for pairs in [
                 vec![(*name, *value)],
                 vec![("maxmemory-samples", "7"), (*name, *value)],
@@ -153,37 +157,37 @@ fn every_option_takes_what_a_start_takes_and_nothing_else() {
                     continue;
                 }
                 let reply = set(&mut client, &pairs);
-                let frame = format!("ERR CONFIG SET failed (possibly related to argument '{name}') - ");
+                let failure = format!("ERR CONFIG SET failed (possibly related to argument '{name}') - ");
                 assert!(
-                    reply.starts_with(&frame) && reply.len() > frame.len(),
+                    reply.starts_with(&failure) && reply.len() > failure.len(),
                     "{pairs:?}: {reply}"
                 );
             }
-            // The start refuses it as well, by itself or beside the defaults.
+            // A start rejects the value too, alone or in combination with the defaults.
             let mut options = Options::default();
-            let refused = (option(name).expect("it is an option").set)(&mut options, value).is_err();
+            let refused = (option(name).expect("the option exists").set)(&mut options, value).is_err();
             assert!(
                 refused || idem_server::config::check(&options).is_err(),
                 "{name} {value:?}"
             );
         }
         assert_eq!(get(&mut client, "*"), before, "{name}");
-        must_set(&mut client, &[(name, &begun[*name])]);
+        must_set(&mut client, &[(name, &initial[*name])]);
     }
-    assert_eq!(get(&mut client, "*"), begun);
+    assert_eq!(get(&mut client, "*"), initial);
     server.stop();
 }
 
-/// Everything that is no CONFIG SET that can be, and the file beside it.
+/// Invalid commands change neither the options nor the file.
 #[test]
-fn nonsense_changes_nothing() {
+fn an_invalid_config_set_changes_nothing() {
     let dir = TestDir::new("config-nonsense", 1);
     let (path, options) = with_file(&dir, "# mine\ntimeout = 60\n");
     let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
     let before = get(&mut client, "*");
     let long = "9".repeat(1 << 20);
-    let frame = |name: &str, reason: &str| {
+    let failure = |name: &str, reason: &str| {
         format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")
     };
     let unknown = |name: &str| format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'");
@@ -201,56 +205,59 @@ fn nonsense_changes_nothing() {
         (vec![("timeout", "1"), ("nosuch", "1")], unknown("nosuch")),
         (
             vec![("timeout", "1"), ("TIMEOUT", "2")],
-            frame("TIMEOUT", "duplicate parameter"),
+            failure("TIMEOUT", "duplicate parameter"),
         ),
         (
             vec![("timeout", "1"), ("timeout", "1")],
-            frame("timeout", "duplicate parameter"),
+            failure("timeout", "duplicate parameter"),
         ),
         (
             vec![("save", ""), ("save", "")],
-            frame("save", "duplicate parameter"),
+            failure("save", "duplicate parameter"),
         ),
-        (vec![("timeout", "1"), ("save", "900 1")], frame("save", fixed)),
-        (vec![("appendonly", "no")], frame("appendonly", fixed)),
+        (vec![("timeout", "1"), ("save", "900 1")], failure("save", fixed)),
+        (vec![("appendonly", "no")], failure("appendonly", fixed)),
         (
             vec![("timeout", "1"), ("replicaof", "a 1")],
-            frame("replicaof", "this version does not have replication"),
+            failure("replicaof", "this version does not have replication"),
         ),
         (
             vec![("proto-max-bulk-len", "40mb"), ("timeout", "1")],
-            frame(
+            failure(
                 "proto-max-bulk-len",
                 "proto-max-bulk-len (40mb) is above client-query-buffer-limit (32mb); lower the first or raise the second",
             ),
         ),
         (
             vec![("timeout", "1"), ("client-query-buffer-limit", "1mb")],
-            frame(
+            failure(
                 "client-query-buffer-limit",
                 "proto-max-bulk-len (16mb) is above client-query-buffer-limit (1mb); lower the first or raise the second",
             ),
         ),
         (
             vec![("timeout", &long)],
-            frame("timeout", "a value has 4096 bytes at most"),
+            failure("timeout", "a value has 4096 bytes at most"),
         ),
     ] {
         let pairs: Vec<(&str, &str)> = pairs;
         if pairs.iter().any(|(_, value)| value.len() > 64 << 10) {
-            // Bounded with the names, before it is looked at.
+            // The limit on the size of all arguments rejects this value before it is parsed.
             assert!(set(&mut client, &pairs).starts_with("ERR "), "a long value");
             continue;
         }
         assert_eq!(set(&mut client, &pairs), reply, "{pairs:?}");
     }
     for row in OPTIONS.iter().filter(|row| !row.at_run_time) {
-        let own = before[row.name].clone();
-        assert_eq!(set(&mut client, &[(row.name, &own)]), frame(row.name, fixed));
+        let current = before[row.name].clone();
+        assert_eq!(
+            set(&mut client, &[(row.name, &current)]),
+            failure(row.name, fixed)
+        );
     }
     let bytes: [&[u8]; 4] = [b"CONFIG", b"SET", b"timeout", b"\xff\x00"];
-    let reply = text(&client.call(&bytes).expect("it is answered"));
-    assert_eq!(reply, frame("timeout", "the value is not UTF-8"));
+    let reply = text(&client.call(&bytes).expect("the server replies"));
+    assert_eq!(reply, failure("timeout", "the value is not UTF-8"));
     assert_eq!(
         text(&client.ask("CONFIG SET timeout 1 maxclients")),
         "ERR syntax error"
@@ -266,11 +273,11 @@ fn nonsense_changes_nothing() {
     server.stop();
 }
 
-/// Two that contradict each other one by one, and not together.
+/// The first value of each pair is valid only together with the second.
 #[test]
-fn what_is_changed_together_is_judged_together() {
+fn options_of_one_command_are_validated_together() {
     let dir = TestDir::new("config-together", 1);
-    let server = Idemd::start(&dir.data(), &small());
+    let server = Idemd::start(&dir.data(), &small_segments());
     let mut client = server.client();
     for pairs in [
         [

@@ -1,17 +1,17 @@
-//! What a client reads, byte for byte, beside a real `redis-server`.
+//! Compares Pub/Sub replies byte for byte with a real `redis-server`.
 
 use std::net::SocketAddr;
 
 use idem_testsuite::contract::RedisTarget;
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::TIMEOUT;
 
-use crate::{PATIENCE, options, start};
+use super::support::{options, start};
 
-/// What one client says and gets, byte for byte, beside Redis. (Publishing to oneself is not in it: Redis 7.0 sends the
-/// message before the reply.)
+/// Omits publishing to the client's own channel, because Redis 7.0 sends that message before the reply.
 #[test]
-fn bytes_are_those_of_redis() {
+fn replies_match_redis_byte_for_byte() {
     const LINES: &[&str] = &[
         "SUBSCRIBE a b a",
         "GET x",
@@ -30,7 +30,7 @@ fn bytes_are_those_of_redis() {
         "SELECT 1",
         "ECHO x",
         "CLIENT ID x",
-        "PUBLISH nobody x",
+        "PUBLISH unused x",
         "SUBSCRIBE",
         "RESET",
         "PING",
@@ -43,7 +43,7 @@ fn bytes_are_those_of_redis() {
     let dir = TestDir::new("pubsub-bytes", 1);
     let redis = match RedisTarget::start(&dir.path().join("redis")) {
         Ok(redis) => redis,
-        Err(reason) => return skip("bytes_are_those_of_redis", &reason),
+        Err(reason) => return skip("replies_match_redis_byte_for_byte", &reason),
     };
     let server = start(&dir, &options());
     for protocol in ["2", "3"] {
@@ -59,14 +59,14 @@ fn bytes_are_those_of_redis() {
     }
 }
 
-/// Everything that comes until the server closes, behind the reply of HELLO.
+/// Sends `lines` and returns all bytes received until the server closes, except the reply to HELLO.
 fn conversation(address: SocketAddr, protocol: &str, lines: &[&str]) -> Vec<u8> {
     use std::io::{Read, Write};
     let mut stream = std::net::TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     if protocol == "3" {
         stream.write_all(b"HELLO 3\r\n").unwrap();
-        // Its reply names the server and is not compared; it ends with an empty list of modules.
+        // The reply differs between the servers. It ends with an empty list of modules.
         let mut seen = Vec::new();
         let mut byte = [0];
         while !seen.ends_with(b"modules\r\n*0\r\n") {

@@ -1,17 +1,15 @@
-//! Who gets what, in which order, in which protocol.
-
-use std::time::Instant;
+//! Delivery and order of messages in RESP2 and RESP3.
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::Client;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::wait_until;
 
-use crate::{PATIENCE, bulk, info, message, options, start, subscriber, until};
+use super::support::{bulk, message, options, start, subscriber};
 
-/// Every subscriber gets every message, in the order in which they were published, whatever it speaks.
 #[test]
-fn all_get_everything_in_order() {
+fn every_subscriber_receives_every_message_in_order() {
     const SUBSCRIBERS: usize = 100;
     const MESSAGES: usize = 2000;
     let dir = TestDir::new("pubsub-all", 1);
@@ -43,27 +41,21 @@ fn all_get_everything_in_order() {
         }
     }
     drop(subscribers);
-    until(
-        &mut publisher,
-        "PUBSUB NUMSUB news",
-        &Value::Array(vec![bulk("news"), Value::Int(0)]),
-    );
+    wait_until("the channel has no subscribers", || {
+        publisher.ask("PUBSUB NUMSUB news") == Value::Array(vec![bulk("news"), Value::Int(0)])
+    });
     assert_eq!(publisher.ask("PUBSUB CHANNELS"), Value::Array(vec![]));
-    assert_eq!(
-        info(&mut publisher, "client_output_buffer_limit_disconnections"),
-        0
-    );
+    assert_eq!(publisher.info("client_output_buffer_limit_disconnections"), 0);
     server.stop();
 }
 
-/// The end of a connection and RESET end its subscriptions, however many they are; INFO counts.
 #[test]
-fn what_ends_leaves_nothing() {
+fn disconnect_and_reset_remove_all_subscriptions() {
     let dir = TestDir::new("pubsub-ends", 1);
     let server = start(&dir, &options());
     let mut observer = server.client();
     let counts = |observer: &mut Client| {
-        ["pubsub_channels", "pubsub_patterns", "pubsub_clients"].map(|field| info(observer, field))
+        ["pubsub_channels", "pubsub_patterns", "pubsub_clients"].map(|field| observer.info(field))
     };
     let mut client = server.client();
     client.ask("SUBSCRIBE a");
@@ -77,15 +69,14 @@ fn what_ends_leaves_nothing() {
     client.ask("RESET");
     assert_eq!(counts(&mut observer), [1, 0, 1]);
     drop(other);
-    let end = Instant::now() + PATIENCE;
-    while counts(&mut observer) != [0, 0, 0] {
-        assert!(Instant::now() < end, "{:?}", counts(&mut observer));
-    }
+    wait_until("all subscriptions are removed", || {
+        counts(&mut observer) == [0, 0, 0]
+    });
 }
 
 /// As in Redis 7.2: the reply of PUBLISH comes first, then the message, then the reply of the next command.
 #[test]
-fn a_client_reads_its_own_message_behind_the_reply() {
+fn a_client_receives_its_own_message_after_the_reply() {
     let dir = TestDir::new("pubsub-self", 1);
     let server = start(&dir, &options());
     let mut client = subscriber(&server, "3", "own");
@@ -112,9 +103,9 @@ fn a_client_reads_its_own_message_behind_the_reply() {
     }
 }
 
-/// A message is encoded for what its receiver spoke when it was published.
+/// A message uses the protocol that the subscriber had when the message was published.
 #[test]
-fn a_change_of_protocol_comes_behind_what_was_published_before() {
+fn a_protocol_change_does_not_affect_earlier_messages() {
     let dir = TestDir::new("pubsub-hello", 1);
     let server = start(&dir, &options());
     let mut client = subscriber(&server, "3", "own");
@@ -136,15 +127,15 @@ fn a_change_of_protocol_comes_behind_what_was_published_before() {
     );
 }
 
-/// What Sentinels do: each says hello on one connection and hears it, its own included, on another.
+/// Each Sentinel publishes a hello on one connection. On a second connection it receives all hellos, including its own.
 #[test]
-fn a_hello_comes_back_to_who_said_it() {
+fn sentinels_receive_all_hellos() {
     const CHANNEL: &str = "__sentinel__:hello";
     let dir = TestDir::new("pubsub-hello", 1);
     let server = start(&dir, &options());
-    let mut listening: Vec<Client> = (0..3).map(|_| subscriber(&server, "2", CHANNEL)).collect();
-    let mut speaking: Vec<Client> = (0..3).map(|_| server.client()).collect();
-    for (index, client) in speaking.iter_mut().enumerate() {
+    let mut subscribers: Vec<Client> = (0..3).map(|_| subscriber(&server, "2", CHANNEL)).collect();
+    let mut publishers: Vec<Client> = (0..3).map(|_| server.client()).collect();
+    for (index, client) in publishers.iter_mut().enumerate() {
         let hello = format!(
             "127.0.0.1,2638{index},{},0,mymaster,127.0.0.1,6379,0",
             "ab".repeat(20)
@@ -155,19 +146,19 @@ fn a_hello_comes_back_to_who_said_it() {
                 .unwrap(),
             Value::Int(3)
         );
-        for client in &mut listening {
+        for client in &mut subscribers {
             assert_eq!(client.receive().unwrap(), Value::Array(message(CHANNEL, &hello)));
-            // It keeps the connection alive like this.
+            // Sentinel's keep-alive.
             assert_eq!(client.ask("PING"), Value::Array(vec![bulk("pong"), bulk("")]));
         }
     }
     server.stop();
 }
 
-/// In a transaction a message leaves when it is carried out: others get it, the own connection reads it behind the reply of
-/// EXEC. What has several replies is refused while it is queued, and takes the transaction with it.
+/// EXEC publishes the queued messages. The publisher receives its own message after the reply to EXEC. Subscription
+/// commands have several replies, so queueing one aborts the transaction.
 #[test]
-fn in_a_transaction() {
+fn publish_in_a_transaction() {
     let dir = TestDir::new("pubsub-exec", 1);
     let server = start(&dir, &options());
     let mut other = subscriber(&server, "2", "news");
@@ -175,7 +166,7 @@ fn in_a_transaction() {
     client.ask("MULTI");
     client.ask("SET k v");
     assert_eq!(client.ask("PUBLISH news 1"), Value::Simple("QUEUED".into()));
-    client.ask("PUBLISH nobody 2");
+    client.ask("PUBLISH unused 2");
     let replies = vec![Value::Simple("OK".into()), Value::Int(2), Value::Int(0)];
     assert_eq!(client.ask("EXEC"), Value::Array(replies));
     assert_eq!(client.receive().unwrap(), Value::Push(message("news", "1")));
@@ -191,7 +182,7 @@ fn in_a_transaction() {
             "{end:?}"
         );
     }
-    // A transaction that is given up leaves the subscriptions; RESET ends both.
+    // DISCARD keeps the subscriptions. RESET removes both the transaction and the subscriptions.
     client.ask("MULTI");
     client.ask("PUBLISH news never");
     client.ask("DISCARD");

@@ -1,4 +1,4 @@
-//! What was slow, and the order of INFO.
+//! SLOWLOG, LATENCY, and the order of the fields of INFO.
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::contract::{RedisTarget, Target};
@@ -7,21 +7,21 @@ use idem_testsuite::process::{Client, Idemd, IdemdOptions, Strace};
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 
-use super::{ok, options, own, text};
+use super::support::{client_info, ok, options, text};
 
 #[test]
-fn what_was_slow_is_kept() {
+fn slow_commands_are_recorded() {
     let dir = TestDir::new("client-slowlog", 1);
     let server = Idemd::start(&dir.data(), &options().option("latency-monitor-threshold", "20"));
     let (mut client, mut operator) = (server.client(), server.client());
     client.ask("CLIENT SETNAME sleeper");
-    let address = own(&mut client)["addr"].clone();
+    let address = client_info(&mut client)["addr"].clone();
     let before = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
         .unwrap()
         .as_secs();
     assert_eq!(client.ask("DEBUG SLEEP 0.05"), ok());
-    // In a pipeline each command has its own time.
+    // Each command of a pipeline is timed separately.
     let quick = encode_command(&[b"PING"]);
     let pipeline = [
         quick.as_slice(),
@@ -36,18 +36,18 @@ fn what_was_slow_is_kept() {
     let Value::Array(entries) = operator.ask("SLOWLOG GET -1") else {
         panic!("SLOWLOG GET answers an array");
     };
-    // A busy machine may have made others slow as well.
+    // On a busy machine, other commands can be slow too.
     let sleeps: Vec<&[Value]> = entries
         .iter()
         .filter_map(Value::as_items)
         .filter(|entry| entry[3].as_items().unwrap()[0] == Value::Bulk(b"DEBUG".to_vec()))
         .collect();
     assert_eq!(sleeps.len(), 2, "{entries:?}");
-    for (entry, seconds, least) in [(sleeps[1], "0.05", 50_000), (sleeps[0], "0.03", 30_000)] {
+    for (entry, seconds, usec_min) in [(sleeps[1], "0.05", 50_000), (sleeps[0], "0.03", 30_000)] {
         let at = u64::try_from(entry[1].as_int().unwrap()).unwrap();
         assert!((before..before + 60).contains(&at), "{at}");
         let usec = entry[2].as_int().unwrap();
-        assert!((least..least + 5_000_000).contains(&usec), "{usec}");
+        assert!((usec_min..usec_min + 5_000_000).contains(&usec), "{usec}");
         assert_eq!(
             entry[3].as_items().unwrap()[2],
             Value::Bulk(seconds.as_bytes().to_vec())
@@ -64,7 +64,7 @@ fn what_was_slow_is_kept() {
     assert!(command.unwrap()[3].as_int().unwrap() >= 50, "{latest:?}");
     assert_eq!(operator.ask("SLOWLOG RESET"), ok());
     assert!(operator.ask("LATENCY RESET").as_int().unwrap() >= 1);
-    // Switched off at run time, nothing is kept; from zero on, everything is.
+    // A threshold of -1 records no command, and 0 records every command.
     assert_eq!(operator.ask("CONFIG SET slowlog-log-slower-than -1"), ok());
     operator.ask("SLOWLOG RESET");
     client.ask("DEBUG SLEEP 0.03");
@@ -79,11 +79,10 @@ fn what_was_slow_is_kept() {
     assert_eq!(operator.ask("SLOWLOG LEN"), Value::Int(3));
 }
 
-/// A slow disk is an event, too.
 #[test]
-fn slow_syncs_are_kept() {
+fn slow_syncs_are_recorded() {
     if !Strace::available() {
-        return skip("slow_syncs_are_kept", "strace may not trace here");
+        return skip("slow_syncs_are_recorded", "strace is missing or not permitted");
     }
     let dir = TestDir::new("client-slow-sync", 1);
     let server = Idemd::start(
@@ -101,26 +100,26 @@ fn slow_syncs_are_kept() {
         samples[0].as_items().unwrap()[1].as_int().unwrap() >= 60,
         "{history:?}"
     );
-    // The command itself was quick: what was slow is told apart.
+    // Time spent waiting for the sync does not count as command time.
     assert_eq!(client.ask("LATENCY HISTORY command"), Value::Array(vec![]));
     assert_eq!(client.ask("SLOWLOG LEN"), Value::Int(0));
 }
 
-/// INFO's sections, and in each the fields that Redis has too, come in Redis's order.
+/// Compares only the sections and fields that both servers have.
 #[test]
-fn info_is_in_the_order_of_redis() {
+fn info_has_the_same_order_as_in_redis() {
     let dir = TestDir::new("client-info", 1);
     let server = Idemd::start(&dir.data(), &options());
     let mut redis = match RedisTarget::start(&dir.path().join("redis")) {
         Ok(redis) => redis,
-        Err(reason) => return skip("info_is_in_the_order_of_redis", &reason),
+        Err(reason) => return skip("info_has_the_same_order_as_in_redis", &reason),
     };
     let (mut ours, mut theirs) = (server.client(), redis.connect());
     for client in [&mut ours, &mut theirs] {
         client.ask("SET k v");
         client.ask("NOSUCH");
     }
-    for how in [
+    for command in [
         "INFO",
         "INFO default",
         "INFO all",
@@ -128,7 +127,7 @@ fn info_is_in_the_order_of_redis() {
         "INFO server keyspace",
         "INFO nosuch",
     ] {
-        let (ours, theirs) = (sections(&mut ours, how), sections(&mut theirs, how));
+        let (ours, theirs) = (sections(&mut ours, command), sections(&mut theirs, command));
         let known = |name: &&String| theirs.iter().any(|(theirs, _)| theirs == *name);
         let names: Vec<&String> = ours.iter().map(|(name, _)| name).filter(known).collect();
         let expected: Vec<&String> = theirs
@@ -136,30 +135,42 @@ fn info_is_in_the_order_of_redis() {
             .map(|(name, _)| name)
             .filter(|name| ours.iter().any(|(ours, _)| ours == *name))
             .collect();
-        assert_eq!(names, expected, "{how}");
-        // Ours come behind all of Redis's.
-        let own: Vec<&str> = ours
+        assert_eq!(names, expected, "{command}");
+        // idemd adds exactly two sections.
+        let extra: Vec<&str> = ours
             .iter()
             .map(|(name, _)| name.as_str())
             .filter(|name| !names.contains(&&(*name).to_owned()))
             .collect();
-        assert!(own.is_empty() || own == ["Idempotency", "Wal"], "{how}: {own:?}");
+        assert!(
+            extra.is_empty() || extra == ["Idempotency", "Wal"],
+            "{command}: {extra:?}"
+        );
         for (name, fields) in &ours {
-            let Some((_, others)) = theirs.iter().find(|(theirs, _)| theirs == name) else {
+            let Some((_, their_fields)) = theirs.iter().find(|(theirs, _)| theirs == name) else {
                 continue;
             };
-            let mine: Vec<&String> = fields.iter().filter(|field| others.contains(field)).collect();
-            let expected: Vec<&String> = others.iter().filter(|field| fields.contains(field)).collect();
-            assert_eq!(mine, expected, "{how}: {name}");
-            assert!(!mine.is_empty(), "{how}: {name} has something in common");
+            let mine: Vec<&String> = fields
+                .iter()
+                .filter(|field| their_fields.contains(field))
+                .collect();
+            let expected: Vec<&String> = their_fields
+                .iter()
+                .filter(|field| fields.contains(field))
+                .collect();
+            assert_eq!(mine, expected, "{command}: {name}");
+            assert!(
+                !mine.is_empty(),
+                "{command}: section {name} has no field in common with Redis"
+            );
         }
     }
 }
 
 /// The sections of INFO with the names of their fields.
-fn sections(client: &mut Client, how: &str) -> Vec<(String, Vec<String>)> {
+fn sections(client: &mut Client, command: &str) -> Vec<(String, Vec<String>)> {
     let mut sections: Vec<(String, Vec<String>)> = Vec::new();
-    for line in text(client.ask(how))
+    for line in text(client.ask(command))
         .split("\r\n")
         .filter(|line| !line.is_empty())
     {

@@ -1,25 +1,26 @@
-//! What is done in one transaction, and how it is recognised as a whole.
+//! Transaction workloads, and their checks for atomicity.
 
 use idem_protocol::resp::value::Value;
 
-use super::{Command, Peer, words};
+use super::connection::{Command, Connection, words};
 use crate::process::Client;
 
-/// What the transactions of one writer do, and what there is after them. Transactions are counted from 1.
-pub trait Job: Sync {
-    /// The commands before transaction `n` that are no part of it.
-    fn before(&self, writer: usize, n: u64) -> Vec<Command>;
-    /// Its commands, each with the reply that EXEC has to hold for it.
-    fn inside(&self, writer: usize, n: u64) -> Vec<(Command, Value)>;
-    /// Which transaction was the last that left what is there: at least `least`, at most `most`. The error says what is
-    /// there of one transaction and not of another.
-    fn last(&self, client: &mut Client, writer: usize, least: u64, most: u64) -> Result<u64, String>;
-    /// A reader's look at one moment, in a transaction of its own: the last one that it saw the effect of, 0 when there
-    /// is none, and `None` when the connection is lost. `newest` is about the last one that was sent.
-    fn seen(&self, peer: &mut Peer, writer: usize, newest: u64) -> Result<Option<u64>, String>;
+/// The transactions of one writer, numbered from 1, and the state that each leaves.
+pub trait Workload: Sync {
+    /// The commands to send before the MULTI of transaction `n`.
+    fn setup(&self, writer: usize, n: u64) -> Vec<Command>;
+    /// The commands of transaction `n`, each with its expected reply in EXEC.
+    fn commands(&self, writer: usize, n: u64) -> Vec<(Command, Value)>;
+    /// The number of the last recovered transaction, which should be in `min..=max`. Fails when a transaction is partly
+    /// applied.
+    fn last_recovered(&self, client: &mut Client, writer: usize, min: u64, max: u64) -> Result<u64, String>;
+    /// Reads the writer's keys in one transaction. Returns the number of the observed transaction, 0 for none, or
+    /// `None` after a disconnect. `newest` is approximately the last transaction sent.
+    fn observe(&self, connection: &mut Connection, writer: usize, newest: u64)
+    -> Result<Option<u64>, String>;
 }
 
-/// A string, a hash, and two keys of which each transaction makes one and deletes the other.
+/// Each transaction updates a string and a hash, creates one of two alternating keys, and deletes the other.
 #[derive(Clone, Copy, Debug)]
 pub struct ThreeKeys;
 
@@ -28,9 +29,9 @@ impl ThreeKeys {
         ["string", "hash", "even", "odd"].map(|name| format!("{name}:{writer}"))
     }
 
-    /// Long ones reach over pages, so that a write can be torn inside of a transaction.
+    /// Long values span pages, so that a write can tear inside a transaction.
     fn value(n: u64) -> Vec<u8> {
-        let padding = usize::try_from(n * 7_919 % 9_000).expect("it is small");
+        let padding = usize::try_from(n * 7_919 % 9_000).expect("the number is small");
         let mut value = format!("{n}:").into_bytes();
         value.resize(value.len() + padding, b'x');
         value
@@ -40,19 +41,21 @@ impl ThreeKeys {
         let bytes = match value {
             Value::Null => return Ok(0),
             Value::Bulk(bytes) => bytes,
-            other => return Err(format!("{other:?} is no value")),
+            other => return Err(format!("expected a bulk string, got {other:?}")),
         };
         let digits: String = bytes
             .iter()
             .map_while(|byte| byte.is_ascii_digit().then_some(char::from(*byte)))
             .collect();
-        let n = digits.parse().map_err(|_| format!("{digits:?} is no number"))?;
+        let n = digits
+            .parse()
+            .map_err(|_| format!("{digits:?} is not a number"))?;
         (*bytes == ThreeKeys::value(n))
             .then_some(n)
-            .ok_or(format!("a changed value of {n}"))
+            .ok_or(format!("the value of transaction {n} is corrupt"))
     }
 
-    fn asked(writer: usize) -> Vec<Command> {
+    fn queries(writer: usize) -> Vec<Command> {
         let [string, hash, even, odd] = ThreeKeys::keys(writer);
         vec![
             words(&[b"GET", string.as_bytes()]),
@@ -62,8 +65,8 @@ impl ThreeKeys {
         ]
     }
 
-    /// The one transaction that these replies are of.
-    fn of_one(replies: &[Value]) -> Result<u64, String> {
+    /// The transaction that wrote these values. Fails when they come from different transactions.
+    fn common_transaction(replies: &[Value]) -> Result<u64, String> {
         let found: Vec<u64> = replies.iter().map(ThreeKeys::number).collect::<Result<_, _>>()?;
         let n = found[0];
         let expected = if n.is_multiple_of(2) {
@@ -74,17 +77,19 @@ impl ThreeKeys {
         if found == expected {
             Ok(n)
         } else {
-            Err(format!("string, hash, even, odd are of transactions {found:?}"))
+            Err(format!(
+                "the keys string, hash, even and odd come from transactions {found:?}"
+            ))
         }
     }
 }
 
-impl Job for ThreeKeys {
-    fn before(&self, _: usize, _: u64) -> Vec<Command> {
+impl Workload for ThreeKeys {
+    fn setup(&self, _: usize, _: u64) -> Vec<Command> {
         Vec::new()
     }
 
-    fn inside(&self, writer: usize, n: u64) -> Vec<(Command, Value)> {
+    fn commands(&self, writer: usize, n: u64) -> Vec<(Command, Value)> {
         let [string, hash, even, odd] = ThreeKeys::keys(writer);
         let (made, deleted) = if n.is_multiple_of(2) {
             (even, odd)
@@ -110,19 +115,19 @@ impl Job for ThreeKeys {
         ]
     }
 
-    fn last(&self, client: &mut Client, writer: usize, _: u64, _: u64) -> Result<u64, String> {
-        ThreeKeys::of_one(&all(client, &ThreeKeys::asked(writer))?)
+    fn last_recovered(&self, client: &mut Client, writer: usize, _: u64, _: u64) -> Result<u64, String> {
+        ThreeKeys::common_transaction(&call_all(client, &ThreeKeys::queries(writer))?)
     }
 
-    fn seen(&self, peer: &mut Peer, writer: usize, _: u64) -> Result<Option<u64>, String> {
-        match peer.transaction(&ThreeKeys::asked(writer))? {
-            Some(replies) => ThreeKeys::of_one(&replies).map(Some),
+    fn observe(&self, connection: &mut Connection, writer: usize, _: u64) -> Result<Option<u64>, String> {
+        match connection.transaction(&ThreeKeys::queries(writer))? {
+            Some(replies) => ThreeKeys::common_transaction(&replies).map(Some),
             None => Ok(None),
         }
     }
 }
 
-/// `IDEM … COMPLETE`, `ONCE`, and a `SET` as the effect: a job of its own for each transaction.
+/// Each transaction completes a new IDEM key, and sets a ONCE marker and a string as its side effect.
 #[derive(Clone, Copy, Debug)]
 pub struct Completion;
 
@@ -135,20 +140,20 @@ impl Completion {
         [b"\xff\r\n".as_slice(), &ThreeKeys::value(n)].concat()
     }
 
-    /// Whether transaction `n` left what is there; a part of it is an error.
+    /// Whether transaction `n` was applied. Fails when it was applied partly.
     fn is_done(replies: &[Value], n: u64) -> Result<bool, String> {
         let state = replies[0].entry(b"state").and_then(Value::as_bytes);
         match (state, &replies[1], &replies[2]) {
             (Some(b"completed"), Value::Int(1), Value::Bulk(effect)) if *effect == Completion::result(n) => {
                 Ok(true)
             }
-            // The BEGIN before it may be there alone.
+            // BEGIN is outside the transaction, so it may survive alone.
             (Some(b"pending") | None, Value::Int(0), Value::Null) => Ok(false),
-            _ => Err(format!("a part of transaction {n}: {replies:?}")),
+            _ => Err(format!("transaction {n} is partly applied: {replies:?}")),
         }
     }
 
-    fn asked(writer: usize, n: u64) -> Vec<Command> {
+    fn queries(writer: usize, n: u64) -> Vec<Command> {
         let [job, once, effect] = Completion::keys(writer, n);
         vec![
             words(&[b"IDEM", job.as_bytes(), b"INSPECT"]),
@@ -158,8 +163,8 @@ impl Completion {
     }
 }
 
-impl Job for Completion {
-    fn before(&self, writer: usize, n: u64) -> Vec<Command> {
+impl Workload for Completion {
+    fn setup(&self, writer: usize, n: u64) -> Vec<Command> {
         let [job, ..] = Completion::keys(writer, n);
         vec![words(&[
             b"IDEM",
@@ -171,7 +176,7 @@ impl Job for Completion {
         ])]
     }
 
-    fn inside(&self, writer: usize, n: u64) -> Vec<(Command, Value)> {
+    fn commands(&self, writer: usize, n: u64) -> Vec<(Command, Value)> {
         let [job, once, effect] = Completion::keys(writer, n);
         let result = Completion::result(n);
         vec![
@@ -194,24 +199,29 @@ impl Job for Completion {
         ]
     }
 
-    fn last(&self, client: &mut Client, writer: usize, least: u64, most: u64) -> Result<u64, String> {
-        // The ones before `least` were looked at after earlier kills; a few of them again.
-        let first = least.saturating_sub(20).max(1);
+    fn last_recovered(&self, client: &mut Client, writer: usize, min: u64, max: u64) -> Result<u64, String> {
+        // Check the last 20 transactions that must be present, and all that may be.
+        let first = min.saturating_sub(20).max(1);
         let mut last = first - 1;
-        for n in first..=most {
-            if !Completion::is_done(&all(client, &Completion::asked(writer, n))?, n)? {
+        for n in first..=max {
+            if !Completion::is_done(&call_all(client, &Completion::queries(writer, n))?, n)? {
                 continue;
             }
             if last + 1 != n {
-                return Err(format!("transaction {n} is there, and {} is not", last + 1));
+                return Err(format!("transaction {n} was recovered, but {} was not", last + 1));
             }
             last = n;
         }
         Ok(last)
     }
 
-    fn seen(&self, peer: &mut Peer, writer: usize, newest: u64) -> Result<Option<u64>, String> {
-        match peer.transaction(&Completion::asked(writer, newest))? {
+    fn observe(
+        &self,
+        connection: &mut Connection,
+        writer: usize,
+        newest: u64,
+    ) -> Result<Option<u64>, String> {
+        match connection.transaction(&Completion::queries(writer, newest))? {
             Some(replies) => Ok(Some(if Completion::is_done(&replies, newest)? {
                 newest
             } else {
@@ -222,8 +232,8 @@ impl Job for Completion {
     }
 }
 
-/// The replies to these commands, one after the other; an error reply is an error.
-fn all(client: &mut Client, commands: &[Command]) -> Result<Vec<Value>, String> {
+/// Runs the commands in turn and returns their replies. Fails on an error reply.
+fn call_all(client: &mut Client, commands: &[Command]) -> Result<Vec<Value>, String> {
     let ask = |command: &Command| {
         let words: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
         match client.call(&words) {

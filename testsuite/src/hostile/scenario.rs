@@ -1,0 +1,170 @@
+//! Runs an attack against one server and compares the bystanders' latency with a baseline.
+
+use std::time::{Duration, Instant};
+
+use super::bystanders::Bystanders;
+use super::cores;
+use super::probe::Probe;
+use crate::env;
+use crate::process::{Client, Idemd, IdemdOptions};
+use crate::testdir::TestDir;
+
+const ROUNDS_VARIABLE: &str = "IDEM_HOSTILE_ROUNDS";
+
+/// The length of a baseline window.
+const BASELINE_WINDOW: Duration = Duration::from_millis(300);
+
+/// Pairs of windows per measurement.
+const PAIRS: usize = 5;
+
+/// One of this many measurements must pass.
+const ATTEMPTS: usize = 4;
+
+/// A p99 below this passes regardless of the baseline. On a busy machine, a woken thread can wait for one scheduler
+/// slice (3 ms).
+///
+/// Measured p99 with the log in memory: baseline 0.2 ms, values of 8 MiB 2.4 ms, a million arguments 0.8 ms, all other
+/// attacks at most 0.4 ms.
+const FLOOR: Duration = Duration::from_millis(5);
+
+/// The limit for waits after an attack.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How often each attack is repeated.
+fn rounds() -> u64 {
+    env::number(ROUNDS_VARIABLE, 1)
+}
+
+/// Whether `IDEM_HOSTILE_ROUNDS` is above 1, which enables the tests that wait for a minute.
+pub fn is_long() -> bool {
+    rounds() > 1
+}
+
+/// A server under attack.
+#[derive(Debug)]
+pub struct Scenario {
+    name: String,
+    // Declared first, so that the server exits before its directory is removed.
+    server: Idemd,
+    _dir: TestDir,
+    probe: Probe,
+    measurements: usize,
+}
+
+impl Scenario {
+    /// Starts a server.
+    pub fn new(name: &str, options: &IdemdOptions) -> Scenario {
+        // Keep the log in memory, or disk latency would dominate the measurement.
+        let dir = TestDir::in_memory(name, 1, 2 << 30);
+        let options = options.clone().option("wal-segment-bytes", "16mb");
+        let server = cores::on_server_cores(|| Idemd::start(&dir.data(), &options));
+        Scenario {
+            name: name.to_owned(),
+            probe: Probe::new(server.pid()),
+            server,
+            _dir: dir,
+            measurements: 0,
+        }
+    }
+
+    /// The server under attack.
+    pub fn server(&self) -> &Idemd {
+        &self.server
+    }
+
+    /// A probe for the server process.
+    pub fn probe(&self) -> Probe {
+        self.probe
+    }
+
+    /// A new well-behaved connection.
+    pub fn client(&self) -> Client {
+        self.server.client()
+    }
+
+    /// Asserts that the bystanders' p99 during `attack` stays within twice the baseline.
+    ///
+    /// A failed measurement is retried, because a shared machine is noisy. A real slowdown fails every attempt.
+    ///
+    /// # Panics
+    /// When all attempts fail, or a bystander receives a wrong reply or none.
+    pub fn attack(&mut self, mut attack: impl FnMut()) {
+        for _ in 0..rounds() {
+            let summary: Vec<String> = (0..ATTEMPTS)
+                .map_while(|_| self.measure(PAIRS, &mut attack).err())
+                .collect();
+            assert!(
+                summary.len() < ATTEMPTS,
+                "{}: the bystanders' p99 exceeded twice the baseline:\n{}\nlog:\n{}",
+                self.name,
+                summary.join("\n"),
+                self.server.stderr()
+            );
+        }
+    }
+
+    /// Takes one measurement. Both variants of the result contain a summary line.
+    pub fn measure(&mut self, pairs: usize, attack: &mut impl FnMut()) -> Result<String, String> {
+        self.measurements += 1;
+        let mut bystanders = Bystanders::start(self.server.address(), &format!("by{}", self.measurements));
+        for _ in 0..pairs {
+            bystanders.baseline(BASELINE_WINDOW);
+            bystanders.attacked(&mut *attack);
+        }
+        let measured = bystanders.finish();
+        let summary = format!("{}: {}", self.name, measured.describe());
+        println!("{summary}");
+        if measured.is_within_twice(FLOOR) {
+            Ok(summary)
+        } else {
+            Err(summary)
+        }
+    }
+
+    /// A field of INFO as a number.
+    pub fn info(&self, field: &str) -> u64 {
+        self.client().info(field)
+    }
+
+    /// Waits until all clients have disconnected and the server has at most `descriptors` open.
+    pub fn wait_for_disconnects(&self, descriptors: usize) {
+        self.wait_until("the attackers are gone", || {
+            // The INFO call itself uses one connection and one descriptor.
+            self.info("connected_clients") == 1 && self.probe.descriptors() <= descriptors + 1
+        });
+    }
+
+    /// Waits for a log line that contains all `words`.
+    pub fn wait_for_log(&self, words: &[&str]) {
+        self.wait_until(&format!("a log line has {words:?}"), || {
+            let log = self.server.stderr();
+            log.lines()
+                .any(|line| words.iter().all(|word| line.contains(word)))
+        });
+    }
+
+    /// Polls until `condition` returns true. On timeout, panics with the server's log.
+    pub fn wait_until(&self, what: &str, condition: impl FnMut() -> bool) {
+        self.wait_with_timeout(TIMEOUT, what, condition);
+    }
+
+    /// Like [`Scenario::wait_until`], with a custom timeout.
+    pub fn wait_with_timeout(&self, timeout: Duration, what: &str, mut condition: impl FnMut() -> bool) {
+        let end = Instant::now() + timeout;
+        while !condition() {
+            assert!(
+                Instant::now() < end,
+                "{}: timed out waiting until {what}; {} descriptors; log:\n{}",
+                self.name,
+                self.probe.descriptors(),
+                self.server.stderr()
+            );
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// Asserts that the server still shuts down cleanly.
+    pub fn finish(self) {
+        self.server.stop();
+    }
+}

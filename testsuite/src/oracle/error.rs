@@ -1,0 +1,24 @@
+//! The ways in which a writer's work ends.
+
+use idem_protocol::resp::value::Value;
+
+use crate::process::ClientError;
+
+/// Whether the reply says that the server cannot write to its log.
+pub(super) fn is_misconf(reply: &Value) -> bool {
+    reply.as_error().is_some_and(|text| text.starts_with("MISCONF"))
+}
+
+/// Why a writer stops.
+#[derive(Debug)]
+pub(super) enum WorkError {
+    Broken(ClientError),
+    Refused,
+    Violation(String),
+}
+
+impl From<ClientError> for WorkError {
+    fn from(error: ClientError) -> WorkError {
+        WorkError::Broken(error)
+    }
+}
