@@ -33,7 +33,7 @@ const RETENTION: Duration = Duration::from_secs(600);
 
 /// What becomes of a delivery.
 #[derive(Debug)]
-enum Settled {
+enum Disposition {
     Ack,
     Retry,
     DeadLetter,
@@ -56,15 +56,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
     while let Some(message) = next(queue)? {
         let id = id_of(&message);
         let order = fs::read_to_string(&message)?;
-        let settled = handle(&once, &id, &order).await;
+        let disposition = handle(&once, &id, &order).await;
         if is_crashing {
             eprintln!("crashing after COMPLETE and before the acknowledgement");
             std::process::exit(3);
         }
-        match settled {
-            Settled::Ack => fs::remove_file(&message)?,
-            Settled::Retry => tokio::time::sleep(RETRY_DELAY).await,
-            Settled::DeadLetter => {
+        match disposition {
+            Disposition::Ack => fs::remove_file(&message)?,
+            Disposition::Retry => tokio::time::sleep(RETRY_DELAY).await,
+            Disposition::DeadLetter => {
                 let dead = queue.join("dead");
                 fs::create_dir_all(&dead)?;
                 fs::rename(&message, dead.join(message.file_name().unwrap_or_default()))?;
@@ -74,25 +74,25 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-async fn handle(once: &IdempotentExecutor<RedisStore>, id: &str, order: &str) -> Settled {
+async fn handle(once: &IdempotentExecutor<RedisStore>, id: &str, order: &str) -> Disposition {
     let fingerprint = fingerprint_of(order);
     let outcome = once.execute_once(id, &fingerprint, None, || ship(order)).await;
-    let (word, settled) = match outcome {
-        Ok(Outcome::Executed { .. }) => ("executed", Settled::Ack),
-        Ok(Outcome::Replayed { .. }) => ("replayed", Settled::Ack),
-        Ok(Outcome::Pending) => ("pending", Settled::Retry),
-        Ok(Outcome::Conflict) => ("conflict", Settled::DeadLetter),
-        Err(ExecuteError::Work(_)) => ("failed", Settled::Retry),
+    let (label, disposition) = match outcome {
+        Ok(Outcome::Executed { .. }) => ("executed", Disposition::Ack),
+        Ok(Outcome::Replayed { .. }) => ("replayed", Disposition::Ack),
+        Ok(Outcome::Pending) => ("pending", Disposition::Retry),
+        Ok(Outcome::Conflict) => ("conflict", Disposition::DeadLetter),
+        Err(ExecuteError::Work(_)) => ("failed", Disposition::Retry),
         // It was done, and the next delivery finds out whether it is stored.
-        Err(ExecuteError::Complete { .. }) => ("done, unclear", Settled::Retry),
-        Err(ExecuteError::Begin(error)) if error.is_transient() => ("store away", Settled::Retry),
-        Err(ExecuteError::Begin(_)) => ("store refuses", Settled::DeadLetter),
+        Err(ExecuteError::Complete { .. }) => ("done, unclear", Disposition::Retry),
+        Err(ExecuteError::Begin(error)) if error.is_transient() => ("store away", Disposition::Retry),
+        Err(ExecuteError::Begin(_)) => ("store refuses", Disposition::DeadLetter),
         Err(
             ExecuteError::Refused(_) | ExecuteError::Unstorable { .. } | ExecuteError::Undecodable { .. },
-        ) => ("never possible", Settled::DeadLetter),
+        ) => ("never possible", Disposition::DeadLetter),
     };
-    println!("{id} {word} {settled:?}");
-    settled
+    println!("{id} {label} {disposition:?}");
+    disposition
 }
 
 /// Stands for what the consumer is there for. An order that begins with `fail once` fails at its first delivery.

@@ -32,7 +32,7 @@ pub struct Json;
 /// Why bytes are no value, without the bytes: `serde_json` would quote what it found, which is a stored value.
 #[derive(Debug, thiserror::Error)]
 #[error("the JSON does not fit the type, at line {line}, column {column} ({problem})")]
-struct Unfit {
+struct DecodeError {
     problem: &'static str,
     line: usize,
     column: usize,
@@ -45,7 +45,7 @@ impl Codec for Json {
 
     fn decode<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, CodecError> {
         serde_json::from_slice(bytes).map_err(|error| {
-            let unfit = Unfit {
+            let redacted = DecodeError {
                 problem: match error.classify() {
                     Category::Data => "other data",
                     Category::Eof => "it ends early",
@@ -54,7 +54,7 @@ impl Codec for Json {
                 line: error.line(),
                 column: error.column(),
             };
-            unfit.into()
+            redacted.into()
         })
     }
 }

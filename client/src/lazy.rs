@@ -31,7 +31,7 @@ use redis::{
 use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tokio::task;
 
-use crate::error::NotSent;
+use crate::classify::NotSent;
 
 /// How long connecting may take, by default.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -58,9 +58,9 @@ struct Settings {
 
 /// Lives as long as the task that reads from a connection does, whose end is the connection's: also when the runtime that
 /// it ran in has ended.
-struct Alive(Arc<AtomicBool>);
+struct LostOnDrop(Arc<AtomicBool>);
 
-impl Drop for Alive {
+impl Drop for LostOnDrop {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Release);
     }
@@ -129,15 +129,15 @@ impl LazyConnection {
 
     /// The link that a new command goes over: the runtime's own, unless it is lost.
     fn link(&self) -> Link {
-        let here = Handle::current().id();
+        let runtime_id = Handle::current().id();
         let mut links = self.shared.links.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, link)) = links.iter().find(|(id, link)| *id == here && !link.is_lost()) {
+        if let Some((_, link)) = links.iter().find(|(id, link)| *id == runtime_id && !link.is_lost()) {
             return link.clone();
         }
         // Also those of runtimes that have ended: their tasks said so when they were dropped.
         links.retain(|(_, link)| !link.is_lost());
         let link = self.shared.connect();
-        links.push((here, link.clone()));
+        links.push((runtime_id, link.clone()));
         link
     }
 
@@ -146,15 +146,15 @@ impl LazyConnection {
         if task::try_id().is_none() && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
             // A future of `block_on` runs on a thread that is none of the runtime's: its own turns say nothing about theirs.
             // The task fails only when the runtime ends.
-            drop(tokio::spawn(others_turn()).await);
+            drop(tokio::spawn(yield_to_reader()).await);
         } else {
-            others_turn().await;
+            yield_to_reader().await;
         }
         let link = self.link();
         match link.attempt.clone().await {
             Ok(connection) => Ok((connection, link)),
             Err(error) => {
-                link.lose();
+                link.mark_lost();
                 Err(NotSent::wrap(error))
             }
         }
@@ -162,7 +162,7 @@ impl LazyConnection {
 }
 
 /// Once for the runtime to look at its sockets, once for the task: a future of `block_on` goes before tasks.
-async fn others_turn() {
+async fn yield_to_reader() {
     for _ in 0..2 {
         task::yield_now().await;
     }
@@ -172,13 +172,13 @@ impl Settings {
     /// Begins to connect, in a task: an attempt goes on when the call that began it is given up, and others wait for it.
     fn connect(&self) -> Link {
         let is_lost = Arc::new(AtomicBool::new(false));
-        let alive = Alive(Arc::clone(&is_lost));
+        let guard = LostOnDrop(Arc::clone(&is_lost));
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(self.connect_timeout))
             .set_response_timeout(Some(self.response_timeout))
             .set_push_sender(move |push: PushInfo| {
                 if push.kind == PushKind::Disconnection {
-                    alive.0.store(true, Ordering::Release);
+                    guard.0.store(true, Ordering::Release);
                 }
                 Ok::<(), redis::aio::SendError>(())
             });
@@ -208,20 +208,20 @@ impl Link {
         self.is_lost.load(Ordering::Acquire)
     }
 
-    fn lose(&self) {
+    fn mark_lost(&self) {
         self.is_lost.store(true, Ordering::Release);
     }
 
     /// Looks at what became of a command. After a time-out the connection is given up, too: an end that nobody announces
     /// looks like that, and would for a quarter of an hour.
-    fn judge<T>(&self, result: &RedisResult<T>) {
-        if result.as_ref().err().is_some_and(is_of_the_connection) {
-            self.lose();
+    fn check_result<T>(&self, result: &RedisResult<T>) {
+        if result.as_ref().err().is_some_and(needs_reconnect) {
+            self.mark_lost();
         }
     }
 }
 
-fn is_of_the_connection(error: &RedisError) -> bool {
+fn needs_reconnect(error: &RedisError) -> bool {
     error.is_io_error()
         || error.is_unrecoverable_error()
         // A deposed primary: the name may lead to another by now.
@@ -235,8 +235,8 @@ impl ConnectionLike for LazyConnection {
             let result = connection.req_packed_command(cmd).await;
             // An error that the server answered is a value here.
             match &result {
-                Ok(Value::ServerError(error)) => link.judge(&Err::<(), _>(error.clone().into())),
-                _ => link.judge(&result),
+                Ok(Value::ServerError(error)) => link.check_result(&Err::<(), _>(error.clone().into())),
+                _ => link.check_result(&result),
             }
             result
         }
@@ -252,7 +252,7 @@ impl ConnectionLike for LazyConnection {
         async move {
             let (mut connection, link) = self.connected().await?;
             let result = connection.req_packed_commands(pipeline, offset, count).await;
-            link.judge(&result);
+            link.check_result(&result);
             result
         }
         .boxed()

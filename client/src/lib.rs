@@ -44,8 +44,8 @@
 //! the cryptography of rustls; a `rediss://` URL without one is an error of each call.
 #![forbid(unsafe_code)]
 
-mod bounds;
-mod codec;
+mod validate;
+mod classify; mod codec;
 mod commands;
 mod error;
 mod executor;
@@ -59,7 +59,7 @@ mod store;
 /// The crate whose connections these are, so that an application can name the same version.
 pub use redis;
 
-pub use bounds::{KEY_BYTES, RESULT_BYTES, RETENTION_MAX, TOKEN_BYTES};
+pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_MAX, TOKEN_BYTES};
 pub use codec::{Codec, CodecError, Json};
 pub use commands::{AsyncIdempotencyCommands, IdempotencyCommands, IdempotencyPipeline, Limit, LimitMode};
 pub use error::{Error, ErrorKind};

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use idem_protocol::idem::transition::{self, Abort, Complete};
 use idem_protocol::idem::{IdemRecord, IdemState};
 
-use crate::bounds;
+use crate::validate;
 use crate::error::Error;
 use crate::outcome::{Begin, Inspection, State};
 use crate::store::Store;
@@ -123,10 +123,10 @@ impl MemoryStore {
     }
 
     fn begin_now(&self, key: &[u8], fingerprint: &[u8], owner: &[u8], ttl: Duration) -> Result<Begin, Error> {
-        bounds::key(key)?;
-        bounds::token("fingerprint", fingerprint)?;
-        bounds::token("owner", owner)?;
-        let ttl_ms = bounds::ttl_ms(ttl)?;
+        validate::key(key)?;
+        validate::token("fingerprint", fingerprint)?;
+        validate::token("owner", owner)?;
+        let ttl_ms = validate::ttl_ms(ttl)?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
         let live = records.live(key, now).map(|entry| entry.record());
@@ -155,10 +155,10 @@ impl MemoryStore {
         owner: &[u8],
         result: &[u8],
     ) -> Result<bool, Error> {
-        bounds::key(key)?;
-        bounds::token("fingerprint", fingerprint)?;
-        bounds::token("owner", owner)?;
-        bounds::result(result)?;
+        validate::key(key)?;
+        validate::token("fingerprint", fingerprint)?;
+        validate::token("owner", owner)?;
+        validate::result(result)?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
         let Some(entry) = records.live(key, now) else {
@@ -177,9 +177,9 @@ impl MemoryStore {
     }
 
     fn abort_now(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-        bounds::key(key)?;
-        bounds::token("fingerprint", fingerprint)?;
-        bounds::token("owner", owner)?;
+        validate::key(key)?;
+        validate::token("fingerprint", fingerprint)?;
+        validate::token("owner", owner)?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
         let live = records.live(key, now).map(|entry| entry.record());
@@ -244,7 +244,7 @@ mod tests {
     use super::MemoryStore;
     use crate::Begin;
 
-    fn manual() -> (MemoryStore, Arc<AtomicU64>) {
+    fn store_with_manual_clock() -> (MemoryStore, Arc<AtomicU64>) {
         let now = Arc::new(AtomicU64::new(1_000));
         let clock = Arc::clone(&now);
         (MemoryStore::with_clock(move || clock.load(Ordering::SeqCst)), now)
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn a_record_ends_at_its_millisecond_and_not_before() {
-        let (store, now) = manual();
+        let (store, now) = store_with_manual_clock();
         let begin = |owner: &[u8]| {
             store
                 .begin_now(b"k", b"f", owner, Duration::from_millis(50))
@@ -274,11 +274,11 @@ mod tests {
 
     #[test]
     fn ended_records_do_not_gather() {
-        let (store, now) = manual();
+        let (store, now) = store_with_manual_clock();
         for number in 0..100_000_u64 {
             let key = number.to_le_bytes();
-            let begun = store.begin_now(&key, b"f", b"o", Duration::from_millis(10));
-            assert_eq!(begun.unwrap(), Begin::Acquired);
+            let reply = store.begin_now(&key, b"f", b"o", Duration::from_millis(10));
+            assert_eq!(reply.unwrap(), Begin::Acquired);
             now.fetch_add(1, Ordering::SeqCst);
         }
         assert!(store.lock().by_key.len() <= 2 * super::SWEEP_RECORDS);

@@ -34,7 +34,7 @@ impl RedisStore {
     /// # Errors
     /// That is no server's address, or one that needs the feature `tls`.
     pub fn open(server: impl IntoConnectionInfo) -> Result<RedisStore, Error> {
-        RedisStore::from_client(&Client::open(server).map_err(Error::of_address)?)
+        RedisStore::from_client(&Client::open(server).map_err(Error::from_address)?)
     }
 
     /// The server of a client, over a [`LazyConnection`].
@@ -42,7 +42,7 @@ impl RedisStore {
     /// # Errors
     /// As of [`RedisStore::open`].
     pub fn from_client(client: &Client) -> Result<RedisStore, Error> {
-        let connection = LazyConnection::new(client).map_err(Error::of_address)?;
+        let connection = LazyConnection::new(client).map_err(Error::from_address)?;
         Ok(RedisStore::from_connection(connection))
     }
 

@@ -30,12 +30,12 @@ use tower::ServiceExt;
 
 /// Answers at once: every key is new, or, once there is an answer to replay, was completed.
 #[derive(Clone, Default)]
-struct Instant {
+struct StubStore {
     commands: Arc<AtomicU64>,
     replay: Option<Vec<u8>>,
 }
 
-impl Store for Instant {
+impl Store for StubStore {
     async fn begin(&self, _: &[u8], _: &[u8], _: &[u8], _: Duration) -> Result<Begin, Error> {
         self.commands.fetch_add(1, Ordering::Relaxed);
         Ok(self.replay.clone().map_or(Begin::Acquired, Begin::Completed))
@@ -77,8 +77,8 @@ fn request(path: &str, key: &str, body: &Bytes) -> Request<Body> {
 }
 
 fn call(runtime: &Runtime, router: &Router, request: Request<Body>) -> u16 {
-    let Ok(answer) = runtime.block_on(router.clone().oneshot(request));
-    answer.status().as_u16()
+    let Ok(response) = runtime.block_on(router.clone().oneshot(request));
+    response.status().as_u16()
 }
 
 fn runtime() -> Runtime {
@@ -89,7 +89,7 @@ fn runtime() -> Runtime {
 fn unmarked(criterion: &mut Criterion) {
     let runtime = runtime();
     let body = Bytes::from(vec![b'x'; 1024]);
-    let marked = handler().route_layer(once(Instant::default(), "bench"));
+    let marked = handler().route_layer(once(StubStore::default(), "bench"));
     let bare = Router::new()
         .route("/plain", handler())
         .route("/other", handler());
@@ -108,14 +108,14 @@ fn unmarked(criterion: &mut Criterion) {
 
 fn marked(criterion: &mut Criterion) {
     let runtime = runtime();
-    let run = Instant::default();
-    let replay = Instant {
+    let run = StubStore::default();
+    let replay = StubStore {
         // 200 without headers, and the body `1024`.
         replay: Some(b"\x01\x00\xc8\x00\x00\x00\x00\x041024".to_vec()),
-        ..Instant::default()
+        ..StubStore::default()
     };
     let router =
-        |store: &Instant| Router::new().route("/", handler().route_layer(once(store.clone(), "bench")));
+        |store: &StubStore| Router::new().route("/", handler().route_layer(once(store.clone(), "bench")));
     let (run_router, replay_router) = (router(&run), router(&replay));
     for (store, router, expected) in [(&run, &run_router, 2), (&replay, &replay_router, 1)] {
         assert_eq!(call(&runtime, router, request("/", "k", &Bytes::new())), 200);

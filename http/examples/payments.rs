@@ -40,7 +40,7 @@ use tokio::time::{sleep, timeout};
 const BIG_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// What an attempt needs beside its handler's time, at the end: to store its answer, and a client to read it.
-const LAST_SECONDS: Duration = Duration::from_secs(10);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
 /// A payment service whose requests run once.
 #[derive(Parser)]
@@ -174,17 +174,17 @@ async fn serve(flags: Flags) -> Result<(), Box<dyn std::error::Error>> {
     });
     let mut server = std::pin::pin!(server.into_future());
     tokio::select! {
-        ended = &mut server => return Ok(ended?),
+        result = &mut server => return Ok(result?),
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
     let _ = stop.send(());
     // Bounded: a client that does not finish its request, or does not read, must not hold up the end.
-    let served = timeout(response_timeout.saturating_add(LAST_SECONDS), server).await;
+    let served = timeout(response_timeout.saturating_add(SHUTDOWN_GRACE), server).await;
     // Attempts whose clients are gone, or are given up now, are not the server's to wait for. None takes longer than this.
-    let idle = timeout(response_timeout.saturating_add(LAST_SECONDS), once.idle()).await;
+    let idle = timeout(response_timeout.saturating_add(SHUTDOWN_GRACE), once.idle()).await;
     match (served, idle) {
-        (Ok(ended), Ok(())) => Ok(ended?),
+        (Ok(result), Ok(())) => Ok(result?),
         (Err(_), Ok(())) => {
             Err("connections were still open at the end; what they had begun is stored".into())
         }

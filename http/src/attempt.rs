@@ -30,17 +30,17 @@ use crate::observe::Outcome;
 use crate::operation::OperationKey;
 use crate::policy::{Policy, Settings};
 use crate::problem::Problem;
-use crate::stored_response::{StoredResponse, first_answer};
+use crate::stored_response::{StoredResponse, first_response};
 
 /// An attempt that has come to an answer.
-pub(crate) struct Settled {
+pub(crate) struct Finished {
     pub(crate) outcome: Outcome,
     pub(crate) response: Response<Full<Bytes>>,
 }
 
-impl Settled {
-    pub(crate) fn problem(outcome: Outcome, problem: Problem, settings: &Settings) -> Settled {
-        Settled {
+impl Finished {
+    pub(crate) fn problem(outcome: Outcome, problem: Problem, settings: &Settings) -> Finished {
+        Finished {
             outcome,
             response: problem.response(settings),
         }
@@ -57,19 +57,19 @@ pub(crate) async fn run<S, Inner, B>(
     operation: OperationKey,
     mut inner: Inner,
     request: Request<Full<Bytes>>,
-) -> Result<Settled, Inner::Error>
+) -> Result<Finished, Inner::Error>
 where
     S: Store,
     Inner: Service<Request<Full<Bytes>>, Response = Response<B>>,
     B: Body,
 {
     let settings = &policy.settings;
-    let problem = |outcome, problem| Ok(Settled::problem(outcome, problem, settings));
+    let problem = |outcome, problem| Ok(Finished::problem(outcome, problem, settings));
     // A fresh one for each attempt: an owner that another attempt has, too, would let one complete the other's record.
     let owner = match OwnerToken::random() {
         Ok(owner) => owner,
         Err(error) => {
-            tell(settings, "BEGIN", &error);
+            log_store_error(settings, "BEGIN", &error);
             return problem(Outcome::Unavailable, Problem::StoreUnavailable);
         }
     };
@@ -85,7 +85,7 @@ where
         Ok(Begin::Conflict) => return problem(Outcome::Conflict, Problem::Reused),
         Ok(Begin::Completed(stored)) => {
             return match StoredResponse::decode(stored) {
-                Ok(stored) => Ok(Settled {
+                Ok(stored) => Ok(Finished {
                     outcome: Outcome::Replayed,
                     response: stored.into_replay(settings.replay_header.as_ref()),
                 }),
@@ -93,58 +93,58 @@ where
             };
         }
         Err(error) => {
-            tell(settings, "BEGIN", &error);
+            log_store_error(settings, "BEGIN", &error);
             return problem(Outcome::Unavailable, Problem::StoreUnavailable);
         }
     }
 
-    let answered = tokio::time::timeout(settings.response_timeout, async {
+    let handled = tokio::time::timeout(settings.response_timeout, async {
         poll_fn(|context| inner.poll_ready(context)).await?;
-        let answer = inner.call(request).await?;
-        Ok(capture(answer, settings.max_response_bytes).await)
+        let response = inner.call(request).await?;
+        Ok(capture(response, settings.max_response_bytes).await)
     });
     // Over the time the handler is dropped where it awaits: a place that is never given back would be worse.
-    let (parts, body) = match answered.await {
+    let (parts, body) = match handled.await {
         Ok(Ok(Ok(captured))) => captured,
-        Ok(Ok(Err(error))) => return problem(Outcome::Failed, Problem::Answer(error)),
+        Ok(Ok(Err(error))) => return problem(Outcome::Failed, Problem::Unstorable(error)),
         Ok(Err(error)) => return Err(error),
         Err(_) => return problem(Outcome::Failed, Problem::Timeout),
     };
 
     let marker = settings.replay_header.as_ref();
-    if !(settings.stores)(parts.status) {
+    if !(settings.store_status)(parts.status) {
         // A failed ABORT must not hide the handler's words; the record then stays pending until its deadline.
         if let Err(error) = policy.store.abort(key, fingerprint, owner.as_bytes()).await {
-            tell(settings, "ABORT", &error);
+            log_store_error(settings, "ABORT", &error);
         }
-        return Ok(Settled {
+        return Ok(Finished {
             outcome: Outcome::NotStored,
-            response: first_answer(parts, body, marker),
+            response: first_response(parts, body, marker),
         });
     }
-    let (envelope, body) = match StoredResponse::of(&parts, body) {
+    let (envelope, body) = match StoredResponse::new(&parts, body) {
         Ok(stored) => stored.into_envelope(),
-        Err(error) => return problem(Outcome::Failed, Problem::Answer(error)),
+        Err(error) => return problem(Outcome::Failed, Problem::Unstorable(error)),
     };
     let completed = policy
         .store
         .complete(key, fingerprint, owner.as_bytes(), &envelope)
         .await;
     match completed {
-        Ok(true) => Ok(Settled {
+        Ok(true) => Ok(Finished {
             outcome: Outcome::Executed,
-            response: first_answer(parts, body, marker),
+            response: first_response(parts, body, marker),
         }),
         Ok(false) => problem(Outcome::Failed, Problem::CompletionRefused),
         Err(error) => {
-            tell(settings, "COMPLETE", &error);
-            problem(Outcome::Unavailable, Problem::CompletionUnclear)
+            log_store_error(settings, "COMPLETE", &error);
+            problem(Outcome::Unavailable, Problem::CompletionUnknown)
         }
     }
 }
 
 /// Kinds of errors only: their texts come from elsewhere and could hold a key.
-fn tell(settings: &Settings, command: &'static str, error: &Error) {
+fn log_store_error(settings: &Settings, command: &'static str, error: &Error) {
     if settings.instrumented {
         tracing::warn!(
             command,

@@ -17,7 +17,7 @@ use http_body_util::BodyExt;
 use tokio::task::coop::consume_budget;
 
 /// Where a body of unknown length begins to grow.
-const FIRST_BYTES: usize = 4096;
+const INITIAL_CAPACITY: usize = 4096;
 
 /// How much of a refused request is read and thrown away. A client that is still writing does not read: without this it
 /// would see a reset connection instead of the 413. Bounded, since whoever sends too much may send without end.
@@ -64,13 +64,13 @@ pub(crate) async fn read_request<B: Body>(
             _ => {
                 // Not worth beginning when its end is out of reach. Who asked whether to send at all is told by the
                 // answer; asking for the body would be the transport's "100 Continue".
-                if length <= DRAIN_BYTES_MAX && !asks_before_sending(headers) {
+                if length <= DRAIN_BYTES_MAX && !expects_continue(headers) {
                     drain(body).await;
                 }
                 return Err(RequestError::TooLarge);
             }
         },
-        None => FIRST_BYTES.min(limit),
+        None => INITIAL_CAPACITY.min(limit),
     };
     let mut bytes = Vec::with_capacity(capacity);
     while let Some(frame) = body.frame().await {
@@ -101,7 +101,7 @@ pub(crate) async fn read_request<B: Body>(
 }
 
 /// Whether the client waits for a word before it sends its body (`Expect: 100-continue`).
-fn asks_before_sending(headers: &HeaderMap) -> bool {
+fn expects_continue(headers: &HeaderMap) -> bool {
     headers.get_all(EXPECT).iter().any(|value| {
         value
             .as_bytes()
@@ -158,10 +158,10 @@ fn append(bytes: &mut Vec<u8>, mut data: impl Buf) {
 
 /// Reads a handler's answer of at most `limit` bytes, when it is one that can be sent again later.
 pub(crate) async fn capture<B: Body>(
-    answer: Response<B>,
+    response: Response<B>,
     limit: usize,
 ) -> Result<(response::Parts, Bytes), ResponseError> {
-    let (parts, body) = answer.into_parts();
+    let (parts, body) = response.into_parts();
     if parts.status.is_informational() {
         return Err(ResponseError::Informational);
     }
@@ -180,7 +180,7 @@ pub(crate) async fn capture<B: Body>(
         return Err(ResponseError::TooLarge);
     }
     let capacity = hint.exact().and_then(|length| usize::try_from(length).ok());
-    let mut bytes = Vec::with_capacity(capacity.unwrap_or_else(|| FIRST_BYTES.min(limit)));
+    let mut bytes = Vec::with_capacity(capacity.unwrap_or_else(|| INITIAL_CAPACITY.min(limit)));
     let mut body = pin!(body);
     while let Some(frame) = body.frame().await {
         consume_budget().await;

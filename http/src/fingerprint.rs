@@ -140,7 +140,7 @@ mod tests {
     #[test]
     fn golden_fingerprints() {
         let ada = ada();
-        let nobody = Principal::new("", "", "x");
+        let minimal = Principal::new("", "", "x");
         for (request, expected) in [
             (base(&ada), include_str!("../testdata/fingerprint-full.hex")),
             (
@@ -160,7 +160,7 @@ mod tests {
                     content_type: Some(b""),
                     body: &[0, 255, 13, 10],
                     namespace: "n",
-                    principal: &nobody,
+                    principal: &minimal,
                     scope: "\u{e9}",
                 },
                 include_str!("../testdata/fingerprint-bytes.hex"),

@@ -155,14 +155,14 @@ mod tests {
     #[test]
     fn golden_storage_keys() {
         let ada = Principal::new("Bearer", "https://issuer.example", "ada");
-        let nobody = Principal::new("", "", "x");
+        let minimal = Principal::new("", "", "x");
         for (key, expected) in [
             (
                 storage_key("shop", &ada, "acme", "8e03978e"),
                 include_str!("../testdata/storage-key-full.txt"),
             ),
             (
-                storage_key("n", &nobody, "\u{e9}", "\"\\"),
+                storage_key("n", &minimal, "\u{e9}", "\"\\"),
                 include_str!("../testdata/storage-key-bytes.txt"),
             ),
         ] {

@@ -13,7 +13,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use idem_client::Store;
 use tower_layer::Layer;
 
-use crate::policy::{ConfigError, Policy, Principal, PrincipalOf, Profile, ScopeOf, Settings};
+use crate::policy::{ConfigError, Policy, Principal, PrincipalFn, Profile, ScopeFn, Settings};
 use crate::service::IdempotencyService;
 
 /// Puts idempotency in front of a route. Clones are one layer: they share the store and the places of
@@ -92,11 +92,11 @@ pub struct Namespace(String);
 
 /// In the type of a [`Builder`]: it was said how to find the principal.
 #[derive(Clone)]
-pub struct PrincipalFound(PrincipalOf);
+pub struct PrincipalFound(PrincipalFn);
 
 /// In the type of a [`Builder`]: it was said how to find the scope.
 #[derive(Clone)]
-pub struct ScopeFound(ScopeOf);
+pub struct ScopeFound(ScopeFn);
 
 /// A configuration in the making. Forgetting one of the three required parts does not compile.
 ///
@@ -279,11 +279,11 @@ impl<S, N, P, C> Builder<S, N, P, C> {
     /// Which statuses are stored. Default: all, so that a retry never runs what failed. A status that is not stored is
     /// sent as it is and its record is given back (ABORT), so that the next request with the key runs: say no only to
     /// statuses whose handlers have changed nothing.
-    pub fn store_status<F>(mut self, stores: F) -> Self
+    pub fn store_status<F>(mut self, store_status: F) -> Self
     where
         F: Fn(StatusCode) -> bool + Send + Sync + 'static,
     {
-        self.settings.stores = Arc::new(stores);
+        self.settings.store_status = Arc::new(store_status);
         self
     }
 

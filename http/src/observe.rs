@@ -23,7 +23,7 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    fn word(self) -> &'static str {
+    fn label(self) -> &'static str {
         match self {
             Outcome::Executed => "executed",
             Outcome::NotStored => "not_stored",
@@ -40,15 +40,15 @@ impl Outcome {
 /// Watches one request. What it was told last is counted when it goes, so that a panic and an attempt whose client is gone
 /// are counted, too. A request that goes before anything was said of it has begun nothing and is not counted: its client
 /// left while it sent, a time-out outside gave up, or a closure of the application panicked.
-pub(crate) struct Watch {
+pub(crate) struct OutcomeRecorder {
     span: Option<Span>,
     outcome: Option<Outcome>,
 }
 
-impl Watch {
+impl OutcomeRecorder {
     /// `on`: otherwise it makes no span and counts nothing.
-    pub(crate) fn new(on: bool) -> Watch {
-        Watch {
+    pub(crate) fn new(on: bool) -> OutcomeRecorder {
+        OutcomeRecorder {
             span: on.then(|| tracing::info_span!("idempotent_request", outcome = tracing::field::Empty)),
             outcome: None,
         }
@@ -61,19 +61,19 @@ impl Watch {
 
     /// Says that an attempt begins: from here on it has failed, unless something else is said of it.
     pub(crate) fn begin(&mut self) {
-        self.settle(Outcome::Failed);
+        self.set(Outcome::Failed);
     }
 
-    pub(crate) fn settle(&mut self, outcome: Outcome) {
+    pub(crate) fn set(&mut self, outcome: Outcome) {
         self.outcome = Some(outcome);
     }
 }
 
-impl Drop for Watch {
+impl Drop for OutcomeRecorder {
     fn drop(&mut self) {
         if let (Some(span), Some(outcome)) = (&self.span, self.outcome) {
-            span.record("outcome", outcome.word());
-            metrics::counter!("idem_http_outcomes_total", "outcome" => outcome.word()).increment(1);
+            span.record("outcome", outcome.label());
+            metrics::counter!("idem_http_outcomes_total", "outcome" => outcome.label()).increment(1);
         }
     }
 }

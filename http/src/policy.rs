@@ -12,7 +12,7 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
 use tokio::sync::Semaphore;
 
-use crate::stored_response::can_mark;
+use crate::stored_response::can_mark_replay;
 
 /// The longest field that is hashed into a storage key or a fingerprint, and the longest stored headers together.
 pub const FIELD_BYTES_MAX: usize = 8192;
@@ -25,7 +25,7 @@ pub const RETENTION_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// The most places there can be: [`IdempotencyLayer::idle`](crate::IdempotencyLayer::idle) asks for all of them at once,
 /// in 32 bits.
-const PLACES_MAX: usize = if Semaphore::MAX_PERMITS < u32::MAX as usize {
+const PERMITS_MAX: usize = if Semaphore::MAX_PERMITS < u32::MAX as usize {
     Semaphore::MAX_PERMITS
 } else {
     u32::MAX as usize
@@ -121,7 +121,7 @@ pub enum ConfigError {
     #[error("the response timeout is zero")]
     ResponseTimeout,
     /// Without a place no handler could run.
-    #[error("max_detached is {0}; it needs 1 to {PLACES_MAX}")]
+    #[error("max_detached is {0}; it needs 1 to {PERMITS_MAX}")]
     MaxDetached(usize),
     /// It is stored, frames the answer, or means something else to whoever reads it.
     #[error("`{0}` cannot mark a replay: it means something else")]
@@ -132,11 +132,11 @@ pub enum ConfigError {
 }
 
 /// Finds who is asking.
-pub(crate) type PrincipalOf = Arc<dyn Fn(&Parts) -> Option<Principal> + Send + Sync>;
+pub(crate) type PrincipalFn = Arc<dyn Fn(&Parts) -> Option<Principal> + Send + Sync>;
 /// Finds the tenant.
-pub(crate) type ScopeOf = Arc<dyn Fn(&Parts) -> String + Send + Sync>;
+pub(crate) type ScopeFn = Arc<dyn Fn(&Parts) -> String + Send + Sync>;
 /// Says which statuses are kept.
-pub(crate) type Stores = Arc<dyn Fn(StatusCode) -> bool + Send + Sync>;
+pub(crate) type StatusFilter = Arc<dyn Fn(StatusCode) -> bool + Send + Sync>;
 
 /// What has a default. Checked by [`Settings::check`].
 #[derive(Clone)]
@@ -151,7 +151,7 @@ pub(crate) struct Settings {
     pub(crate) replay_header: Option<HeaderName>,
     pub(crate) challenge: Option<HeaderValue>,
     pub(crate) problem_base: String,
-    pub(crate) stores: Stores,
+    pub(crate) store_status: StatusFilter,
     pub(crate) instrumented: bool,
 }
 
@@ -168,7 +168,7 @@ impl Default for Settings {
             replay_header: Some(HeaderName::from_static("idempotent-replayed")),
             challenge: None,
             problem_base: "urn:idem:http:problem:".to_owned(),
-            stores: Arc::new(|_| true),
+            store_status: Arc::new(|_| true),
             instrumented: false,
         }
     }
@@ -189,14 +189,14 @@ impl Settings {
         if self.response_timeout.is_zero() {
             return Err(ConfigError::ResponseTimeout);
         }
-        if !(1..=PLACES_MAX).contains(&self.max_detached) {
+        if !(1..=PERMITS_MAX).contains(&self.max_detached) {
             return Err(ConfigError::MaxDetached(self.max_detached));
         }
-        if let Some(name) = self.replay_header.as_ref().filter(|name| !can_mark(name)) {
+        if let Some(name) = self.replay_header.as_ref().filter(|name| !can_mark_replay(name)) {
             return Err(ConfigError::ReplayHeader(name.clone()));
         }
-        let of_uri = |byte: u8| byte.is_ascii_graphic() && !br#""<>\^`{|}"#.contains(&byte);
-        if !self.problem_base.bytes().all(of_uri) {
+        let is_uri_char = |byte: u8| byte.is_ascii_graphic() && !br#""<>\^`{|}"#.contains(&byte);
+        if !self.problem_base.bytes().all(is_uri_char) {
             return Err(ConfigError::ProblemBase);
         }
         Ok(())
@@ -207,19 +207,19 @@ impl Settings {
 pub(crate) struct Policy<S> {
     pub(crate) store: S,
     pub(crate) namespace: String,
-    pub(crate) principal: PrincipalOf,
-    pub(crate) scope: ScopeOf,
+    pub(crate) principal: PrincipalFn,
+    pub(crate) scope: ScopeFn,
     pub(crate) settings: Settings,
     /// One place for each attempt that may outlive its client.
-    pub(crate) places: Arc<Semaphore>,
+    pub(crate) permits: Arc<Semaphore>,
 }
 
 impl<S> Policy<S> {
     pub(crate) fn new(
         store: S,
         namespace: String,
-        principal: PrincipalOf,
-        scope: ScopeOf,
+        principal: PrincipalFn,
+        scope: ScopeFn,
         settings: Settings,
     ) -> Result<Policy<S>, ConfigError> {
         if !(1..=FIELD_BYTES_MAX).contains(&namespace.len()) {
@@ -228,14 +228,14 @@ impl<S> Policy<S> {
             });
         }
         settings.check()?;
-        let places = Arc::new(Semaphore::new(settings.max_detached));
+        let permits = Arc::new(Semaphore::new(settings.max_detached));
         Ok(Policy {
             store,
             namespace,
             principal,
             scope,
             settings,
-            places,
+            permits,
         })
     }
 
@@ -243,6 +243,6 @@ impl<S> Policy<S> {
     pub(crate) async fn idle(&self) {
         let all = u32::try_from(self.settings.max_detached).expect("checked: at most PLACES_MAX");
         // The places are never closed. All of them go back at once.
-        drop(self.places.acquire_many(all).await);
+        drop(self.permits.acquire_many(all).await);
     }
 }

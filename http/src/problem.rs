@@ -20,30 +20,30 @@ const METHODS: &str = "POST, PUT, PATCH, DELETE";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Problem {
     /// The layer is inside of itself.
-    Twice,
+    NestedLayer,
     Method,
     Unauthenticated,
     /// The configured extractor gave something that cannot be used, by its name.
-    Unusable(&'static str),
+    InvalidCaller(&'static str),
     Key(KeyError),
     /// A field of the request is too long, by its name.
     FieldTooLong(&'static str),
     RepeatedContentType,
     Body(RequestError),
-    Crowded,
+    TooManyInFlight,
     /// BEGIN had no usable answer, or could not be sent.
     StoreUnavailable,
     Pending,
     Reused,
     Stored(EnvelopeError),
     /// The handler ran; its answer cannot be kept.
-    Answer(ResponseError),
+    Unstorable(ResponseError),
     Timeout,
     Panicked,
     /// The runtime is going away.
     Interrupted,
     /// COMPLETE had no usable answer.
-    CompletionUnclear,
+    CompletionUnknown,
     /// COMPLETE was answered with 0.
     CompletionRefused,
 }
@@ -75,7 +75,7 @@ impl Problem {
                     headers.insert(WWW_AUTHENTICATE, challenge.clone());
                 }
             }
-            Problem::Pending | Problem::Crowded | Problem::StoreUnavailable | Problem::CompletionUnclear => {
+            Problem::Pending | Problem::TooManyInFlight | Problem::StoreUnavailable | Problem::CompletionUnknown => {
                 headers.insert(RETRY_AFTER, HeaderValue::from(settings.retry_after_seconds));
             }
             _ => {}
@@ -92,16 +92,16 @@ impl Problem {
             }
             Problem::Body(RequestError::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
             Problem::Body(RequestError::Length | RequestError::Broken) => StatusCode::BAD_REQUEST,
-            Problem::Crowded
+            Problem::TooManyInFlight
             | Problem::StoreUnavailable
-            | Problem::CompletionUnclear
+            | Problem::CompletionUnknown
             | Problem::Interrupted => StatusCode::SERVICE_UNAVAILABLE,
             Problem::Pending => StatusCode::CONFLICT,
             Problem::Reused => settings.profile.reused(),
-            Problem::Twice
-            | Problem::Unusable(_)
+            Problem::NestedLayer
+            | Problem::InvalidCaller(_)
             | Problem::Stored(_)
-            | Problem::Answer(_)
+            | Problem::Unstorable(_)
             | Problem::Timeout
             | Problem::Panicked
             | Problem::CompletionRefused => StatusCode::INTERNAL_SERVER_ERROR,
@@ -130,14 +130,14 @@ impl Problem {
     fn detail(self) -> &'static str {
         match self {
             Problem::Method => "This resource takes POST, PUT, PATCH and DELETE.",
-            Problem::Twice => {
+            Problem::NestedLayer => {
                 "This resource is behind two idempotency layers, one inside of the other. This is a mistake in the service."
             }
             Problem::Unauthenticated => "The request has no authenticated subject.",
-            Problem::Unusable("scope") => {
+            Problem::InvalidCaller("scope") => {
                 "The scope of this request is empty or too long. This is a mistake in the service."
             }
-            Problem::Unusable(_) => {
+            Problem::InvalidCaller(_) => {
                 "The subject of this request is too long. This is a mistake in the service."
             }
             Problem::Key(KeyError::Missing) => "Send one Idempotency-Key header.",
@@ -155,7 +155,7 @@ impl Problem {
                 "The request body is not as long as announced. Nothing was begun."
             }
             Problem::Body(RequestError::Broken) => "The request body ended early. Nothing was begun.",
-            Problem::Crowded => "Too many requests are under way. Nothing was begun.",
+            Problem::TooManyInFlight => "Too many requests are under way. Nothing was begun.",
             Problem::StoreUnavailable => "The idempotency store cannot be used now. The handler did not run.",
             Problem::Pending => {
                 "It is still running, or it failed and its key is kept. Come back with the same key and request."
@@ -169,34 +169,34 @@ impl Problem {
             Problem::Stored(EnvelopeError::Malformed) => {
                 "The stored answer cannot be read. The handler did not run."
             }
-            Problem::Answer(ResponseError::Informational) => {
+            Problem::Unstorable(ResponseError::Informational) => {
                 "The handler ran and switched protocols or sent an interim status, which cannot be replayed."
             }
-            Problem::Answer(ResponseError::EventStream) => {
+            Problem::Unstorable(ResponseError::EventStream) => {
                 "The handler ran and answered with text/event-stream, which cannot be replayed."
             }
-            Problem::Answer(ResponseError::Encoded) => {
+            Problem::Unstorable(ResponseError::Encoded) => {
                 "The handler ran and answered with a Content-Encoding or Content-Range, which is not stored."
             }
-            Problem::Answer(ResponseError::Trailers) => {
+            Problem::Unstorable(ResponseError::Trailers) => {
                 "The handler ran and answered with trailers, which cannot be replayed."
             }
-            Problem::Answer(ResponseError::TooLarge) => {
+            Problem::Unstorable(ResponseError::TooLarge) => {
                 "The handler ran and its response body is over the limit."
             }
-            Problem::Answer(ResponseError::Headers) => {
+            Problem::Unstorable(ResponseError::Headers) => {
                 "The handler ran and the headers of its response that are stored are over 8192 bytes."
             }
-            Problem::Answer(ResponseError::HeaderValues) => {
+            Problem::Unstorable(ResponseError::HeaderValues) => {
                 "The handler ran and its response has more than 255 values of headers that are stored."
             }
-            Problem::Answer(ResponseError::Broken) => {
+            Problem::Unstorable(ResponseError::Broken) => {
                 "The handler ran and its response body ended in an error."
             }
             Problem::Timeout => "The handler did not answer within the response timeout.",
             Problem::Panicked => "The handler panicked.",
             Problem::Interrupted => "The service is shutting down.",
-            Problem::CompletionUnclear => {
+            Problem::CompletionUnknown => {
                 "The handler ran, and it is unclear whether its answer was stored. The same key tells later."
             }
             Problem::CompletionRefused => {

@@ -23,11 +23,11 @@ use idem_client::Store;
 use tower_service::Service;
 use tracing::Instrument;
 
-use crate::attempt::{self, Settled};
+use crate::attempt::{self, Finished};
 use crate::body::read_request;
 use crate::fingerprint::{Fingerprint, original_uri, too_long};
 use crate::key;
-use crate::observe::{Outcome, Watch};
+use crate::observe::{Outcome, OutcomeRecorder};
 use crate::operation::OperationKey;
 use crate::policy::{FIELD_BYTES_MAX, Policy, Principal};
 use crate::problem::Problem;
@@ -61,12 +61,12 @@ impl<S, Inner: fmt::Debug> fmt::Debug for IdempotencyService<S, Inner> {
     }
 }
 
-type Answer<E> = Result<Response<Full<Bytes>>, E>;
+type ServiceResult<E> = Result<Response<Full<Bytes>>, E>;
 
 /// Waits for the answer. Dropping it is what a lost client looks like: an attempt that has begun goes on without it.
 #[must_use = "futures do nothing unless polled"]
 pub struct ResponseFuture<E> {
-    answer: Pin<Box<dyn Future<Output = Answer<E>> + Send>>,
+    future: Pin<Box<dyn Future<Output = ServiceResult<E>> + Send>>,
 }
 
 impl<E> fmt::Debug for ResponseFuture<E> {
@@ -76,10 +76,10 @@ impl<E> fmt::Debug for ResponseFuture<E> {
 }
 
 impl<E> Future for ResponseFuture<E> {
-    type Output = Answer<E>;
+    type Output = ServiceResult<E>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        self.answer.as_mut().poll(context)
+        self.future.as_mut().poll(context)
     }
 }
 
@@ -107,14 +107,14 @@ where
 
     fn call(&mut self, request: Request<RequestBody>) -> Self::Future {
         // Nobody has asked ours whether it is ready, and the attempt asks its copy.
-        let answer = answer(Arc::clone(&self.policy), self.inner.clone(), request);
+        let future = handle(Arc::clone(&self.policy), self.inner.clone(), request);
         ResponseFuture {
-            answer: Box::pin(answer),
+            future: Box::pin(future),
         }
     }
 }
 
-async fn answer<S, Inner, RequestBody, ResponseBody>(
+async fn handle<S, Inner, RequestBody, ResponseBody>(
     policy: Arc<Policy<S>>,
     inner: Inner,
     request: Request<RequestBody>,
@@ -131,34 +131,34 @@ where
     ResponseBody::Data: Send,
     ResponseBody::Error: Send,
 {
-    let mut watch = Watch::new(policy.settings.instrumented);
+    let mut recorder = OutcomeRecorder::new(policy.settings.instrumented);
     let (operation, request) = match accept(&policy, request).await {
         Ok(accepted) => accepted,
         Err(problem) => {
-            watch.settle(Outcome::Refused);
+            recorder.set(Outcome::Refused);
             return Ok(problem.response(&policy.settings));
         }
     };
-    let Ok(place) = Arc::clone(&policy.places).try_acquire_owned() else {
-        watch.settle(Outcome::Unavailable);
-        return Ok(Problem::Crowded.response(&policy.settings));
+    let Ok(permit) = Arc::clone(&policy.permits).try_acquire_owned() else {
+        recorder.set(Outcome::Unavailable);
+        return Ok(Problem::TooManyInFlight.response(&policy.settings));
     };
 
-    let span = watch.span();
+    let span = recorder.span();
     let attempt = {
         let policy = Arc::clone(&policy);
         async move {
-            watch.begin();
-            let settled = attempt::run(policy, operation, inner, request).await;
-            if let Ok(Settled { outcome, .. }) = &settled {
-                watch.settle(*outcome);
+            recorder.begin();
+            let finished = attempt::run(policy, operation, inner, request).await;
+            if let Ok(Finished { outcome, .. }) = &finished {
+                recorder.set(*outcome);
             }
-            drop(place);
-            settled
+            drop(permit);
+            finished
         }
     };
     match tokio::spawn(attempt.instrument(span)).await {
-        Ok(settled) => settled.map(|settled| settled.response),
+        Ok(finished) => finished.map(|finished| finished.response),
         // Unwinding has given back the place. The record stays pending: the handler may have acted before.
         Err(error) if error.is_panic() => Ok(Problem::Panicked.response(&policy.settings)),
         Err(_) => Ok(Problem::Interrupted.response(&policy.settings)),
@@ -206,7 +206,7 @@ where
     // answer. Other operations may be inside of one another, as when a handler calls other marked routes.
     let outer = parts.extensions.insert(operation.clone());
     if outer.is_some_and(|outer| outer.storage_key() == operation.storage_key()) {
-        return Err(Problem::Twice);
+        return Err(Problem::NestedLayer);
     }
     // What is stored has to suit every client that repeats the request, whatever encodings it reads. A compression layer
     // outside still sees the header.
@@ -220,11 +220,11 @@ fn caller<S>(policy: &Policy<S>, parts: &Parts) -> Result<(Principal, String), P
         .filter(|principal| !principal.subject.is_empty())
         .ok_or(Problem::Unauthenticated)?;
     if !principal.fits() {
-        return Err(Problem::Unusable("principal"));
+        return Err(Problem::InvalidCaller("principal"));
     }
     let scope = (policy.scope)(parts);
     if scope.is_empty() || scope.len() > FIELD_BYTES_MAX {
-        return Err(Problem::Unusable("scope"));
+        return Err(Problem::InvalidCaller("scope"));
     }
     Ok((principal, scope))
 }

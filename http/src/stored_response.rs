@@ -31,11 +31,11 @@ use crate::policy::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 const VERSION: u8 = 1;
 
 /// The headers that are kept, by their number minus one.
-const KEPT: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED];
+const STORED_HEADERS: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED];
 
 /// Headers that mean something already, besides those that are kept. A marker of such a name would say `true` where a
 /// client reads a length, a cookie or a date, and would be taken off the first answer.
-const TAKEN: [HeaderName; 40] = [
+const RESERVED_HEADERS: [HeaderName; 40] = [
     header::ACCEPT_RANGES,
     header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
     header::ACCESS_CONTROL_ALLOW_ORIGIN,
@@ -79,8 +79,8 @@ const TAKEN: [HeaderName; 40] = [
 ];
 
 /// Whether a replay can be marked with this header.
-pub(crate) fn can_mark(name: &HeaderName) -> bool {
-    !KEPT.contains(name) && !TAKEN.contains(name)
+pub(crate) fn can_mark_replay(name: &HeaderName) -> bool {
+    !STORED_HEADERS.contains(name) && !RESERVED_HEADERS.contains(name)
 }
 
 /// Why stored bytes are no answer.
@@ -101,10 +101,10 @@ pub(crate) struct StoredResponse {
 
 impl StoredResponse {
     /// Takes from an answer what is kept of it. The headers may be 255 values of 8192 bytes together.
-    pub(crate) fn of(parts: &response::Parts, body: Bytes) -> Result<StoredResponse, ResponseError> {
+    pub(crate) fn new(parts: &response::Parts, body: Bytes) -> Result<StoredResponse, ResponseError> {
         let mut headers = Vec::new();
         let mut bytes = 0;
-        for name in KEPT {
+        for name in STORED_HEADERS {
             for value in parts.headers.get_all(&name) {
                 bytes += value.len();
                 headers.push((name.clone(), value.clone()));
@@ -130,7 +130,7 @@ impl StoredResponse {
         bytes.extend(self.status.as_u16().to_be_bytes());
         bytes.push(u8::try_from(self.headers.len()).expect("`of` and `decode` let at most 255 through"));
         for (name, value) in &self.headers {
-            let number = (1..).zip(&KEPT).find(|(_, kept)| *kept == name);
+            let number = (1..).zip(&STORED_HEADERS).find(|(_, stored)| *stored == name);
             bytes.push(number.expect("only kept headers are in it").0);
             let length = u16::try_from(value.len()).expect("a value has at most 8192 bytes");
             bytes.extend(length.to_be_bytes());
@@ -163,18 +163,18 @@ impl StoredResponse {
         }
         let count = bytes.try_get_u8().map_err(malformed)?;
         let mut headers = Vec::new();
-        let (mut last, mut together) = (1, 0);
+        let (mut last, mut total_bytes) = (1, 0);
         for _ in 0..count {
             let number = bytes.try_get_u8().map_err(malformed)?;
             let name = number
                 .checked_sub(1)
-                .and_then(|index| KEPT.get(usize::from(index)))
+                .and_then(|index| STORED_HEADERS.get(usize::from(index)))
                 .filter(|_| number >= last)
                 .ok_or(EnvelopeError::Malformed)?;
             last = number;
             let length = usize::from(bytes.try_get_u16().map_err(malformed)?);
-            together += length;
-            if length > bytes.len() || together > FIELD_BYTES_MAX {
+            total_bytes += length;
+            if length > bytes.len() || total_bytes > FIELD_BYTES_MAX {
                 return Err(EnvelopeError::Malformed);
             }
             let value = HeaderValue::from_maybe_shared(bytes.split_to(length)).map_err(malformed)?;
@@ -205,7 +205,7 @@ impl StoredResponse {
         if let Some(marker) = marker {
             parts.headers.insert(marker, HeaderValue::from_static("true"));
         }
-        framed(parts, self.body)
+        with_content_length(parts, self.body)
     }
 }
 
@@ -215,12 +215,12 @@ fn malformed<E>(_: E) -> EnvelopeError {
 
 /// The handler's own answer, once it is stored. Only what says how it was framed is made anew: it was collected from
 /// pieces that are no more.
-pub(crate) fn first_answer(
+pub(crate) fn first_response(
     mut parts: response::Parts,
     body: Bytes,
     marker: Option<&HeaderName>,
 ) -> Response<Full<Bytes>> {
-    let closes = parts.headers.get_all(CONNECTION).iter().any(says_close);
+    let closes = parts.headers.get_all(CONNECTION).iter().any(has_close_option);
     for name in [CONTENT_LENGTH, TRANSFER_ENCODING, TRAILER, CONNECTION] {
         parts.headers.remove(name);
     }
@@ -234,15 +234,15 @@ pub(crate) fn first_answer(
     if let Some(marker) = marker {
         parts.headers.remove(marker);
     }
-    framed(parts, body)
+    with_content_length(parts, body)
 }
 
-fn says_close(value: &HeaderValue) -> bool {
+fn has_close_option(value: &HeaderValue) -> bool {
     let mut options = value.as_bytes().split(|byte| *byte == b',');
     options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"))
 }
 
-fn framed(mut parts: response::Parts, body: Bytes) -> Response<Full<Bytes>> {
+fn with_content_length(mut parts: response::Parts, body: Bytes) -> Response<Full<Bytes>> {
     if !has_no_body(parts.status) {
         parts
             .headers
@@ -255,13 +255,13 @@ fn framed(mut parts: response::Parts, body: Bytes) -> Response<Full<Bytes>> {
 mod tests {
     use super::*;
 
-    fn answer(status: u16, headers: &[(HeaderName, &str)], body: &[u8]) -> StoredResponse {
+    fn sample(status: u16, headers: &[(HeaderName, &str)], body: &[u8]) -> StoredResponse {
         let mut response = Response::builder().status(status);
         for (name, value) in headers {
             response = response.header(name, *value);
         }
         let (parts, ()) = response.body(()).unwrap().into_parts();
-        StoredResponse::of(&parts, Bytes::copy_from_slice(body)).unwrap()
+        StoredResponse::new(&parts, Bytes::copy_from_slice(body)).unwrap()
     }
 
     fn from_hex(text: &str) -> Vec<u8> {
@@ -275,7 +275,7 @@ mod tests {
     fn samples() -> Vec<(StoredResponse, &'static str)> {
         vec![
             (
-                answer(
+                sample(
                     201,
                     &[
                         (ETAG, "\"1\""),
@@ -292,11 +292,11 @@ mod tests {
                 include_str!("../testdata/envelope-full.hex"),
             ),
             (
-                answer(204, &[], b""),
+                sample(204, &[], b""),
                 include_str!("../testdata/envelope-empty.hex"),
             ),
             (
-                answer(
+                sample(
                     599,
                     &[(CONTENT_TYPE, "text/csv; charset=iso-8859-1")],
                     &[0, 255, 13, 10],
@@ -346,37 +346,37 @@ mod tests {
 
     #[test]
     fn stored_headers_have_8192_bytes_together() {
-        let of = |etag: usize, language: usize| {
+        let build = |etag: usize, language: usize| {
             let response = Response::builder()
                 .header(ETAG, "e".repeat(etag))
                 .header(CONTENT_LANGUAGE, "l".repeat(language));
             let (parts, ()) = response.body(()).unwrap().into_parts();
-            StoredResponse::of(&parts, Bytes::new())
+            StoredResponse::new(&parts, Bytes::new())
         };
-        let longest = of(8190, 2).unwrap();
+        let longest = build(8190, 2).unwrap();
         assert_eq!(StoredResponse::decode(longest.encode()), Ok(longest));
-        assert_eq!(of(8191, 2), Err(ResponseError::Headers));
+        assert_eq!(build(8191, 2), Err(ResponseError::Headers));
     }
 
     #[test]
     fn stored_headers_are_255_values() {
-        let of = |values: usize| {
+        let build = |values: usize| {
             let mut response = Response::builder();
             for _ in 0..values {
                 response = response.header(CONTENT_LANGUAGE, "");
             }
             let (parts, ()) = response.body(()).unwrap().into_parts();
-            StoredResponse::of(&parts, Bytes::new())
+            StoredResponse::new(&parts, Bytes::new())
         };
-        let most = of(255).unwrap();
+        let most = build(255).unwrap();
         assert_eq!(StoredResponse::decode(most.encode()), Ok(most));
-        assert_eq!(of(256), Err(ResponseError::HeaderValues));
+        assert_eq!(build(256), Err(ResponseError::HeaderValues));
     }
 
     #[test]
     fn statuses_without_a_body_have_none_in_the_store() {
         for status in 200..=999 {
-            let read = StoredResponse::decode(answer(status, &[], b"x").encode());
+            let read = StoredResponse::decode(sample(status, &[], b"x").encode());
             let expected = matches!(status, 204 | 205 | 304).then_some(EnvelopeError::Malformed);
             assert_eq!(read.err(), expected, "{status}");
         }
@@ -394,9 +394,9 @@ mod tests {
 
     #[test]
     fn a_replay_has_the_length_of_its_body_and_no_other_framing() {
-        let replay = answer(200, &[(CONTENT_LENGTH, "99")], b"abc").into_replay(None);
+        let replay = sample(200, &[(CONTENT_LENGTH, "99")], b"abc").into_replay(None);
         assert_eq!(replay.headers()[CONTENT_LENGTH], "3");
-        let replay = answer(304, &[(CONTENT_LENGTH, "99")], b"").into_replay(None);
+        let replay = sample(304, &[(CONTENT_LENGTH, "99")], b"").into_replay(None);
         assert!(replay.headers().is_empty());
     }
 }

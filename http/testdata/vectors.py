@@ -31,11 +31,11 @@ def write(name, text):
 
 
 ADA = (b"Bearer", b"https://issuer.example", b"ada")
-NOBODY = (b"", b"", b"x")
+MINIMAL = (b"", b"", b"x")
 ACUTE = "\u00e9".encode()
 
 write("storage-key-full.txt", "idem:http:v1:{%s}" % fields(b"shop", *ADA, b"acme", b"8e03978e"))
-write("storage-key-bytes.txt", "idem:http:v1:{%s}" % fields(b"n", *NOBODY, ACUTE, b'"\\'))
+write("storage-key-bytes.txt", "idem:http:v1:{%s}" % fields(b"n", *MINIMAL, ACUTE, b'"\\'))
 
 write(
     "fingerprint-full.hex",
@@ -44,7 +44,7 @@ write(
 write("fingerprint-bare.hex", fields(b"POST", b"/payments", None, None, b"", b"shop", *ADA, b"acme"))
 write(
     "fingerprint-bytes.hex",
-    fields(b"DELETE", b"/a%2Fb/", b"", b"", b"\x00\xff\r\n", b"n", *NOBODY, ACUTE),
+    fields(b"DELETE", b"/a%2Fb/", b"", b"", b"\x00\xff\r\n", b"n", *MINIMAL, ACUTE),
 )
 
 write("derived-key.txt", fields(b"idem:http:v1:{00}", b"ff", b"bank: charge"))

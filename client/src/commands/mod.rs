@@ -34,7 +34,7 @@ pub use asynchronous::AsyncIdempotencyCommands;
 pub use blocking::IdempotencyCommands;
 pub use pipeline::IdempotencyPipeline;
 
-use crate::bounds;
+use crate::validate;
 use crate::error::Error;
 
 /// How LIMIT counts.
@@ -75,9 +75,9 @@ impl Limit {
 }
 
 /// The answer of one command. What the connection says is told apart from an answer that the command does not have.
-fn read<T: FromRedisValue>(answer: RedisResult<Value>) -> Result<T, Error> {
-    let value = answer.and_then(Value::extract_error).map_err(Error::of_command)?;
-    T::from_redis_value(value).map_err(|_| Error::unexpected_answer())
+fn read<T: FromRedisValue>(reply: RedisResult<Value>) -> Result<T, Error> {
+    let value = reply.and_then(Value::extract_error).map_err(Error::from_command)?;
+    T::from_redis_value(value).map_err(|_| Error::unexpected_reply())
 }
 
 fn idem(key: &[u8], action: &str) -> Cmd {
@@ -87,42 +87,42 @@ fn idem(key: &[u8], action: &str) -> Cmd {
 }
 
 pub(crate) fn begin(key: &[u8], fingerprint: &[u8], owner: &[u8], ttl: Duration) -> Result<Cmd, Error> {
-    bounds::key(key)?;
-    bounds::token("fingerprint", fingerprint)?;
-    bounds::token("owner", owner)?;
-    let ttl_ms = bounds::ttl_ms(ttl)?;
+    validate::key(key)?;
+    validate::token("fingerprint", fingerprint)?;
+    validate::token("owner", owner)?;
+    let ttl_ms = validate::ttl_ms(ttl)?;
     let mut cmd = idem(key, "BEGIN");
     cmd.arg(fingerprint).arg(owner).arg(ttl_ms);
     Ok(cmd)
 }
 
 pub(crate) fn complete(key: &[u8], fingerprint: &[u8], owner: &[u8], result: &[u8]) -> Result<Cmd, Error> {
-    bounds::key(key)?;
-    bounds::token("fingerprint", fingerprint)?;
-    bounds::token("owner", owner)?;
-    bounds::result(result)?;
+    validate::key(key)?;
+    validate::token("fingerprint", fingerprint)?;
+    validate::token("owner", owner)?;
+    validate::result(result)?;
     let mut cmd = idem(key, "COMPLETE");
     cmd.arg(fingerprint).arg(owner).arg(result);
     Ok(cmd)
 }
 
 pub(crate) fn abort(key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<Cmd, Error> {
-    bounds::key(key)?;
-    bounds::token("fingerprint", fingerprint)?;
-    bounds::token("owner", owner)?;
+    validate::key(key)?;
+    validate::token("fingerprint", fingerprint)?;
+    validate::token("owner", owner)?;
     let mut cmd = idem(key, "ABORT");
     cmd.arg(fingerprint).arg(owner);
     Ok(cmd)
 }
 
 pub(crate) fn inspect(key: &[u8]) -> Result<Cmd, Error> {
-    bounds::key(key)?;
+    validate::key(key)?;
     Ok(idem(key, "INSPECT"))
 }
 
 fn once(key: &[u8], ttl: Duration) -> Result<Cmd, Error> {
-    bounds::key(key)?;
-    let ttl_ms = bounds::ttl_ms(ttl)?;
+    validate::key(key)?;
+    let ttl_ms = validate::ttl_ms(ttl)?;
     let mut cmd = redis::cmd("ONCE");
     cmd.arg(key).arg(ttl_ms);
     Ok(cmd)
@@ -130,8 +130,8 @@ fn once(key: &[u8], ttl: Duration) -> Result<Cmd, Error> {
 
 /// Always with WITHRETRY: without it a refusal says nothing about how long to wait.
 fn limit(key: &[u8], max: u32, window: Duration, mode: LimitMode) -> Result<Cmd, Error> {
-    bounds::key(key)?;
-    let window_ms = bounds::limit(max, window, mode)?;
+    validate::key(key)?;
+    let window_ms = validate::limit(max, window, mode)?;
     let mut cmd = redis::cmd("LIMIT");
     cmd.arg(key).arg(max).arg(window_ms);
     match mode {

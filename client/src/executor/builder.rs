@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{IdempotentExecutor, Settings, checked_prefix};
-use crate::bounds;
+use crate::validate;
 use crate::codec::{Codec, Json};
 use crate::error::Error;
 use crate::store::Store;
@@ -68,7 +68,7 @@ impl<S: Store, C: Codec> ExecutorBuilder<S, C> {
     /// An empty key prefix, or a retention outside of its bounds.
     pub fn build(self) -> Result<IdempotentExecutor<S, C>, Error> {
         checked_prefix(&self.key_prefix)?;
-        bounds::ttl_ms(self.retention)?;
+        validate::ttl_ms(self.retention)?;
         Ok(IdempotentExecutor {
             settings: Arc::new(Settings {
                 store: self.store,

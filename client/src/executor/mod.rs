@@ -16,7 +16,7 @@
 //! * After a COMPLETE was begun there is no ABORT any more: the result may be stored.
 //! * The owner's token is new for each call.
 
-mod abort;
+mod attempt;
 mod builder;
 mod error;
 mod fingerprint;
@@ -35,13 +35,13 @@ pub use builder::ExecutorBuilder;
 pub use error::ExecuteError;
 pub use fingerprint::Fingerprint;
 
-use crate::bounds;
+use crate::validate;
 use crate::codec::{Codec, CodecError, Json};
 use crate::error::Error;
 use crate::outcome::Begin;
 use crate::owner::OwnerToken;
 use crate::store::Store;
-use abort::{Attempt, Warnings};
+use attempt::{Attempt, Warnings};
 
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,9 +127,9 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         let retention = retention.into().unwrap_or(settings.retention);
         // A store is not asked to check what can be known here: an error of BEGIN then always is one of the store.
         let key = key.as_ref();
-        checked_key(&settings.key_prefix, key)
-            .and_then(|()| bounds::token("fingerprint", fingerprint.as_bytes()))
-            .and_then(|()| bounds::ttl_ms(retention))
+        validate_key(&settings.key_prefix, key)
+            .and_then(|()| validate::token("fingerprint", fingerprint.as_bytes()))
+            .and_then(|()| validate::ttl_ms(retention))
             .map_err(ExecuteError::Refused)?;
         let owner = OwnerToken::random().map_err(ExecuteError::Refused)?;
         let attempt = Attempt {
@@ -150,7 +150,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             Outcome::Pending => "pending",
             Outcome::Conflict => "conflict",
         };
-        count(name);
+        count_outcome(name);
         span.record("outcome", name);
         Ok(outcome)
     }
@@ -177,13 +177,13 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
                 });
             }
         }
-        let (attempt, value) = self.worked(attempt, work).await.map_err(ExecuteError::Work)?;
+        let (attempt, value) = self.run_work(attempt, work).await.map_err(ExecuteError::Work)?;
         let result = match self.settings.codec.encode(&value) {
             Ok(result) => result,
             Err(error) => return Err(ExecuteError::Unstorable { value, error }),
         };
         // What cannot be read again would be stored for its whole retention, and no repeat could be answered.
-        let readable = bounds::result(&result)
+        let readable = validate::result(&result)
             .map_err(CodecError::from)
             .and_then(|()| self.settings.codec.decode::<T>(&result).map(drop));
         if let Err(error) = readable {
@@ -197,7 +197,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
 
     /// Runs the work of an attempt that has acquired its record, and gives the record back when it fails and that is asked
     /// for.
-    async fn worked<T, E, W, F>(&self, attempt: Attempt<S>, work: W) -> Result<(Attempt<S>, T), E>
+    async fn run_work<T, E, W, F>(&self, attempt: Attempt<S>, work: W) -> Result<(Attempt<S>, T), E>
     where
         W: FnOnce() -> F,
         F: Future<Output = Result<T, E>>,
@@ -207,8 +207,8 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         }
         let guard = attempt.abort_when_dropped();
         // The work's future ends before the guard: what was given up does nothing any more when ABORT is sent.
-        let ended = AssertUnwindSafe(async { work().await }).catch_unwind().await;
-        match ended {
+        let result = AssertUnwindSafe(async { work().await }).catch_unwind().await;
+        match result {
             Ok(Ok(value)) => Ok((guard.disarm(), value)),
             Ok(Err(error)) => {
                 guard.abort().await;
@@ -223,18 +223,18 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
 }
 
 /// Counts one outcome.
-fn count(outcome: &'static str) {
+fn count_outcome(outcome: &'static str) {
     metrics::counter!("idem_outcomes_total", "outcome" => outcome).increment(1);
 }
 
 /// What a call refuses: no key at all, as easily forgotten as a prefix, would make one operation of all of them.
-fn checked_key(prefix: &[u8], key: &[u8]) -> Result<(), Error> {
+fn validate_key(prefix: &[u8], key: &[u8]) -> Result<(), Error> {
     if key.is_empty() {
         return Err(Error::invalid(
             "an empty key names no operation: every call with it would be the same one",
         ));
     }
-    bounds::key_length(prefix.len().saturating_add(key.len()))
+    validate::key_length(prefix.len().saturating_add(key.len()))
 }
 
 /// What an executor refuses to be made of.

@@ -28,58 +28,58 @@ macro_rules! blocking {
 }
 
 /// The names of the methods are those of both traits; what they are called on differs, and whether they are awaited.
-macro_rules! a_life {
-    ($connection:expr, $server:expr, $name:literal, $ask:ident) => {{
+macro_rules! check_all_commands {
+    ($connection:expr, $server:expr, $name:literal, $send:ident) => {{
         let key = $server.key($name);
         let connection = $connection;
-        assert_eq!($ask!(connection.idempotency_inspect(&key)), None);
+        assert_eq!($send!(connection.idempotency_inspect(&key)), None);
         assert_eq!(
-            $ask!(connection.idempotency_begin(&key, b"f\x00", "a", TTL)),
+            $send!(connection.idempotency_begin(&key, b"f\x00", "a", TTL)),
             Begin::Acquired
         );
         assert_eq!(
-            $ask!(connection.idempotency_begin(&key, b"f\x00", "b", TTL)),
+            $send!(connection.idempotency_begin(&key, b"f\x00", "b", TTL)),
             Begin::Pending
         );
         assert_eq!(
-            $ask!(connection.idempotency_begin(&key, "other", "b", TTL)),
+            $send!(connection.idempotency_begin(&key, "other", "b", TTL)),
             Begin::Conflict
         );
-        check_pending($ask!(connection.idempotency_inspect(&key)));
-        assert!(!$ask!(connection.idempotency_abort(&key, b"f\x00", "b")));
-        assert!(!$ask!(
+        check_pending($send!(connection.idempotency_inspect(&key)));
+        assert!(!$send!(connection.idempotency_abort(&key, b"f\x00", "b")));
+        assert!(!$send!(
             connection.idempotency_complete(&key, b"f\x00", "b", RESULT)
         ));
-        assert!($ask!(
+        assert!($send!(
             connection.idempotency_complete(&key, b"f\x00", "a", RESULT)
         ));
-        assert!($ask!(
+        assert!($send!(
             connection.idempotency_complete(&key, b"f\x00", "a", RESULT)
         ));
-        assert!(!$ask!(connection.idempotency_abort(&key, b"f\x00", "a")));
+        assert!(!$send!(connection.idempotency_abort(&key, b"f\x00", "a")));
         assert_eq!(
-            $ask!(connection.idempotency_begin(&key, b"f\x00", "c", TTL)),
+            $send!(connection.idempotency_begin(&key, b"f\x00", "c", TTL)),
             Begin::Completed(RESULT.to_vec())
         );
         let key = $server.key(concat!($name, ":aborted"));
         assert_eq!(
-            $ask!(connection.idempotency_begin(&key, "f", "a", TTL)),
+            $send!(connection.idempotency_begin(&key, "f", "a", TTL)),
             Begin::Acquired
         );
-        assert!($ask!(connection.idempotency_abort(&key, "f", "a")));
+        assert!($send!(connection.idempotency_abort(&key, "f", "a")));
 
         let key = $server.key(concat!($name, ":once"));
-        assert!($ask!(connection.once(&key, TTL)));
-        assert!(!$ask!(connection.once(&key, TTL)));
+        assert!($send!(connection.once(&key, TTL)));
+        assert!(!$send!(connection.once(&key, TTL)));
         for (mode, suffix) in MODES {
             let key = $server.key(&format!("{}:{suffix}", $name));
             for left in [1, 0] {
                 assert_eq!(
-                    $ask!(connection.limit(&key, 2, WINDOW, mode)),
+                    $send!(connection.limit(&key, 2, WINDOW, mode)),
                     Limit::Allowed { left }
                 );
             }
-            check_refused($ask!(connection.limit(&key, 2, WINDOW, mode)), mode);
+            check_refused($send!(connection.limit(&key, 2, WINDOW, mode)), mode);
         }
     }};
 }
@@ -104,15 +104,15 @@ fn check_pending(found: Option<Inspection>) {
     assert!(found.ttl <= TTL && found.ttl > TTL / 2);
 }
 
-fn check_refused(answer: Limit, mode: LimitMode) {
-    let Limit::Refused { retry_after } = answer else {
+fn check_refused(reply: Limit, mode: LimitMode) {
+    let Limit::Refused { retry_after } = reply else {
         panic!("the third call of two fits: {mode:?}");
     };
     assert!(
         retry_after > Duration::ZERO && retry_after <= 2 * WINDOW,
         "{mode:?}: {retry_after:?}"
     );
-    assert!(!answer.is_allowed());
+    assert!(!reply.is_allowed());
 }
 
 #[tokio::test]
@@ -124,13 +124,13 @@ async fn on_asynchronous_connections() {
         let client = server.client(resp3);
         let mut connection = client.get_multiplexed_async_connection().await.unwrap();
         if resp3 {
-            a_life!(&mut connection, server, "three", awaited);
+            check_all_commands!(&mut connection, server, "three", awaited);
         } else {
-            a_life!(&mut connection, server, "two", awaited);
+            check_all_commands!(&mut connection, server, "two", awaited);
         }
     }
     let mut connection = LazyConnection::new(&server.client(false)).unwrap();
-    a_life!(&mut connection, server, "lazy", awaited);
+    check_all_commands!(&mut connection, server, "lazy", awaited);
 }
 
 #[test]
@@ -138,20 +138,20 @@ fn on_blocking_connections() {
     let Some(server) = Server::find("on_blocking_connections") else {
         return;
     };
-    a_life!(
+    check_all_commands!(
         &mut server.client(false).get_connection().unwrap(),
         server,
         "two",
         blocking
     );
-    a_life!(
+    check_all_commands!(
         &mut server.client(true).get_connection().unwrap(),
         server,
         "blocking three",
         blocking
     );
     // A client is a connection of its own for each command.
-    a_life!(&mut server.client(false), server, "client", blocking);
+    check_all_commands!(&mut server.client(false), server, "client", blocking);
 }
 
 /// A connection that the application has already, with its own time-outs.
@@ -208,7 +208,7 @@ async fn in_pipelines_and_transactions() {
         assert!(pipeline.idempotency_begin(&key, "", "a", TTL).is_err());
         assert_eq!(pipeline.len(), count);
 
-        type Answers = (
+        type Replies = (
             Begin,
             bool,
             bool,
@@ -222,14 +222,14 @@ async fn in_pipelines_and_transactions() {
             .get_multiplexed_async_connection()
             .await
             .unwrap();
-        let answers: Answers = pipeline.query_async(&mut connection).await.unwrap();
+        let replies: Replies = pipeline.query_async(&mut connection).await.unwrap();
         assert_eq!(
-            (answers.0, answers.1, answers.2, answers.3),
+            (replies.0, replies.1, replies.2, replies.3),
             (Begin::Acquired, true, false, true)
         );
-        assert_eq!(answers.4, Limit::Allowed { left: 5 });
-        assert_eq!(answers.5.map(|found| found.state), Some(State::Completed));
-        assert_eq!(answers.6, None);
+        assert_eq!(replies.4, Limit::Allowed { left: 5 });
+        assert_eq!(replies.5.map(|found| found.state), Some(State::Completed));
+        assert_eq!(replies.6, None);
     }
 }
 
@@ -257,24 +257,24 @@ fn an_error_inside_of_a_pipeline_may_have_others_beside_it() {
 #[test]
 fn arguments_are_refused_before_anything_is_sent() {
     // Nobody listens there: what is sent fails with a connection.
-    let mut nobody = redis::Client::open(format!("redis://{}/", crate::support::closed_address())).unwrap();
+    let mut offline = redis::Client::open(format!("redis://{}/", crate::support::closed_address())).unwrap();
     let long = [b'x'; 129];
     let results = [
-        nobody.idempotency_begin("k", "", "o", TTL).map(drop),
-        nobody.idempotency_begin("k", long, "o", TTL).map(drop),
-        nobody.idempotency_begin("k", "f", "", TTL).map(drop),
-        nobody
+        offline.idempotency_begin("k", "", "o", TTL).map(drop),
+        offline.idempotency_begin("k", long, "o", TTL).map(drop),
+        offline.idempotency_begin("k", "f", "", TTL).map(drop),
+        offline
             .idempotency_begin("k", "f", "o", Duration::from_micros(1_500))
             .map(drop),
-        nobody
+        offline
             .idempotency_complete("k", "f", "o", vec![0; 4_194_305])
             .map(drop),
-        nobody.idempotency_abort("k", "f", long).map(drop),
-        nobody
+        offline.idempotency_abort("k", "f", long).map(drop),
+        offline
             .idempotency_inspect(vec![b'k'; idem_client::KEY_BYTES + 1])
             .map(drop),
-        nobody.once("k", Duration::ZERO).map(drop),
-        nobody.limit("k", 0, WINDOW, LimitMode::Fixed).map(drop),
+        offline.once("k", Duration::ZERO).map(drop),
+        offline.limit("k", 0, WINDOW, LimitMode::Fixed).map(drop),
     ];
     for result in results {
         let error = result.unwrap_err();
@@ -285,7 +285,7 @@ fn arguments_are_refused_before_anything_is_sent() {
         );
     }
     // Nothing was sent here, but a connection that repeats commands ends in the same words.
-    let error = nobody.once("k", TTL).unwrap_err();
+    let error = offline.once("k", TTL).unwrap_err();
     assert_eq!(
         (error.kind(), error.may_have_run()),
         (ErrorKind::Connection, true)

@@ -22,27 +22,27 @@ const FILES: [&str; 6] = [
     "results.case",
 ];
 /// Fewer would mean that the suite has lost its cases.
-const PLAYED_MIN: usize = 40;
+const CASES_MIN: usize = 40;
 
-trait Tested: Store {
-    async fn look(&self, key: &[u8]) -> Result<Option<Inspection>, Error>;
+trait InspectableStore: Store {
+    async fn lookup(&self, key: &[u8]) -> Result<Option<Inspection>, Error>;
 }
 
-impl Tested for MemoryStore {
-    async fn look(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
+impl InspectableStore for MemoryStore {
+    async fn lookup(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
         Ok(self.inspect(key))
     }
 }
 
-impl Tested for RedisStore {
-    async fn look(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
+impl InspectableStore for RedisStore {
+    async fn lookup(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
         self.inspect(key).await
     }
 }
 
 #[tokio::test]
 async fn the_double_keeps_the_contract() {
-    play_all(&MemoryStore::new(), "").await;
+    run_cases(&MemoryStore::new(), "").await;
 }
 
 #[tokio::test]
@@ -50,17 +50,17 @@ async fn a_server_keeps_the_contract() {
     let Some(server) = Server::find("a_server_keeps_the_contract") else {
         return;
     };
-    play_all(&server.store(), server.prefix()).await;
+    run_cases(&server.store(), server.prefix()).await;
 }
 
-async fn play_all(store: &impl Tested, prefix: &str) {
-    let mut played = 0;
+async fn run_cases(store: &impl InspectableStore, prefix: &str) {
+    let mut executed = 0;
     let mut failures = Vec::new();
     for file in files().iter().filter(|file| FILES.contains(&file.name.as_str())) {
         for case in &file.cases {
             let prefix = format!("{prefix}{}:{}:", file.name, case.line);
-            match play(store, case, prefix.as_bytes()).await {
-                Ok(true) => played += 1,
+            match run_case(store, case, prefix.as_bytes()).await {
+                Ok(true) => executed += 1,
                 Ok(false) => {}
                 Err((line, text)) => {
                     failures.push(format!("{}:{line} (`{}`): {text}", file.name, case.title))
@@ -69,25 +69,25 @@ async fn play_all(store: &impl Tested, prefix: &str) {
         }
     }
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
-    assert!(played >= PLAYED_MIN, "only {played} cases were played");
+    assert!(executed >= CASES_MIN, "only {executed} cases were played");
 }
 
 /// What a command becomes.
-enum Asked {
+enum StepResult {
     /// It was asked, and answered this.
-    Answered(Result<Value, Error>),
+    Reply(Result<Value, Error>),
     /// It cannot be asked; right when the case expects an error, or when nothing depends on it.
-    PassedOver,
+    Skipped,
     /// The case is about something else than a store.
-    Foreign,
+    Unsupported,
 }
 
-async fn play(store: &impl Tested, case: &Case, prefix: &[u8]) -> Result<bool, (usize, String)> {
-    let mut answers: BTreeMap<&str, VecDeque<Asked>> = BTreeMap::new();
-    let own = |key: &[u8]| [prefix, key].concat();
+async fn run_case(store: &impl InspectableStore, case: &Case, prefix: &[u8]) -> Result<bool, (usize, String)> {
+    let mut replies: BTreeMap<&str, VecDeque<StepResult>> = BTreeMap::new();
+    let prefixed = |key: &[u8]| [prefix, key].concat();
     for (_, step) in &case.steps {
         if let Step::Send { args, .. } = step
-            && is_foreign(args)
+            && is_unsupported(args)
         {
             return Ok(false);
         }
@@ -95,27 +95,27 @@ async fn play(store: &impl Tested, case: &Case, prefix: &[u8]) -> Result<bool, (
     for (line, step) in &case.steps {
         match step {
             Step::Send { connection, args } => {
-                let answer = ask(store, args, &own).await;
-                if matches!(answer, Asked::Foreign) {
+                let reply = send(store, args, &prefixed).await;
+                if matches!(reply, StepResult::Unsupported) {
                     return Ok(false);
                 }
-                answers.entry(connection).or_default().push_back(answer);
+                replies.entry(connection).or_default().push_back(reply);
             }
             Step::Expect {
                 connection,
                 pattern,
                 text,
-            } => match answers.get_mut(connection.as_str()).and_then(VecDeque::pop_front) {
-                Some(Asked::Answered(Ok(value))) if pattern.matches(&value) => {}
-                Some(Asked::Answered(Err(error))) if is_expected(&error, text) => {}
-                Some(Asked::PassedOver) => {}
-                Some(Asked::Answered(other)) => return Err((*line, format!("{other:?}, not {text}"))),
-                Some(Asked::Foreign) | None => return Err((*line, "an answer to nothing".to_owned())),
+            } => match replies.get_mut(connection.as_str()).and_then(VecDeque::pop_front) {
+                Some(StepResult::Reply(Ok(value))) if pattern.matches(&value) => {}
+                Some(StepResult::Reply(Err(error))) if is_expected(&error, text) => {}
+                Some(StepResult::Skipped) => {}
+                Some(StepResult::Reply(other)) => return Err((*line, format!("{other:?}, not {text}"))),
+                Some(StepResult::Unsupported) | None => return Err((*line, "an answer to nothing".to_owned())),
             },
             Step::UntilEnded(key) => {
-                let key = own(key);
+                let key = prefixed(key);
                 while store
-                    .look(&key)
+                    .lookup(&key)
                     .await
                     .map_err(|error| (*line, error.to_string()))?
                     .is_some()
@@ -130,7 +130,7 @@ async fn play(store: &impl Tested, case: &Case, prefix: &[u8]) -> Result<bool, (
 }
 
 /// Commands that change something which a store does not have.
-fn is_foreign(args: &[Vec<u8>]) -> bool {
+fn is_unsupported(args: &[Vec<u8>]) -> bool {
     let name = args[0].to_ascii_uppercase();
     !matches!(
         name.as_slice(),
@@ -147,23 +147,23 @@ fn is_expected(error: &Error, text: &str) -> bool {
     }
 }
 
-async fn ask(store: &impl Tested, args: &[Vec<u8>], own: &impl Fn(&[u8]) -> Vec<u8>) -> Asked {
+async fn send(store: &impl InspectableStore, args: &[Vec<u8>], prefixed: &impl Fn(&[u8]) -> Vec<u8>) -> StepResult {
     let int = |number: u64| Value::Int(i64::try_from(number).unwrap());
     let name = args[0].to_ascii_uppercase();
     let action = args
         .get(2)
         .map(|action| action.to_ascii_uppercase())
         .unwrap_or_default();
-    let key = args.get(1).map(|key| own(key)).unwrap_or_default();
+    let key = args.get(1).map(|key| prefixed(key)).unwrap_or_default();
     let word = |text: &str| Value::Bulk(text.as_bytes().to_vec());
-    Asked::Answered(match (name.as_slice(), action.as_slice(), args.len()) {
+    StepResult::Reply(match (name.as_slice(), action.as_slice(), args.len()) {
         (b"IDEM", b"BEGIN", 6) => {
             let Ok(ttl_ms) = str::from_utf8(&args[5]).unwrap_or_default().parse::<u64>() else {
-                return Asked::PassedOver;
+                return StepResult::Skipped;
             };
             // What Rust reads as a number and Redis does not.
             if ttl_ms.to_string().as_bytes() != args[5] {
-                return Asked::PassedOver;
+                return StepResult::Skipped;
             }
             let begun = store
                 .begin(&key, &args[3], &args[4], Duration::from_millis(ttl_ms))
@@ -182,10 +182,10 @@ async fn ask(store: &impl Tested, args: &[Vec<u8>], own: &impl Fn(&[u8]) -> Vec<
             stored.map(|stored| int(u64::from(stored)))
         }
         (b"IDEM", b"ABORT", 5) => {
-            let gone = store.abort(&key, &args[3], &args[4]).await;
-            gone.map(|gone| int(u64::from(gone)))
+            let removed = store.abort(&key, &args[3], &args[4]).await;
+            removed.map(|removed| int(u64::from(removed)))
         }
-        (b"IDEM", b"INSPECT", 3) => store.look(&key).await.map(|found| match found {
+        (b"IDEM", b"INSPECT", 3) => store.lookup(&key).await.map(|found| match found {
             None => Value::Null,
             Some(found) => Value::Map(vec![
                 (
@@ -204,28 +204,28 @@ async fn ask(store: &impl Tested, args: &[Vec<u8>], own: &impl Fn(&[u8]) -> Vec<
             ]),
         }),
         (b"EXISTS", _, 2) => store
-            .look(&key)
+            .lookup(&key)
             .await
             .map(|found| int(u64::from(found.is_some()))),
-        (b"PTTL", _, 2) => store.look(&key).await.map(|found| {
+        (b"PTTL", _, 2) => store.lookup(&key).await.map(|found| {
             found.map_or(Value::Int(-2), |found| {
                 int(u64::try_from(found.ttl.as_millis()).unwrap())
             })
         }),
-        (b"DBSIZE" | b"PING" | b"NOSUCHCOMMAND" | b"IDEM", ..) => return Asked::PassedOver,
-        _ => return Asked::Foreign,
+        (b"DBSIZE" | b"PING" | b"NOSUCHCOMMAND" | b"IDEM", ..) => return StepResult::Skipped,
+        _ => return StepResult::Unsupported,
     })
 }
 
 #[tokio::test]
 async fn two_hundred_equal_begins_acquire_once() {
-    at_once(MemoryStore::new(), b"k".to_vec()).await;
+    check_concurrent(MemoryStore::new(), b"k".to_vec()).await;
     if let Some(server) = Server::find("two_hundred_equal_begins_acquire_once") {
-        at_once(server.store(), server.key("k").into_bytes()).await;
+        check_concurrent(server.store(), server.key("k").into_bytes()).await;
     }
 }
 
-async fn at_once(store: impl Store, key: Vec<u8>) {
+async fn check_concurrent(store: impl Store, key: Vec<u8>) {
     const CALLERS: usize = 200;
     for expected in [Begin::Pending, Begin::Completed(b"r".to_vec())] {
         let tasks: Vec<_> = (0..CALLERS)

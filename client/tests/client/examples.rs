@@ -29,7 +29,7 @@ fn run(command: &mut Command) -> (Option<i32>, String) {
 
 #[test]
 fn run_once() {
-    let Some(server) = Server::own("run_once") else {
+    let Some(server) = Server::start("run_once") else {
         return;
     };
     let url = format!("redis://{}/", server.address());
@@ -52,7 +52,7 @@ fn run_once() {
 /// idem-58: each outcome settles its message; a crash after COMPLETE and before the acknowledgement is a replay.
 #[test]
 fn queue_consumer() {
-    let Some(server) = Server::own("queue_consumer") else {
+    let Some(server) = Server::start("queue_consumer") else {
         return;
     };
     let queue = TestDir::new("queue", 1);
@@ -99,7 +99,7 @@ fn queue_consumer() {
     let held = redis::cmd("IDEM")
         .arg("example:queue:m5")
         .arg("BEGIN")
-        .arg(fingerprint_of_nothing())
+        .arg(empty_order_fingerprint())
         .arg("somebody")
         .arg(700)
         .query::<Vec<String>>(&mut connection)
@@ -117,7 +117,7 @@ fn queue_consumer() {
 }
 
 /// What the example makes of an empty message.
-fn fingerprint_of_nothing() -> String {
+fn empty_order_fingerprint() -> String {
     use std::hash::{DefaultHasher, Hash, Hasher};
     let mut hasher = DefaultHasher::new();
     "".hash(&mut hasher);

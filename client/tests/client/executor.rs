@@ -12,7 +12,7 @@ use idem_client::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::recording::Recording;
+use crate::recording::RecordingStore;
 use crate::support::Server;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -45,7 +45,7 @@ pub(crate) async fn never_run() -> Result<u32, OutOfStock> {
 
 #[tokio::test]
 async fn one_command_for_a_repeat_and_two_for_a_run() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     let once = executor(&store);
     let first: Call<u32> = once.execute_once("k", "fp", None, succeed).await;
     assert_eq!(
@@ -82,7 +82,7 @@ async fn one_command_for_a_repeat_and_two_for_a_run() {
 
 #[tokio::test]
 async fn keys_fingerprints_retention_and_owners_as_they_are_sent() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     let once = executor(&store);
     let minute = Duration::from_secs(60);
     let bytes = [0xff; 128];
@@ -96,8 +96,8 @@ async fn keys_fingerprints_retention_and_owners_as_they_are_sent() {
         .execute_once("none2", Fingerprint::NONE, None, succeed)
         .await
         .unwrap();
-    let asked = store.asked();
-    let begun: Vec<_> = asked.iter().filter(|asked| asked.name == "begin").collect();
+    let commands = store.commands();
+    let begun: Vec<_> = commands.iter().filter(|commands| commands.name == "begin").collect();
     for (begun, (key, fingerprint, retention)) in begun.iter().zip([
         (b"test:text".as_slice(), b"fp".as_slice(), minute),
         (b"test:\x00\xff", &bytes, minute),
@@ -112,14 +112,14 @@ async fn keys_fingerprints_retention_and_owners_as_they_are_sent() {
         assert!(ttl <= retention && ttl > retention / 2, "{ttl:?}");
         // 128 bits of the operating system, 32 digits, used for this one attempt and for both of its commands.
         assert_eq!(begun.owner.len(), 32);
-        let users = asked.iter().filter(|asked| asked.owner == begun.owner);
-        assert!(users.clone().count() == 2 && users.clone().all(|asked| asked.key == begun.key));
+        let users = commands.iter().filter(|commands| commands.owner == begun.owner);
+        assert!(users.clone().count() == 2 && users.clone().all(|commands| commands.key == begun.key));
     }
 }
 
 #[tokio::test]
 async fn what_cannot_be_asked_is_refused_before_begin() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     let once = executor(&store);
     let too_long = [b'x'; 129];
     let micros = Duration::from_micros(1_500);
@@ -145,15 +145,15 @@ async fn what_cannot_be_asked_is_refused_before_begin() {
     }
     let refused: Call<u32> = once.execute_once("k", &too_long, None, never_run).await;
     assert!(refused.unwrap_err().to_string().contains("pass a digest"));
-    assert!(store.asked().is_empty());
+    assert!(store.commands().is_empty());
 }
 
 #[test]
 fn construction_checks_and_connects_to_nothing() {
     let build = |prefix: &str, retention: Option<Duration>| {
-        let nobody =
+        let offline =
             idem_client::RedisStore::open(format!("redis://{}/", crate::support::closed_address())).unwrap();
-        let builder = IdempotentExecutor::builder(nobody, prefix);
+        let builder = IdempotentExecutor::builder(offline, prefix);
         match retention {
             Some(retention) => builder.retention(retention).build(),
             None => builder.build(),
@@ -220,7 +220,7 @@ async fn values_that_look_like_nothing_come_back() {
 #[tokio::test]
 async fn a_value_that_cannot_be_read_again_is_not_stored() {
     for value in [f64::NAN, f64::INFINITY] {
-        let store = Recording::new();
+        let store = RecordingStore::new();
         let run = || async { Ok::<_, OutOfStock>(value) };
         let failed = executor(&store).execute_once("k", None, None, run).await;
         assert!(
@@ -240,10 +240,10 @@ async fn an_error_does_not_show_a_stored_value() {
     let _ = once.execute_once("k", None, None, card).await.unwrap();
     let other: Call<u32> = once.execute_once("k", None, None, never_run).await;
     let error = other.unwrap_err();
-    let told = format!("{error} {error:?} {:?}", std::error::Error::source(&error));
+    let output = format!("{error} {error:?} {:?}", std::error::Error::source(&error));
     assert!(
-        told.contains("does not fit the type") && !told.contains("4111"),
-        "{told}"
+        output.contains("does not fit the type") && !output.contains("4111"),
+        "{output}"
     );
 }
 
@@ -295,7 +295,7 @@ async fn another_codec_and_what_it_cannot_read() {
 async fn a_run_that_outlives_its_retention_stores_nothing() {
     let now = Arc::new(AtomicU64::new(1_000_000));
     let clock = Arc::clone(&now);
-    let store = Recording::over(MemoryStore::with_clock(move || clock.load(Ordering::SeqCst)));
+    let store = RecordingStore::over(MemoryStore::with_clock(move || clock.load(Ordering::SeqCst)));
     for once in [executor(&store), aborting(&store)] {
         let slow: Call<u32> = once
             .execute_once("k", None, Duration::from_millis(50), async || {
@@ -332,13 +332,13 @@ async fn a_run_that_outlives_its_retention_stores_nothing() {
 
 #[tokio::test]
 async fn two_hundred_calls_at_once_run_the_work_once() {
-    at_once(MemoryStore::new(), "two-hundred").await;
+    check_concurrent(MemoryStore::new(), "two-hundred").await;
     if let Some(server) = Server::find("two_hundred_calls_at_once_run_the_work_once") {
-        at_once(server.store(), &server.key("two-hundred")).await;
+        check_concurrent(server.store(), &server.key("two-hundred")).await;
     }
 }
 
-async fn at_once(store: impl Store, prefix: &str) {
+async fn check_concurrent(store: impl Store, prefix: &str) {
     let once = IdempotentExecutor::builder(store, prefix).build().unwrap();
     let runs = Arc::new(AtomicUsize::new(0));
     let tasks: Vec<_> = (0..200)

@@ -8,7 +8,7 @@ use idem_client::{ErrorKind, ExecuteError, Outcome, State, Store};
 use tokio::sync::oneshot;
 
 use crate::executor::{Call, OutOfStock, aborting, executor, never_run, succeed};
-use crate::recording::{Fault, Recording};
+use crate::recording::{Fault, RecordingStore};
 
 async fn fail() -> Result<u32, OutOfStock> {
     Err(OutOfStock)
@@ -16,7 +16,7 @@ async fn fail() -> Result<u32, OutOfStock> {
 
 #[tokio::test]
 async fn failed_work_leaves_its_record_pending() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     let once = executor(&store);
     let failed: Call<u32> = once.execute_once("k", None, None, fail).await;
     assert!(
@@ -31,7 +31,7 @@ async fn failed_work_leaves_its_record_pending() {
 /// idem-56: work fails with abort-on-error, so the redelivery runs.
 #[tokio::test]
 async fn failed_work_gives_its_record_back_when_that_is_asked_for() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     let once = aborting(&store);
     let failed: Call<u32> = once.execute_once("k", None, None, fail).await;
     assert!(
@@ -53,10 +53,10 @@ async fn failed_work_gives_its_record_back_when_that_is_asked_for() {
 /// idem-10: an attempt's late ABORT is bound to the attempt, and frees nobody else's record.
 #[tokio::test]
 async fn a_late_abort_does_not_free_the_next_attempt() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     let once = aborting(&store);
     let _: Call<u32> = once.execute_once("k", None, None, fail).await;
-    let first = store.asked()[0].clone();
+    let first = store.commands()[0].clone();
     let second: Call<u32> = once
         .execute_once("k", None, None, async || {
             assert!(
@@ -80,12 +80,12 @@ async fn a_late_abort_does_not_free_the_next_attempt() {
 
 #[tokio::test]
 async fn a_failed_abort_never_hides_the_error_of_the_work() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     let once = aborting(&store);
     for fault in [
         Fault::Refused(ErrorKind::Unsupported),
         Fault::Refused(ErrorKind::NotWritable),
-        Fault::AnswerLost,
+        Fault::ReplyLost,
         Fault::CommandLost,
     ] {
         store.fail_next("abort", fault);
@@ -106,16 +106,16 @@ async fn a_failed_abort_never_hides_the_error_of_the_work() {
 #[tokio::test]
 async fn a_panic_goes_through_and_gives_the_record_back_when_that_is_asked_for() {
     for (is_aborting, names) in [(false, vec!["begin"]), (true, vec!["begin", "abort"])] {
-        let store = Recording::new();
+        let store = RecordingStore::new();
         let once = if is_aborting {
             aborting(&store)
         } else {
             executor(&store)
         };
         // At the first call of the work, and while it is awaited.
-        for (key, at_once) in [("first", true), ("later", false)] {
+        for (key, immediately) in [("first", true), ("later", false)] {
             let work = async || -> Result<u32, OutOfStock> {
-                if !at_once {
+                if !immediately {
                     tokio::task::yield_now().await;
                 }
                 panic!("a fault of the work")
@@ -136,7 +136,7 @@ async fn a_panic_goes_through_and_gives_the_record_back_when_that_is_asked_for()
 #[tokio::test]
 async fn work_that_is_dropped_gives_the_record_back_when_that_is_asked_for() {
     for is_aborting in [false, true] {
-        let store = Recording::new();
+        let store = RecordingStore::new();
         let once = if is_aborting {
             aborting(&store)
         } else {
@@ -172,7 +172,7 @@ async fn work_that_is_dropped_gives_the_record_back_when_that_is_asked_for() {
 /// idem-35: after a COMPLETE was begun nobody knows whether it was carried out; ABORT could allow a second run.
 #[tokio::test]
 async fn who_is_dropped_while_completing_does_not_abort() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     store.fail_next("complete", Fault::Hangs);
     let once = aborting(&store);
     let call = once.execute_once("k", None, None, succeed);
@@ -191,7 +191,7 @@ async fn who_is_dropped_while_completing_does_not_abort() {
 /// A BEGIN that never came back may have begun. Nothing is deleted for it.
 #[tokio::test]
 async fn who_is_dropped_while_beginning_sends_nothing_more() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     store.fail_next("begin", Fault::Hangs);
     let once = aborting(&store);
     let call = once.execute_once("k", None, None, never_run);
@@ -220,11 +220,11 @@ async fn a_begin_that_fails_runs_nothing_and_is_sent_once() {
         .map(|kind| (Fault::Refused(kind), kind, false))
         .into_iter()
         .chain([
-            (Fault::AnswerLost, ErrorKind::Connection, true),
+            (Fault::ReplyLost, ErrorKind::Connection, true),
             (Fault::CommandLost, ErrorKind::Connection, true),
         ]);
     for (fault, kind, may_have_run) in faults {
-        let store = Recording::new();
+        let store = RecordingStore::new();
         store.fail_next("begin", fault);
         let failed: Call<u32> = aborting(&store).execute_once("k", None, None, never_run).await;
         let Err(ExecuteError::Begin(error)) = failed else {
@@ -243,12 +243,12 @@ async fn a_begin_that_fails_runs_nothing_and_is_sent_once() {
 #[tokio::test]
 async fn a_failed_complete_carries_the_value_and_is_followed_by_nothing() {
     for (fault, later) in [
-        (Fault::AnswerLost, Outcome::Replayed { value: 42 }),
+        (Fault::ReplyLost, Outcome::Replayed { value: 42 }),
         (Fault::CommandLost, Outcome::Pending),
         (Fault::Refused(ErrorKind::NoSpace), Outcome::Pending),
         (Fault::Refused(ErrorKind::NotWritable), Outcome::Pending),
     ] {
-        let store = Recording::new();
+        let store = RecordingStore::new();
         store.fail_next("complete", fault);
         let once = aborting(&store);
         let failed: Call<u32> = once.execute_once("k", None, None, succeed).await;
@@ -257,7 +257,7 @@ async fn a_failed_complete_carries_the_value_and_is_followed_by_nothing() {
         };
         assert_eq!(
             error.may_have_run(),
-            matches!(fault, Fault::AnswerLost | Fault::CommandLost)
+            matches!(fault, Fault::ReplyLost | Fault::CommandLost)
         );
         assert_eq!(failed.unwrap_err().into_value(), Some(42));
         assert_eq!(store.take_names(), ["begin", "complete"]);
@@ -268,7 +268,7 @@ async fn a_failed_complete_carries_the_value_and_is_followed_by_nothing() {
 
 #[tokio::test]
 async fn a_value_that_cannot_be_stored_comes_with_the_error() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     let once = aborting(&store);
     // In JSON two bytes more than the limit.
     let large = "x".repeat(idem_client::RESULT_BYTES);

@@ -15,7 +15,7 @@ use idem_testsuite::testdir::TestDir;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::executor::{Call, never_run};
-use crate::support::{Server, can_start, closed_address, options, own_idemd};
+use crate::support::{Server, can_start, closed_address, options, start_idemd};
 
 pub(crate) const TTL: Duration = Duration::from_secs(60);
 
@@ -57,7 +57,7 @@ async fn a_server_that_is_away_fails_calls_and_the_first_one_after_its_return_wo
         );
         assert!(error.is_transient() && started.elapsed() < Duration::from_secs(1));
     }
-    let (_idemd, _dir) = own_idemd("away", options().port(address.port()));
+    let (_idemd, _dir) = start_idemd("away", options().port(address.port()));
     assert_eq!(store.begin(b"k", b"f", b"o", TTL).await.unwrap(), Begin::Acquired);
 }
 
@@ -72,7 +72,7 @@ async fn a_server_that_was_killed_while_nobody_asked_is_found_again_by_the_first
 }
 
 async fn killed_while_idle() {
-    let Some(mut server) = Server::own("killed_while_idle") else {
+    let Some(mut server) = Server::start("killed_while_idle") else {
         return;
     };
     let store = server.store();
@@ -159,16 +159,16 @@ async fn a_database_that_is_not_there_is_a_wrong_configuration() {
 
 #[tokio::test]
 async fn no_answer_in_time_may_have_run_and_a_kill_between_command_and_answer_too() {
-    let Some(mut server) = Server::own("no_answer_in_time") else {
+    let Some(mut server) = Server::start("no_answer_in_time") else {
         return;
     };
     let store = server
         .store()
         .with_response_timeout(Duration::from_millis(200))
         .unwrap();
-    let patient = server.store();
+    let long_timeout = server.store();
     assert_eq!(store.begin(b"k", b"f", b"o", TTL).await.unwrap(), Begin::Acquired);
-    assert!(patient.inspect(b"k").await.unwrap().is_some());
+    assert!(long_timeout.inspect(b"k").await.unwrap().is_some());
 
     let stopped = Stopped::new(server.idemd());
     let error = store.begin(b"slow", b"f", b"o", TTL).await.unwrap_err();
@@ -178,7 +178,7 @@ async fn no_answer_in_time_may_have_run_and_a_kill_between_command_and_answer_to
         "{error}"
     );
     // This one waits longer than the server lives.
-    let waiting = tokio::spawn(async move { patient.begin(b"killed", b"f", b"o", TTL).await });
+    let waiting = tokio::spawn(async move { long_timeout.begin(b"killed", b"f", b"o", TTL).await });
     tokio::time::sleep(Duration::from_millis(50)).await;
     std::mem::forget(stopped);
     server.restart();
@@ -194,7 +194,7 @@ async fn no_answer_in_time_may_have_run_and_a_kill_between_command_and_answer_to
 /// idem-35: the server dies after the work and before COMPLETE. No ABORT, the value is not lost, and the retry is pending.
 #[tokio::test]
 async fn a_server_that_dies_before_complete_leaves_the_record_pending() {
-    let Some(mut server) = Server::own("dies_before_complete") else {
+    let Some(mut server) = Server::start("dies_before_complete") else {
         return;
     };
     let builder = IdempotentExecutor::builder(server.store(), "test:");
@@ -292,7 +292,7 @@ fn a_full_server_has_no_space() {
     if !can_start("a_full_server_has_no_space") {
         return;
     }
-    let (idemd, _dir) = own_idemd("full", options().option("maxmemory", "1"));
+    let (idemd, _dir) = start_idemd("full", options().option("maxmemory", "1"));
     let mut connection = redis::Client::open(format!("redis://{}/", idemd.address())).unwrap();
     let error = (0..1_000)
         .find_map(|number| {

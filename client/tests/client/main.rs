@@ -10,11 +10,11 @@
 
 mod commands;
 mod contract;
-mod cut_connections;
+mod disconnects;
 mod examples;
 mod executor;
 mod executor_faults;
 mod failures;
-mod observed;
+mod instrumentation;
 mod recording;
 mod support;

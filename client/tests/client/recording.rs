@@ -7,7 +7,7 @@ use idem_client::{Begin, Error, ErrorKind, MemoryStore, Store};
 
 /// One command, as it was asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct Command {
     pub(crate) name: &'static str,
     pub(crate) key: Vec<u8>,
     pub(crate) fingerprint: Vec<u8>,
@@ -20,7 +20,7 @@ pub(crate) enum Fault {
     /// It is answered with this, and was not carried out.
     Refused(ErrorKind),
     /// It is carried out; its answer is lost.
-    AnswerLost,
+    ReplyLost,
     /// It is not carried out, and nobody can know: the connection is lost.
     CommandLost,
     /// It is never answered.
@@ -29,21 +29,21 @@ pub(crate) enum Fault {
 
 /// The double, watched.
 #[derive(Clone, Debug)]
-pub(crate) struct Recording {
+pub(crate) struct RecordingStore {
     pub(crate) memory: MemoryStore,
-    asked: Arc<Mutex<Vec<Asked>>>,
+    commands: Arc<Mutex<Vec<Command>>>,
     faults: Arc<Mutex<Vec<(&'static str, Fault)>>>,
 }
 
-impl Recording {
-    pub(crate) fn new() -> Recording {
-        Recording::over(MemoryStore::new())
+impl RecordingStore {
+    pub(crate) fn new() -> RecordingStore {
+        RecordingStore::over(MemoryStore::new())
     }
 
-    pub(crate) fn over(memory: MemoryStore) -> Recording {
-        Recording {
+    pub(crate) fn over(memory: MemoryStore) -> RecordingStore {
+        RecordingStore {
             memory,
-            asked: Arc::default(),
+            commands: Arc::default(),
             faults: Arc::default(),
         }
     }
@@ -53,20 +53,20 @@ impl Recording {
         self.faults.lock().unwrap().push((name, fault));
     }
 
-    pub(crate) fn asked(&self) -> Vec<Asked> {
-        self.asked.lock().unwrap().clone()
+    pub(crate) fn commands(&self) -> Vec<Command> {
+        self.commands.lock().unwrap().clone()
     }
 
     /// The names of the commands so far; forgets them.
     pub(crate) fn take_names(&self) -> Vec<&'static str> {
-        std::mem::take(&mut *self.asked.lock().unwrap())
+        std::mem::take(&mut *self.commands.lock().unwrap())
             .iter()
-            .map(|asked| asked.name)
+            .map(|commands| commands.name)
             .collect()
     }
 
-    fn note(&self, name: &'static str, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Option<Fault> {
-        self.asked.lock().unwrap().push(Asked {
+    fn record(&self, name: &'static str, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Option<Fault> {
+        self.commands.lock().unwrap().push(Command {
             name,
             key: key.to_vec(),
             fingerprint: fingerprint.to_vec(),
@@ -78,12 +78,12 @@ impl Recording {
     }
 }
 
-async fn answer<T>(fault: Option<Fault>, run: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+async fn reply<T>(fault: Option<Fault>, run: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let lost = || Error::new(ErrorKind::Connection, "the connection was lost", true);
     match fault {
         None => run.await,
         Some(Fault::Refused(kind)) => Err(Error::new(kind, "refused", false)),
-        Some(Fault::AnswerLost) => {
+        Some(Fault::ReplyLost) => {
             run.await?;
             Err(lost())
         }
@@ -92,7 +92,7 @@ async fn answer<T>(fault: Option<Fault>, run: impl Future<Output = Result<T, Err
     }
 }
 
-impl Store for Recording {
+impl Store for RecordingStore {
     async fn begin(
         &self,
         key: &[u8],
@@ -100,8 +100,8 @@ impl Store for Recording {
         owner: &[u8],
         ttl: Duration,
     ) -> Result<Begin, Error> {
-        let fault = self.note("begin", key, fingerprint, owner);
-        answer(fault, self.memory.begin(key, fingerprint, owner, ttl)).await
+        let fault = self.record("begin", key, fingerprint, owner);
+        reply(fault, self.memory.begin(key, fingerprint, owner, ttl)).await
     }
 
     async fn complete(
@@ -111,12 +111,12 @@ impl Store for Recording {
         owner: &[u8],
         result: &[u8],
     ) -> Result<bool, Error> {
-        let fault = self.note("complete", key, fingerprint, owner);
-        answer(fault, self.memory.complete(key, fingerprint, owner, result)).await
+        let fault = self.record("complete", key, fingerprint, owner);
+        reply(fault, self.memory.complete(key, fingerprint, owner, result)).await
     }
 
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-        let fault = self.note("abort", key, fingerprint, owner);
-        answer(fault, self.memory.abort(key, fingerprint, owner)).await
+        let fault = self.record("abort", key, fingerprint, owner);
+        reply(fault, self.memory.abort(key, fingerprint, owner)).await
     }
 }

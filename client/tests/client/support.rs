@@ -18,7 +18,7 @@ pub(crate) struct Server {
     address: String,
     prefix: String,
     /// Dropped in this order: the process first.
-    own: Option<(Idemd, TestDir)>,
+    process: Option<(Idemd, TestDir)>,
 }
 
 impl Server {
@@ -31,22 +31,22 @@ impl Server {
             }
             return Some(server);
         }
-        Server::own(test)
+        Server::start(test)
     }
 
     /// One that may be killed.
-    pub(crate) fn own(test: &str) -> Option<Server> {
+    pub(crate) fn start(test: &str) -> Option<Server> {
         if !can_start(test) {
             return None;
         }
-        let (idemd, dir) = own_idemd(test, options());
+        let (idemd, dir) = start_idemd(test, options());
         Some(Server::at(idemd.address().to_string(), Some((idemd, dir))))
     }
 
-    fn at(address: String, own: Option<(Idemd, TestDir)>) -> Server {
+    fn at(address: String, process: Option<(Idemd, TestDir)>) -> Server {
         let token = OwnerToken::random().unwrap();
         let prefix = format!("idem-client-test:{}:", String::from_utf8_lossy(token.as_bytes()));
-        Server { address, prefix, own }
+        Server { address, prefix, process }
     }
 
     pub(crate) fn client(&self, resp3: bool) -> redis::Client {
@@ -73,17 +73,17 @@ impl Server {
 
     /// The process, of one of our own.
     pub(crate) fn idemd(&self) -> &Idemd {
-        &self.own.as_ref().expect("asked of a server of our own").0
+        &self.process.as_ref().expect("asked of a server of our own").0
     }
 
     /// SIGKILL, and a start at the same address with what is on its disk.
     pub(crate) fn restart(&mut self) {
-        let (idemd, dir) = self.own.take().unwrap();
+        let (idemd, dir) = self.process.take().unwrap();
         let port = idemd.address().port();
         idemd.sigkill();
         drop(idemd);
         let idemd = Idemd::start(&dir.data(), &options().port(port));
-        self.own = Some((idemd, dir));
+        self.process = Some((idemd, dir));
     }
 }
 
@@ -91,7 +91,7 @@ impl Drop for Server {
     /// A server that was there before has afterwards what it had. When that fails, it is said, and does not stand in the
     /// way of what made the test fail.
     fn drop(&mut self) {
-        if self.own.is_none()
+        if self.process.is_none()
             && let Err(error) = self.remove_keys()
         {
             eprintln!(
@@ -127,24 +127,24 @@ pub(crate) fn options() -> IdemdOptions {
 }
 
 /// A process of our own with these options.
-pub(crate) fn own_idemd(test: &str, options: IdemdOptions) -> (Idemd, TestDir) {
+pub(crate) fn start_idemd(test: &str, options: IdemdOptions) -> (Idemd, TestDir) {
     let dir = TestDir::new(test, 1);
     (Idemd::start(&dir.data(), &options), dir)
 }
 
 /// Whether there is a server to start; when not, that is said, once.
 pub(crate) fn can_start(test: &str) -> bool {
-    static IS_THERE: OnceLock<bool> = OnceLock::new();
-    static SAID: AtomicBool = AtomicBool::new(false);
-    let is_there = *IS_THERE.get_or_init(|| catch_unwind(|| binaries::idemd().to_owned()).is_ok());
+    static AVAILABLE: OnceLock<bool> = OnceLock::new();
+    static REPORTED: AtomicBool = AtomicBool::new(false);
+    let available = *AVAILABLE.get_or_init(|| catch_unwind(|| binaries::idemd().to_owned()).is_ok());
     let is_required = std::env::var_os(REQUIRE_VARIABLE).is_some_and(|value| value == "1");
-    if !is_there && (is_required || !SAID.swap(true, Ordering::SeqCst)) {
+    if !available && (is_required || !REPORTED.swap(true, Ordering::SeqCst)) {
         skip(
             test,
             "idemd cannot be built here: every test that needs a server is left out, the in-memory double is tested",
         );
     }
-    is_there
+    available
 }
 
 /// An address at which nobody listens now, and a server may later.

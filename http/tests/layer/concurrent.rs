@@ -8,20 +8,20 @@ use http_body_util::{BodyExt, Full};
 use tower::ServiceExt;
 
 use crate::support::{
-    Double, Fault, Gate, RequestBody, builder, marked, numbered, numbered_service, post, send, soon,
+    TestStore, Fault, Gate, RequestBody, builder, marked, numbered, numbered_service, post, send, with_timeout,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn of_200_equal_requests_one_runs() {
-    let store = Double::new();
+    let store = TestStore::new();
     let runs = crate::support::Runs::default();
-    let counting = runs.clone();
+    let counter = runs.clone();
     let service = marked(builder(store.clone()), move |_| {
-        let counting = counting.clone();
+        let counter = counter.clone();
         async move {
-            let answer = numbered(&counting);
+            let response = numbered(&counter);
             tokio::time::sleep(Duration::from_millis(20)).await;
-            answer
+            response
         }
     });
     let mut requests = tokio::task::JoinSet::new();
@@ -29,15 +29,15 @@ async fn of_200_equal_requests_one_runs() {
         let service = service.clone();
         requests.spawn(async move { send(&service, post("/payments", "k", "{}")).await });
     }
-    let answers = soon(requests.join_all()).await;
-    let fresh = answers
+    let responses = with_timeout(requests.join_all()).await;
+    let fresh = responses
         .iter()
-        .filter(|answer| answer.status == 201 && !answer.is_replay());
+        .filter(|response| response.status == 201 && !response.is_replay());
     assert_eq!((fresh.count(), runs.count()), (1, 1));
-    for answer in &answers {
-        match answer.status {
-            201 => assert_eq!(answer.body, "run 1"),
-            409 => assert_eq!(answer.problem_type(), "urn:idem:http:problem:in-progress"),
+    for response in &responses {
+        match response.status {
+            201 => assert_eq!(response.body, "run 1"),
+            409 => assert_eq!(response.problem_type(), "urn:idem:http:problem:in-progress"),
             other => panic!("{other}"),
         }
     }
@@ -45,26 +45,26 @@ async fn of_200_equal_requests_one_runs() {
 }
 
 /// A client that is gone, for whoever polls its request once: it was being answered, and then it was not.
-async fn begin_and_leave(service: &crate::support::Service, request: Request<RequestBody>, reached: &Gate) {
-    let mut answer = Box::pin(service.clone().oneshot(request));
+async fn send_and_disconnect(service: &crate::support::Service, request: Request<RequestBody>, reached: &Gate) {
+    let mut response = Box::pin(service.clone().oneshot(request));
     tokio::select! {
-        _ = &mut answer => panic!("it was answered"),
+        _ = &mut response => panic!("it was answered"),
         () = reached.wait_reached() => {}
     }
-    drop(answer);
+    drop(response);
 }
 
-async fn replayed_soon(service: &crate::support::Service, store: &Double) {
+async fn wait_for_replay(service: &crate::support::Service, store: &TestStore) {
     store.hold_nothing();
-    soon(async {
+    with_timeout(async {
         loop {
-            let answer = send(service, post("/", "k", "")).await;
-            if answer.status == 201 {
-                assert!(answer.is_replay());
-                assert_eq!(answer.body, "run 1");
+            let response = send(service, post("/", "k", "")).await;
+            if response.status == 201 {
+                assert!(response.is_replay());
+                assert_eq!(response.body, "run 1");
                 return;
             }
-            assert_eq!(answer.status, 409);
+            assert_eq!(response.status, 409);
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     })
@@ -73,54 +73,54 @@ async fn replayed_soon(service: &crate::support::Service, store: &Double) {
 
 #[tokio::test]
 async fn a_client_that_leaves_during_begin_leaves_no_key_that_nobody_completes() {
-    let store = Double::new();
+    let store = TestStore::new();
     let gate = store.hold_begin();
     let (service, runs) = numbered_service(builder(store.clone()));
-    begin_and_leave(&service, post("/", "k", ""), &gate).await;
+    send_and_disconnect(&service, post("/", "k", ""), &gate).await;
     gate.let_one_through();
-    replayed_soon(&service, &store).await;
+    wait_for_replay(&service, &store).await;
     assert_eq!(runs.count(), 1);
 }
 
 #[tokio::test]
 async fn a_client_that_leaves_while_the_handler_runs_finds_its_answer_later() {
-    let (store, gate, runs) = (Double::new(), Gate::new(), crate::support::Runs::default());
-    let (held, counting) = (gate.clone(), runs.clone());
+    let (store, gate, runs) = (TestStore::new(), Gate::new(), crate::support::Runs::default());
+    let (held, counter) = (gate.clone(), runs.clone());
     let service = marked(builder(store.clone()), move |_| {
-        let (held, counting) = (held.clone(), counting.clone());
+        let (held, counter) = (held.clone(), counter.clone());
         async move {
             held.pass().await;
-            numbered(&counting)
+            numbered(&counter)
         }
     });
-    begin_and_leave(&service, post("/", "k", ""), &gate).await;
+    send_and_disconnect(&service, post("/", "k", ""), &gate).await;
     gate.let_one_through();
-    replayed_soon(&service, &store).await;
+    wait_for_replay(&service, &store).await;
     assert_eq!(runs.count(), 1);
 }
 
 #[tokio::test]
 async fn a_client_that_leaves_during_complete_finds_its_answer_later() {
-    let store = Double::new();
+    let store = TestStore::new();
     let gate = store.hold_complete();
     let (service, runs) = numbered_service(builder(store.clone()));
-    begin_and_leave(&service, post("/", "k", ""), &gate).await;
+    send_and_disconnect(&service, post("/", "k", ""), &gate).await;
     gate.let_one_through();
-    replayed_soon(&service, &store).await;
+    wait_for_replay(&service, &store).await;
     assert_eq!(runs.count(), 1);
 }
 
 #[tokio::test]
 async fn a_client_that_leaves_while_its_answer_is_sent_finds_it_later() {
-    let store = Double::new();
+    let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()));
-    let answer = service.clone().oneshot(post("/", "k", "")).await.unwrap();
-    drop(answer);
-    let answer = service.clone().oneshot(post("/", "k", "")).await.unwrap();
-    let mut body = answer.into_body();
+    let response = service.clone().oneshot(post("/", "k", "")).await.unwrap();
+    drop(response);
+    let response = service.clone().oneshot(post("/", "k", "")).await.unwrap();
+    let mut body = response.into_body();
     let _ = body.frame().await;
     drop(body);
-    replayed_soon(&service, &store).await;
+    wait_for_replay(&service, &store).await;
     assert_eq!(runs.count(), 1);
 }
 
@@ -137,16 +137,16 @@ async fn a_client_that_leaves_while_it_sends_has_begun_nothing() {
             std::task::Poll::Pending
         }
     }
-    let store = Double::new();
+    let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()));
-    let mut answer = Box::pin(service.clone().oneshot(post("/", "k", RequestBody::new(Endless))));
-    assert!(futures_pending(&mut answer).await);
-    drop(answer);
+    let mut response = Box::pin(service.clone().oneshot(post("/", "k", RequestBody::new(Endless))));
+    assert!(is_pending(&mut response).await);
+    drop(response);
     assert_eq!((store.commands().len(), runs.count()), (0, 0));
     assert_eq!(send(&service, post("/", "k", "")).await.status, 201);
 }
 
-async fn futures_pending<F: Future + Unpin>(future: &mut F) -> bool {
+async fn is_pending<F: Future + Unpin>(future: &mut F) -> bool {
     std::future::poll_fn(|context| {
         std::task::Poll::Ready(std::pin::Pin::new(&mut *future).poll(context).is_pending())
     })
@@ -155,23 +155,23 @@ async fn futures_pending<F: Future + Unpin>(future: &mut F) -> bool {
 
 #[tokio::test]
 async fn beyond_max_detached_nothing_is_begun() {
-    let store = Double::new();
+    let store = TestStore::new();
     let gate = store.hold_complete();
     let (service, runs) = numbered_service(builder(store.clone()).max_detached(2));
     for key in ["a", "b"] {
-        begin_and_leave(&service, post("/", key, ""), &gate).await;
+        send_and_disconnect(&service, post("/", key, ""), &gate).await;
     }
     store.commands();
-    let crowded = send(&service, post("/", "c", "")).await;
+    let rejected = send(&service, post("/", "c", "")).await;
     assert_eq!(
-        (crowded.status, crowded.problem_type()),
+        (rejected.status, rejected.problem_type()),
         (503, "about:blank".to_owned())
     );
     assert!(store.commands().is_empty());
     assert_eq!(runs.count(), 2);
     gate.let_one_through();
     store.hold_nothing();
-    soon(async {
+    with_timeout(async {
         while send(&service, post("/", "c", "")).await.status != 201 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -183,7 +183,7 @@ async fn beyond_max_detached_nothing_is_begun() {
 /// Places are not lost: not by refusals, replays, conflicts, errors, and failures of the store.
 #[tokio::test]
 async fn places_come_back() {
-    let store = Double::new();
+    let store = TestStore::new();
     let (service, _) = numbered_service(builder(store.clone()).max_detached(1));
     for round in 0..20 {
         let key = format!("k{round}");
@@ -205,19 +205,19 @@ async fn places_come_back() {
 
 #[tokio::test]
 async fn nothing_is_sent_before_the_answer_is_stored() {
-    let store = Double::new();
+    let store = TestStore::new();
     let gate = store.hold_complete();
     let (service, _) = numbered_service(builder(store.clone()));
-    let mut answer = Box::pin(service.clone().oneshot(post("/", "k", "")));
+    let mut response = Box::pin(service.clone().oneshot(post("/", "k", "")));
     tokio::select! {
-        _ = &mut answer => panic!("it was answered"),
+        _ = &mut response => panic!("it was answered"),
         () = gate.wait_reached() => {}
     }
     for _ in 0..100 {
-        assert!(futures_pending(&mut answer).await);
+        assert!(is_pending(&mut response).await);
         tokio::task::yield_now().await;
     }
     gate.let_one_through();
-    let answer: Response<Full<Bytes>> = soon(answer).await.unwrap();
-    assert_eq!(answer.status(), 201);
+    let response: Response<Full<Bytes>> = with_timeout(response).await.unwrap();
+    assert_eq!(response.status(), 201);
 }

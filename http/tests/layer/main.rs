@@ -9,9 +9,9 @@
     reason = "a helper of tests is a test: what is not so fails it"
 )]
 
-mod answers;
+mod responses;
 mod concurrent;
-mod observed;
+mod instrumentation;
 mod outcomes;
 mod payments;
 mod protocols;

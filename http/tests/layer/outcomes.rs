@@ -6,14 +6,14 @@ use http::HeaderValue;
 use idem_client::{Begin, State, Store};
 use idem_http::{Principal, Profile, storage_key};
 
-use crate::support::{Double, Fault, builder, numbered_service, post, request, send, soon};
+use crate::support::{TestStore, Fault, builder, numbered_service, post, request, send, with_timeout};
 
 /// Where the record of a request of `post` lies.
 fn stored_under(key: &str) -> Vec<u8> {
     storage_key("tests", &Principal::new("test", "", "ada"), "acme", key).into_bytes()
 }
 
-fn state(store: &Double, key: &str) -> Option<State> {
+fn state(store: &TestStore, key: &str) -> Option<State> {
     store
         .memory
         .inspect(&stored_under(key))
@@ -22,7 +22,7 @@ fn state(store: &Double, key: &str) -> Option<State> {
 
 #[tokio::test]
 async fn a_repeated_request_is_answered_by_the_first_run() {
-    let store = Double::new();
+    let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()));
     let first = send(&service, post("/payments", "k", "{}")).await;
     assert_eq!(
@@ -46,7 +46,7 @@ async fn a_repeated_request_is_answered_by_the_first_run() {
 
 #[tokio::test]
 async fn a_request_that_is_under_way_is_to_come_back() {
-    let store = Double::new();
+    let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()).retry_after_seconds(7));
     let gate = store.hold_complete();
     let running = tokio::spawn({
@@ -62,7 +62,7 @@ async fn a_request_that_is_under_way_is_to_come_back() {
     assert_eq!((other.status, other.header("retry-after")), (409, None));
     assert_eq!(other.problem_type(), "urn:idem:http:problem:reused");
     gate.let_one_through();
-    assert_eq!(soon(running).await.unwrap().status, 201);
+    assert_eq!(with_timeout(running).await.unwrap().status, 201);
     assert_eq!(
         (send(&service, post("/", "k", "")).await.is_replay(), runs.count()),
         (true, 1)
@@ -72,7 +72,7 @@ async fn a_request_that_is_under_way_is_to_come_back() {
 #[tokio::test]
 async fn the_profile_of_the_ietf_changes_the_conflict_and_nothing_else() {
     for (profile, expected) in [(Profile::Standard, 409), (Profile::Ietf, 422)] {
-        let store = Double::new();
+        let store = TestStore::new();
         let (service, runs) = numbered_service(builder(store.clone()).profile(profile));
         send(&service, post("/", "k", "a")).await;
         let conflict = send(&service, post("/", "k", "b")).await;
@@ -90,7 +90,7 @@ async fn the_profile_of_the_ietf_changes_the_conflict_and_nothing_else() {
 /// One key on all of these: each is another request, and none is answered with another one's answer.
 #[tokio::test]
 async fn a_key_belongs_to_one_request() {
-    let (service, runs) = numbered_service(builder(Double::new()));
+    let (service, runs) = numbered_service(builder(TestStore::new()));
     assert_eq!(
         send(&service, post("/orders?dry=1&a=2", "k", "{}")).await.status,
         201
@@ -130,7 +130,7 @@ async fn a_key_belongs_to_one_request() {
 /// The same key of somebody else is another key.
 #[tokio::test]
 async fn callers_do_not_share_keys() {
-    let store = Double::new();
+    let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()));
     let (elsewhere, other_runs) = numbered_service(builder(store).namespace("other"));
     for (user, tenant) in [
@@ -159,14 +159,14 @@ async fn callers_do_not_share_keys() {
 
 #[tokio::test]
 async fn a_store_that_is_away_runs_nothing_and_the_first_request_after_its_return_works() {
-    for fault in [Fault::Unreachable, Fault::AnswerLost] {
-        let store = Double::new();
+    for fault in [Fault::Unreachable, Fault::ReplyLost] {
+        let store = TestStore::new();
         let (service, runs) = numbered_service(builder(store.clone()));
         store.fail_begin(fault);
         for _ in 0..3 {
-            let answer = send(&service, post("/", "k", "")).await;
+            let response = send(&service, post("/", "k", "")).await;
             assert_eq!(
-                (answer.status, answer.problem_type()),
+                (response.status, response.problem_type()),
                 (503, "about:blank".to_owned())
             );
         }
@@ -174,7 +174,7 @@ async fn a_store_that_is_away_runs_nothing_and_the_first_request_after_its_retur
         assert_eq!(runs.count(), 0);
         store.fail_begin(Fault::None);
         // What was begun and never heard of blocks its own key only.
-        let expected = if fault == Fault::AnswerLost { 409 } else { 201 };
+        let expected = if fault == Fault::ReplyLost { 409 } else { 201 };
         assert_eq!(send(&service, post("/", "k", "")).await.status, expected);
         assert_eq!(send(&service, post("/", "k2", "")).await.status, 201);
     }
@@ -185,26 +185,26 @@ async fn a_store_that_is_away_runs_nothing_and_the_first_request_after_its_retur
 async fn a_completion_that_fails_is_not_followed_by_an_abort() {
     for (fault, status, later, replay) in [
         (Fault::Unreachable, 503, 409, false),
-        (Fault::AnswerLost, 503, 201, true),
+        (Fault::ReplyLost, 503, 201, true),
         (Fault::Zero, 500, 409, false),
     ] {
-        let store = Double::new();
+        let store = TestStore::new();
         let (service, runs) = numbered_service(builder(store.clone()));
         store.fail_complete(fault);
-        let answer = send(&service, post("/", "k", "")).await;
+        let response = send(&service, post("/", "k", "")).await;
         assert_eq!(
-            (answer.status, answer.problem_type()),
+            (response.status, response.problem_type()),
             (status, "about:blank".to_owned())
         );
         assert!(
-            !answer.body.windows(5).any(|text| text == b"run 1"),
+            !response.body.windows(5).any(|text| text == b"run 1"),
             "the answer is not sent as if it were safe"
         );
         assert_eq!(store.commands(), ["BEGIN", "COMPLETE"]);
         store.fail_complete(Fault::None);
-        let answer = send(&service, post("/", "k", "")).await;
+        let response = send(&service, post("/", "k", "")).await;
         assert_eq!(
-            (answer.status, answer.is_replay(), runs.count()),
+            (response.status, response.is_replay(), runs.count()),
             (later, replay, 1),
             "{fault:?}"
         );
@@ -215,7 +215,7 @@ async fn a_completion_that_fails_is_not_followed_by_an_abort() {
 /// The record ended while the handler ran, and somebody else has its key.
 #[tokio::test]
 async fn an_answer_whose_record_is_gone_is_not_sent() {
-    let store = Double::new();
+    let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()).retention(Duration::from_millis(1)));
     let gate = store.hold_complete();
     let running = tokio::spawn({
@@ -223,16 +223,16 @@ async fn an_answer_whose_record_is_gone_is_not_sent() {
         async move { send(&service, post("/", "k", "")).await }
     });
     gate.wait_reached().await;
-    soon(async {
+    with_timeout(async {
         while store.memory.inspect(&stored_under("k")).is_some() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     })
     .await;
     gate.let_one_through();
-    let answer = soon(running).await.unwrap();
-    assert_eq!((answer.status, runs.count()), (500, 1));
-    assert!(answer.detail().contains("gone"));
+    let response = with_timeout(running).await.unwrap();
+    assert_eq!((response.status, runs.count()), (500, 1));
+    assert!(response.detail().contains("gone"));
 }
 
 #[tokio::test]
@@ -243,7 +243,7 @@ async fn what_cannot_be_read_is_an_error_and_no_reason_to_run() {
         (b"\x01", "cannot be read"),
         (b"\x01\x00\x00\x00\x00\x00\x00\x00", "cannot be read"),
     ] {
-        let store = Double::new();
+        let store = TestStore::new();
         let (service, runs) = numbered_service(builder(store.clone()));
         // The fingerprint of such a request, as the layer makes it.
         send(&service, post("/", "k", "")).await;
@@ -263,8 +263,8 @@ async fn what_cannot_be_read_is_an_error_and_no_reason_to_run() {
                 .await
                 .unwrap()
         );
-        let answer = send(&service, post("/", "other", "")).await;
-        assert_eq!((answer.status, runs.count()), (500, 1));
-        assert!(answer.detail().contains(detail), "{answer:?}");
+        let response = send(&service, post("/", "other", "")).await;
+        assert_eq!((response.status, runs.count()), (500, 1));
+        assert!(response.detail().contains(detail), "{response:?}");
     }
 }

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::server::{Server, namespace};
-use crate::support::{Seen, seen, soon};
+use crate::support::{TestResponse, collect, with_timeout};
 
 fn executable() -> PathBuf {
     binaries::example("idem-http", "payments")
@@ -65,7 +65,7 @@ impl Payments {
         }
     }
 
-    async fn call(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Seen {
+    async fn call(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> TestResponse {
         let stream = TcpStream::connect(&self.address).await.unwrap();
         let (mut sender, connection) =
             hyper::client::conn::http1::handshake::<_, Full<Bytes>>(TokioIo::new(stream))
@@ -80,11 +80,11 @@ impl Payments {
             request = request.header(*name, *value);
         }
         let request = request.body(Full::from(body.to_owned())).unwrap();
-        seen(soon(sender.send_request(request)).await.unwrap()).await
+        collect(with_timeout(sender.send_request(request)).await.unwrap()).await
     }
 
     /// Somebody's request with a key.
-    async fn keyed(&self, method: &str, path: &str, key: &str, body: &str) -> Seen {
+    async fn keyed(&self, method: &str, path: &str, key: &str, body: &str) -> TestResponse {
         let headers = [("authorization", "Bearer acme:ada"), ("idempotency-key", key)];
         self.call(method, path, &headers, body).await
     }
@@ -114,7 +114,7 @@ impl Payments {
     }
 
     async fn wait_exit(&mut self) -> Option<i32> {
-        soon(async {
+        with_timeout(async {
             loop {
                 if let Some(status) = self.child.try_wait().unwrap() {
                     return status.code();
@@ -126,10 +126,10 @@ impl Payments {
     }
 
     /// Says what the test is about to make.
-    fn makes(&self, server: &Server, keys: &[&str]) {
+    fn track_keys(&self, server: &Server, keys: &[&str]) {
         let principal = Principal::new("Bearer", "demonstration", "ada");
         for key in keys {
-            server.note(storage_key(&self.namespace, &principal, "acme", key));
+            server.track(storage_key(&self.namespace, &principal, "acme", key));
         }
     }
 }
@@ -150,7 +150,7 @@ async fn each_route_does_what_it_says() {
     let keys = [
         "create", "put", "delete", "slow", "status", "empty", "big", "panic", "big2", "status2",
     ];
-    payments.makes(&server, &keys);
+    payments.track_keys(&server, &keys);
     let body = r#"{"amount":5}"#;
 
     let first = payments.keyed("POST", "/payments", "create", body).await;
@@ -227,11 +227,11 @@ async fn refusals_come_in_order() {
         (vec![login, key, key], 400),
         (vec![login, key], 413),
     ] {
-        let answer = payments
+        let response = payments
             .call("POST", "/payments", &headers, r#"{"amount":5}"#)
             .await;
-        assert_eq!(answer.status, status, "{headers:?}");
-        assert_eq!(answer.problem()["status"], status);
+        assert_eq!(response.status, status, "{headers:?}");
+        assert_eq!(response.problem()["status"], status);
     }
     assert_eq!(payments.runs("POST /payments").await, 0);
 }
@@ -250,7 +250,7 @@ async fn flags_change_what_they_say() {
         "60000",
     ];
     let payments = Payments::start(&server.address().to_string(), &flags);
-    payments.makes(&server, &["a", "b"]);
+    payments.track_keys(&server, &["a", "b"]);
     assert_eq!(payments.keyed("POST", "/big?bytes=10", "a", "").await.status, 200);
     assert_eq!(
         payments.keyed("POST", "/big?bytes=10", "a", "other").await.status,
@@ -281,10 +281,10 @@ async fn a_signal_ends_it_after_what_is_under_way() {
     let address = server.address().to_string();
     for signal in ["TERM", "INT"] {
         let mut payments = Payments::start(&address, &[]);
-        payments.makes(&server, &["left", "waiting"]);
+        payments.track_keys(&server, &["left", "waiting"]);
         let left = payments.start_request("/slow?ms=700", "left").await;
         let mut waiting = payments.start_request("/slow?ms=300", "waiting").await;
-        soon(async {
+        with_timeout(async {
             while payments.runs("POST /slow").await < 2 {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
@@ -292,9 +292,9 @@ async fn a_signal_ends_it_after_what_is_under_way() {
         .await;
         drop(left);
         payments.signal(signal);
-        let mut answer = String::new();
-        soon(waiting.read_to_string(&mut answer)).await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{signal}: {answer}");
+        let mut response = String::new();
+        with_timeout(waiting.read_to_string(&mut response)).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 200 "), "{signal}: {response}");
         assert_eq!(payments.wait_exit().await, Some(0), "{signal}");
 
         let again = Payments::start_as(payments.namespace.clone(), &address, &[]);
@@ -309,7 +309,7 @@ async fn a_signal_ends_it_after_what_is_under_way() {
 /// It starts while its store is away, and serves when the store has come.
 #[tokio::test]
 async fn it_starts_with_the_store_away() {
-    let Some(mut server) = Server::own("it_starts_with_the_store_away") else {
+    let Some(mut server) = Server::start("it_starts_with_the_store_away") else {
         return;
     };
     server.kill();
@@ -317,11 +317,11 @@ async fn it_starts_with_the_store_away() {
     let body = r#"{"amount":5}"#;
     assert_eq!(payments.keyed("POST", "/payments", "k", body).await.status, 503);
     assert_eq!(payments.runs("POST /payments").await, 0);
-    server.start_again();
+    server.restart();
     assert_eq!(payments.keyed("POST", "/payments", "k", body).await.status, 201);
     server.kill();
     assert_eq!(payments.keyed("POST", "/payments", "k", body).await.status, 503);
-    server.start_again();
+    server.restart();
     assert!(payments.keyed("POST", "/payments", "k", body).await.is_replay());
     assert_eq!(payments.runs("POST /payments").await, 1);
 }

@@ -19,11 +19,11 @@ use tower::{BoxError, ServiceExt};
 use tower_layer::Layer;
 
 use crate::support::{
-    Double, Gate, RequestBody, Runs, Seen, builder, fed, numbered, polled_once, post, request, seen, soon,
+    TestStore, Gate, RequestBody, Runs, TestResponse, builder, channel_body, numbered, poll_once, post, request, collect, with_timeout,
 };
 
 /// Serves `/` (numbered answers) and `/held` (the same behind a gate), over HTTP/1.1 and HTTP/2, until the test ends.
-pub(crate) async fn serve(store: Double, runs: &Runs, gate: &Arc<Gate>) -> SocketAddr {
+pub(crate) async fn serve(store: TestStore, runs: &Runs, gate: &Arc<Gate>) -> SocketAddr {
     let (first, second, gate) = (runs.clone(), runs.clone(), Arc::clone(gate));
     let held = async move || {
         gate.pass().await;
@@ -58,11 +58,11 @@ fn absolute(path: &str, key: &str, body: impl Into<RequestBody>) -> Request<Requ
 /// A first attempt over HTTP/2, its repeats in pieces, with trailers, and over HTTP/1.1.
 #[tokio::test]
 async fn a_request_is_the_same_over_http_2() {
-    let (runs, store) = (Runs::default(), Double::new());
+    let (runs, store) = (Runs::default(), TestStore::new());
     let address = serve(store.clone(), &runs, &Gate::new()).await;
     let mut client = connect(address).await;
-    let first = seen(
-        soon(client.send_request(absolute("/", "k", "abcdef")))
+    let first = collect(
+        with_timeout(client.send_request(absolute("/", "k", "abcdef")))
             .await
             .unwrap(),
     )
@@ -72,15 +72,15 @@ async fn a_request_is_the_same_over_http_2() {
         (201, false, &b"run 1"[..])
     );
 
-    let (feed, body) = fed();
-    for piece in ["ab", "", "cdef"] {
-        feed.send(Frame::data(Bytes::from(piece))).unwrap();
+    let (sender, body) = channel_body();
+    for chunk in ["ab", "", "cdef"] {
+        sender.send(Frame::data(Bytes::from(chunk))).unwrap();
     }
     let mut trailers = HeaderMap::new();
     trailers.insert("x-checksum", "1".parse().unwrap());
-    feed.send(Frame::trailers(trailers)).unwrap();
-    drop(feed);
-    let again = seen(soon(client.send_request(absolute("/", "k", body))).await.unwrap()).await;
+    sender.send(Frame::trailers(trailers)).unwrap();
+    drop(sender);
+    let again = collect(with_timeout(client.send_request(absolute("/", "k", body))).await.unwrap()).await;
     assert_eq!(
         (again.status, again.is_replay(), again.body),
         (201, true, first.body.clone())
@@ -91,19 +91,19 @@ async fn a_request_is_the_same_over_http_2() {
     tokio::spawn(connection);
     let mut repeat = post("/", "k", "abcdef");
     repeat.headers_mut().insert("host", "test".parse().unwrap());
-    let old = seen(soon(older.send_request(repeat)).await.unwrap()).await;
+    let old = collect(with_timeout(older.send_request(repeat)).await.unwrap()).await;
     assert_eq!((old.status, old.is_replay(), old.body), (201, true, first.body));
 
-    let other = seen(
-        soon(client.send_request(absolute("/", "k", "abcdeg")))
+    let other = collect(
+        with_timeout(client.send_request(absolute("/", "k", "abcdeg")))
             .await
             .unwrap(),
     )
     .await;
     assert_eq!(other.status, 409);
     let long = vec![b'x'; 1 << 20];
-    let refused = seen(
-        soon(client.send_request(absolute("/", "long", long)))
+    let refused = collect(
+        with_timeout(client.send_request(absolute("/", "long", long)))
             .await
             .unwrap(),
     )
@@ -116,17 +116,17 @@ async fn a_request_is_the_same_over_http_2() {
 /// stored. The connection and its other streams go on.
 #[tokio::test]
 async fn a_stream_that_is_reset_is_a_client_that_went_away() {
-    let (runs, gate, store) = (Runs::default(), Gate::new(), Double::new());
+    let (runs, gate, store) = (Runs::default(), Gate::new(), TestStore::new());
     let address = serve(store.clone(), &runs, &gate).await;
     let mut client = connect(address).await;
 
-    let (feed, body) = fed();
-    feed.send(Frame::data(Bytes::from_static(b"ab"))).unwrap();
+    let (sender, body) = channel_body();
+    sender.send(Frame::data(Bytes::from_static(b"ab"))).unwrap();
     let mut sending = Box::pin(client.send_request(absolute("/", "half", body)));
     // Its headers are on their way when another stream has been answered behind them.
-    assert!(polled_once(sending.as_mut()).await.is_none());
-    let other = seen(
-        soon(client.send_request(absolute("/", "other", "x")))
+    assert!(poll_once(sending.as_mut()).await.is_none());
+    let other = collect(
+        with_timeout(client.send_request(absolute("/", "other", "x")))
             .await
             .unwrap(),
     )
@@ -136,26 +136,26 @@ async fn a_stream_that_is_reset_is_a_client_that_went_away() {
     assert_eq!(store.commands(), ["BEGIN", "COMPLETE"]);
 
     let mut held = Box::pin(client.send_request(absolute("/held", "k", "x")));
-    assert!(polled_once(held.as_mut()).await.is_none());
+    assert!(poll_once(held.as_mut()).await.is_none());
     gate.wait_reached().await;
     drop(held);
     // The reset has arrived when a stream behind it has been answered.
-    let other = seen(
-        soon(client.send_request(absolute("/", "other", "x")))
+    let other = collect(
+        with_timeout(client.send_request(absolute("/", "other", "x")))
             .await
             .unwrap(),
     )
     .await;
     assert!(other.is_replay());
     gate.let_one_through();
-    soon(async {
+    with_timeout(async {
         loop {
-            let answer = client.send_request(absolute("/held", "k", "x")).await.unwrap();
-            let answer = seen(answer).await;
-            if answer.is_replay() {
-                return assert_eq!(answer.body, "run 2");
+            let response = client.send_request(absolute("/held", "k", "x")).await.unwrap();
+            let response = collect(response).await;
+            if response.is_replay() {
+                return assert_eq!(response.body, "run 2");
             }
-            assert_eq!(answer.status, 409);
+            assert_eq!(response.status, 409);
         }
     })
     .await;
@@ -165,14 +165,14 @@ async fn a_stream_that_is_reset_is_a_client_that_went_away() {
 /// Two hundred streams of one connection at once.
 #[tokio::test]
 async fn of_equal_streams_one_runs() {
-    let (runs, gate, store) = (Runs::default(), Gate::new(), Double::new());
+    let (runs, gate, store) = (Runs::default(), Gate::new(), TestStore::new());
     let address = serve(store.clone(), &runs, &gate).await;
     let client = connect(address).await;
     let streams = (0..200).map(|_| {
         let mut client = client.clone();
         tokio::spawn(async move {
-            let answer = client.send_request(absolute("/held", "k", "x")).await.unwrap();
-            seen(answer).await
+            let response = client.send_request(absolute("/held", "k", "x")).await.unwrap();
+            collect(response).await
         })
     });
     let streams: Vec<_> = streams.collect();
@@ -180,12 +180,12 @@ async fn of_equal_streams_one_runs() {
     gate.let_one_through();
     let mut first = 0;
     for stream in streams {
-        let answer = soon(stream).await.unwrap();
-        match answer.status {
-            201 if !answer.is_replay() => first += 1,
-            201 => assert_eq!(answer.body, "run 1"),
-            409 => assert!(answer.problem_type().ends_with("in-progress")),
-            _ => panic!("{answer:?}"),
+        let response = with_timeout(stream).await.unwrap();
+        match response.status {
+            201 if !response.is_replay() => first += 1,
+            201 => assert_eq!(response.body, "run 1"),
+            409 => assert!(response.problem_type().ends_with("in-progress")),
+            _ => panic!("{response:?}"),
         }
     }
     assert_eq!((first, runs.count()), (1, 1));
@@ -271,43 +271,43 @@ fn grpc(content_type: &str, key: &str, message: &[u8]) -> Request<RequestBody> {
     request
 }
 
-async fn ask<S, B>(service: &S, request: Request<RequestBody>) -> Seen
+async fn call<S, B>(service: &S, request: Request<RequestBody>) -> TestResponse
 where
     S: tower_service::Service<Request<RequestBody>, Response = Response<B>> + Clone,
     S::Error: std::fmt::Debug,
     B: Body,
     B::Error: std::fmt::Debug,
 {
-    seen(soon(service.clone().oneshot(request)).await.unwrap()).await
+    collect(with_timeout(service.clone().oneshot(request)).await.unwrap()).await
 }
 
 /// gRPC-Web has its trailers in the body, so that they are stored and replayed with it.
 #[tokio::test]
 async fn grpc_web_inside_of_the_layer() {
-    let (runs, store) = (Runs::default(), Double::new());
+    let (runs, store) = (Runs::default(), TestStore::new());
     let once = builder(store.clone()).build().unwrap();
     let service = once.layer(tonic_web::GrpcWebLayer::new().layer(unary(&runs)));
     let web = "application/grpc-web+proto";
 
-    let first = ask(&service, grpc(web, "k", b"pay")).await;
+    let first = call(&service, grpc(web, "k", b"pay")).await;
     let trailers = b"grpc-status:0\r\n";
     assert_eq!((first.status, first.header("content-type")), (200, Some(web)));
     assert!(first.body.starts_with(&framed(b"run 1")), "{:?}", first.body);
     assert!(first.body.ends_with(trailers), "{:?}", first.body);
-    let again = ask(&service, grpc(web, "k", b"pay")).await;
+    let again = call(&service, grpc(web, "k", b"pay")).await;
     assert_eq!(
         (again.status, again.is_replay(), &again.body),
         (200, true, &first.body)
     );
     assert_eq!(again.header("content-type"), Some(web));
-    assert_eq!(ask(&service, grpc(web, "k", b"pay more")).await.status, 409);
+    assert_eq!(call(&service, grpc(web, "k", b"pay more")).await.status, 409);
     assert_eq!((runs.count(), store.commands().len()), (1, 4));
 
     // An error is a status in the headers and no body. It is stored, and the method does not run again; what it was has
     // gone with the headers.
-    let refused = ask(&service, grpc(web, "r", b"refuse")).await;
+    let refused = call(&service, grpc(web, "r", b"refuse")).await;
     assert_eq!((refused.status, refused.header("grpc-status")), (200, Some("9")));
-    let again = ask(&service, grpc(web, "r", b"refuse")).await;
+    let again = call(&service, grpc(web, "r", b"refuse")).await;
     assert!(again.is_replay() && again.body.is_empty());
     assert_eq!(again.header("grpc-status"), None);
     assert_eq!(runs.count(), 2);
@@ -316,7 +316,7 @@ async fn grpc_web_inside_of_the_layer() {
 /// Trailers of HTTP cannot be stored: gRPC itself, and gRPC-Web when its layer is outside, are refused and not repeated.
 #[tokio::test]
 async fn grpc_with_trailers_is_refused_after_one_run() {
-    let (runs, store) = (Runs::default(), Double::new());
+    let (runs, store) = (Runs::default(), TestStore::new());
     let once = builder(store.clone()).build().unwrap();
     let body = |request: Request<tonic::body::Body>| Ok::<_, BoxError>(request.map(RequestBody::new));
     let inside =
@@ -327,11 +327,11 @@ async fn grpc_with_trailers_is_refused_after_one_run() {
 
     for (key, content_type) in [("native", "application/grpc"), ("web", "application/grpc-web")] {
         for expected in [500, 409] {
-            let answer = match key {
-                "native" => ask(&native, grpc(content_type, key, b"pay")).await,
-                _ => ask(&outside, grpc(content_type, key, b"pay")).await,
+            let response = match key {
+                "native" => call(&native, grpc(content_type, key, b"pay")).await,
+                _ => call(&outside, grpc(content_type, key, b"pay")).await,
             };
-            assert_eq!(answer.status, expected, "{key}: {answer:?}");
+            assert_eq!(response.status, expected, "{key}: {response:?}");
         }
     }
     assert_eq!(runs.count(), 2);

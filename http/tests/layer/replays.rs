@@ -11,12 +11,12 @@ use http::{HeaderName, HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 use idem_http::{ConfigError, OperationKey, Principal, storage_key};
 
-use crate::support::{Double, Fault, Runs, builder, marked, numbered_service, post, send};
+use crate::support::{TestStore, Fault, Runs, builder, marked, numbered_service, post, send};
 
 #[tokio::test]
 async fn the_marker_has_any_name_or_none() {
     for name in [Some(HeaderName::from_static("x-replay")), None] {
-        let (service, _) = numbered_service(builder(Double::new()).replay_header(name.clone()));
+        let (service, _) = numbered_service(builder(TestStore::new()).replay_header(name.clone()));
         send(&service, post("/", "k", "")).await;
         let replay = send(&service, post("/", "k", "")).await;
         assert!(!replay.headers.contains_key("idempotent-replayed"));
@@ -47,11 +47,11 @@ fn a_header_that_means_something_else_marks_nothing() {
         "Date",
     ] {
         let name: HeaderName = name.parse().unwrap();
-        let refused = builder(Double::new()).replay_header(Some(name.clone())).build();
+        let refused = builder(TestStore::new()).replay_header(Some(name.clone())).build();
         assert_eq!(refused.err(), Some(ConfigError::ReplayHeader(name)));
     }
     for name in ["Idempotent-Replayed", "X-Content-Type", "X-Cache"] {
-        let named = builder(Double::new()).replay_header(Some(name.parse().unwrap()));
+        let named = builder(TestStore::new()).replay_header(Some(name.parse().unwrap()));
         assert!(named.build().is_ok(), "{name}");
     }
 }
@@ -79,7 +79,7 @@ async fn only_the_listed_headers_are_sent_again() {
         (HeaderName::from_static("connection"), "keep-alive, upgrade"),
     ];
     let (all_kept, all_dropped) = (kept.clone(), dropped.clone());
-    let service = marked(builder(Double::new()), move |_| {
+    let service = marked(builder(TestStore::new()), move |_| {
         let mut response = Response::new(Full::<Bytes>::from("body"));
         for (name, value) in all_kept.iter().chain(&all_dropped) {
             response
@@ -93,16 +93,16 @@ async fn only_the_listed_headers_are_sent_again() {
     assert_eq!(first.header("location"), Some("/payments/1"));
     assert!(!first.is_replay());
     let again = send(&service, post("/", "k", "")).await;
-    for answer in [&first, &again] {
+    for response in [&first, &again] {
         for (name, value) in &kept {
-            assert_eq!(answer.headers[name], value);
+            assert_eq!(response.headers[name], value);
         }
         assert_eq!(
-            (answer.header("content-length"), &answer.body[..]),
+            (response.header("content-length"), &response.body[..]),
             (Some("4"), &b"body"[..])
         );
-        assert!(!answer.headers.contains_key("transfer-encoding"));
-        assert!(!answer.headers.contains_key("connection"));
+        assert!(!response.headers.contains_key("transfer-encoding"));
+        assert!(!response.headers.contains_key("connection"));
     }
     assert_eq!(
         again.headers.len(),
@@ -118,9 +118,9 @@ async fn every_status_is_stored_errors_too() {
         200, 201, 202, 204, 205, 301, 303, 304, 400, 401, 404, 409, 422, 429, 500, 503, 599, 999,
     ] {
         let runs = Runs::default();
-        let counting = runs.clone();
-        let service = marked(builder(Double::new()), move |_| {
-            let body = format!("answer {}", counting.started());
+        let counter = runs.clone();
+        let service = marked(builder(TestStore::new()), move |_| {
+            let body = format!("answer {}", counter.started());
             let response = Response::builder().status(status).header("content-length", "77");
             async move { response.body(Full::<Bytes>::from(body)).unwrap() }
         });
@@ -130,13 +130,13 @@ async fn every_status_is_stored_errors_too() {
         assert!(again.is_replay());
         assert_eq!(first.body, again.body);
         let empty = matches!(status, 204 | 205 | 304);
-        for answer in [first, again] {
+        for response in [first, again] {
             assert_eq!(
-                answer.header("content-length"),
+                response.header("content-length"),
                 (!empty).then_some("8"),
                 "{status}"
             );
-            assert_eq!(answer.body.is_empty(), empty);
+            assert_eq!(response.body.is_empty(), empty);
         }
     }
 }
@@ -161,9 +161,9 @@ async fn bodies_are_stored_byte_by_byte() {
             Some("application/x+json"),
         ] {
             let body = bytes::Bytes::copy_from_slice(body);
-            let answer = body.clone();
-            let service = marked(builder(Double::new()), move |_| {
-                let mut response = Response::new(Full::new(answer.clone()));
+            let handler_body = body.clone();
+            let service = marked(builder(TestStore::new()), move |_| {
+                let mut response = Response::new(Full::new(handler_body.clone()));
                 if let Some(value) = content_type {
                     response
                         .headers_mut()
@@ -172,9 +172,9 @@ async fn bodies_are_stored_byte_by_byte() {
                 async move { response }
             });
             for _ in 0..2 {
-                let seen = send(&service, post("/", "k", "")).await;
+                let collect = send(&service, post("/", "k", "")).await;
                 assert_eq!(
-                    (seen.body.as_ref(), seen.header("content-type")),
+                    (collect.body.as_ref(), collect.header("content-type")),
                     (&body[..], content_type)
                 );
             }
@@ -184,12 +184,12 @@ async fn bodies_are_stored_byte_by_byte() {
 
 #[tokio::test]
 async fn what_is_not_stored_is_sent_and_given_back() {
-    let store = Double::new();
+    let store = TestStore::new();
     let runs = Runs::default();
-    let counting = runs.clone();
+    let counter = runs.clone();
     let stored = builder(store.clone()).store_status(|status| status != StatusCode::TOO_MANY_REQUESTS);
     let service = marked(stored, move |_| {
-        let status = if counting.started() == 1 { 429 } else { 200 };
+        let status = if counter.started() == 1 { 429 } else { 200 };
         async move {
             Response::builder()
                 .status(status)
@@ -206,8 +206,8 @@ async fn what_is_not_stored_is_sent_and_given_back() {
 
 #[tokio::test]
 async fn an_abort_that_fails_does_not_hide_the_answer() {
-    for fault in [Fault::Unreachable, Fault::AnswerLost, Fault::Zero] {
-        let store = Double::new();
+    for fault in [Fault::Unreachable, Fault::ReplyLost, Fault::Zero] {
+        let store = TestStore::new();
         store.fail_abort(fault);
         let (service, _) = numbered_service(builder(store.clone()).store_status(|_| false));
         assert_eq!(send(&service, post("/", "k", "")).await.status, 201);
@@ -217,19 +217,19 @@ async fn an_abort_that_fails_does_not_hide_the_answer() {
 /// What a handler calls another system with is the same when the same request runs again, and only then.
 #[tokio::test]
 async fn a_handler_has_a_key_for_other_systems() {
-    let said = Arc::new(Mutex::new(Vec::new()));
-    let tell = said.clone();
+    let recorded = Arc::new(Mutex::new(Vec::new()));
+    let sink = recorded.clone();
     // Nothing is kept, so every request runs.
-    let service = marked(builder(Double::new()).store_status(|_| false), move |request| {
+    let service = marked(builder(TestStore::new()).store_status(|_| false), move |request| {
         let operation = request.extensions().get::<OperationKey>().unwrap();
         let derived = operation.derive("bank: charge");
-        tell.lock()
+        sink.lock()
             .unwrap()
             .push((operation.storage_key().to_owned(), derived));
         async { Response::new(Full::<Bytes>::default()) }
     });
-    let mut of_somebody_else = post("/", "k", "a");
-    of_somebody_else
+    let mut other_user = post("/", "k", "a");
+    other_user
         .headers_mut()
         .insert("x-user", "eve".parse().unwrap());
     for request in [
@@ -237,13 +237,13 @@ async fn a_handler_has_a_key_for_other_systems() {
         post("/", "k", "a"),
         post("/", "other", "a"),
         post("/", "k", "b"),
-        of_somebody_else,
+        other_user,
     ] {
         assert_eq!(send(&service, request).await.status, 200);
     }
-    let said = said.lock().unwrap();
+    let recorded = recorded.lock().unwrap();
     let expected = storage_key("tests", &Principal::new("test", "", "ada"), "acme", "k");
-    assert_eq!((&said[0].0, &said[0]), (&expected, &said[1]));
-    let distinct: HashSet<_> = said.iter().map(|(_, derived)| derived).collect();
+    assert_eq!((&recorded[0].0, &recorded[0]), (&expected, &recorded[1]));
+    let distinct: HashSet<_> = recorded.iter().map(|(_, derived)| derived).collect();
     assert_eq!(distinct.len(), 4);
 }

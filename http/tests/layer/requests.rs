@@ -10,22 +10,22 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full};
 
 use crate::support::{
-    Double, RequestBody, builder, marked, numbered_service, on_one_thread, post, request, send,
+    TestStore, RequestBody, builder, marked, numbered_service, on_one_thread, post, request, send,
 };
 
 /// Changes a good request and says which status it gets then.
-async fn check(change: impl Fn(&mut Request<RequestBody>), expected: u16) -> crate::support::Seen {
-    let store = Double::new();
+async fn check(change: impl Fn(&mut Request<RequestBody>), expected: u16) -> crate::support::TestResponse {
+    let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()));
     let mut request = post("/payments", "key-1", "{}");
     change(&mut request);
-    let answer = send(&service, request).await;
-    assert_eq!(answer.status, expected, "{answer:?}");
+    let response = send(&service, request).await;
+    assert_eq!(response.status, expected, "{response:?}");
     let accepted = expected == 201;
     assert_eq!(runs.count(), usize::from(accepted));
     let commands: &[&str] = if accepted { &["BEGIN", "COMPLETE"] } else { &[] };
     assert_eq!(store.commands(), commands);
-    answer
+    response
 }
 
 fn set(name: &'static str, value: &str) -> impl Fn(&mut Request<RequestBody>) {
@@ -49,17 +49,17 @@ async fn four_methods_are_taken_and_others_are_told_so() {
         check(|request| *request.method_mut() = method.parse().unwrap(), 201).await;
     }
     for method in ["GET", "HEAD", "OPTIONS", "TRACE", "CONNECT", "LINK", "post"] {
-        let answer = check(|request| *request.method_mut() = method.parse().unwrap(), 405).await;
-        assert_eq!(answer.header("allow"), Some("POST, PUT, PATCH, DELETE"));
-        assert_eq!(answer.problem_type(), "about:blank");
+        let response = check(|request| *request.method_mut() = method.parse().unwrap(), 405).await;
+        assert_eq!(response.header("allow"), Some("POST, PUT, PATCH, DELETE"));
+        assert_eq!(response.problem_type(), "about:blank");
     }
 }
 
 #[tokio::test]
 async fn nobody_is_told_so() {
-    let answer = check(without("x-user"), 401).await;
-    assert_eq!(answer.problem_type(), "about:blank");
-    assert_eq!(answer.header("www-authenticate"), None);
+    let response = check(without("x-user"), 401).await;
+    assert_eq!(response.problem_type(), "about:blank");
+    assert_eq!(response.header("www-authenticate"), None);
     check(set("x-user", ""), 401).await;
     // A subject that is too long is the service's mistake.
     check(set("x-user", &"u".repeat(8192)), 201).await;
@@ -68,13 +68,13 @@ async fn nobody_is_told_so() {
 
 #[tokio::test]
 async fn a_challenge_goes_with_a_401_where_one_is_configured() {
-    let challenged = builder(Double::new()).challenge(HeaderValue::from_static("Bearer"));
+    let challenged = builder(TestStore::new()).challenge(HeaderValue::from_static("Bearer"));
     let (service, _) = numbered_service(challenged);
     let mut request = post("/payments", "k", "");
     request.headers_mut().remove("x-user");
-    let answer = send(&service, request).await;
+    let response = send(&service, request).await;
     assert_eq!(
-        (answer.status, answer.header("www-authenticate")),
+        (response.status, response.header("www-authenticate")),
         (401, Some("Bearer"))
     );
 }
@@ -103,23 +103,23 @@ async fn one_key_of_printable_characters() {
         &"k".repeat(129),
         &"k".repeat(10_000),
     ] {
-        let answer = check(set("idempotency-key", key), 400).await;
-        assert_eq!(answer.problem_type(), "urn:idem:http:problem:missing-or-invalid");
+        let response = check(set("idempotency-key", key), 400).await;
+        assert_eq!(response.problem_type(), "urn:idem:http:problem:missing-or-invalid");
     }
-    let answer = check(without("idempotency-key"), 400).await;
-    assert_eq!(answer.problem_type(), "urn:idem:http:problem:missing-or-invalid");
+    let response = check(without("idempotency-key"), 400).await;
+    assert_eq!(response.problem_type(), "urn:idem:http:problem:missing-or-invalid");
     let twice = |request: &mut Request<RequestBody>| {
         request
             .headers_mut()
             .append("idempotency-key", HeaderValue::from_static("key-1"));
     };
-    let answer = check(twice, 400).await;
-    assert!(answer.detail().contains("more than one"));
+    let response = check(twice, 400).await;
+    assert!(response.detail().contains("more than one"));
 }
 
 #[tokio::test]
 async fn method_comes_before_login_before_scope_before_key_before_body() {
-    let spoil = |upto: usize| {
+    let invalidate = |upto: usize| {
         move |request: &mut Request<RequestBody>| {
             *request.body_mut() = RequestBody::from(vec![b'x'; 100_000]);
             if upto >= 1 {
@@ -137,7 +137,7 @@ async fn method_comes_before_login_before_scope_before_key_before_body() {
         }
     };
     for (upto, expected) in [(0, 413), (1, 400), (2, 500), (3, 401), (4, 405)] {
-        check(spoil(upto), expected).await;
+        check(invalidate(upto), expected).await;
     }
 }
 
@@ -201,7 +201,7 @@ fn frames(length: usize, frame_bytes: usize) -> Frames {
 /// Sends a body under a limit; the handler answers with the length that it saw.
 async fn send_body(limit: usize, body: Frames, declared: Option<u64>, expected: u16) {
     let length = body.bytes.len().to_string();
-    let service = marked(builder(Double::new()).max_request_bytes(limit), |request| async {
+    let service = marked(builder(TestStore::new()).max_request_bytes(limit), |request| async {
         let body = request.into_body().collect().await.unwrap().to_bytes();
         Response::new(Full::<Bytes>::from(body.len().to_string()))
     });
@@ -211,10 +211,10 @@ async fn send_body(limit: usize, body: Frames, declared: Option<u64>, expected: 
             .headers_mut()
             .insert("content-length", HeaderValue::from(length));
     }
-    let answer = send(&service, request).await;
-    assert_eq!(answer.status, expected, "{answer:?}");
+    let response = send(&service, request).await;
+    assert_eq!(response.status, expected, "{response:?}");
     if expected == 200 {
-        assert_eq!(answer.body, length);
+        assert_eq!(response.body, length);
     }
 }
 
@@ -303,12 +303,12 @@ async fn an_announced_length_over_the_limit_is_refused_without_reading() {
             panic!("it was asked for");
         }
     }
-    let asking = |request: &mut Request<RequestBody>| {
+    let expect_continue = |request: &mut Request<RequestBody>| {
         *request.body_mut() = RequestBody::new(Unread);
         set("expect", "100-Continue")(request);
         set("content-length", "65537")(request);
     };
-    check(asking, 413).await;
+    check(expect_continue, 413).await;
     let within = |request: &mut Request<RequestBody>| {
         *request.body_mut() = RequestBody::new(frames(5, 5));
         set("expect", "100-continue")(request);
@@ -332,7 +332,7 @@ fn a_body_without_end_leaves_others_the_thread() {
                 Poll::Ready(Some(Ok(Frame::data(self.0.take().unwrap_or_default()))))
             }
         }
-        let (service, runs) = numbered_service(builder(Double::new()).max_request_bytes(10));
+        let (service, runs) = numbered_service(builder(TestStore::new()).max_request_bytes(10));
         let endless = post("/", "k", RequestBody::new(Endless(None)));
         let waited = tokio::time::timeout(Duration::from_millis(50), send(&service, endless)).await;
         assert!(waited.is_err());
@@ -365,24 +365,24 @@ async fn a_body_that_breaks_off_begins_nothing() {
 /// The way in which bytes arrive is no part of what was asked.
 #[tokio::test]
 async fn a_mebibyte_in_frames_of_one_byte_is_the_same_request() {
-    let (service, runs) = numbered_service(builder(Double::new()).max_request_bytes(1 << 20));
+    let (service, runs) = numbered_service(builder(TestStore::new()).max_request_bytes(1 << 20));
     for (frame_bytes, replayed) in [(1, false), (1 << 20, true), (1000, true)] {
         let body = RequestBody::new(frames(1 << 20, frame_bytes));
-        let answer = send(&service, post("/", "k", body)).await;
-        assert_eq!((answer.status, answer.is_replay()), (201, replayed));
+        let response = send(&service, post("/", "k", body)).await;
+        assert_eq!((response.status, response.is_replay()), (201, replayed));
     }
     let mut other = frames(1 << 20, 1 << 20);
     let mut bytes = other.bytes.to_vec();
     bytes[(1 << 20) - 1] = b'y';
     other.bytes = bytes.into();
-    let answer = send(&service, post("/", "k", RequestBody::new(other))).await;
-    assert_eq!((answer.status, runs.count()), (409, 1));
+    let response = send(&service, post("/", "k", RequestBody::new(other))).await;
+    assert_eq!((response.status, runs.count()), (409, 1));
 }
 
 /// What the handler gets is what was hashed, and nothing that would make its answer depend on one client.
 #[tokio::test]
 async fn the_handler_sees_the_request_as_it_was_sent() {
-    let service = marked(builder(Double::new()), |request| async move {
+    let service = marked(builder(TestStore::new()), |request| async move {
         assert_eq!(request.uri(), "/payments?dry=1");
         assert_eq!(request.headers()["x-user"], "ada");
         assert_eq!(request.headers()["idempotency-key"], "k");

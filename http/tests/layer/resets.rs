@@ -12,7 +12,7 @@ use http::Request;
 use tokio::net::TcpStream;
 
 use crate::protocols::serve;
-use crate::support::{Double, Gate, Runs, soon};
+use crate::support::{TestStore, Gate, Runs, with_timeout};
 
 struct Client(SendRequest<Bytes>);
 
@@ -36,22 +36,22 @@ impl Client {
             request = request.header("content-length", length);
         }
         let request = request.body(()).unwrap();
-        let sender = soon(self.0.clone().ready()).await.unwrap();
+        let sender = with_timeout(self.0.clone().ready()).await.unwrap();
         self.0 = sender;
         self.0.send_request(request, false).unwrap()
     }
 
     /// A whole request: status and body of its answer.
     async fn call(&mut self, key: &str, body: &'static str) -> (u16, Bytes) {
-        let (answer, mut stream) = self.begin(key, None).await;
+        let (response, mut stream) = self.begin(key, None).await;
         stream
             .send_data(Bytes::from_static(body.as_bytes()), true)
             .unwrap();
-        let answer = soon(answer).await.unwrap();
-        let status = answer.status().as_u16();
+        let response = with_timeout(response).await.unwrap();
+        let status = response.status().as_u16();
         let mut bytes = Vec::new();
-        let mut body = answer.into_body();
-        while let Some(data) = soon(body.data()).await {
+        let mut body = response.into_body();
+        while let Some(data) = with_timeout(body.data()).await {
             bytes.extend(data.unwrap());
         }
         (status, Bytes::from(bytes))
@@ -61,7 +61,7 @@ impl Client {
 /// Every code, with and without a length. NO_ERROR is the one after which hyper ends the body as if it were whole.
 #[tokio::test]
 async fn an_upload_that_is_reset_has_begun_nothing_whatever_the_code() {
-    let (runs, store) = (Runs::default(), Double::new());
+    let (runs, store) = (Runs::default(), TestStore::new());
     let address = serve(store.clone(), &runs, &Gate::new()).await;
     let mut client = Client::connect(address).await;
     let mut expected = 1;
@@ -72,13 +72,13 @@ async fn an_upload_that_is_reset_has_begun_nothing_whatever_the_code() {
             let what = format!("{:?}, length {announced:?}", Reason::from(code));
             let key = format!("k-{code}-{}", announced.is_some());
             store.commands();
-            let (answer, mut stream) = client.begin(&key, announced).await;
+            let (response, mut stream) = client.begin(&key, announced).await;
             stream.send_data(Bytes::from_static(b"half "), false).unwrap();
             // The half has arrived when a stream behind it has been answered, and so has the reset.
             assert_eq!(client.call("other", "x").await.0, 201);
             stream.send_reset(Reason::from(code));
             assert_eq!(client.call("other", "x").await.0, 201);
-            assert!(soon(answer).await.is_err());
+            assert!(with_timeout(response).await.is_err());
             assert_eq!(
                 (runs.count(), store.commands()),
                 (expected, vec!["BEGIN"; 2]),
@@ -96,18 +96,18 @@ async fn an_upload_that_is_reset_has_begun_nothing_whatever_the_code() {
 /// A client that resets with NO_ERROR after it has sent everything is one that went away: its request runs.
 #[tokio::test]
 async fn a_reset_after_the_whole_request_stops_nothing() {
-    let (runs, gate, store) = (Runs::default(), Gate::new(), Double::new());
+    let (runs, gate, store) = (Runs::default(), Gate::new(), TestStore::new());
     let address = serve(store.clone(), &runs, &gate).await;
     let mut client = Client::connect(address).await;
     let gate = store.hold_begin();
-    let (answer, mut stream) = client.begin("k", None).await;
+    let (response, mut stream) = client.begin("k", None).await;
     stream.send_data(Bytes::from_static(b"whole"), true).unwrap();
     gate.wait_reached().await;
     stream.send_reset(Reason::NO_ERROR);
-    assert!(soon(answer).await.is_err());
+    assert!(with_timeout(response).await.is_err());
     store.hold_nothing();
     gate.let_one_through();
-    soon(async {
+    with_timeout(async {
         loop {
             match client.call("k", "whole").await {
                 (201, body) => return assert_eq!(body, "run 1"),

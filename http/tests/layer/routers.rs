@@ -14,10 +14,10 @@ use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::CompressionLayer;
 use tower_http::decompression::RequestDecompressionLayer;
 
-use crate::support::{Double, Runs, Seen, builder, numbered, post, request, seen, soon};
+use crate::support::{TestStore, Runs, TestResponse, builder, numbered, post, request, collect, with_timeout};
 
-async fn send(router: &Router, request: Request) -> Seen {
-    seen(soon(router.clone().oneshot(request)).await.unwrap()).await
+async fn send(router: &Router, request: Request) -> TestResponse {
+    collect(with_timeout(router.clone().oneshot(request)).await.unwrap()).await
 }
 
 /// A route whose answers are numbered and long enough to be compressed.
@@ -31,7 +31,7 @@ fn handler(runs: &Runs) -> axum::routing::MethodRouter {
 
 #[tokio::test]
 async fn an_unmarked_route_is_untouched() {
-    let (store, runs) = (Double::new(), Runs::default());
+    let (store, runs) = (TestStore::new(), Runs::default());
     let once = builder(store.clone()).build().unwrap();
     let plain = async |request: Request| {
         assert_eq!(request.headers()["accept-encoding"], "gzip");
@@ -46,9 +46,9 @@ async fn an_unmarked_route_is_untouched() {
             request
                 .headers_mut()
                 .insert("accept-encoding", HeaderValue::from_static("gzip"));
-            let answer = send(&router, request).await;
+            let response = send(&router, request).await;
             assert_eq!(
-                (answer.status, answer.body.len(), answer.is_replay()),
+                (response.status, response.body.len(), response.is_replay()),
                 (200, 100_000, false)
             );
         }
@@ -57,14 +57,14 @@ async fn an_unmarked_route_is_untouched() {
     assert_eq!(send(&router, post("/marked", "k", "")).await.status, 201);
     assert_eq!(store.commands(), ["BEGIN", "COMPLETE"]);
     // A method that the route does not have is the router's to answer.
-    let answer = send(&router, request("GET", "/marked", "k", "")).await;
-    assert_eq!((answer.status, answer.header("allow")), (405, Some("POST")));
+    let response = send(&router, request("GET", "/marked", "k", "")).await;
+    assert_eq!((response.status, response.header("allow")), (405, Some("POST")));
 }
 
 /// Two nested routers with the same inner paths: the handlers see one path, and the keys do not mix.
 #[tokio::test]
 async fn a_nested_routers_prefix_is_part_of_the_request() {
-    let (store, runs) = (Double::new(), Runs::default());
+    let (store, runs) = (TestStore::new(), Runs::default());
     let once = builder(store.clone()).build().unwrap();
     let inner = || Router::new().route("/payments", handler(&runs).route_layer(once.clone()));
     let router = Router::new()
@@ -74,9 +74,9 @@ async fn a_nested_routers_prefix_is_part_of_the_request() {
     assert_eq!(send(&router, post("/v1/payments", "k", "")).await.status, 201);
     assert!(send(&router, post("/v1/payments", "k", "")).await.is_replay());
     for other in ["/v2/payments", "/deep/er/payments"] {
-        let answer = send(&router, post(other, "k", "")).await;
+        let response = send(&router, post(other, "k", "")).await;
         assert_eq!(
-            (answer.status, answer.problem_type().ends_with(":reused")),
+            (response.status, response.problem_type().ends_with(":reused")),
             (409, true)
         );
     }
@@ -104,7 +104,7 @@ fn accepting(encoding: &'static str) -> Request {
 async fn compression_outside_encodes_each_replay_for_its_client() {
     for first_encoding in ["gzip", "identity"] {
         let runs = Runs::default();
-        let once = builder(Double::new()).build().unwrap();
+        let once = builder(TestStore::new()).build().unwrap();
         let router = Router::new()
             .route("/payments", handler(&runs).route_layer(once))
             .layer(CompressionLayer::new());
@@ -114,9 +114,9 @@ async fn compression_outside_encodes_each_replay_for_its_client() {
             (plain.header("content-encoding"), &plain.body[..5]),
             (None, &b"run 1"[..])
         );
-        let packed = send(&router, accepting("gzip")).await;
-        assert_eq!(packed.header("content-encoding"), Some("gzip"));
-        assert!(packed.body.len() < plain.body.len() && packed.is_replay() && plain.is_replay());
+        let compressed = send(&router, accepting("gzip")).await;
+        assert_eq!(compressed.header("content-encoding"), Some("gzip"));
+        assert!(compressed.body.len() < plain.body.len() && compressed.is_replay() && plain.is_replay());
         assert_eq!(runs.count(), 1);
     }
 }
@@ -125,15 +125,15 @@ async fn compression_outside_encodes_each_replay_for_its_client() {
 #[tokio::test]
 async fn compression_inside_is_not_stored() {
     let runs = Runs::default();
-    let once = builder(Double::new()).build().unwrap();
+    let once = builder(TestStore::new()).build().unwrap();
     let router = Router::new().route(
         "/payments",
         handler(&runs).layer(CompressionLayer::new()).route_layer(once),
     );
     for encoding in ["gzip", "identity", "gzip"] {
-        let answer = send(&router, accepting(encoding)).await;
+        let response = send(&router, accepting(encoding)).await;
         assert_eq!(
-            (answer.header("content-encoding"), &answer.body[..5]),
+            (response.header("content-encoding"), &response.body[..5]),
             (None, &b"run 1"[..])
         );
     }
@@ -144,19 +144,19 @@ async fn compression_inside_is_not_stored() {
 #[tokio::test]
 async fn decompression_of_requests_on_both_sides() {
     // `{}` as gzip with stored blocks, made by hand: header, one stored block, CRC-32, length.
-    let packed: &[u8] = &[
+    let compressed: &[u8] = &[
         0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255, 1, 2, 0, 0xfd, 0xff, b'{', b'}', 0x43, 0xbf, 0xa6, 0xa3, 2, 0,
         0, 0,
     ];
     let encoded = || {
-        let mut request = post("/payments", "k", packed);
+        let mut request = post("/payments", "k", compressed);
         request
             .headers_mut()
             .insert("content-encoding", HeaderValue::from_static("gzip"));
         request
     };
     let echo = || on_post(async |body: String| body);
-    let once = || builder(Double::new()).build().unwrap();
+    let once = || builder(TestStore::new()).build().unwrap();
     let outside = Router::new()
         .route("/payments", echo().route_layer(once()))
         .layer(RequestDecompressionLayer::new());
@@ -189,7 +189,7 @@ async fn a_right_that_was_revoked_is_not_replayed() {
         })
     };
     let runs = Runs::default();
-    let once = || builder(Double::new()).build().unwrap();
+    let once = || builder(TestStore::new()).build().unwrap();
     let outside = Router::new()
         .route("/payments", handler(&runs).route_layer(once()))
         .layer(guard(Arc::clone(&allowed)));
@@ -220,7 +220,7 @@ async fn a_right_that_was_revoked_is_not_replayed() {
 #[tokio::test]
 async fn panic_handling_belongs_outside() {
     let panicking = || on_post(async || -> Response { panic!("as asked") });
-    let once = || builder(Double::new()).build().unwrap();
+    let once = || builder(TestStore::new()).build().unwrap();
     let outside = Router::new()
         .route("/", panicking().route_layer(once()))
         .layer(CatchPanicLayer::new());
@@ -246,9 +246,9 @@ async fn panic_handling_belongs_outside() {
 #[tokio::test]
 async fn any_tower_service_can_be_marked() {
     let runs = Runs::default();
-    let (service, counted) = crate::support::numbered_service(builder(Double::new()));
-    let answer = crate::support::send(&service, post("/", "k", "")).await;
-    assert_eq!((answer.status, counted.count()), (201, 1));
+    let (service, counted) = crate::support::numbered_service(builder(TestStore::new()));
+    let response = crate::support::send(&service, post("/", "k", "")).await;
+    assert_eq!((response.status, counted.count()), (201, 1));
     assert_eq!(numbered(&runs).status(), 201);
     let router = Router::new()
         .route("/", get(async || "read"))
@@ -259,16 +259,16 @@ async fn any_tower_service_can_be_marked() {
 /// The inner one would find the outer one's record, and the answer to everything would be "in progress".
 #[tokio::test]
 async fn twice_on_a_route_is_a_mistake_that_says_so() {
-    let (store, runs) = (Double::new(), Runs::default());
+    let (store, runs) = (TestStore::new(), Runs::default());
     let once = builder(store.clone()).build().unwrap();
     let inner = Router::new().route("/", handler(&runs).route_layer(once.clone()));
     let router = inner.route_layer(once);
-    let answer = send(&router, post("/", "k", "")).await;
-    assert_eq!((answer.status, runs.count()), (500, 0));
+    let response = send(&router, post("/", "k", "")).await;
+    assert_eq!((response.status, runs.count()), (500, 0));
     assert!(
-        answer.detail().contains("two idempotency layers"),
+        response.detail().contains("two idempotency layers"),
         "{}",
-        answer.detail()
+        response.detail()
     );
     assert_eq!(store.commands(), ["BEGIN", "COMPLETE"], "the outer one's");
 }
@@ -276,7 +276,7 @@ async fn twice_on_a_route_is_a_mistake_that_says_so() {
 /// A handler that calls another marked route, with what its own request carries, begins another operation.
 #[tokio::test]
 async fn operations_may_lie_inside_of_one_another() {
-    let (store, runs) = (Double::new(), Runs::default());
+    let (store, runs) = (TestStore::new(), Runs::default());
     let once = builder(store.clone()).build().unwrap();
     let items = Router::new().route("/item", handler(&runs).route_layer(once.clone()));
     let batch = on_post(async move |request: Request| {
@@ -290,9 +290,9 @@ async fn operations_may_lie_inside_of_one_another() {
     });
     let router = Router::new().route("/batch", batch.route_layer(once));
     for is_replay in [false, true] {
-        let answer = send(&router, post("/batch", "k", "")).await;
-        assert_eq!((answer.status, answer.is_replay()), (200, is_replay));
-        assert_eq!(answer.body, "201 201 201");
+        let response = send(&router, post("/batch", "k", "")).await;
+        assert_eq!((response.status, response.is_replay()), (200, is_replay));
+        assert_eq!(response.body, "201 201 201");
     }
     assert_eq!(runs.count(), 2);
     // In front of a layer of another namespace.

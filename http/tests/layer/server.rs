@@ -14,7 +14,7 @@ use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 
-use crate::support::{builder, marked, numbered, numbered_service, post, send, soon};
+use crate::support::{builder, marked, numbered, numbered_service, post, send, with_timeout};
 
 /// A server to test on: the one that the environment names, or one of our own.
 pub(crate) struct Server {
@@ -22,7 +22,7 @@ pub(crate) struct Server {
     /// What tests made, to be removed from a server that is not ours.
     keys: Arc<Mutex<BTreeSet<Vec<u8>>>>,
     /// Dropped in this order: the process first.
-    own: Option<(Idemd, TestDir)>,
+    process: Option<(Idemd, TestDir)>,
 }
 
 /// The server that the tests are to use, `host:port`.
@@ -32,7 +32,7 @@ impl Server {
     /// `None`, said aloud, when there is none and none can be built.
     pub(crate) fn find(test: &str) -> Option<Server> {
         let Ok(named) = std::env::var(ADDRESS_VARIABLE) else {
-            return Server::own(test);
+            return Server::start(test);
         };
         let cannot = |error: &dyn std::fmt::Display| -> ! {
             panic!("{ADDRESS_VARIABLE}={named} cannot be tested: {error}")
@@ -45,11 +45,11 @@ impl Server {
         Some(Server {
             address,
             keys: Arc::default(),
-            own: None,
+            process: None,
         })
     }
 
-    pub(crate) fn own(test: &str) -> Option<Server> {
+    pub(crate) fn start(test: &str) -> Option<Server> {
         if catch_unwind(|| binaries::idemd().to_owned()).is_err() {
             skip(
                 test,
@@ -62,7 +62,7 @@ impl Server {
         Some(Server {
             address: idemd.address(),
             keys: Arc::default(),
-            own: Some((idemd, dir)),
+            process: Some((idemd, dir)),
         })
     }
 
@@ -76,19 +76,19 @@ impl Server {
 
     /// SIGKILL.
     pub(crate) fn kill(&self) {
-        self.own.as_ref().unwrap().0.sigkill();
+        self.process.as_ref().unwrap().0.sigkill();
     }
 
     /// Starts again at the same address, with what is on its disk.
-    pub(crate) fn start_again(&mut self) {
-        let (idemd, dir) = self.own.take().unwrap();
+    pub(crate) fn restart(&mut self) {
+        let (idemd, dir) = self.process.take().unwrap();
         drop(idemd);
         let idemd = Idemd::start(&dir.data(), &options().port(self.address.port()));
-        self.own = Some((idemd, dir));
+        self.process = Some((idemd, dir));
     }
 
     /// A test is about to make this: it is removed at the end, also of a test that fails.
-    pub(crate) fn note(&self, key: impl Into<Vec<u8>>) {
+    pub(crate) fn track(&self, key: impl Into<Vec<u8>>) {
         self.keys.lock().unwrap().insert(key.into());
     }
 }
@@ -97,7 +97,7 @@ impl Drop for Server {
     /// A server that was there before has afterwards what it had.
     fn drop(&mut self) {
         let keys = std::mem::take(&mut *self.keys.lock().unwrap_or_else(PoisonError::into_inner));
-        if self.own.is_some() || keys.is_empty() {
+        if self.process.is_some() || keys.is_empty() {
             return;
         }
         let delete = [b"DEL".as_slice()];
@@ -111,7 +111,7 @@ impl Drop for Server {
 fn call(address: SocketAddr, arguments: &[&[u8]]) -> Result<(), String> {
     let mut client = Client::connect(address).map_err(|error| error.to_string())?;
     match client.call(arguments) {
-        Ok(answer) if format!("{answer:?}").starts_with("Error") => Err(format!("{answer:?}")),
+        Ok(reply) if format!("{reply:?}").starts_with("Error") => Err(format!("{reply:?}")),
         Ok(_) => Ok(()),
         Err(error) => Err(error.to_string()),
     }
@@ -129,22 +129,22 @@ pub(crate) fn namespace() -> String {
 
 /// A server's store that remembers under which keys it was asked, and how often for what.
 #[derive(Clone)]
-struct Recording {
+struct RecordingStore {
     store: RedisStore,
     keys: Arc<Mutex<BTreeSet<Vec<u8>>>>,
     commands: Arc<Mutex<Vec<&'static str>>>,
 }
 
-impl Recording {
-    fn on(server: &Server) -> Recording {
-        Recording {
+impl RecordingStore {
+    fn on(server: &Server) -> RecordingStore {
+        RecordingStore {
             store: server.store(),
             keys: Arc::clone(&server.keys),
             commands: Arc::default(),
         }
     }
 
-    fn note(&self, command: &'static str, key: &[u8]) {
+    fn track(&self, command: &'static str, key: &[u8]) {
         self.keys.lock().unwrap().insert(key.to_vec());
         self.commands.lock().unwrap().push(command);
     }
@@ -154,7 +154,7 @@ impl Recording {
     }
 }
 
-impl Store for Recording {
+impl Store for RecordingStore {
     async fn begin(
         &self,
         key: &[u8],
@@ -162,7 +162,7 @@ impl Store for Recording {
         owner: &[u8],
         ttl: Duration,
     ) -> Result<Begin, Error> {
-        self.note("BEGIN", key);
+        self.track("BEGIN", key);
         self.store.begin(key, fingerprint, owner, ttl).await
     }
 
@@ -173,12 +173,12 @@ impl Store for Recording {
         owner: &[u8],
         result: &[u8],
     ) -> Result<bool, Error> {
-        self.note("COMPLETE", key);
+        self.track("COMPLETE", key);
         self.store.complete(key, fingerprint, owner, result).await
     }
 
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-        self.note("ABORT", key);
+        self.track("ABORT", key);
         self.store.abort(key, fingerprint, owner).await
     }
 }
@@ -188,7 +188,7 @@ async fn runs_replays_and_conflicts() {
     let Some(server) = Server::find("runs_replays_and_conflicts") else {
         return;
     };
-    let store = Recording::on(&server);
+    let store = RecordingStore::on(&server);
     let (service, runs) = numbered_service(builder(store.clone()).namespace(namespace()));
     let first = send(&service, post("/payments", "k", "{}")).await;
     assert_eq!((first.status, first.is_replay()), (201, false));
@@ -211,22 +211,22 @@ async fn every_byte_comes_back() {
     let Some(server) = Server::find("every_byte_comes_back") else {
         return;
     };
-    let store = Recording::on(&server);
+    let store = RecordingStore::on(&server);
     let bytes: Vec<u8> = (0..=255).cycle().take(1 << 20).collect();
     let body = Bytes::from(bytes);
-    let answer = body.clone();
+    let handler_body = body.clone();
     let service = marked(
         builder(store.clone())
             .namespace(namespace())
             .max_response_bytes(1 << 20),
         move |_| {
-            let answer = answer.clone();
-            async move { Response::new(Full::new(answer)) }
+            let handler_body = response.clone();
+            async move { Response::new(Full::new(handler_body)) }
         },
     );
     for replay in [false, true] {
-        let answer = send(&service, post("/", "k", "")).await;
-        assert_eq!((answer.is_replay(), answer.body == body), (replay, true));
+        let response = send(&service, post("/", "k", "")).await;
+        assert_eq!((response.is_replay(), response.body == body), (replay, true));
     }
 }
 
@@ -235,15 +235,15 @@ async fn of_200_equal_requests_one_runs() {
     let Some(server) = Server::find("of_200_equal_requests_one_runs") else {
         return;
     };
-    let store = Recording::on(&server);
+    let store = RecordingStore::on(&server);
     let (service, runs) = numbered_service(builder(store.clone()).namespace(namespace()));
     let mut requests = tokio::task::JoinSet::new();
     for _ in 0..200 {
         let service = service.clone();
         requests.spawn(async move { send(&service, post("/", "k", "")).await });
     }
-    for answer in soon(requests.join_all()).await {
-        assert!(answer.status == 409 || answer.body == "run 1", "{answer:?}");
+    for response in with_timeout(requests.join_all()).await {
+        assert!(response.status == 409 || response.body == "run 1", "{response:?}");
     }
     assert_eq!(runs.count(), 1);
     assert_eq!(
@@ -259,29 +259,29 @@ async fn of_200_equal_requests_one_runs() {
 /// The server dies between the handler and COMPLETE. There is no ABORT, and the retry finds the key pending.
 #[tokio::test]
 async fn a_server_that_is_killed_before_complete_keeps_the_key_pending() {
-    let Some(server) = Server::own("a_server_that_is_killed_before_complete") else {
+    let Some(server) = Server::start("a_server_that_is_killed_before_complete") else {
         return;
     };
-    let store = Recording::on(&server);
+    let store = RecordingStore::on(&server);
     let server = Arc::new(Mutex::new(server));
     let runs = crate::support::Runs::default();
-    let (counting, killing) = (runs.clone(), Arc::clone(&server));
+    let (counter, killing) = (runs.clone(), Arc::clone(&server));
     let service = marked(builder(store.clone()), move |_| {
-        let answer = numbered(&counting);
-        if counting.count() == 1 {
+        let response = numbered(&counter);
+        if counter.count() == 1 {
             killing.lock().unwrap().kill();
         }
-        async move { answer }
+        async move { response }
     });
-    let answer = send(&service, post("/", "k", "")).await;
-    assert_eq!(answer.status, 503);
-    assert!(answer.detail().contains("unclear"), "{}", answer.detail());
+    let response = send(&service, post("/", "k", "")).await;
+    assert_eq!(response.status, 503);
+    assert!(response.detail().contains("unclear"), "{}", response.detail());
     assert_eq!(store.commands(), ["BEGIN", "COMPLETE"]);
     // Away: nothing runs.
     assert_eq!(send(&service, post("/", "k", "")).await.status, 503);
     assert_eq!(send(&service, post("/", "other", "")).await.status, 503);
     assert_eq!(runs.count(), 1);
-    server.lock().unwrap().start_again();
+    server.lock().unwrap().restart();
     // Back: the first request works, and the first key waits for its deadline.
     assert_eq!(send(&service, post("/", "other", "")).await.status, 201);
     let pending = send(&service, post("/", "k", "")).await;
@@ -293,13 +293,13 @@ async fn a_server_that_is_killed_before_complete_keeps_the_key_pending() {
 /// What was stored before a crash is replayed after it.
 #[tokio::test]
 async fn an_answer_outlives_the_server() {
-    let Some(mut server) = Server::own("an_answer_outlives_the_server") else {
+    let Some(mut server) = Server::start("an_answer_outlives_the_server") else {
         return;
     };
     let (service, runs) = numbered_service(builder(server.store()));
     assert_eq!(send(&service, post("/", "k", "")).await.status, 201);
     server.kill();
-    server.start_again();
+    server.restart();
     let again = send(&service, post("/", "k", "")).await;
     assert_eq!((again.is_replay(), runs.count()), (true, 1), "{again:?}");
 }

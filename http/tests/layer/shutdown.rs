@@ -7,27 +7,27 @@ use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
 
 use crate::support::{
-    Double, Fault, Gate, RequestBody, Runs, builder, numbered, numbered_service, polled_once, post, send,
-    soon,
+    TestStore, Fault, Gate, RequestBody, Runs, builder, numbered, numbered_service, poll_once, post, send,
+    with_timeout,
 };
 
 #[tokio::test]
 async fn a_layer_without_attempts_is_idle_at_once() {
-    let layer = builder(Double::new()).max_detached(3).build().unwrap();
+    let layer = builder(TestStore::new()).max_detached(3).build().unwrap();
     for _ in 0..2 {
-        assert!(polled_once(Box::pin(layer.idle())).await.is_some());
+        assert!(poll_once(Box::pin(layer.idle())).await.is_some());
     }
 }
 
 /// The client leaves, the server ends, and the answer is in the store.
 #[tokio::test]
 async fn an_attempt_without_a_client_ends_before_the_layer_is_idle() {
-    let (store, gate, runs) = (Double::new(), Gate::new(), Runs::default());
+    let (store, gate, runs) = (TestStore::new(), Gate::new(), Runs::default());
     let layer = builder(store.clone()).build().unwrap();
-    let (held, counting) = (gate.clone(), runs.clone());
+    let (held, counter) = (gate.clone(), runs.clone());
     let handler = async move || {
         held.pass().await;
-        numbered(&counting).map(RequestBody::new)
+        numbered(&counter).map(RequestBody::new)
     };
     let router = Router::new().route("/", on_post(handler).route_layer(layer.clone()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -45,7 +45,7 @@ async fn an_attempt_without_a_client_ends_before_the_layer_is_idle() {
     gate.wait_reached().await;
     drop(client);
     stop.send(()).unwrap();
-    soon(server).await.unwrap().unwrap();
+    with_timeout(server).await.unwrap().unwrap();
     assert_eq!(
         store.commands(),
         ["BEGIN"],
@@ -53,9 +53,9 @@ async fn an_attempt_without_a_client_ends_before_the_layer_is_idle() {
     );
 
     let mut idle = Box::pin(layer.idle());
-    assert!(polled_once(idle.as_mut()).await.is_none());
+    assert!(poll_once(idle.as_mut()).await.is_none());
     gate.let_one_through();
-    soon(idle).await;
+    with_timeout(idle).await;
     assert_eq!(store.commands(), ["COMPLETE"]);
     let (later, _) = numbered_service(builder(store));
     let replay = send(&later, post("/", "k", "x")).await;
@@ -68,36 +68,36 @@ async fn an_attempt_without_a_client_ends_before_the_layer_is_idle() {
 /// While somebody waits nothing new begins; afterwards, and when the wait is given up, all places are there again.
 #[tokio::test]
 async fn what_comes_while_somebody_waits_is_refused_before_it_begins() {
-    let store = Double::new();
+    let store = TestStore::new();
     let gate = store.hold_complete();
     let layer = builder(store.clone()).max_detached(3).build().unwrap();
     let runs = Runs::default();
-    let counting = runs.clone();
+    let counter = runs.clone();
     let service = tower_layer::Layer::layer(
         &layer,
         tower::service_fn(move |_| {
-            let answer = numbered(&counting);
-            async move { Ok::<_, std::convert::Infallible>(answer) }
+            let response = numbered(&counter);
+            async move { Ok::<_, std::convert::Infallible>(response) }
         }),
     );
-    let call = async |key: &str| soon(service.clone().oneshot(post("/", key, ""))).await.unwrap();
+    let call = async |key: &str| with_timeout(service.clone().oneshot(post("/", key, ""))).await.unwrap();
     let running = tokio::spawn(service.clone().oneshot(post("/", "a", "")));
     gate.wait_reached().await;
     store.hold_nothing();
     store.commands();
 
     let mut idle = Box::pin(layer.idle());
-    assert!(polled_once(idle.as_mut()).await.is_none());
+    assert!(poll_once(idle.as_mut()).await.is_none());
     assert_eq!(call("b").await.status(), 503);
     assert!(store.commands().is_empty());
     drop(idle);
     assert_eq!(call("b").await.status(), 201);
 
     let mut idle = Box::pin(layer.idle());
-    assert!(polled_once(idle.as_mut()).await.is_none());
+    assert!(poll_once(idle.as_mut()).await.is_none());
     gate.let_one_through();
-    soon(idle).await;
-    assert_eq!(soon(running).await.unwrap().unwrap().status(), 201);
+    with_timeout(idle).await;
+    assert_eq!(with_timeout(running).await.unwrap().unwrap().status(), 201);
     for key in ["c", "d", "e"] {
         assert_eq!(call(key).await.status(), 201);
     }
@@ -106,7 +106,7 @@ async fn what_comes_while_somebody_waits_is_refused_before_it_begins() {
 /// However attempts end, their places come back.
 #[tokio::test]
 async fn attempts_that_fail_are_over_too() {
-    let store = Double::new();
+    let store = TestStore::new();
     let ready = builder(store.clone()).response_timeout(std::time::Duration::from_millis(20));
     let layer = ready.build().unwrap();
     let service = tower_layer::Layer::layer(
@@ -115,15 +115,15 @@ async fn attempts_that_fail_are_over_too() {
             match request.uri().path() {
                 "/panic" => panic!("as asked"),
                 "/slow" => std::future::pending().await,
-                _ => Err::<crate::support::Answer, _>("an error"),
+                _ => Err::<crate::support::FullResponse, _>("an error"),
             }
         }),
     );
     for (path, key) in [("/panic", "a"), ("/slow", "b"), ("/error", "c"), ("/error", "c")] {
-        let _ = soon(service.clone().oneshot(post(path, key, ""))).await;
-        soon(layer.idle()).await;
+        let _ = with_timeout(service.clone().oneshot(post(path, key, ""))).await;
+        with_timeout(layer.idle()).await;
     }
     store.fail_begin(Fault::Unreachable);
-    let _ = soon(service.clone().oneshot(post("/", "d", ""))).await;
-    soon(layer.idle()).await;
+    let _ = with_timeout(service.clone().oneshot(post("/", "d", ""))).await;
+    with_timeout(layer.idle()).await;
 }

@@ -13,11 +13,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::{
-    Double, Gate, Ready, Runs, Seen, builder, numbered, numbered_service, post, seen, send, soon,
+    TestStore, Gate, Ready, Runs, TestResponse, builder, numbered, numbered_service, post, collect, send, with_timeout,
 };
 
 /// Serves `/` (numbered answers), `/held` (the same behind a gate) and `/empty` until the test ends.
-async fn serve(builder: Ready<Double>, runs: &Runs, gate: &std::sync::Arc<Gate>) -> SocketAddr {
+async fn serve(builder: Ready<TestStore>, runs: &Runs, gate: &std::sync::Arc<Gate>) -> SocketAddr {
     let (first, second, third, gate) = (runs.clone(), runs.clone(), runs.clone(), gate.clone());
     let router = Router::new()
         .route(
@@ -53,22 +53,22 @@ fn head(path: &str, key: &str, more: &str) -> String {
 }
 
 /// Writes these pieces with pauses and reads the whole answer.
-async fn exchange(address: SocketAddr, pieces: &[&[u8]]) -> String {
+async fn exchange(address: SocketAddr, chunks: &[&[u8]]) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
-    for piece in pieces {
-        stream.write_all(piece).await.unwrap();
+    for chunk in chunks {
+        stream.write_all(chunk).await.unwrap();
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let mut answer = Vec::new();
-    soon(stream.read_to_end(&mut answer)).await.unwrap();
-    String::from_utf8(answer).unwrap()
+    let mut response = Vec::new();
+    with_timeout(stream.read_to_end(&mut response)).await.unwrap();
+    String::from_utf8(response).unwrap()
 }
 
 /// How the bytes come does not count: in one piece or in three, chunked or not.
 #[tokio::test]
 async fn framing_is_no_part_of_a_request() {
     let (runs, gate) = (Runs::default(), Gate::new());
-    let address = serve(builder(Double::new()), &runs, &gate).await;
+    let address = serve(builder(TestStore::new()), &runs, &gate).await;
     let whole = format!("{}abcdef", head("/", "k", "Content-Length: 6\r\n"));
     let chunked = head("/", "k", "Transfer-Encoding: chunked\r\n");
     let first = exchange(address, &[whole.as_bytes()]).await;
@@ -76,14 +76,14 @@ async fn framing_is_no_part_of_a_request() {
         first.starts_with("HTTP/1.1 201 ") && first.ends_with("\r\n\r\nrun 1"),
         "{first}"
     );
-    let pieces: &[&[u8]] = &[
+    let chunks: &[&[u8]] = &[
         chunked.as_bytes(),
         b"2\r\nab\r\n",
         b"3\r\ncde\r\n",
         b"1\r\nf\r\n",
         b"0\r\n\r\n",
     ];
-    let again = exchange(address, pieces).await;
+    let again = exchange(address, chunks).await;
     assert!(
         again.contains("idempotent-replayed: true") && again.ends_with("\r\n\r\nrun 1"),
         "{again}"
@@ -101,20 +101,20 @@ async fn framing_is_no_part_of_a_request() {
 #[tokio::test]
 async fn a_body_over_the_limit_is_answered() {
     let (runs, gate) = (Runs::default(), Gate::new());
-    let address = serve(builder(Double::new()), &runs, &gate).await;
+    let address = serve(builder(TestStore::new()), &runs, &gate).await;
     let body = vec![b'x'; 3 << 20];
     let known = head("/", "k", &format!("Content-Length: {}\r\n", body.len()));
-    let answer = exchange(address, &[known.as_bytes(), &body]).await;
+    let response = exchange(address, &[known.as_bytes(), &body]).await;
     assert!(
-        answer.starts_with("HTTP/1.1 413 ") && answer.contains("over the limit"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 413 ") && response.contains("over the limit"),
+        "{response}"
     );
     let mut chunked = head("/", "k", "Transfer-Encoding: chunked\r\n").into_bytes();
     chunked.extend(format!("{:x}\r\n", body.len()).bytes());
     chunked.extend(&body);
     chunked.extend(b"\r\n0\r\n\r\n");
-    let answer = exchange(address, &[&chunked]).await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
+    let response = exchange(address, &[&chunked]).await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
     assert_eq!(runs.count(), 0);
 }
 
@@ -122,20 +122,20 @@ async fn a_body_over_the_limit_is_answered() {
 #[tokio::test]
 async fn a_client_that_asks_first_is_not_told_to_send_what_is_too_long() {
     let (runs, gate) = (Runs::default(), Gate::new());
-    let address = serve(builder(Double::new()), &runs, &gate).await;
-    let asking = |length| {
+    let address = serve(builder(TestStore::new()), &runs, &gate).await;
+    let expect_continue = |length| {
         head(
             "/",
             "k",
             &format!("Expect: 100-continue\r\nContent-Length: {length}\r\n"),
         )
     };
-    let answer = exchange(address, &[asking(65_537).as_bytes()]).await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
-    let answer = exchange(address, &[asking(3).as_bytes(), b"abc"]).await;
+    let response = exchange(address, &[expect_continue(65_537).as_bytes()]).await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
+    let response = exchange(address, &[expect_continue(3).as_bytes(), b"abc"]).await;
     assert!(
-        answer.starts_with("HTTP/1.1 100 ") && answer.contains("HTTP/1.1 201 "),
-        "{answer}"
+        response.starts_with("HTTP/1.1 100 ") && response.contains("HTTP/1.1 201 "),
+        "{response}"
     );
     assert_eq!(runs.count(), 1);
 }
@@ -143,7 +143,7 @@ async fn a_client_that_asks_first_is_not_told_to_send_what_is_too_long() {
 /// A handler that wants the connection to end says so with its own answer only.
 #[tokio::test]
 async fn a_handler_can_close_its_connection() {
-    let layer = builder(Double::new()).build().unwrap();
+    let layer = builder(TestStore::new()).build().unwrap();
     let handler = async || [("connection", "x-option, Close"), ("x-option", "1")];
     let router = Router::new().route("/", on_post(handler).route_layer(layer));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -158,7 +158,7 @@ async fn a_handler_can_close_its_connection() {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(request.repeat(2).as_bytes()).await.unwrap();
     let mut replays = Vec::new();
-    soon(async {
+    with_timeout(async {
         while replays.windows(4).filter(|end| end == b"\r\n\r\n").count() < 2 {
             assert_ne!(stream.read_buf(&mut replays).await.unwrap(), 0, "it was closed");
         }
@@ -175,21 +175,21 @@ async fn a_handler_can_close_its_connection() {
 
 #[tokio::test]
 async fn a_client_that_hangs_up_while_it_sends_has_begun_nothing() {
-    let (runs, gate, store) = (Runs::default(), Gate::new(), Double::new());
+    let (runs, gate, store) = (Runs::default(), Gate::new(), TestStore::new());
     let address = serve(builder(store.clone()), &runs, &gate).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     let half = format!("{}abc", head("/", "k", "Content-Length: 6\r\n"));
     stream.write_all(half.as_bytes()).await.unwrap();
     drop(stream);
     let whole = format!("{}abcdef", head("/", "k", "Content-Length: 6\r\n"));
-    let answer = exchange(address, &[whole.as_bytes()]).await;
-    assert!(answer.starts_with("HTTP/1.1 201 "), "{answer}");
+    let response = exchange(address, &[whole.as_bytes()]).await;
+    assert!(response.starts_with("HTTP/1.1 201 "), "{response}");
     assert_eq!((runs.count(), store.commands()), (1, vec!["BEGIN", "COMPLETE"]));
 }
 
 #[tokio::test]
 async fn a_client_that_hangs_up_while_the_handler_runs_finds_its_answer_later() {
-    let (runs, gate, store) = (Runs::default(), Gate::new(), Double::new());
+    let (runs, gate, store) = (Runs::default(), Gate::new(), TestStore::new());
     let address = serve(builder(store.clone()), &runs, &gate).await;
     let request = format!("{}abc", head("/held", "k", "Content-Length: 3\r\n"));
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -199,13 +199,13 @@ async fn a_client_that_hangs_up_while_the_handler_runs_finds_its_answer_later() 
     // The server has to notice first, or the test would not be about a lost client.
     tokio::time::sleep(Duration::from_millis(50)).await;
     gate.let_one_through();
-    soon(async {
+    with_timeout(async {
         loop {
-            let answer = exchange(address, &[request.as_bytes()]).await;
-            if answer.contains("idempotent-replayed: true") {
-                return assert!(answer.ends_with("run 1"), "{answer}");
+            let response = exchange(address, &[request.as_bytes()]).await;
+            if response.contains("idempotent-replayed: true") {
+                return assert!(response.ends_with("run 1"), "{response}");
             }
-            assert!(answer.starts_with("HTTP/1.1 409 "), "{answer}");
+            assert!(response.starts_with("HTTP/1.1 409 "), "{response}");
         }
     })
     .await;
@@ -216,14 +216,14 @@ async fn a_client_that_hangs_up_while_the_handler_runs_finds_its_answer_later() 
 #[tokio::test]
 async fn a_connection_stays_usable() {
     let (runs, gate) = (Runs::default(), Gate::new());
-    let address = serve(builder(Double::new()), &runs, &gate).await;
+    let address = serve(builder(TestStore::new()), &runs, &gate).await;
     let stream = TcpStream::connect(address).await.unwrap();
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake::<_, Full<Bytes>>(TokioIo::new(stream))
             .await
             .unwrap();
     tokio::spawn(connection);
-    let mut call = async |path: &str, key: &str, body: &'static str| -> Seen {
+    let mut call = async |path: &str, key: &str, body: &'static str| -> TestResponse {
         let request = Request::builder()
             .method("POST")
             .uri(path)
@@ -234,7 +234,7 @@ async fn a_connection_stays_usable() {
             .body(Full::from(body))
             .unwrap();
         sender.ready().await.unwrap();
-        seen(soon(sender.send_request(request)).await.unwrap()).await
+        collect(with_timeout(sender.send_request(request)).await.unwrap()).await
     };
     for round in 1..=3 {
         let empty = call("/empty", "e", "").await;
@@ -256,7 +256,7 @@ async fn a_connection_stays_usable() {
 /// A retry may come over another version of HTTP.
 #[tokio::test]
 async fn the_version_of_the_protocol_is_no_part_of_a_request() {
-    let (service, runs) = numbered_service(builder(Double::new()));
+    let (service, runs) = numbered_service(builder(TestStore::new()));
     for version in [Version::HTTP_2, Version::HTTP_11, Version::HTTP_10] {
         let mut request = post("/", "k", "x");
         *request.version_mut() = version;

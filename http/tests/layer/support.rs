@@ -30,14 +30,14 @@ pub(crate) enum Fault {
     /// It does not arrive.
     Unreachable,
     /// It is carried out, and its answer is lost.
-    AnswerLost,
+    ReplyLost,
     /// It is not carried out and answered with 0 (COMPLETE and ABORT).
     Zero,
 }
 
 /// A store in memory between whose commands a test can stand.
 #[derive(Clone)]
-pub(crate) struct Double {
+pub(crate) struct TestStore {
     pub(crate) memory: MemoryStore,
     script: Arc<Script>,
 }
@@ -72,7 +72,7 @@ impl Gate {
     }
 
     pub(crate) async fn wait_reached(&self) {
-        soon(self.reached.acquire()).await.unwrap().forget();
+        with_timeout(self.reached.acquire()).await.unwrap().forget();
     }
 
     pub(crate) fn let_one_through(&self) {
@@ -80,9 +80,9 @@ impl Gate {
     }
 }
 
-impl Double {
-    pub(crate) fn new() -> Double {
-        Double {
+impl TestStore {
+    pub(crate) fn new() -> TestStore {
+        TestStore {
             memory: MemoryStore::new(),
             script: Arc::default(),
         }
@@ -122,7 +122,7 @@ impl Double {
         std::mem::take(&mut *self.script.commands.lock().unwrap())
     }
 
-    async fn at<T>(
+    async fn intercept<T>(
         &self,
         name: &'static str,
         fault: &Mutex<Fault>,
@@ -134,7 +134,7 @@ impl Double {
         match fault {
             Fault::None => run.await,
             Fault::Unreachable => Err(Error::new(ErrorKind::Connection, "nobody is there", false)),
-            Fault::AnswerLost => {
+            Fault::ReplyLost => {
                 run.await?;
                 Err(Error::new(ErrorKind::Timeout, "no answer", true))
             }
@@ -143,7 +143,7 @@ impl Double {
     }
 }
 
-impl Store for Double {
+impl Store for TestStore {
     async fn begin(
         &self,
         key: &[u8],
@@ -156,7 +156,7 @@ impl Store for Double {
             gate.pass().await;
         }
         let run = self.memory.begin(key, fingerprint, owner, ttl);
-        self.at("BEGIN", &self.script.begin, Begin::Pending, run).await
+        self.intercept("BEGIN", &self.script.begin, Begin::Pending, run).await
     }
 
     async fn complete(
@@ -171,17 +171,17 @@ impl Store for Double {
             gate.pass().await;
         }
         let run = self.memory.complete(key, fingerprint, owner, result);
-        self.at("COMPLETE", &self.script.complete, false, run).await
+        self.intercept("COMPLETE", &self.script.complete, false, run).await
     }
 
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
         let run = self.memory.abort(key, fingerprint, owner);
-        self.at("ABORT", &self.script.abort, false, run).await
+        self.intercept("ABORT", &self.script.abort, false, run).await
     }
 }
 
 /// A bound for what must happen soon: a failing test says so instead of hanging.
-pub(crate) async fn soon<T>(event: impl Future<Output = T>) -> T {
+pub(crate) async fn with_timeout<T>(event: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(20), event)
         .await
         .expect("it did not happen")
@@ -224,7 +224,7 @@ pub(crate) fn builder<S: Store>(store: S) -> Ready<S> {
         .scope(move |parts| text(parts.headers.get("x-tenant")).unwrap_or_default())
 }
 
-pub(crate) type Answer = Response<Full<Bytes>>;
+pub(crate) type FullResponse = Response<Full<Bytes>>;
 
 /// Counts how often it was started.
 #[derive(Clone, Default)]
@@ -241,14 +241,14 @@ impl Runs {
 }
 
 /// Every run answers differently, so that a replay cannot be mistaken for a run.
-pub(crate) fn numbered(runs: &Runs) -> Answer {
-    let mut answer = Response::new(Full::from(format!("run {}", runs.started())));
-    *answer.status_mut() = StatusCode::CREATED;
-    answer
+pub(crate) fn numbered(runs: &Runs) -> FullResponse {
+    let mut response = Response::new(Full::from(format!("run {}", runs.started())));
+    *response.status_mut() = StatusCode::CREATED;
+    response
 }
 
 /// A service under test. Requests have any body, as they do behind a router.
-pub(crate) type Service = BoxCloneSyncService<Request<RequestBody>, Answer, Infallible>;
+pub(crate) type Service = BoxCloneSyncService<Request<RequestBody>, FullResponse, Infallible>;
 
 /// A handler behind a layer.
 pub(crate) fn marked<S, F, Fut, B>(builder: Ready<S>, handler: F) -> Service
@@ -262,18 +262,18 @@ where
 {
     let layer = builder.build().unwrap();
     BoxCloneSyncService::new(layer.layer(tower::service_fn(move |request| {
-        let answer = handler(request);
-        async move { Ok::<_, Infallible>(answer.await) }
+        let response = handler(request);
+        async move { Ok::<_, Infallible>(response.await) }
     })))
 }
 
 /// A handler whose answers are numbered, behind a layer.
 pub(crate) fn numbered_service<S: Store>(builder: Ready<S>) -> (Service, Runs) {
     let runs = Runs::default();
-    let counting = runs.clone();
+    let counter = runs.clone();
     let service = marked(builder, move |_| {
-        let answer = numbered(&counting);
-        async move { answer }
+        let response = numbered(&counter);
+        async move { response }
     });
     (service, runs)
 }
@@ -302,13 +302,13 @@ pub(crate) fn request(
 
 /// An answer, read to its end.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Seen {
+pub(crate) struct TestResponse {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
 }
 
-impl Seen {
+impl TestResponse {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(|value| value.to_str().unwrap())
     }
@@ -344,27 +344,27 @@ impl Seen {
     }
 }
 
-pub(crate) async fn seen<B>(answer: Response<B>) -> Seen
+pub(crate) async fn collect<B>(response: Response<B>) -> TestResponse
 where
     B: Body,
     B::Error: std::fmt::Debug,
 {
-    let (parts, body) = answer.into_parts();
-    Seen {
+    let (parts, body) = response.into_parts();
+    TestResponse {
         status: parts.status.as_u16(),
         headers: parts.headers,
         body: body.collect().await.unwrap().to_bytes(),
     }
 }
 
-pub(crate) async fn send(service: &Service, request: Request<RequestBody>) -> Seen {
-    seen(soon(service.clone().oneshot(request)).await.unwrap()).await
+pub(crate) async fn send(service: &Service, request: Request<RequestBody>) -> TestResponse {
+    collect(with_timeout(service.clone().oneshot(request)).await.unwrap()).await
 }
 
 /// A body that a test feeds, of unknown length: without `Content-Length`, and with trailers.
-struct Fed(mpsc::UnboundedReceiver<Frame<Bytes>>);
+struct ChannelBody(mpsc::UnboundedReceiver<Frame<Bytes>>);
 
-impl Body for Fed {
+impl Body for ChannelBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -380,13 +380,13 @@ impl Body for Fed {
     }
 }
 
-pub(crate) fn fed() -> (mpsc::UnboundedSender<Frame<Bytes>>, RequestBody) {
-    let (feed, frames) = mpsc::unbounded_channel();
-    (feed, RequestBody::new(Fed(frames)))
+pub(crate) fn channel_body() -> (mpsc::UnboundedSender<Frame<Bytes>>, RequestBody) {
+    let (sender, frames) = mpsc::unbounded_channel();
+    (sender, RequestBody::new(ChannelBody(frames)))
 }
 
 /// Polls once, so that a request is sent and a test keeps the right to drop it.
-pub(crate) async fn polled_once<F: Future + Unpin>(mut future: F) -> Option<F::Output> {
+pub(crate) async fn poll_once<F: Future + Unpin>(mut future: F) -> Option<F::Output> {
     std::future::poll_fn(|context| match Pin::new(&mut future).poll(context) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
         Poll::Pending => Poll::Ready(None),

@@ -14,14 +14,14 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Subscriber};
 
-use crate::support::{Double, Fault, Gate, builder, fed, marked, numbered_service, polled_once, post, send};
+use crate::support::{TestStore, Fault, Gate, builder, channel_body, marked, numbered_service, poll_once, post, send};
 
 #[derive(Clone, Debug, Default)]
 struct Counters(Arc<Mutex<BTreeMap<String, u64>>>);
 
-struct One(Counters, String);
+struct NamedCounter(Counters, String);
 
-impl CounterFn for One {
+impl CounterFn for NamedCounter {
     fn increment(&self, value: u64) {
         *self.0.0.lock().unwrap().entry(self.1.clone()).or_default() += value;
     }
@@ -39,7 +39,7 @@ impl Recorder for Counters {
             .labels()
             .map(|label| format!(" {}={}", label.key(), label.value()));
         let name = format!("{}{}", key.name(), labels.collect::<String>());
-        Counter::from_arc(Arc::new(One(self.clone(), name)))
+        Counter::from_arc(Arc::new(NamedCounter(self.clone(), name)))
     }
 
     fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
@@ -53,15 +53,15 @@ impl Recorder for Counters {
 
 /// All spans and events of the layer, as text.
 #[derive(Clone, Debug, Default)]
-struct Heard(Arc<Mutex<String>>);
+struct CapturedLogs(Arc<Mutex<String>>);
 
-impl Visit for Heard {
+impl Visit for CapturedLogs {
     fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
         let _ = write!(self.0.lock().unwrap(), "{}={value:?} ", field.name());
     }
 }
 
-impl Subscriber for Heard {
+impl Subscriber for CapturedLogs {
     fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
         metadata.target().starts_with("idem_http")
     }
@@ -88,13 +88,13 @@ impl Subscriber for Heard {
 
 /// Each outcome once, and what was counted and said of it.
 fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
-    let (counters, heard) = (Counters::default(), Heard::default());
+    let (counters, logs) = (Counters::default(), CapturedLogs::default());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
     let requests = async {
-        let store = Double::new();
+        let store = TestStore::new();
         let (service, _) = numbered_service(builder(store.clone()).instrument(instrumented));
         send(&service, post("/secret", "secret-key", "secret")).await;
         send(&service, post("/secret", "secret-key", "secret")).await;
@@ -109,7 +109,7 @@ fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
         let unstored = builder(store).instrument(instrumented).store_status(|_| false);
         let (service, _) = numbered_service(unstored);
         send(&service, post("/secret", "unstored", "")).await;
-        let panicking = builder(Double::new()).instrument(instrumented);
+        let panicking = builder(TestStore::new()).instrument(instrumented);
         let service = marked(panicking, |request| async move {
             assert_eq!(request.method(), "GET", "as asked");
             Response::new(Full::<Bytes>::default())
@@ -117,11 +117,11 @@ fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
         send(&service, post("/secret", "panic", "")).await;
     };
     metrics::with_local_recorder(&counters, || {
-        tracing::subscriber::with_default(heard.clone(), || runtime.block_on(requests));
+        tracing::subscriber::with_default(logs.clone(), || runtime.block_on(requests));
     });
     let counted = counters.0.lock().unwrap().clone();
-    let said = heard.0.lock().unwrap().clone();
-    (counted, said)
+    let recorded = logs.0.lock().unwrap().clone();
+    (counted, recorded)
 }
 
 /// What begins nothing is not counted as failed: the client leaves while it sends, a time-out outside, a panic of the
@@ -133,18 +133,18 @@ fn only_what_has_begun_can_fail() {
         .enable_all()
         .build()
         .unwrap();
-    let unbegun = async {
-        let (service, runs) = numbered_service(builder(Double::new()).instrument(true));
-        let (feed, body) = fed();
+    let before_begin = async {
+        let (service, runs) = numbered_service(builder(TestStore::new()).instrument(true));
+        let (sender, body) = channel_body();
         let mut leaving = Box::pin(service.clone().oneshot(post("/", "k", body)));
-        assert!(polled_once(leaving.as_mut()).await.is_none());
-        drop((leaving, feed));
-        let (_feed, body) = fed();
+        assert!(poll_once(leaving.as_mut()).await.is_none());
+        drop((leaving, sender));
+        let (_feed, body) = channel_body();
         let waited = tokio::time::timeout(Duration::from_millis(5), send(&service, post("/", "k", body)));
         assert!(waited.await.is_err());
         for panicking in [
-            builder(Double::new()).principal(|_| panic!("as asked")),
-            builder(Double::new()).scope(|_| panic!("as asked")),
+            builder(TestStore::new()).principal(|_| panic!("as asked")),
+            builder(TestStore::new()).scope(|_| panic!("as asked")),
         ] {
             let (service, _) = numbered_service(panicking.instrument(true));
             let panicked = tokio::spawn(async move { send(&service, post("/", "k", "")).await }).await;
@@ -155,18 +155,18 @@ fn only_what_has_begun_can_fail() {
     let gate = Gate::new();
     let held = gate.clone();
     metrics::with_local_recorder(&counters, || {
-        runtime.block_on(unbegun);
+        runtime.block_on(before_begin);
         assert_eq!(*counters.0.lock().unwrap(), BTreeMap::new());
         runtime.block_on(async move {
-            let service = marked(builder(Double::new()).instrument(true), move |_| {
+            let service = marked(builder(TestStore::new()).instrument(true), move |_| {
                 let held = held.clone();
                 async move {
                     held.pass().await;
                     Response::new(Full::<Bytes>::default())
                 }
             });
-            let mut answer = Box::pin(service.oneshot(post("/", "k", "")));
-            assert!(polled_once(answer.as_mut()).await.is_none());
+            let mut response = Box::pin(service.oneshot(post("/", "k", "")));
+            assert!(poll_once(response.as_mut()).await.is_none());
             gate.wait_reached().await;
         });
         // Its attempt ends with the runtime.
@@ -183,7 +183,7 @@ fn off_by_default() {
 
 #[test]
 fn outcomes_and_nothing_else() {
-    let (counted, said) = observe(true);
+    let (counted, recorded) = observe(true);
     let expected = [
         ("conflict", 1),
         ("executed", 1),
@@ -199,12 +199,12 @@ fn outcomes_and_nothing_else() {
     assert_eq!(counted, BTreeMap::from(named));
     for (outcome, _) in expected {
         assert!(
-            said.contains(&format!("outcome=\"{outcome}\"")),
-            "{outcome}: {said}"
+            recorded.contains(&format!("outcome=\"{outcome}\"")),
+            "{outcome}: {recorded}"
         );
     }
-    assert!(said.contains("kind=Connection may_have_run=false"), "{said}");
+    assert!(recorded.contains("kind=Connection may_have_run=false"), "{recorded}");
     for secret in ["secret", "ada", "acme", "lost", "idem:"] {
-        assert!(!said.contains(secret), "{secret}: {said}");
+        assert!(!recorded.contains(secret), "{secret}: {recorded}");
     }
 }

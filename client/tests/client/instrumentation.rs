@@ -11,16 +11,16 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Subscriber};
 
 use crate::executor::OutOfStock;
-use crate::recording::{Fault, Recording};
+use crate::recording::{Fault, RecordingStore};
 
 /// Counters by name and labels.
 #[derive(Debug, Default)]
 struct Counters(Arc<Mutex<BTreeMap<String, u64>>>);
 
 #[derive(Debug)]
-struct One(Arc<Mutex<BTreeMap<String, u64>>>, String);
+struct NamedCounter(Arc<Mutex<BTreeMap<String, u64>>>, String);
 
-impl CounterFn for One {
+impl CounterFn for NamedCounter {
     fn increment(&self, value: u64) {
         *self.0.lock().unwrap().entry(self.1.clone()).or_default() += value;
     }
@@ -39,7 +39,7 @@ impl Recorder for Counters {
             .map(|label| format!("{}={}", label.key(), label.value()))
             .collect();
         let name = format!("{}{{{}}}", key.name(), labels.join(","));
-        Counter::from_arc(Arc::new(One(Arc::clone(&self.0), name)))
+        Counter::from_arc(Arc::new(NamedCounter(Arc::clone(&self.0), name)))
     }
 
     fn register_gauge(&self, _: &Key, _: &Metadata<'_>) -> Gauge {
@@ -53,16 +53,16 @@ impl Recorder for Counters {
 
 /// Everything that is said, at every level, as text.
 #[derive(Clone, Debug, Default)]
-struct Heard(Arc<Mutex<(String, usize)>>);
+struct CapturedLogs(Arc<Mutex<(String, usize)>>);
 
-impl Visit for Heard {
+impl Visit for CapturedLogs {
     fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
-        let mut heard = self.0.lock().unwrap();
-        let _ = write!(heard.0, "{}={value:?} ", field.name());
+        let mut logs = self.0.lock().unwrap();
+        let _ = write!(logs.0, "{}={value:?} ", field.name());
     }
 }
 
-impl Subscriber for Heard {
+impl Subscriber for CapturedLogs {
     fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
         metadata.target().starts_with("idem_client")
     }
@@ -92,10 +92,10 @@ impl Subscriber for Heard {
 #[test]
 fn outcomes_are_counted_and_nothing_of_a_call_is_told() {
     let counters = Counters::default();
-    let heard = Heard::default();
+    let logs = CapturedLogs::default();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     metrics::with_local_recorder(&counters, || {
-        tracing::subscriber::with_default(heard.clone(), || runtime.block_on(calls()));
+        tracing::subscriber::with_default(logs.clone(), || runtime.block_on(calls()));
     });
     let counted: Vec<(String, u64)> = counters.0.lock().unwrap().clone().into_iter().collect();
     let expected = [
@@ -107,7 +107,7 @@ fn outcomes_are_counted_and_nothing_of_a_call_is_told() {
     ]
     .map(|(outcome, count)| (format!("idem_outcomes_total{{outcome={outcome}}}"), count));
     assert_eq!(counted, expected);
-    let (text, warnings) = heard.0.lock().unwrap().clone();
+    let (text, warnings) = logs.0.lock().unwrap().clone();
     assert!(
         text.contains("idem_execute_once") && text.contains("replayed"),
         "{text}"
@@ -119,7 +119,7 @@ fn outcomes_are_counted_and_nothing_of_a_call_is_told() {
 
 /// Every key, fingerprint, value and error of the work has the word `secret` in it.
 async fn calls() {
-    let store = Recording::new();
+    let store = RecordingStore::new();
     let builder = IdempotentExecutor::builder(store.clone(), "secret-prefix:");
     let once = builder.abort_on_error(true).build().unwrap();
     let succeed = || async { Ok::<_, OutOfStock>("secret-value".to_owned()) };

@@ -8,7 +8,7 @@ use super::NotSent;
 use crate::error::{Error, ErrorKind};
 
 /// An error line as a server sends it.
-fn answered(line: &str) -> RedisError {
+fn error_reply(line: &str) -> RedisError {
     let bytes = format!("-{line}\r\n");
     let value: Value = redis::parse_redis_value(bytes.as_bytes()).unwrap();
     value.extract_error().unwrap_err()
@@ -126,7 +126,7 @@ fn answers_by_code_and_text() {
         ("ERR anything else", Server, false, false),
         ("SOMETHINGNEW with a text", Server, false, true),
     ] {
-        let error = Error::of_command(answered(line));
+        let error = Error::from_command(error_reply(line));
         assert_eq!(
             (error.kind(), error.is_transient(), error.may_have_run()),
             (kind, transient, may_have_run),
@@ -134,8 +134,8 @@ fn answers_by_code_and_text() {
         );
         assert!(!format!("{error} {error:?}").contains("secret"), "{error:?}");
         // A lone answer may be all that is told of a pipeline, other commands of which have run.
-        let of_any = Error::from(answered(line));
-        assert_eq!((of_any.kind(), of_any.may_have_run()), (kind, true), "{line}");
+        let from_pipeline = Error::from(error_reply(line));
+        assert_eq!((from_pipeline.kind(), from_pipeline.may_have_run()), (kind, true), "{line}");
     }
 }
 
@@ -190,11 +190,11 @@ fn what_no_server_answered() {
             false,
         ),
         (
-            NotSent::wrap(answered("SOMETHINGNEW in a handshake")),
+            NotSent::wrap(error_reply("SOMETHINGNEW in a handshake")),
             Server,
             false,
         ),
-        (NotSent::wrap(answered("NOAUTH")), Denied, false),
+        (NotSent::wrap(error_reply("NOAUTH")), Denied, false),
         (local(redis::ErrorKind::UnexpectedReturnType), Protocol, true),
         (local(redis::ErrorKind::AuthenticationFailed), Denied, false),
         (
@@ -217,7 +217,7 @@ fn what_no_server_answered() {
         (local(redis::ErrorKind::RESP3NotSupported), Unsupported, false),
     ] {
         let text = error.to_string();
-        for error in [Error::of_command(error.clone()), Error::from(error)] {
+        for error in [Error::from_command(error.clone()), Error::from(error)] {
             assert_eq!(
                 (error.kind(), error.may_have_run()),
                 (kind, may_have_run),
@@ -237,14 +237,14 @@ fn no_argument_of_a_command_gets_into_a_text() {
         "NOPERM No permissions to access the 'secret' key",
         "SOMETHINGNEW 'secret'",
     ] {
-        let wrapped = NotSent::wrap(answered(line));
+        let wrapped = NotSent::wrap(error_reply(line));
         for error in [
-            Error::of_command(answered(line)),
-            Error::from(answered(line)),
-            Error::of_command(wrapped),
+            Error::from_command(error_reply(line)),
+            Error::from(error_reply(line)),
+            Error::from_command(wrapped),
         ] {
-            let told = format!("{error} {error:?} {:?}", std::error::Error::source(&error));
-            assert!(!told.contains("secret"), "{told}");
+            let output = format!("{error} {error:?} {:?}", std::error::Error::source(&error));
+            assert!(!output.contains("secret"), "{output}");
         }
     }
 }

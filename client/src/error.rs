@@ -6,11 +6,11 @@
 //! * Where it is not certain that a command did *not* run, the answer is that it may have.
 //! * A message holds no key and no value: what a server repeats of them in an error is cut off.
 
-mod classify;
+
 
 use std::borrow::Cow;
 
-pub(crate) use classify::NotSent;
+
 
 /// What went wrong between a caller and the store.
 ///
@@ -24,7 +24,7 @@ pub struct Error {
     message: Cow<'static, str>,
     may_have_run: bool,
     #[source]
-    source: Option<redis::RedisError>,
+    pub(crate) source: Option<redis::RedisError>,
 }
 
 /// Errors by what can be done about them.

@@ -11,7 +11,7 @@ use crate::support::Server;
 
 /// Passes bytes on in one direction, and drops both connections when the server answers BEGIN: the command was carried
 /// out, and nobody is told.
-fn proxy_that_loses_an_answer(server: SocketAddr) -> SocketAddr {
+fn proxy_dropping_reply(server: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
@@ -39,7 +39,7 @@ async fn an_answer_that_is_lost_may_have_run_and_here_it_has() {
     };
     let address = server.address().parse().unwrap();
     let key = server.key("k");
-    let error = store_at(proxy_that_loses_an_answer(address))
+    let error = store_at(proxy_dropping_reply(address))
         .begin(key.as_bytes(), b"f", b"o", TTL)
         .await
         .unwrap_err();
@@ -55,7 +55,7 @@ async fn an_answer_that_is_lost_may_have_run_and_here_it_has() {
     );
 
     // The same over a connection of the `redis` crate, and a blocking one.
-    let client = redis::Client::open(format!("redis://{}/", proxy_that_loses_an_answer(address))).unwrap();
+    let client = redis::Client::open(format!("redis://{}/", proxy_dropping_reply(address))).unwrap();
     let mut connection = client.get_multiplexed_async_connection().await.unwrap();
     let error = connection
         .idempotency_begin(server.key("async"), "f", "o", TTL)
@@ -66,7 +66,7 @@ async fn an_answer_that_is_lost_may_have_run_and_here_it_has() {
         (ErrorKind::Connection, true),
         "{error}"
     );
-    let (key, proxy) = (server.key("blocking"), proxy_that_loses_an_answer(address));
+    let (key, proxy) = (server.key("blocking"), proxy_dropping_reply(address));
     let client = redis::Client::open(format!("redis://{proxy}/")).unwrap();
     let error = client
         .get_connection()
@@ -81,7 +81,7 @@ async fn an_answer_that_is_lost_may_have_run_and_here_it_has() {
 }
 
 /// Passes everything on, and of what the server sends so many bytes only; then it drops both connections.
-fn proxy_that_cuts_after(bytes: usize, server: SocketAddr) -> SocketAddr {
+fn proxy_closing_after(bytes: usize, server: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
@@ -110,7 +110,7 @@ async fn an_answer_that_is_cut_is_a_lost_connection_wherever_it_is_cut() {
     let (mut unsent, mut lost, mut bytes) = (0, 0, 0);
     loop {
         let key = server.key(&format!("cut {bytes}"));
-        let store = store_at(proxy_that_cuts_after(bytes, address));
+        let store = store_at(proxy_closing_after(bytes, address));
         let error = match store.begin(key.as_bytes(), b"f", b"o", TTL).await {
             Ok(begun) => break assert_eq!(begun, Begin::Acquired),
             Err(error) => error,

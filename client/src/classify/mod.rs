@@ -14,7 +14,7 @@ use std::io;
 
 use redis::{RedisError, ServerError};
 
-use super::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind};
 
 /// Longest text of a server that a message repeats, in bytes.
 const DETAIL_BYTES: usize = 256;
@@ -31,7 +31,7 @@ pub(crate) struct NotSent {
 
 #[derive(Debug, thiserror::Error)]
 #[error("no connection: {text}")]
-struct Unconnected {
+struct ConnectError {
     text: String,
     #[source]
     marker: NotSent,
@@ -42,18 +42,18 @@ impl NotSent {
     /// as they are.
     pub(crate) fn wrap(error: RedisError) -> RedisError {
         let known = Error::from(error.clone());
-        if !known.may_have_run {
+        if !known.may_have_run() {
             return error;
         }
-        let kind = match known.kind {
+        let kind = match known.kind() {
             ErrorKind::Timeout => io::ErrorKind::TimedOut,
             _ => io::ErrorKind::NotConnected,
         };
-        let unconnected = Unconnected {
-            text: known.message.into_owned(),
-            marker: NotSent { kind: known.kind },
+        let connect_error = ConnectError {
+            text: known.to_string(),
+            marker: NotSent { kind: known.kind() },
         };
-        io::Error::new(kind, unconnected).into()
+        io::Error::new(kind, connect_error).into()
     }
 
     fn in_error(error: &RedisError) -> Option<&NotSent> {
@@ -69,26 +69,26 @@ impl NotSent {
 }
 
 /// Kind, and whether the command may have run.
-type Verdict = (ErrorKind, bool);
+type Classification = (ErrorKind, bool);
 
 impl From<RedisError> for Error {
     /// Classifies an error of anything that was handed to a connection of the `redis` crate: a pipeline, a transaction, or
     /// more. Its kind is that of the first error in it. It may have run, in part or as a whole, except where nothing can
     /// have been sent.
     fn from(error: RedisError) -> Error {
-        Error::classified(error, false)
+        Error::classify(error, false)
     }
 }
 
 impl Error {
     /// Classifies an error of one command.
-    pub(crate) fn of_command(error: RedisError) -> Error {
-        Error::classified(error, true)
+    pub(crate) fn from_command(error: RedisError) -> Error {
+        Error::classify(error, true)
     }
 
     /// What the `redis` crate says about an address. Not the address: it may hold a password.
-    pub(crate) fn of_address(error: RedisError) -> Error {
-        let hint = if says(&error, "TLS") {
+    pub(crate) fn from_address(error: RedisError) -> Error {
+        let hint = if mentions(&error, "TLS") {
             " (TLS is the feature `tls`)"
         } else {
             ": redis://host:port/database, or host:port"
@@ -98,7 +98,7 @@ impl Error {
     }
 
     /// An answer that the command does not have.
-    pub(crate) fn unexpected_answer() -> Error {
+    pub(crate) fn unexpected_reply() -> Error {
         Error::new(
             ErrorKind::Protocol,
             "the answer is none that the command has",
@@ -106,29 +106,29 @@ impl Error {
         )
     }
 
-    fn classified(error: RedisError, is_one_command: bool) -> Error {
-        let answers = error.clone().into_server_errors();
-        let answer = answers.as_ref().and_then(|answers| answers.first());
-        let (kind, may_have_run) = match answer {
-            Some((_, answer)) => {
-                let (kind, may_have_run) = server(answer.code(), answer.details());
+    fn classify(error: RedisError, is_one_command: bool) -> Error {
+        let replies = error.clone().into_server_errors();
+        let reply = replies.as_ref().and_then(|replies| replies.first());
+        let (kind, may_have_run) = match reply {
+            Some((_, reply)) => {
+                let (kind, may_have_run) = classify_reply(reply.code(), reply.details());
                 (kind, may_have_run || !is_one_command)
             }
-            None => local(&error),
+            None => classify_local(&error),
         };
-        Error {
+let mut classified = Error::new(
             kind,
-            message: message(kind, &error, answer.map(|(_, answer)| answer)).into(),
-            may_have_run,
+            message(kind, &error, reply.map(|(_, reply)| reply)),
+            may_have_run);
             // What a server answers can repeat the arguments of commands, of any command in a pipeline; and what came in
             // place of an answer may be anybody's data.
-            source: (answers.is_none() && kind != ErrorKind::Protocol).then_some(error),
-        }
+            classified.source = (replies.is_none() && kind != ErrorKind::Protocol).then_some(error);
+classified
     }
 }
 
 /// Errors that no server answered.
-fn local(error: &RedisError) -> Verdict {
+fn classify_local(error: &RedisError) -> Classification {
     if let Some(marker) = NotSent::in_error(error) {
         return (marker.kind, false);
     }
@@ -149,23 +149,23 @@ fn local(error: &RedisError) -> Verdict {
             (ErrorKind::Connection, true)
         }
         // A connection that ends within an answer is a lost one, and no answer of another kind.
-        redis::ErrorKind::Parse if says(error, "end of input") => (ErrorKind::Connection, true),
+        redis::ErrorKind::Parse if mentions(error, "end of input") => (ErrorKind::Connection, true),
         redis::ErrorKind::Parse | redis::ErrorKind::UnexpectedReturnType => (ErrorKind::Protocol, true),
         // The crate's own words about SELECT in a handshake, which it puts in place of the server's code.
-        redis::ErrorKind::Server(_) if says(error, "DB index") => (ErrorKind::InvalidArgument, true),
+        redis::ErrorKind::Server(_) if mentions(error, "DB index") => (ErrorKind::InvalidArgument, true),
         redis::ErrorKind::Server(_) => (ErrorKind::Connection, true),
         _ => (ErrorKind::Server, true),
     }
 }
 
-fn says(error: &RedisError, words: &str) -> bool {
+fn mentions(error: &RedisError, words: &str) -> bool {
     error.to_string().contains(words)
 }
 
 /// Errors that a server answered, by code and text.
-pub(super) fn server(code: &str, detail: Option<&str>) -> Verdict {
+fn classify_reply(code: &str, detail: Option<&str>) -> Classification {
     let detail = detail.unwrap_or_default();
-    let begins = |text: &str| {
+    let starts_with = |text: &str| {
         detail
             .get(..text.len())
             .is_some_and(|start| start.eq_ignore_ascii_case(text))
@@ -174,7 +174,7 @@ pub(super) fn server(code: &str, detail: Option<&str>) -> Verdict {
         "READONLY" | "MASTERDOWN" | "LOADING" | "BUSY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN"
         | "FAILOVER" => (ErrorKind::NotWritable, false),
         "OOM" | "MISCONF" => (ErrorKind::NoSpace, false),
-        "NOREPLICAS" => (ErrorKind::NoReplicas, !begins("not enough")),
+        "NOREPLICAS" => (ErrorKind::NoReplicas, !starts_with("not enough")),
         "WRONGTYPE" => (ErrorKind::WrongType, false),
         "NOAUTH" | "WRONGPASS" | "NOPERM" | "DENIED" => (ErrorKind::Denied, false),
         "NOPROTO" => (ErrorKind::Unsupported, false),
@@ -189,48 +189,48 @@ pub(super) fn server(code: &str, detail: Option<&str>) -> Verdict {
                 "wrong number",
             ]
             .into_iter()
-            .any(begins) =>
+            .any(starts_with) =>
         {
             (ErrorKind::Unsupported, false)
         }
-        "ERR" if begins("max number of clients") => (ErrorKind::Connection, false),
-        "ERR" if begins("the record has no deadline") => (ErrorKind::WrongType, false),
-        "ERR" if begins("value is not an integer") => (ErrorKind::InvalidArgument, false),
+        "ERR" if starts_with("max number of clients") => (ErrorKind::Connection, false),
+        "ERR" if starts_with("the record has no deadline") => (ErrorKind::WrongType, false),
+        "ERR" if starts_with("value is not an integer") => (ErrorKind::InvalidArgument, false),
         "ERR" => (ErrorKind::Server, false),
         _ => (ErrorKind::Server, true),
     }
 }
 
 /// For people.
-fn message(kind: ErrorKind, error: &RedisError, answer: Option<&ServerError>) -> String {
+fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> String {
     if NotSent::in_error(error).is_some() {
         // Made here, with all that there is to say.
         return error.to_string();
     }
-    match (kind, answer) {
+    match (kind, reply) {
         (ErrorKind::Unsupported, _) => "the server does not know the command".to_owned(),
         (ErrorKind::Protocol, _) => "the answer is none that the command has".to_owned(),
-        (_, Some(answer)) => {
-            let detail = answer.details().map(without_quotations).unwrap_or_default();
+        (_, Some(reply)) => {
+            let detail = reply.details().map(redact).unwrap_or_default();
             format!(
                 "the server answered {} {detail}",
-                without_quotations(answer.code())
+                redact(reply.code())
             )
         }
         (ErrorKind::Timeout, None) => format!("no answer in time: {error}"),
         (ErrorKind::Connection, None) if error.is_io_error() => format!("the connection failed: {error}"),
-        (_, None) => without_quotations(&error.to_string()).to_owned(),
+        (_, None) => redact(&error.to_string()).to_owned(),
     }
 }
 
 /// What a server says up to the first thing that it quotes: some quote the arguments of the command, and a key, a value or
 /// a password must not get into a log that way.
-fn without_quotations(text: &str) -> &str {
+fn redact(text: &str) -> &str {
     let end = text.find(['\'', '"', '`']).unwrap_or(text.len());
     let end = text.floor_char_boundary(end.min(DETAIL_BYTES));
     text[..end].trim_end_matches([' ', ','])
 }
 
 #[cfg(test)]
-#[path = "tests.rs"]
+
 mod tests;

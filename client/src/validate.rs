@@ -79,12 +79,12 @@ pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
 /// The numbers of LIMIT: `max` 1 to 2147483647 (a bucket: 1 to 1000000), a window of 1 to 4294967295 ms, a cost of 1 to
 /// `max`. The window in milliseconds.
 pub(crate) fn limit(max: u32, window: Duration, mode: LimitMode) -> Result<u64, Error> {
-    let most = match mode {
-        LimitMode::Fixed | LimitMode::Sliding => CALLS_MAX,
+    let upper_bound = match mode {
+        LimitMode::Fixed | LimitMode::Sliding => MAX_MAX,
         LimitMode::Tokens { .. } => BUCKET_MAX,
     };
-    if !(1..=most).contains(&max) {
-        return Err(Error::invalid(format!("max is {max}, not 1 to {most}")));
+    if !(1..=upper_bound).contains(&max) {
+        return Err(Error::invalid(format!("max is {max}, not 1 to {upper_bound}")));
     }
     if let LimitMode::Tokens { cost } = mode
         && !(1..=max).contains(&cost)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-use super::count;
+use super::count_outcome;
 use crate::error::{Error, ErrorKind};
 use crate::outcome::Begin;
 use crate::owner::OwnerToken;
@@ -46,8 +46,8 @@ impl<S: Store> Attempt<S> {
     }
 
     /// From here on ABORT is sent when the guard goes.
-    pub(super) fn abort_when_dropped(self) -> Guard<S> {
-        Guard {
+    pub(super) fn abort_when_dropped(self) -> AbortGuard<S> {
+        AbortGuard {
             attempt: Some(self),
             // A future may be dropped outside of its runtime.
             runtime: Handle::try_current().ok(),
@@ -58,7 +58,7 @@ impl<S: Store> Attempt<S> {
     async fn abort(self) {
         let owner = self.owner.as_bytes();
         match self.store.abort(&self.key, &self.fingerprint, owner).await {
-            Ok(true) => count("aborted"),
+            Ok(true) => count_outcome("aborted"),
             Ok(false) => tracing::debug!("ABORT found the record ended or in other hands"),
             Err(error) if error.kind() == ErrorKind::Unsupported => {
                 if !self.warnings.is_abort_unsupported.swap(true, Ordering::Relaxed) {
@@ -82,12 +82,12 @@ impl<S: Store> Attempt<S> {
 }
 
 /// Holds an attempt while its work runs.
-pub(super) struct Guard<S: Store> {
+pub(super) struct AbortGuard<S: Store> {
     attempt: Option<Attempt<S>>,
     runtime: Option<Handle>,
 }
 
-impl<S: Store> Guard<S> {
+impl<S: Store> AbortGuard<S> {
     /// The work succeeded: there will be no ABORT.
     pub(super) fn disarm(mut self) -> Attempt<S> {
         self.attempt
@@ -108,7 +108,7 @@ impl<S: Store> Guard<S> {
     }
 }
 
-impl<S: Store> Drop for Guard<S> {
+impl<S: Store> Drop for AbortGuard<S> {
     fn drop(&mut self) {
         let Some(attempt) = self.attempt.take() else {
             return;

@@ -10,17 +10,17 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 
-use crate::support::{Double, Gate, Runs, Seen, builder, marked, on_one_thread, post, send, soon};
+use crate::support::{TestStore, Gate, Runs, TestResponse, builder, marked, on_one_thread, post, send, with_timeout};
 
 /// A handler's body, frame by frame.
 #[derive(Clone)]
-struct Pieces {
-    frames: Vec<Piece>,
+struct ScriptedBody {
+    frames: Vec<Step>,
     hint: Option<u64>,
 }
 
 #[derive(Clone)]
-enum Piece {
+enum Step {
     Data(Bytes),
     Trailers,
     Error,
@@ -31,7 +31,7 @@ enum Piece {
     Panic,
 }
 
-impl Body for Pieces {
+impl Body for ScriptedBody {
     type Data = Bytes;
     type Error = &'static str;
 
@@ -41,16 +41,16 @@ impl Body for Pieces {
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         match self.frames.first() {
             None => return Poll::Ready(None),
-            Some(Piece::Never) => return Poll::Pending,
-            Some(Piece::Endless) => return Poll::Ready(Some(Ok(Frame::data(Bytes::new())))),
+            Some(Step::Never) => return Poll::Pending,
+            Some(Step::Endless) => return Poll::Ready(Some(Ok(Frame::data(Bytes::new())))),
             Some(_) => {}
         }
         Poll::Ready(Some(match self.frames.remove(0) {
-            Piece::Data(bytes) => Ok(Frame::data(bytes)),
-            Piece::Trailers => Ok(Frame::trailers(HeaderMap::new())),
-            Piece::Error => Err("cut"),
-            Piece::Never | Piece::Endless => unreachable!("it stays the first"),
-            Piece::Panic => panic!("a body that panics"),
+            Step::Data(bytes) => Ok(Frame::data(bytes)),
+            Step::Trailers => Ok(Frame::trailers(HeaderMap::new())),
+            Step::Error => Err("cut"),
+            Step::Never | Step::Endless => unreachable!("it stays the first"),
+            Step::Panic => panic!("a body that panics"),
         }))
     }
 
@@ -59,22 +59,22 @@ impl Body for Pieces {
     }
 }
 
-fn pieces(frames: impl IntoIterator<Item = Piece>) -> Pieces {
-    Pieces {
+fn chunks(frames: impl IntoIterator<Item = Step>) -> ScriptedBody {
+    ScriptedBody {
         frames: frames.into_iter().collect(),
         hint: None,
     }
 }
 
-fn data(length: usize) -> Piece {
-    Piece::Data(Bytes::from(vec![b'x'; length]))
+fn data(length: usize) -> Step {
+    Step::Data(Bytes::from(vec![b'x'; length]))
 }
 
 /// Sends a request whose handler answers with this, and then the same one again.
-async fn check(answer: Response<Pieces>, limit: usize, expected: Result<(), &str>) -> Seen {
-    let (store, runs) = (Double::new(), Runs::default());
-    let counting = runs.clone();
-    let (parts, body) = answer.into_parts();
+async fn check(response: Response<ScriptedBody>, limit: usize, expected: Result<(), &str>) -> TestResponse {
+    let (store, runs) = (TestStore::new(), Runs::default());
+    let counter = runs.clone();
+    let (parts, body) = response.into_parts();
     // Only a test about it waits for it; the others have all the time that a busy machine takes.
     let timeout_ms = if expected == Err("timeout") { 50 } else { 20_000 };
     let service = marked(
@@ -82,9 +82,9 @@ async fn check(answer: Response<Pieces>, limit: usize, expected: Result<(), &str
             .max_response_bytes(limit)
             .response_timeout(Duration::from_millis(timeout_ms)),
         move |_| {
-            counting.started();
-            let answer = Response::from_parts(parts.clone(), body.clone());
-            async move { answer }
+            counter.started();
+            let response = Response::from_parts(parts.clone(), body.clone());
+            async move { response }
         },
     );
     let first = send(&service, post("/", "k", "")).await;
@@ -117,35 +117,35 @@ async fn check(answer: Response<Pieces>, limit: usize, expected: Result<(), &str
     first
 }
 
-fn with(name: HeaderName, value: &str, body: Pieces) -> Response<Pieces> {
-    let mut answer = Response::new(body);
-    answer.headers_mut().insert(name, value.parse().unwrap());
-    answer
+fn with(name: HeaderName, value: &str, body: ScriptedBody) -> Response<ScriptedBody> {
+    let mut response = Response::new(body);
+    response.headers_mut().insert(name, value.parse().unwrap());
+    response
 }
 
-fn with_status(status: u16, body: Pieces) -> Response<Pieces> {
-    let mut answer = Response::new(body);
-    *answer.status_mut() = StatusCode::from_u16(status).unwrap();
-    answer
+fn with_status(status: u16, body: ScriptedBody) -> Response<ScriptedBody> {
+    let mut response = Response::new(body);
+    *response.status_mut() = StatusCode::from_u16(status).unwrap();
+    response
 }
 
 #[tokio::test]
 async fn bodies_up_to_the_limit_and_one_byte_more() {
     for (limit, length) in [(1, 1), (5000, 5000), (65_536, 65_536), (1 << 20, 1 << 20)] {
-        check(Response::new(pieces([data(length)])), limit, Ok(())).await;
+        check(Response::new(chunks([data(length)])), limit, Ok(())).await;
         check(
-            Response::new(pieces([data(length + 1)])),
+            Response::new(chunks([data(length + 1)])),
             limit,
             Err("over the limit"),
         )
         .await;
         check(
-            Response::new(pieces([data(length), data(1)])),
+            Response::new(chunks([data(length), data(1)])),
             limit,
             Err("over the limit"),
         )
         .await;
-        let mut hinted = pieces([Piece::Never]);
+        let mut hinted = chunks([Step::Never]);
         hinted.hint = Some(u64::MAX);
         check(Response::new(hinted), limit, Err("over the limit")).await;
     }
@@ -153,7 +153,7 @@ async fn bodies_up_to_the_limit_and_one_byte_more() {
 
 #[tokio::test]
 async fn bodies_in_pieces_are_one_body() {
-    let first = check(Response::new(pieces([data(3), data(0), data(4)])), 7, Ok(())).await;
+    let first = check(Response::new(chunks([data(3), data(0), data(4)])), 7, Ok(())).await;
     assert_eq!((first.header("content-length"), first.body.len()), (Some("7"), 7));
 }
 
@@ -164,60 +164,60 @@ async fn streams_and_upgrades_are_refused() {
         "Text/Event-Stream; charset=utf-8",
         "text/event-stream ;x=y",
     ] {
-        let stream = with(CONTENT_TYPE, value, pieces([data(1), Piece::Never]));
+        let stream = with(CONTENT_TYPE, value, chunks([data(1), Step::Never]));
         check(stream, 100, Err("text/event-stream")).await;
     }
     check(
-        with(CONTENT_TYPE, "text/event-streams", pieces([data(1)])),
+        with(CONTENT_TYPE, "text/event-streams", chunks([data(1)])),
         100,
         Ok(()),
     )
     .await;
-    check(with_status(101, pieces([])), 100, Err("switched protocols")).await;
-    check(with_status(103, pieces([])), 100, Err("switched protocols")).await;
+    check(with_status(101, chunks([])), 100, Err("switched protocols")).await;
+    check(with_status(103, chunks([])), 100, Err("switched protocols")).await;
     check(
-        Response::new(pieces([data(1), Piece::Trailers])),
+        Response::new(chunks([data(1), Step::Trailers])),
         100,
         Err("trailers"),
     )
     .await;
-    check(Response::new(pieces([Piece::Trailers])), 100, Err("trailers")).await;
+    check(Response::new(chunks([Step::Trailers])), 100, Err("trailers")).await;
 }
 
 #[tokio::test]
 async fn bytes_that_need_a_header_which_is_not_stored_are_refused() {
     for value in ["gzip", "br", "identity, gzip"] {
         check(
-            with(CONTENT_ENCODING, value, pieces([data(1)])),
+            with(CONTENT_ENCODING, value, chunks([data(1)])),
             100,
             Err("Content-Encoding"),
         )
         .await;
     }
-    check(with(CONTENT_ENCODING, "identity", pieces([data(1)])), 100, Ok(())).await;
+    check(with(CONTENT_ENCODING, "identity", chunks([data(1)])), 100, Ok(())).await;
     check(
-        with(CONTENT_RANGE, "bytes 0-0/9", pieces([data(1)])),
+        with(CONTENT_RANGE, "bytes 0-0/9", chunks([data(1)])),
         100,
         Err("Content-Range"),
     )
     .await;
-    check(with(ETAG, &"e".repeat(8193), pieces([data(1)])), 100, Err("8192")).await;
+    check(with(ETAG, &"e".repeat(8193), chunks([data(1)])), 100, Err("8192")).await;
     for (values, expected) in [(255, Ok(())), (256, Err("more than 255 values"))] {
-        let mut answer = Response::new(pieces([data(1)]));
+        let mut response = Response::new(chunks([data(1)]));
         for _ in 0..values {
-            answer
+            response
                 .headers_mut()
                 .append(CONTENT_LANGUAGE, HeaderValue::from_static("en"));
         }
-        check(answer, 100, expected).await;
+        check(response, 100, expected).await;
     }
-    check(with(ETAG, &"e".repeat(8192), pieces([data(1)])), 100, Ok(())).await;
+    check(with(ETAG, &"e".repeat(8192), chunks([data(1)])), 100, Ok(())).await;
 }
 
 #[tokio::test]
 async fn a_body_that_breaks_off_is_no_answer() {
     check(
-        Response::new(pieces([data(1), Piece::Error])),
+        Response::new(chunks([data(1), Step::Error])),
         100,
         Err("ended in an error"),
     )
@@ -227,27 +227,27 @@ async fn a_body_that_breaks_off_is_no_answer() {
 #[tokio::test]
 async fn a_handler_that_is_too_slow_is_dropped_and_not_run_again() {
     check(
-        Response::new(pieces([data(1), Piece::Never])),
+        Response::new(chunks([data(1), Step::Never])),
         100,
         Err("timeout"),
     )
     .await;
 
     let (gate, runs) = (Gate::new(), Runs::default());
-    let (held, counting) = (gate.clone(), runs.clone());
-    let layer = builder(Double::new())
+    let (held, counter) = (gate.clone(), runs.clone());
+    let layer = builder(TestStore::new())
         .response_timeout(Duration::from_millis(50))
         .max_detached(1);
     let service = marked(layer, move |_| {
         let held = held.clone();
-        counting.started();
+        counter.started();
         async move {
             held.pass().await;
             Response::new(Full::<Bytes>::default())
         }
     });
-    let answer = send(&service, post("/", "k", "")).await;
-    assert!(answer.status == 500 && answer.detail().contains("timeout"));
+    let response = send(&service, post("/", "k", "")).await;
+    assert!(response.status == 500 && response.detail().contains("timeout"));
     assert_eq!(send(&service, post("/", "k", "")).await.status, 409);
     // Its place is free again.
     assert_eq!(send(&service, post("/", "other", "")).await.status, 500);
@@ -258,21 +258,21 @@ async fn a_handler_that_is_too_slow_is_dropped_and_not_run_again() {
 #[test]
 fn a_body_without_end_is_a_timeout_too() {
     on_one_thread(async || {
-        check(Response::new(pieces([Piece::Endless])), 100, Err("timeout")).await;
+        check(Response::new(chunks([Step::Endless])), 100, Err("timeout")).await;
 
-        let store = Double::new();
+        let store = TestStore::new();
         let layer = builder(store.clone())
             .response_timeout(Duration::from_millis(300))
             .max_detached(2);
         let service = marked(layer, |request| async move {
             let endless = request.uri().path() == "/endless";
-            Response::new(pieces(endless.then_some(Piece::Endless)))
+            Response::new(chunks(endless.then_some(Step::Endless)))
         });
         let running = tokio::spawn({
             let service = service.clone();
             async move { send(&service, post("/endless", "k", "")).await }
         });
-        soon(async {
+        with_timeout(async {
             while store.commands().is_empty() {
                 tokio::task::yield_now().await;
             }
@@ -280,7 +280,7 @@ fn a_body_without_end_is_a_timeout_too() {
         .await;
         assert_eq!(send(&service, post("/", "other", "")).await.status, 200);
         assert!(!running.is_finished());
-        assert_eq!(soon(running).await.unwrap().status, 500);
+        assert_eq!(with_timeout(running).await.unwrap().status, 500);
         assert_eq!(send(&service, post("/endless", "k", "")).await.status, 409);
         // Both places are free again.
         let both = ["a", "b"].map(|key| {
@@ -288,7 +288,7 @@ fn a_body_without_end_is_a_timeout_too() {
             tokio::spawn(async move { send(&service, post("/endless", key, "")).await })
         });
         for one in both {
-            assert_eq!(soon(one).await.unwrap().status, 500);
+            assert_eq!(with_timeout(one).await.unwrap().status, 500);
         }
     });
 }
@@ -296,28 +296,28 @@ fn a_body_without_end_is_a_timeout_too() {
 #[tokio::test]
 async fn a_panic_is_an_answer_and_never_stored() {
     check(
-        Response::new(pieces([data(1), Piece::Panic])),
+        Response::new(chunks([data(1), Step::Panic])),
         100,
         Err("panicked"),
     )
     .await;
 
-    let (store, runs) = (Double::new(), Runs::default());
-    let counting = runs.clone();
+    let (store, runs) = (TestStore::new(), Runs::default());
+    let counter = runs.clone();
     let service = marked(builder(store.clone()).max_detached(1), move |_| {
-        let counting = counting.clone();
+        let counter = counter.clone();
         async move {
-            counting.started();
+            counter.started();
             tokio::task::yield_now().await;
-            if counting.count() > 0 {
+            if counter.count() > 0 {
                 panic!("as asked");
             }
             Response::new(Full::<Bytes>::default())
         }
     });
-    let answer = send(&service, post("/", "k", "")).await;
+    let response = send(&service, post("/", "k", "")).await;
     assert_eq!(
-        (answer.status, answer.detail()),
+        (response.status, response.detail()),
         (500, "The handler panicked.".to_owned())
     );
     assert_eq!(send(&service, post("/", "k", "")).await.status, 409);
@@ -330,13 +330,13 @@ async fn a_panic_is_an_answer_and_never_stored() {
 /// A handler that is a service and can fail: its error is its caller's, and the record stays pending.
 #[tokio::test]
 async fn an_error_of_the_inner_service_is_passed_on() {
-    let store = Double::new();
+    let store = TestStore::new();
     let layer = builder(store.clone()).build().unwrap();
     let service = tower_layer::Layer::layer(
         &layer,
         tower::service_fn(|_| async { Err::<Response<Full<Bytes>>, _>("the inner service failed") }),
     );
-    let call = |service| soon(tower::ServiceExt::oneshot(service, post("/", "k", "")));
+    let call = |service| with_timeout(tower::ServiceExt::oneshot(service, post("/", "k", "")));
     assert_eq!(
         call(service.clone()).await.unwrap_err(),
         "the inner service failed"
