@@ -1,22 +1,22 @@
-//! A consumer of a queue that delivers more than once.
+//! A consumer for a queue with at-least-once delivery.
 //!
 //! ```text
 //! cargo run -p idem-client --example queue_consumer -- redis://127.0.0.1:6379 DIRECTORY [--crash-before-ack]
 //! ```
 //!
-//! The queue is a directory: each file is a message, its name up to the first dot the message's id, its content the order.
-//! Acknowledging removes the file, a dead letter moves it to `dead/`. The same id in two files is a redelivery. It ends
-//! when the queue is empty.
+//! The queue is a directory with one file per message. The file name up to the first dot is the message id, and the
+//! content is the order. Two files with the same id simulate a redelivery. An acknowledgement removes the file; dead
+//! letters move to `dead/`. The consumer exits when the queue is empty.
 //!
-//! | outcome | the consumer does | because |
+//! | outcome | action | reason |
 //! |---|---|---|
-//! | `Executed`, `Replayed` | ack | it was done, now or before |
-//! | `Pending` | retry with delay | another consumer has it, or one died at it; its record ends |
-//! | `Conflict` | dead letter | the id was used for another order: a person has to look |
-//! | the work failed | retry with delay | `abort_on_error` gave the key back |
-//! | BEGIN failed | retry with delay | it was not done |
-//! | COMPLETE failed | retry with delay | it *was* done; the retry finds `Replayed`, or `Pending` until the record ends |
-//! | the value cannot be stored or read | dead letter | no retry changes that |
+//! | `Executed`, `Replayed` | ack | the order is done |
+//! | `Pending` | retry later | another consumer is running it or has crashed |
+//! | `Conflict` | dead letter | the id was used for a different order |
+//! | the work failed | retry later | `abort_on_error` released the key |
+//! | BEGIN failed | retry later if transient, else dead letter | the work did not run |
+//! | COMPLETE failed | retry later | the work *ran*; the retry gets `Replayed`, or `Pending` until the record expires |
+//! | the value cannot be stored or read | dead letter | a retry would not help |
 
 use std::error::Error;
 use std::fs;
@@ -26,12 +26,11 @@ use std::time::Duration;
 
 use idem_client::{ExecuteError, IdempotentExecutor, Outcome, RedisStore};
 
-/// Between two deliveries of a message that could not be settled.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// As long as a run can take and redeliveries can come. A consumer that dies blocks its message for as long.
+/// Must cover the longest run and the last redelivery. A crashed consumer blocks its message for this long.
 const RETENTION: Duration = Duration::from_secs(600);
 
-/// What becomes of a delivery.
+/// The action to take on a delivered message.
 #[derive(Debug)]
 enum Disposition {
     Ack,
@@ -45,11 +44,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (store, queue, is_crashing) = match arguments.as_slice() {
         [store, queue] => (store, queue, false),
         [store, queue, flag] if flag == "--crash-before-ack" => (store, queue, true),
-        _ => return Err("queue_consumer STORE DIRECTORY [--crash-before-ack]".into()),
+        _ => return Err("usage: queue_consumer STORE DIRECTORY [--crash-before-ack]".into()),
     };
     let once = IdempotentExecutor::builder(RedisStore::open(store.as_str())?, "example:queue:")
         .retention(RETENTION)
-        // Right only because an order that fails here has had no effect.
+        // This is safe only because a failed order has no effect here.
         .abort_on_error(true)
         .build()?;
     let queue = Path::new(queue);
@@ -83,19 +82,19 @@ async fn handle(once: &IdempotentExecutor<RedisStore>, id: &str, order: &str) ->
         Ok(Outcome::Pending) => ("pending", Disposition::Retry),
         Ok(Outcome::Conflict) => ("conflict", Disposition::DeadLetter),
         Err(ExecuteError::Work(_)) => ("failed", Disposition::Retry),
-        // It was done, and the next delivery finds out whether it is stored.
-        Err(ExecuteError::Complete { .. }) => ("done, unclear", Disposition::Retry),
-        Err(ExecuteError::Begin(error)) if error.is_transient() => ("store away", Disposition::Retry),
-        Err(ExecuteError::Begin(_)) => ("store refuses", Disposition::DeadLetter),
+        // The work ran. The next delivery shows whether its result was stored.
+        Err(ExecuteError::Complete { .. }) => ("completion unknown", Disposition::Retry),
+        Err(ExecuteError::Begin(error)) if error.is_transient() => ("store unavailable", Disposition::Retry),
+        Err(ExecuteError::Begin(_)) => ("store error", Disposition::DeadLetter),
         Err(
             ExecuteError::Refused(_) | ExecuteError::Unstorable { .. } | ExecuteError::Undecodable { .. },
-        ) => ("never possible", Disposition::DeadLetter),
+        ) => ("permanent error", Disposition::DeadLetter),
     };
     println!("{id} {label} {disposition:?}");
     disposition
 }
 
-/// Stands for what the consumer is there for. An order that begins with `fail once` fails at its first delivery.
+/// Simulates the real work. If the first order that runs starts with `fail once`, it fails once.
 async fn ship(order: &str) -> Result<String, std::io::Error> {
     static HAS_FAILED: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
     let is_first = !HAS_FAILED.swap(true, std::sync::atomic::Ordering::Relaxed);
@@ -105,7 +104,7 @@ async fn ship(order: &str) -> Result<String, std::io::Error> {
     Ok(format!("shipped: {}", order.trim()))
 }
 
-/// Of a real message a digest that nobody can find collisions for, SHA-256 say: it decides what is a repeat.
+/// In production, use a digest such as SHA-256. `DefaultHasher` can collide, and changes between Rust releases.
 fn fingerprint_of(order: &str) -> String {
     let mut hasher = DefaultHasher::new();
     order.hash(&mut hasher);

@@ -1,5 +1,5 @@
-// Runs something once with ioredis: run_once.mjs HOST PORT KEY FINGERPRINT RESULT.
-// Prints `executed`, `replayed`, `pending` or `conflict`, and the result when there is one.
+// Runs an operation once with ioredis: run_once.mjs HOST PORT KEY FINGERPRINT RESULT.
+// Prints `executed`, `replayed`, `pending` or `conflict`, and the result, if any.
 
 import { randomBytes } from "node:crypto";
 import { createRequire } from "node:module";
@@ -9,24 +9,24 @@ const Redis = createRequire(import.meta.url)("ioredis");
 
 export function connect(host, port) {
   return new Redis(port, host, {
-    // ioredis sends a command again when its answer was lost. Here that would turn an `acquired` that nobody saw into a
-    // `pending`: the error is better, it says what happened.
+    // By default, ioredis resends a command after a lost reply. A resent BEGIN would find its own record and report
+    // `pending`, which hides the connection error.
     autoResendUnfulfilledCommands: false,
     maxRetriesPerRequest: 0,
   });
 }
 
-/** `[outcome, result]`. An exception of `work` leaves the record pending until its deadline. */
+/** Returns `[outcome, result]`. If `work` throws, the record stays pending until its deadline. */
 export async function runOnce(server, key, fingerprint, work, ttlMs = 86_400_000) {
-  const owner = randomBytes(16).toString("hex"); // names this attempt; never used again
-  // callBuffer: results are bytes, and text handling would change them.
+  const owner = randomBytes(16).toString("hex"); // a new token for each attempt
+  // Results are binary, so callBuffer must be used: decoding them as text would corrupt them.
   const [state, stored] = await server.callBuffer("IDEM", key, "BEGIN", fingerprint, owner, ttlMs);
   if (state.toString() === "completed") return ["replayed", stored];
-  if (state.toString() !== "acquired") return [state.toString(), undefined]; // nothing is done
+  if (state.toString() !== "acquired") return [state.toString(), undefined]; // do not run the work
   const result = await work();
-  // An exception here means that the result may be stored. No ABORT: a later BEGIN tells.
+  // If this throws, the result may still be stored. Do not send ABORT; a later BEGIN shows the state.
   if ((await server.call("IDEM", key, "COMPLETE", fingerprint, owner, result)) === 0) {
-    console.error("not stored: the record had ended");
+    console.error("the result was not stored: the record has expired");
   }
   return ["executed", result];
 }

@@ -1,6 +1,6 @@
-"""Runs something once with redis-py: run_once.py HOST PORT KEY FINGERPRINT RESULT.
+"""Runs an operation once with redis-py: run_once.py HOST PORT KEY FINGERPRINT RESULT.
 
-Prints `executed`, `replayed`, `pending` or `conflict`, and the result when there is one.
+Prints `executed`, `replayed`, `pending` or `conflict`, and the result, if any.
 """
 
 import secrets
@@ -12,24 +12,24 @@ from redis.retry import Retry
 
 
 def connect(host, port):
-    # redis-py repeats a command by itself when its answer was lost. Here that would turn an `acquired` that nobody saw
-    # into a `pending`: the error is better, it says what happened.
+    # By default, redis-py resends a command after a lost reply. A resent BEGIN would find its own record and report
+    # `pending`, which hides the connection error.
     return redis.Redis(host, port, retry=Retry(NoBackoff(), 0))
 
 
 def run_once(server, key, fingerprint, work, ttl_ms=86_400_000):
-    """`(outcome, result)`. An exception of `work` leaves the record pending until its deadline."""
-    owner = secrets.token_hex(16)  # names this attempt; never used again
-    # Bytes also where the connection decodes answers: results are binary.
+    """Returns `(outcome, result)`. If `work` raises, the record stays pending until its deadline."""
+    owner = secrets.token_hex(16)  # a new token for each attempt
+    # Results are binary. NEVER_DECODE returns bytes even with decode_responses=True.
     state, *stored = server.execute_command("IDEM", key, "BEGIN", fingerprint, owner, ttl_ms, NEVER_DECODE=True)
     if state == b"completed":
         return "replayed", stored[0]
     if state != b"acquired":
-        return state.decode(), None  # pending or conflict: nothing is done
+        return state.decode(), None  # pending or conflict: do not run the work
     result = work()
-    # An exception here means that the result may be stored. No ABORT: a later BEGIN tells.
+    # If this raises, the result may still be stored. Do not send ABORT; a later BEGIN shows the state.
     if server.execute_command("IDEM", key, "COMPLETE", fingerprint, owner, result) == 0:
-        print("not stored: the record had ended", file=sys.stderr)
+        print("the result was not stored: the record has expired", file=sys.stderr)
     return "executed", result
 
 

@@ -1,10 +1,8 @@
-//! Errors, and the two questions that a caller has about one: may the command have run, and is it worth trying again.
-//!
-//! What the answers are for each code and each failure of a socket is in `classify.rs`, as one table.
+//! The error type of commands and stores. [`classify`](crate::classify) builds it from errors of the `redis` crate.
 //!
 //! Invariants
-//! * Where it is not certain that a command did *not* run, the answer is that it may have.
-//! * A message holds no key and no value: what a server repeats of them in an error is cut off.
+//! * `may_have_run` is false only if the command certainly did not run.
+//! * Messages contain no keys or values.
 
 
 
@@ -12,11 +10,10 @@ use std::borrow::Cow;
 
 
 
-/// What went wrong between a caller and the store.
+/// A failed call to the store.
 ///
-/// [`may_have_run`](Error::may_have_run) is the one that matters: a BEGIN that may have run may have acquired the record
-/// for an owner who does not know, and a COMPLETE that may have run may have stored the result. Nothing in this crate
-/// repeats such a command.
+/// Check [`may_have_run`](Error::may_have_run): a failed BEGIN may still have acquired the record, and a failed
+/// COMPLETE may still have stored the result. This crate never retries a command.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
@@ -27,39 +24,38 @@ pub struct Error {
     pub(crate) source: Option<redis::RedisError>,
 }
 
-/// Errors by what can be done about them.
+/// The category of an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// No connection, or it was lost. Transient.
+    /// Connecting failed, or the connection was lost. Transient.
     Connection,
-    /// No answer in time. Transient.
+    /// The server did not reply in time. Transient.
     Timeout,
-    /// The node does not take writes (`READONLY`, `MASTERDOWN`, `LOADING`, `BUSY`, redirections). Transient.
+    /// The node does not accept writes (`READONLY`, `MASTERDOWN`, `LOADING`, `BUSY`, redirections). Transient.
     NotWritable,
-    /// The node has no room (`OOM`, `MISCONF`). Transient: it ends when an operator makes some.
+    /// The node is out of memory or disk space (`OOM`, `MISCONF`). Transient.
     NoSpace,
-    /// Too few replicas (`NOREPLICAS`). Transient; one that speaks of a timeout was applied and may survive.
+    /// Too few replicas (`NOREPLICAS`). Transient. After a replication timeout, the write was applied and may survive.
     NoReplicas,
-    /// Something else is stored under the key (`WRONGTYPE`), or a record whose deadline was taken away.
+    /// The key holds another type (`WRONGTYPE`), or its record has no deadline.
     WrongType,
     /// Wrong or missing credentials (`NOAUTH`, `WRONGPASS`, `NOPERM`).
     Denied,
-    /// An argument outside of its bounds, found before anything was sent or by the server; or a configuration with which
-    /// nothing can be sent.
+    /// An argument is out of range, or the connection settings are invalid.
     InvalidArgument,
-    /// The server does not know the command, or not this form of it: no idemd, or an older one.
+    /// The server does not support the command. It is not idemd, or it is an older version.
     Unsupported,
-    /// An answer that the command does not have.
+    /// The reply is malformed or has the wrong shape for the command.
     Protocol,
-    /// Any other error that the server answered.
+    /// Any other error reply.
     Server,
-    /// The operating system gave no random bytes for an owner's token. Nothing was sent.
+    /// The operating system could not supply random bytes for an owner token. Nothing was sent.
     Randomness,
 }
 
 impl Error {
-    /// An error of a store that is written elsewhere. `message` is for people, and holds neither keys nor values.
+    /// Creates an error for a custom [`Store`](crate::Store). `message` must not contain keys or values.
     pub fn new(kind: ErrorKind, message: impl Into<Cow<'static, str>>, may_have_run: bool) -> Error {
         Error {
             kind,
@@ -69,17 +65,17 @@ impl Error {
         }
     }
 
-    /// An argument that is refused before anything is sent.
+    /// An invalid argument, detected before sending.
     pub(crate) fn invalid(message: impl Into<Cow<'static, str>>) -> Error {
         Error::new(ErrorKind::InvalidArgument, message, false)
     }
 
-    /// What it is.
+    /// The category of this error.
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }
 
-    /// Whether the same call can succeed later without anybody changing the call.
+    /// Whether the same call may succeed later.
     pub fn is_transient(&self) -> bool {
         matches!(
             self.kind,
@@ -91,10 +87,10 @@ impl Error {
         )
     }
 
-    /// Whether the command may have been carried out all the same.
+    /// Whether the server may have executed the command despite the error.
     ///
-    /// After BEGIN: the record may be pending for a token that nobody uses any more, until its deadline. After COMPLETE:
-    /// the result may be stored; a later BEGIN tells.
+    /// After BEGIN, the record may stay pending until its deadline. After COMPLETE, the result may be stored; a later
+    /// BEGIN shows whether it is.
     pub fn may_have_run(&self) -> bool {
         self.may_have_run
     }

@@ -1,19 +1,16 @@
-//! A connection that comes to be when it is used, and again when it was lost.
+//! A connection that connects on first use and reconnects on demand.
 //!
-//! Why it exists beside the `redis` crate's `ConnectionManager`: a caller who sends a BEGIN wants to know whether it was
-//! sent, and wants an answer now. So
-//! * a failure to connect is told apart from a failure after sending ([`Error::may_have_run`] is false);
-//! * an attempt to connect is made once for all calls that wait for it, and its failure fails them: no backoff, no queue;
-//! * a connection that is known to be lost is never used again, so the first call after the server's return works;
-//! * a command is sent once, whatever becomes of it.
+//! A caller of BEGIN needs to fail fast and to know whether the command was sent. The `redis` crate's
+//! `ConnectionManager` does not offer this. Here:
+//! * After a failure to connect, [`may_have_run`](crate::Error::may_have_run) is false.
+//! * Concurrent calls share one connection attempt and fail with it. There is no backoff or queue.
+//! * A lost connection is never reused, so the first call after a server restart works.
+//! * Commands are never retried.
 //!
-//! Each tokio runtime that it is used in has a connection of its own. A connection lives in a task of one runtime: shared
-//! with another, it would stand still when its runtime is idle, and end with it in the middle of the other's calls.
+//! Each tokio runtime gets its own connection, because a task of that runtime drives it. A shared connection would
+//! stall while that runtime is idle, and close when it shuts down.
 //!
-//! It speaks RESP3 whatever the URL says: only there the `redis` crate reports that a connection is lost while nobody
-//! waits for an answer.
-//!
-//! [`Error::may_have_run`]: crate::Error::may_have_run
+//! The connection always uses RESP3. With RESP2, the `redis` crate does not report the loss of an idle connection.
 
 use std::fmt;
 use std::io;
@@ -33,16 +30,14 @@ use tokio::task;
 
 use crate::classify::NotSent;
 
-/// How long connecting may take, by default.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long an answer may take, by default: longer than a server waits for its replicas, so that its own word comes
-/// first.
-pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Long enough for a slow sync. A BEGIN that times out may leave its key pending.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// A connection to one server that connects at its first command, and anew at the first command after it was lost.
+/// A connection to one server. It connects on the first command, and again on the first command after a disconnect.
 ///
-/// Clones share it, and any number of calls may be on their way at once. It needs a runtime of tokio when it is used, and
-/// not when it is made; each runtime has its own connection. Messages of Pub/Sub are not for it.
+/// Clones share one multiplexed connection per tokio runtime. Commands need a runtime; construction does not. Pub/Sub
+/// is not supported.
 #[derive(Clone)]
 pub struct LazyConnection {
     shared: Arc<Settings>,
@@ -52,12 +47,11 @@ struct Settings {
     client: Client,
     connect_timeout: Duration,
     response_timeout: Duration,
-    /// One for each runtime that has one: those that are lost go when the next is made.
+    /// One link per runtime. Lost links are removed on the next connect.
     links: Mutex<Vec<(runtime::Id, Link)>>,
 }
 
-/// Lives as long as the task that reads from a connection does, whose end is the connection's: also when the runtime that
-/// it ran in has ended.
+/// Owned by the connection's reader task. Marks the link as lost when that task ends, also on runtime shutdown.
 struct LostOnDrop(Arc<AtomicBool>);
 
 impl Drop for LostOnDrop {
@@ -66,16 +60,16 @@ impl Drop for LostOnDrop {
     }
 }
 
-/// One connection, there or on its way.
+/// An established connection, or a connection attempt in progress.
 #[derive(Clone)]
 struct Link {
     attempt: Shared<BoxFuture<'static, RedisResult<MultiplexedConnection>>>,
-    /// Set once and for ever: by the connection's own report, or by a command that failed on it.
+    /// Set by the reader task or by a failed command. Never cleared.
     is_lost: Arc<AtomicBool>,
 }
 
 impl fmt::Debug for LazyConnection {
-    /// Without the client: its URL may hold a password.
+    /// Omits the client, because its URL may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LazyConnection")
             .field("connect_timeout", &self.shared.connect_timeout)
@@ -85,26 +79,26 @@ impl fmt::Debug for LazyConnection {
 }
 
 impl LazyConnection {
-    /// A connection to the client's server, with 2 s for connecting and 6 s for an answer. Nothing connects here.
+    /// Uses a connect timeout of 2 s and a response timeout of 6 s. Does not connect yet.
     ///
     /// # Errors
-    /// A client's configuration that leads to no server.
+    /// The client's configuration is invalid.
     pub fn new(client: &Client) -> RedisResult<LazyConnection> {
         LazyConnection::with_timeouts(client, CONNECT_TIMEOUT, RESPONSE_TIMEOUT)
     }
 
-    /// With time-outs of the caller's. One for answers that is shorter than the server's slowest sync gives up on
-    /// commands that are carried out.
+    /// Uses custom timeouts. The response timeout should exceed the server's slowest sync, or successful commands will
+    /// appear to fail.
     ///
     /// # Errors
-    /// A time-out of zero, or a client's configuration that leads to no server.
+    /// A timeout is zero, or the client's configuration is invalid.
     pub fn with_timeouts(
         client: &Client,
         connect_timeout: Duration,
         response_timeout: Duration,
     ) -> RedisResult<LazyConnection> {
         if connect_timeout.is_zero() || response_timeout.is_zero() {
-            let error = "a time-out of zero is over before anything is sent";
+            let error = "timeouts must be greater than zero";
             return Err((ErrorKind::InvalidClientConfig, error).into());
         }
         let info = client.get_connection_info().clone();
@@ -127,14 +121,14 @@ impl LazyConnection {
         (self.shared.connect_timeout, self.shared.response_timeout)
     }
 
-    /// The link that a new command goes over: the runtime's own, unless it is lost.
+    /// Returns the current runtime's link. Starts connecting if the link is missing or lost.
     fn link(&self) -> Link {
         let runtime_id = Handle::current().id();
         let mut links = self.shared.links.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, link)) = links.iter().find(|(id, link)| *id == runtime_id && !link.is_lost()) {
             return link.clone();
         }
-        // Also those of runtimes that have ended: their tasks said so when they were dropped.
+        // This also removes the links of runtimes that have shut down.
         links.retain(|(_, link)| !link.is_lost());
         let link = self.shared.connect();
         links.push((runtime_id, link.clone()));
@@ -142,10 +136,10 @@ impl LazyConnection {
     }
 
     async fn connected(&self) -> RedisResult<(MultiplexedConnection, Link)> {
-        // The task that reads from the connection gets its turn first: it may have to say that the connection is lost.
+        // Let the reader task run first, so that it can report a closed connection.
         if task::try_id().is_none() && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
-            // A future of `block_on` runs on a thread that is none of the runtime's: its own turns say nothing about theirs.
-            // The task fails only when the runtime ends.
+            // `block_on` polls this future outside the worker threads, where yielding does not wait for other tasks.
+            // The spawned task fails only when the runtime shuts down.
             drop(tokio::spawn(yield_to_reader()).await);
         } else {
             yield_to_reader().await;
@@ -161,7 +155,7 @@ impl LazyConnection {
     }
 }
 
-/// Once for the runtime to look at its sockets, once for the task: a future of `block_on` goes before tasks.
+/// Yields twice: once to poll the sockets, and once more because `block_on` polls its future before other tasks.
 async fn yield_to_reader() {
     for _ in 0..2 {
         task::yield_now().await;
@@ -169,7 +163,7 @@ async fn yield_to_reader() {
 }
 
 impl Settings {
-    /// Begins to connect, in a task: an attempt goes on when the call that began it is given up, and others wait for it.
+    /// Connects in a task, so that cancelling the first caller does not affect other waiting callers.
     fn connect(&self) -> Link {
         let is_lost = Arc::new(AtomicBool::new(false));
         let guard = LostOnDrop(Arc::clone(&is_lost));
@@ -187,13 +181,13 @@ impl Settings {
             tokio::spawn(async move { client.get_multiplexed_async_connection_with_config(&config).await });
         let attempt = task.map(|joined| match joined {
             Ok(connected) => connected,
-            // It will panic every time. The one known cause: TLS without a cryptography that rustls could choose.
+            // Not transient. The only known cause is TLS without a rustls crypto provider.
             Err(joined) if joined.is_panic() => Err((
                 ErrorKind::InvalidClientConfig,
-                "connecting panicked; with TLS, install one cryptography for rustls (CryptoProvider::install_default)",
+                "connecting panicked; for TLS, install a rustls crypto provider (CryptoProvider::install_default)",
             )
                 .into()),
-            // The runtime that it was begun in has ended.
+            // The runtime has shut down.
             Err(_) => Err(io::Error::from(io::ErrorKind::NotConnected).into()),
         });
         Link {
@@ -212,8 +206,8 @@ impl Link {
         self.is_lost.store(true, Ordering::Release);
     }
 
-    /// Looks at what became of a command. After a time-out the connection is given up, too: an end that nobody announces
-    /// looks like that, and would for a quarter of an hour.
+    /// Marks the link as lost after a connection error. This includes timeouts, because TCP can take 15 minutes to
+    /// detect a dead peer.
     fn check_result<T>(&self, result: &RedisResult<T>) {
         if result.as_ref().err().is_some_and(needs_reconnect) {
             self.mark_lost();
@@ -224,7 +218,7 @@ impl Link {
 fn needs_reconnect(error: &RedisError) -> bool {
     error.is_io_error()
         || error.is_unrecoverable_error()
-        // A deposed primary: the name may lead to another by now.
+        // The primary was demoted. Its host name may now resolve to the new primary.
         || error.kind() == ErrorKind::Server(ServerErrorKind::ReadOnly)
 }
 
@@ -233,7 +227,7 @@ impl ConnectionLike for LazyConnection {
         async move {
             let (mut connection, link) = self.connected().await?;
             let result = connection.req_packed_command(cmd).await;
-            // An error that the server answered is a value here.
+            // The `redis` crate returns error replies as values here.
             match &result {
                 Ok(Value::ServerError(error)) => link.check_result(&Err::<(), _>(error.clone().into())),
                 _ => link.check_result(&result),

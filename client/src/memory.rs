@@ -1,10 +1,7 @@
-//! A store in memory, for tests of applications.
+//! An in-memory store for application tests.
 //!
-//! Its rules are the server's: the same transition functions decide (`idem_protocol::idem::transition`), the same bounds
-//! hold, and a record ends at the same millisecond. What a server can refuse (`READONLY`, `OOM`, a lost connection) it
-//! never does; a test that wants to see that puts a [`Store`] of its own in between, with [`Error::new`].
-//!
-//! Deliberately absent: durability, other processes, and every other command.
+//! It shares its transition functions, limits and expiry rule with the server. To simulate failures such as `OOM` or a
+//! lost connection, wrap it in a custom [`Store`] that returns [`Error::new`].
 
 use std::collections::HashMap;
 use std::fmt;
@@ -19,10 +16,10 @@ use crate::error::Error;
 use crate::outcome::{Begin, Inspection, State};
 use crate::store::Store;
 
-/// Records beyond which ended ones are looked for, the first time.
+/// Minimum number of records that triggers a sweep for expired records.
 const SWEEP_RECORDS: usize = 1024;
 
-/// A store in memory that answers as a server does. Clones are the same store.
+/// An in-memory store for tests that replies like a server. Clones share their records.
 #[derive(Clone)]
 pub struct MemoryStore {
     shared: Arc<Shared>,
@@ -35,14 +32,14 @@ struct Shared {
 
 struct Records {
     by_key: HashMap<Vec<u8>, Entry>,
-    /// At so many records the ended ones are removed.
+    /// The number of records that triggers the next sweep.
     sweep_at: usize,
 }
 
 struct Entry {
     fingerprint: Vec<u8>,
     owner: Vec<u8>,
-    /// `None` while it is pending.
+    /// `None` while the record is pending.
     result: Option<Vec<u8>>,
     deadline_ms: u64,
 }
@@ -76,7 +73,7 @@ impl fmt::Debug for MemoryStore {
 }
 
 impl MemoryStore {
-    /// An empty store. Its clock starts with the wall clock and then goes on by itself, as a server's does.
+    /// Creates an empty store. Like the server's clock, its clock starts at the wall time and is monotonic.
     pub fn new() -> MemoryStore {
         let started = Instant::now();
         let start = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -85,7 +82,7 @@ impl MemoryStore {
         })
     }
 
-    /// An empty store with a clock of the caller's: Unix milliseconds. It is asked once for each call.
+    /// Creates an empty store with a custom clock that returns Unix milliseconds. Each command reads the clock once.
     pub fn with_clock(clock: impl Fn() -> u64 + Send + Sync + 'static) -> MemoryStore {
         MemoryStore {
             shared: Arc::new(Shared {
@@ -98,7 +95,7 @@ impl MemoryStore {
         }
     }
 
-    /// What is known of the key's live record; `None` when there is none.
+    /// Describes the key's live record, if any.
     pub fn inspect(&self, key: &[u8]) -> Option<Inspection> {
         let now = (self.shared.clock)();
         let mut records = self.lock();
@@ -116,16 +113,15 @@ impl MemoryStore {
         })
     }
 
-    /// A caller that panicked while it held the lock has left no half of anything: each change is one insertion or
-    /// removal.
+    /// Ignores poisoning: each change is a single step, so a panic cannot leave partial state.
     fn lock(&self) -> MutexGuard<'_, Records> {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
 
-    fn begin_now(&self, key: &[u8], fingerprint: &[u8], owner: &[u8], ttl: Duration) -> Result<Begin, Error> {
-        validate::key(key)?;
-        validate::token("fingerprint", fingerprint)?;
-        validate::token("owner", owner)?;
+impl Store for MemoryStore {
+async fn begin(&self, key: &[u8], fingerprint: &[u8], owner: &[u8], ttl: Duration) -> Result<Begin, Error> {
+validate::attempt(key, fingerprint, owner)?;
         let ttl_ms = validate::ttl_ms(ttl)?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
@@ -148,16 +144,14 @@ impl MemoryStore {
         })
     }
 
-    fn complete_now(
+async fn complete(
         &self,
         key: &[u8],
         fingerprint: &[u8],
         owner: &[u8],
         result: &[u8],
     ) -> Result<bool, Error> {
-        validate::key(key)?;
-        validate::token("fingerprint", fingerprint)?;
-        validate::token("owner", owner)?;
+validate::attempt(key, fingerprint, owner)?;
         validate::result(result)?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
@@ -176,10 +170,8 @@ impl MemoryStore {
         )
     }
 
-    fn abort_now(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-        validate::key(key)?;
-        validate::token("fingerprint", fingerprint)?;
-        validate::token("owner", owner)?;
+async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
+validate::attempt(key, fingerprint, owner)?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
         let live = records.live(key, now).map(|entry| entry.record());
@@ -191,7 +183,7 @@ impl MemoryStore {
 }
 
 impl Records {
-    /// The record of a key when it is live; one that has ended is removed.
+    /// Returns the key's record if it is live, and removes it if it has expired.
     fn live(&mut self, key: &[u8], now: u64) -> Option<&mut Entry> {
         if self.by_key.get(key).is_some_and(|entry| now >= entry.deadline_ms) {
             self.by_key.remove(key);
@@ -199,39 +191,13 @@ impl Records {
         self.by_key.get_mut(key)
     }
 
-    /// Removes what has ended when there are many: each record is looked at a bounded number of times.
+    /// Removes expired records whenever the map has doubled, which takes amortized constant time.
     fn sweep(&mut self, now: u64) {
         if self.by_key.len() < self.sweep_at {
             return;
         }
         self.by_key.retain(|_, entry| now < entry.deadline_ms);
         self.sweep_at = SWEEP_RECORDS.max(self.by_key.len().saturating_mul(2));
-    }
-}
-
-impl Store for MemoryStore {
-    async fn begin(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        ttl: Duration,
-    ) -> Result<Begin, Error> {
-        self.begin_now(key, fingerprint, owner, ttl)
-    }
-
-    async fn complete(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        result: &[u8],
-    ) -> Result<bool, Error> {
-        self.complete_now(key, fingerprint, owner, result)
-    }
-
-    async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-        self.abort_now(key, fingerprint, owner)
     }
 }
 
@@ -242,7 +208,7 @@ mod tests {
     use std::time::Duration;
 
     use super::MemoryStore;
-    use crate::Begin;
+use crate::{Begin, Store};
 
     fn store_with_manual_clock() -> (MemoryStore, Arc<AtomicU64>) {
         let now = Arc::new(AtomicU64::new(1_000));
@@ -250,34 +216,30 @@ mod tests {
         (MemoryStore::with_clock(move || clock.load(Ordering::SeqCst)), now)
     }
 
-    #[test]
-    fn a_record_ends_at_its_millisecond_and_not_before() {
-        let (store, now) = store_with_manual_clock();
-        let begin = |owner: &[u8]| {
-            store
-                .begin_now(b"k", b"f", owner, Duration::from_millis(50))
-                .unwrap()
-        };
-        assert_eq!(begin(b"a"), Begin::Acquired);
-        now.store(1_049, Ordering::SeqCst);
-        assert_eq!(begin(b"b"), Begin::Pending);
-        assert_eq!(store.inspect(b"k").unwrap().ttl, Duration::from_millis(1));
-        now.store(1_050, Ordering::SeqCst);
-        assert_eq!(store.inspect(b"k"), None);
-        // The first owner is late at the very moment at which the second may begin.
-        assert!(!store.complete_now(b"k", b"f", b"a", b"late").unwrap());
-        assert_eq!(begin(b"b"), Begin::Acquired);
-        assert!(!store.abort_now(b"k", b"f", b"a").unwrap());
-        assert!(store.complete_now(b"k", b"f", b"b", b"").unwrap());
-        assert_eq!(begin(b"c"), Begin::Completed(Vec::new()));
-    }
+#[tokio::test]
+async fn a_record_expires_exactly_at_its_deadline() {
+let (store, now) = store_with_manual_clock();
+let begin = async |owner: &[u8]| store.begin(b"k", b"f", owner, Duration::from_millis(50)).await.unwrap();
+assert_eq!(begin(b"a").await, Begin::Acquired);
+now.store(1_049, Ordering::SeqCst);
+assert_eq!(begin(b"b").await, Begin::Pending);
+assert_eq!(store.inspect(b"k").unwrap().ttl, Duration::from_millis(1));
+now.store(1_050, Ordering::SeqCst);
+assert_eq!(store.inspect(b"k"), None);
+// The first owner loses the record in the same millisecond in which the second can acquire it.
+assert!(!store.complete(b"k", b"f", b"a", b"late").await.unwrap());
+assert_eq!(begin(b"b").await, Begin::Acquired);
+assert!(!store.abort(b"k", b"f", b"a").await.unwrap());
+assert!(store.complete(b"k", b"f", b"b", b"").await.unwrap());
+assert_eq!(begin(b"c").await, Begin::Completed(Vec::new()));
+}
 
-    #[test]
-    fn ended_records_do_not_gather() {
-        let (store, now) = store_with_manual_clock();
-        for number in 0..100_000_u64 {
-            let key = number.to_le_bytes();
-            let reply = store.begin_now(&key, b"f", b"o", Duration::from_millis(10));
+#[tokio::test]
+async fn expired_records_do_not_accumulate() {
+let (store, now) = store_with_manual_clock();
+for number in 0..100_000_u64 {
+let key = number.to_le_bytes();
+let reply = store.begin(&key, b"f", b"o", Duration::from_millis(10)).await;
             assert_eq!(reply.unwrap(), Begin::Acquired);
             now.fetch_add(1, Ordering::SeqCst);
         }

@@ -1,41 +1,41 @@
-//! What the commands answer, as types.
+//! The reply types of IDEM.
 
 use std::fmt;
 use std::time::Duration;
 
-/// The answer of `IDEM key BEGIN`.
+/// The reply to `IDEM key BEGIN`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[must_use = "only `Acquired` lets the work be done"]
+#[must_use = "the work may run only after `Acquired`"]
 pub enum Begin {
-    /// The record is this caller's now: do the work, then complete it.
+    /// The caller owns the record. It should run the work and then send COMPLETE.
     Acquired,
-    /// Somebody has begun and not completed it; whoever sent this BEGIN does nothing.
+    /// An earlier attempt has not completed. The caller must not run the work.
     Pending,
-    /// The key is taken for another operation: its fingerprint is not this one.
+    /// The key was used with a different fingerprint.
     Conflict,
-    /// It was done, with this result (which may be empty).
+    /// The operation has completed with this result, which may be empty.
     Completed(Vec<u8>),
 }
 
-/// The answer of `IDEM key INSPECT`, when there is a live record.
+/// The reply to `IDEM key INSPECT` for a live record.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Inspection {
-    /// Whether the result is there.
+    /// Pending or completed.
     pub state: State,
-    /// What was being done, as BEGIN said it: 1 to 128 bytes.
+    /// The fingerprint from BEGIN: 1 to 128 bytes.
     pub fingerprint: Vec<u8>,
-    /// Who does it or did it: 1 to 128 bytes.
+    /// The owner token from BEGIN: 1 to 128 bytes.
     pub owner: Vec<u8>,
-    /// When the record ends, in Unix milliseconds by the server's clock.
+    /// The expiry time in Unix milliseconds, by the server's clock.
     pub deadline_ms: u64,
-    /// How long that is from now, in whole milliseconds.
+    /// The time until expiry, in whole milliseconds.
     pub ttl: Duration,
-    /// The length of the stored result; 0 while it is pending.
+    /// The length of the stored result; 0 while the record is pending.
     pub result_bytes: u64,
 }
 
-/// Without the owner: whoever has it can complete the record.
+/// Omits the owner token, because it allows completing the record.
 impl fmt::Debug for Inspection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Inspection")
@@ -47,11 +47,11 @@ impl fmt::Debug for Inspection {
     }
 }
 
-/// Of a record.
+/// The state of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Begun.
+    /// The operation was acquired and has no result yet.
     Pending,
-    /// Done, with a result.
+    /// The result is stored.
     Completed,
 }

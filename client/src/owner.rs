@@ -1,28 +1,27 @@
-//! Tokens that name attempts.
+//! Owner tokens.
 
 use crate::error::{Error, ErrorKind};
 
-/// Random bytes in a token: 128 bits.
 const RANDOM_BYTES: usize = 16;
 
-/// The owner of one attempt: 128 random bits of the operating system, as 32 hexadecimal digits.
+/// Identifies one attempt: 128 random bits, as 32 hexadecimal digits.
 ///
-/// **An owner names the attempt and never the worker.** Two attempts with one token cannot be told apart: the first one's
-/// late COMPLETE or ABORT would hit the second one's record. So a token is made for each BEGIN, and never kept for another.
+/// **Create a new token for each BEGIN.** If two attempts shared a token, a late COMPLETE or ABORT from the first would
+/// change the record of the second.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OwnerToken([u8; 2 * RANDOM_BYTES]);
 
 impl OwnerToken {
-    /// A new one.
+    /// Creates a token.
     ///
     /// # Errors
-    /// The operating system gave no random bytes.
+    /// The operating system cannot supply random bytes.
     pub fn random() -> Result<OwnerToken, Error> {
         let mut random = [0; RANDOM_BYTES];
         getrandom::fill(&mut random).map_err(|error| {
             Error::new(
                 ErrorKind::Randomness,
-                format!("no random bytes for an owner's token: {error}"),
+                format!("cannot get random bytes for an owner token: {error}"),
                 false,
             )
         })?;
@@ -38,7 +37,7 @@ impl OwnerToken {
         Ok(OwnerToken(token))
     }
 
-    /// Its 32 bytes, all of them ASCII.
+    /// The token as 32 ASCII bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -50,7 +49,7 @@ impl AsRef<[u8]> for OwnerToken {
     }
 }
 
-/// Not the token: whoever has it can complete the record.
+/// Hides the token, because it allows completing the record.
 impl std::fmt::Debug for OwnerToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("OwnerToken(…)")

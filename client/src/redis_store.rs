@@ -1,4 +1,4 @@
-//! A server as a [`Store`].
+//! The [`Store`] that talks to a server.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use crate::lazy::LazyConnection;
 use crate::outcome::{Begin, Inspection};
 use crate::store::Store;
 
-/// A server, over a connection that connects by itself, or over one of the caller's.
+/// A [`Store`] backed by a server. It uses a [`LazyConnection`] or a connection that the caller supplies.
 ///
 /// ```
 /// use std::time::Duration;
 /// use idem_client::RedisStore;
 ///
 /// # fn main() -> Result<(), idem_client::Error> {
-/// // Nothing connects here: a server that is down fails calls, and not the start.
+/// // This does not connect, so the application can start while the server is down.
 /// let store = RedisStore::open("redis://127.0.0.1:6379")?.with_response_timeout(Duration::from_secs(2))?;
 /// # let _ = store; Ok(()) }
 /// ```
@@ -28,38 +28,37 @@ pub struct RedisStore<C = LazyConnection> {
 }
 
 impl RedisStore {
-    /// The server of a URL (`redis://host:port/db`, `rediss://` with the feature `tls`), of a host and port, or of a
-    /// `redis::ConnectionInfo`, over a [`LazyConnection`].
+    /// Creates a store from a URL (`redis://host:port/db`), a host and port, or a `redis::ConnectionInfo`.
     ///
     /// # Errors
-    /// That is no server's address, or one that needs the feature `tls`.
+    /// The address is invalid, or it uses `rediss://` without the `tls` feature.
     pub fn open(server: impl IntoConnectionInfo) -> Result<RedisStore, Error> {
         RedisStore::from_client(&Client::open(server).map_err(Error::from_address)?)
     }
 
-    /// The server of a client, over a [`LazyConnection`].
+    /// Creates a store with the address and settings of `client`.
     ///
     /// # Errors
-    /// As of [`RedisStore::open`].
+    /// See [`RedisStore::open`].
     pub fn from_client(client: &Client) -> Result<RedisStore, Error> {
         let connection = LazyConnection::new(client).map_err(Error::from_address)?;
         Ok(RedisStore::from_connection(connection))
     }
 
-    /// The same server with another limit for connecting (2 s). To be called before the store is cloned and used.
+    /// Sets the connect timeout (default: 2 s). Existing clones are not affected.
     ///
     /// # Errors
-    /// A limit of zero.
+    /// The timeout is zero.
     pub fn with_connect_timeout(self, timeout: Duration) -> Result<RedisStore, Error> {
         let (_, response) = self.connection.timeouts();
         self.with_timeouts(timeout, response)
     }
 
-    /// The same server with another limit for an answer (6 s). To be called before the store is cloned and used. A command
-    /// that takes longer may have run.
+    /// Sets the response timeout (default: 6 s). Existing clones are not affected. A command that times out may have
+    /// run.
     ///
     /// # Errors
-    /// A limit of zero.
+    /// The timeout is zero.
     pub fn with_response_timeout(self, timeout: Duration) -> Result<RedisStore, Error> {
         let (connect, _) = self.connection.timeouts();
         self.with_timeouts(connect, timeout)
@@ -68,7 +67,7 @@ impl RedisStore {
     fn with_timeouts(self, connect: Duration, response: Duration) -> Result<RedisStore, Error> {
         if connect.is_zero() || response.is_zero() {
             return Err(Error::invalid(
-                "a time-out of zero is over before anything is sent",
+                "timeouts must be greater than zero",
             ));
         }
         let connection = LazyConnection::with_timeouts(self.connection.client(), connect, response)?;
@@ -80,16 +79,15 @@ impl<C> RedisStore<C>
 where
     C: ConnectionLike + Clone + Send + Sync + 'static,
 {
-    /// A server over a connection of the caller's, which is cloned for each call: multiplexed, managed, cluster. Its
-    /// time-outs and how it reconnects stay its own.
+    /// Creates a store that clones `connection` for each call. The connection keeps its timeouts and reconnect policy.
     pub fn from_connection(connection: C) -> RedisStore<C> {
         RedisStore { connection }
     }
 
-    /// `IDEM key INSPECT`: what is known of the key's live record; `None` when there is none.
+    /// `IDEM key INSPECT`: describes the key's live record, if any.
     ///
     /// # Errors
-    /// The server's, or the connection's.
+    /// The server replies with an error, or the connection fails.
     pub async fn inspect(&self, key: &[u8]) -> Result<Option<Inspection>, Error> {
         self.connection.clone().idempotency_inspect(key).await
     }

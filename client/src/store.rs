@@ -1,11 +1,4 @@
-//! What running something once needs of a store: three commands.
-//!
-//! The executor and the HTTP layer know nothing else, so a test of an application can put
-//! [`MemoryStore`](crate::MemoryStore) in place of a server. Both pass the same suite of cases.
-//!
-//! Invariants of every implementation
-//! * A call sends its command once. Where the answer is lost the error says that it may have run, and nobody sends it again.
-//! * An error of BEGIN means that the work must not be done.
+//! The storage interface of the executor and the HTTP layer.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -14,8 +7,12 @@ use std::time::Duration;
 use crate::error::Error;
 use crate::outcome::Begin;
 
-/// A store of idempotency records. Cheap to clone: clones are the same store. It is not `dyn`-compatible; an application
-/// that chooses between two at run time makes an `enum` of them.
+/// A store of idempotency records. Clones must be cheap and share their records.
+///
+/// An implementation sends each command once. It reports a lost reply with [`Error::may_have_run`]. After an error from
+/// `begin`, the caller must not run the work.
+///
+/// The trait is not `dyn`-compatible. Use an enum to choose a store at run time.
 pub trait Store: Clone + Send + Sync + 'static {
     /// `IDEM key BEGIN fingerprint owner ttl`. Fingerprint and owner have 1 to 128 bytes, `ttl` 1 ms to 7 days.
     fn begin(
@@ -26,8 +23,8 @@ pub trait Store: Clone + Send + Sync + 'static {
         ttl: Duration,
     ) -> impl Future<Output = Result<Begin, Error>> + Send;
 
-    /// `IDEM key COMPLETE fingerprint owner result`. True when the result is stored now; false when the record is gone,
-    /// another's, or holds another result.
+    /// `IDEM key COMPLETE fingerprint owner result`. Returns false if the record is missing, belongs to another
+    /// attempt, or holds a different result.
     fn complete(
         &self,
         key: &[u8],
@@ -36,7 +33,7 @@ pub trait Store: Clone + Send + Sync + 'static {
         result: &[u8],
     ) -> impl Future<Output = Result<bool, Error>> + Send;
 
-    /// `IDEM key ABORT fingerprint owner`. True when the pending record was this owner's and is gone now.
+    /// `IDEM key ABORT fingerprint owner`. Returns true if it removed this owner's pending record.
     fn abort(
         &self,
         key: &[u8],
@@ -45,7 +42,6 @@ pub trait Store: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<bool, Error>> + Send;
 }
 
-/// A store that is shared anyway.
 impl<S: Store> Store for Arc<S> {
     async fn begin(
         &self,

@@ -1,29 +1,35 @@
-//! What arguments have to look like: checked before anything is sent, with the server's own bounds.
+//! Checks arguments against the server's limits before anything is sent.
 
 use std::time::Duration;
 
 use idem_protocol::idem::{RESULT_BYTES_MAX, TOKEN_BYTES_MAX, TTL_MS_MAX};
 use idem_protocol::limit::{BUCKET_MAX, CALLS_MAX};
 
-use crate::commands::LimitMode;
+use crate::limit::LimitMode;
 use crate::error::Error;
 
-/// Longest key, in bytes: 16 MiB, what a server reads when its `proto-max-bulk-len` is the default. A longer one would end
-/// the connection, and every other call on it with it.
+/// Maximum key length in bytes: 16 MiB, the default `proto-max-bulk-len`. On a longer key, the server would close the
+/// connection and so fail all other calls on it.
 pub const KEY_BYTES: usize = 16 * 1024 * 1024;
-/// Longest fingerprint and longest owner, in bytes; the shortest is one byte.
+/// Maximum length of a fingerprint or an owner in bytes. The minimum is 1.
 pub const TOKEN_BYTES: usize = TOKEN_BYTES_MAX;
-/// Longest result, in bytes; the shortest is empty.
+/// Maximum length of a result in bytes. A result may be empty.
 pub const RESULT_BYTES: usize = RESULT_BYTES_MAX;
-/// Longest retention: seven days; the shortest is one millisecond.
+/// Maximum retention: 7 days. The minimum is 1 ms.
 pub const RETENTION_MAX: Duration = Duration::from_millis(TTL_MS_MAX);
 
-/// At most 16 MiB; empty is a key like any other.
+/// Checks the arguments that BEGIN, COMPLETE and ABORT share.
+pub(crate) fn attempt(key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<(), Error> {
+    key_length(key.len())?;
+    token("fingerprint", fingerprint)?;
+    token("owner", owner)
+}
+
+/// An empty key is valid.
 pub(crate) fn key(bytes: &[u8]) -> Result<(), Error> {
     key_length(bytes.len())
 }
 
-/// The same of a key that is not put together yet.
 pub(crate) fn key_length(length: usize) -> Result<(), Error> {
     if length <= KEY_BYTES {
         Ok(())
@@ -34,7 +40,6 @@ pub(crate) fn key_length(length: usize) -> Result<(), Error> {
     }
 }
 
-/// 1 to 128 bytes.
 pub(crate) fn token(name: &'static str, bytes: &[u8]) -> Result<(), Error> {
     if (1..=TOKEN_BYTES).contains(&bytes.len()) {
         return Ok(());
@@ -42,15 +47,14 @@ pub(crate) fn token(name: &'static str, bytes: &[u8]) -> Result<(), Error> {
     let advice = if bytes.is_empty() {
         ""
     } else {
-        "; pass a digest of what is longer"
+        "; pass a digest instead"
     };
     Err(Error::invalid(format!(
-        "the {name} has {} bytes, not 1 to {TOKEN_BYTES}{advice}",
+        "the {name} has {} bytes, expected 1 to {TOKEN_BYTES}{advice}",
         bytes.len()
     )))
 }
 
-/// At most 4 MiB.
 pub(crate) fn result(bytes: &[u8]) -> Result<(), Error> {
     if bytes.len() <= RESULT_BYTES {
         Ok(())
@@ -62,8 +66,7 @@ pub(crate) fn result(bytes: &[u8]) -> Result<(), Error> {
     }
 }
 
-/// A time to live in milliseconds: 1 ms to 7 days, whole milliseconds. Nothing is rounded: a caller who asks for half a
-/// millisecond means something else.
+/// Converts a TTL to milliseconds. Rejects fractions instead of rounding them, because they suggest a wrong unit.
 pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
     let millis = ttl.as_millis();
     u64::try_from(millis)
@@ -71,25 +74,24 @@ pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
         .filter(|millis| (1..=TTL_MS_MAX).contains(millis) && Duration::from_millis(*millis) == ttl)
         .ok_or_else(|| {
             Error::invalid(format!(
-                "a retention of {ttl:?} is not 1 ms to 7 days in whole milliseconds"
+                "the retention is {ttl:?}, expected 1 ms to 7 days in whole milliseconds"
             ))
         })
 }
 
-/// The numbers of LIMIT: `max` 1 to 2147483647 (a bucket: 1 to 1000000), a window of 1 to 4294967295 ms, a cost of 1 to
-/// `max`. The window in milliseconds.
+/// Checks the arguments of LIMIT and returns the window in milliseconds.
 pub(crate) fn limit(max: u32, window: Duration, mode: LimitMode) -> Result<u64, Error> {
     let upper_bound = match mode {
         LimitMode::Fixed | LimitMode::Sliding => MAX_MAX,
         LimitMode::Tokens { .. } => BUCKET_MAX,
     };
     if !(1..=upper_bound).contains(&max) {
-        return Err(Error::invalid(format!("max is {max}, not 1 to {upper_bound}")));
+        return Err(Error::invalid(format!("max is {max}, expected 1 to {upper_bound}")));
     }
     if let LimitMode::Tokens { cost } = mode
         && !(1..=max).contains(&cost)
     {
-        return Err(Error::invalid(format!("the cost is {cost}, not 1 to {max}")));
+        return Err(Error::invalid(format!("the cost is {cost}, expected 1 to {max}")));
     }
     u32::try_from(window.as_millis())
         .ok()
@@ -97,7 +99,7 @@ pub(crate) fn limit(max: u32, window: Duration, mode: LimitMode) -> Result<u64, 
         .map(u64::from)
         .ok_or_else(|| {
             Error::invalid(format!(
-                "a window of {window:?} is not 1 to {} whole milliseconds",
+                "the window is {window:?}, expected 1 to {} whole milliseconds",
                 u32::MAX
             ))
         })
@@ -108,10 +110,10 @@ mod tests {
     use std::time::Duration;
 
     use super::{KEY_BYTES, key, limit, result, token, ttl_ms};
-    use crate::commands::LimitMode;
+use crate::limit::LimitMode;
 
     #[test]
-    fn tokens_and_results_at_their_bounds() {
+    fn length_limits() {
         for (length, expected) in [(0, false), (1, true), (128, true), (129, false)] {
             assert_eq!(token("owner", &vec![0; length]).is_ok(), expected, "{length}");
         }
@@ -126,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn times_to_live_are_whole_milliseconds() {
+    fn ttl_must_be_whole_milliseconds_in_range() {
         let day = Duration::from_secs(86_400);
         for (ttl, expected) in [
             (Duration::ZERO, None),
@@ -144,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_at_their_bounds() {
+    fn limit_argument_ranges() {
         let ms = Duration::from_millis;
         let tokens = |cost| LimitMode::Tokens { cost };
         for (max, window, mode, expected) in [

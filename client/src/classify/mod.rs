@@ -1,13 +1,10 @@
-//! From the `redis` crate's errors, and a server's codes, to ours.
+//! Converts errors of the `redis` crate into [`Error`], and decides whether the command may have run.
 //!
-//! An error that a server *answers to one command* says that nothing was written, with one exception: `NOREPLICAS` that
-//! speaks of a timeout was applied. A code that is not in the table may mean anything, so it counts as one that may have
-//! run. A socket that fails tells nothing about what the other side received, except where it is known that no connection
-//! came to be ([`NotSent`]).
-//!
-//! Of anything that is not known to be one command, such as a pipeline or a transaction, parts may have run whatever the
-//! error says. Even an error while a transaction is queued is no proof: `MULTI` itself may have been refused, and some
-//! errors do not make `EXEC` abort; the `redis` crate does not keep what `EXEC` answered.
+//! * An error reply to a single command means that nothing was written. The exceptions are unknown error codes, and any
+//!   `NOREPLICAS` other than "not enough".
+//! * After a socket error, the command may have run, unless connecting failed ([`NotSent`]).
+//! * After an error in a pipeline or transaction, some commands may have run. Even a queueing error proves nothing: the
+//!   server may have rejected `MULTI`, and some errors do not abort `EXEC`.
 
 use std::error::Error as _;
 use std::io;
@@ -16,13 +13,13 @@ use redis::{RedisError, ServerError};
 
 use crate::error::{Error, ErrorKind};
 
-/// Longest text of a server that a message repeats, in bytes.
+/// Maximum number of bytes that a message quotes from an error reply.
 const DETAIL_BYTES: usize = 256;
 
-/// Marks, inside of an error of input and output, that no connection came to be: nothing was sent.
+/// Marks an I/O error as a failure to connect.
 ///
-/// It is found again as the *source* of such an error: `io::Error` answers with the source of what it wraps, so one layer
-/// lies around it ([`NotSent::wrap`]).
+/// `io::Error::source` skips the error that it wraps. [`ConnectError`] adds one level, so that the marker appears in
+/// the source chain.
 #[derive(Debug, thiserror::Error)]
 #[error("nothing was sent")]
 pub(crate) struct NotSent {
@@ -30,7 +27,7 @@ pub(crate) struct NotSent {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("no connection: {text}")]
+#[error("cannot connect: {text}")]
 struct ConnectError {
     text: String,
     #[source]
@@ -38,8 +35,7 @@ struct ConnectError {
 }
 
 impl NotSent {
-    /// The same failure, marked: whatever went wrong while connecting, no command was sent. Errors that already say so stay
-    /// as they are.
+    /// Marks an error that occurred while connecting, unless it already implies that no command ran.
     pub(crate) fn wrap(error: RedisError) -> RedisError {
         let known = Error::from(error.clone());
         if !known.may_have_run() {
@@ -68,40 +64,39 @@ impl NotSent {
     }
 }
 
-/// Kind, and whether the command may have run.
+/// The error kind, and whether the command may have run.
 type Classification = (ErrorKind, bool);
 
 impl From<RedisError> for Error {
-    /// Classifies an error of anything that was handed to a connection of the `redis` crate: a pipeline, a transaction, or
-    /// more. Its kind is that of the first error in it. It may have run, in part or as a whole, except where nothing can
-    /// have been sent.
+    /// Classifies the error of any request, including a pipeline or transaction. The first error reply determines the
+    /// kind. Commands may have run, unless the error proves that nothing was sent.
     fn from(error: RedisError) -> Error {
         Error::classify(error, false)
     }
 }
 
 impl Error {
-    /// Classifies an error of one command.
+    /// Classifies the error of a single command.
     pub(crate) fn from_command(error: RedisError) -> Error {
         Error::classify(error, true)
     }
 
-    /// What the `redis` crate says about an address. Not the address: it may hold a password.
+    /// Reports an invalid address without quoting it, because it may contain a password.
     pub(crate) fn from_address(error: RedisError) -> Error {
         let hint = if mentions(&error, "TLS") {
-            " (TLS is the feature `tls`)"
+            " (TLS needs the `tls` feature)"
         } else {
-            ": redis://host:port/database, or host:port"
+            " (expected redis://host:port/database, or a host and port)"
         };
-        let message = format!("no address of a server{hint}: {error}");
+        let message = format!("invalid server address{hint}: {error}");
         Error::new(ErrorKind::InvalidArgument, message, false)
     }
 
-    /// An answer that the command does not have.
+    /// The reply has the wrong shape for the command.
     pub(crate) fn unexpected_reply() -> Error {
         Error::new(
             ErrorKind::Protocol,
-            "the answer is none that the command has",
+            "unexpected reply from the server",
             true,
         )
     }
@@ -120,20 +115,19 @@ let mut classified = Error::new(
             kind,
             message(kind, &error, reply.map(|(_, reply)| reply)),
             may_have_run);
-            // What a server answers can repeat the arguments of commands, of any command in a pipeline; and what came in
-            // place of an answer may be anybody's data.
+            // Error replies can quote arguments, and unexpected replies can contain user data. Keep both out of logs.
             classified.source = (replies.is_none() && kind != ErrorKind::Protocol).then_some(error);
 classified
     }
 }
 
-/// Errors that no server answered.
+/// Classifies an error that is not a reply from the server.
 fn classify_local(error: &RedisError) -> Classification {
     if let Some(marker) = NotSent::in_error(error) {
         return (marker.kind, false);
     }
     match error.kind() {
-        // Also a refused connection: of one that repeats commands by itself (a cluster's), only the last attempt was.
+        // This includes a refused connection: a cluster connection retries, and reports only its last attempt.
         redis::ErrorKind::Io if error.is_timeout() => (ErrorKind::Timeout, true),
         redis::ErrorKind::Io => (ErrorKind::Connection, true),
         redis::ErrorKind::AuthenticationFailed => (ErrorKind::Denied, false),
@@ -144,14 +138,14 @@ fn classify_local(error: &RedisError) -> Classification {
         redis::ErrorKind::MasterNameNotFoundBySentinel | redis::ErrorKind::NoValidReplicasFoundBySentinel => {
             (ErrorKind::Connection, false)
         }
-        // A cluster's connection repeats by itself: an attempt before this one may have been sent.
+        // A cluster connection may have sent the command in an earlier attempt.
         redis::ErrorKind::ClusterConnectionNotFound | redis::ErrorKind::Client => {
             (ErrorKind::Connection, true)
         }
-        // A connection that ends within an answer is a lost one, and no answer of another kind.
+        // The connection closed in the middle of a reply.
         redis::ErrorKind::Parse if mentions(error, "end of input") => (ErrorKind::Connection, true),
         redis::ErrorKind::Parse | redis::ErrorKind::UnexpectedReturnType => (ErrorKind::Protocol, true),
-        // The crate's own words about SELECT in a handshake, which it puts in place of the server's code.
+        // SELECT failed in the handshake. The `redis` crate replaces the server's error code with its own.
         redis::ErrorKind::Server(_) if mentions(error, "DB index") => (ErrorKind::InvalidArgument, true),
         redis::ErrorKind::Server(_) => (ErrorKind::Connection, true),
         _ => (ErrorKind::Server, true),
@@ -162,7 +156,7 @@ fn mentions(error: &RedisError, words: &str) -> bool {
     error.to_string().contains(words)
 }
 
-/// Errors that a server answered, by code and text.
+/// Classifies an error reply by its code and text.
 fn classify_reply(code: &str, detail: Option<&str>) -> Classification {
     let detail = detail.unwrap_or_default();
     let starts_with = |text: &str| {
@@ -180,7 +174,7 @@ fn classify_reply(code: &str, detail: Option<&str>) -> Classification {
         "NOPROTO" => (ErrorKind::Unsupported, false),
         "CROSSSLOT" => (ErrorKind::InvalidArgument, false),
         "EXECABORT" => (ErrorKind::Server, false),
-        // Commands here are well-formed: to a server that finds fault with their form the form is unknown.
+        // This crate sends only well-formed commands, so a syntax error means that the server lacks the feature.
         "ERR"
             if [
                 "unknown command",
@@ -201,30 +195,28 @@ fn classify_reply(code: &str, detail: Option<&str>) -> Classification {
     }
 }
 
-/// For people.
 fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> String {
     if NotSent::in_error(error).is_some() {
-        // Made here, with all that there is to say.
+        // `NotSent::wrap` has already built and redacted the message.
         return error.to_string();
     }
     match (kind, reply) {
-        (ErrorKind::Unsupported, _) => "the server does not know the command".to_owned(),
-        (ErrorKind::Protocol, _) => "the answer is none that the command has".to_owned(),
+        (ErrorKind::Unsupported, _) => "the server does not support the command; check that it is a current idemd".to_owned(),
+        (ErrorKind::Protocol, _) => "unexpected reply from the server".to_owned(),
         (_, Some(reply)) => {
             let detail = reply.details().map(redact).unwrap_or_default();
             format!(
-                "the server answered {} {detail}",
+                "the server replied {} {detail}",
                 redact(reply.code())
             )
         }
-        (ErrorKind::Timeout, None) => format!("no answer in time: {error}"),
+        (ErrorKind::Timeout, None) => format!("the server did not reply in time: {error}"),
         (ErrorKind::Connection, None) if error.is_io_error() => format!("the connection failed: {error}"),
         (_, None) => redact(&error.to_string()).to_owned(),
     }
 }
 
-/// What a server says up to the first thing that it quotes: some quote the arguments of the command, and a key, a value or
-/// a password must not get into a log that way.
+/// Truncates `text` at the first quotation mark. Servers quote arguments, which may be keys, values or passwords.
 fn redact(text: &str) -> &str {
     let end = text.find(['\'', '"', '`']).unwrap_or(text.len());
     let end = text.floor_char_boundary(end.min(DETAIL_BYTES));
@@ -232,5 +224,4 @@ fn redact(text: &str) -> &str {
 }
 
 #[cfg(test)]
-
 mod tests;

@@ -1,4 +1,4 @@
-//! One table for codes, one for what never reached a server.
+//! Classification of error replies and of local errors.
 
 use std::io;
 
@@ -7,7 +7,6 @@ use redis::{RedisError, Value};
 use super::NotSent;
 use crate::error::{Error, ErrorKind};
 
-/// An error line as a server sends it.
 fn error_reply(line: &str) -> RedisError {
     let bytes = format!("-{line}\r\n");
     let value: Value = redis::parse_redis_value(bytes.as_bytes()).unwrap();
@@ -15,9 +14,8 @@ fn error_reply(line: &str) -> RedisError {
 }
 
 #[test]
-fn answers_by_code_and_text() {
+fn error_replies_are_classified_by_code_and_text() {
     use ErrorKind::*;
-    // The line; its kind, whether it is transient, whether the command may have run.
     for (line, kind, transient, may_have_run) in [
         (
             "READONLY You can't write against a read only replica.",
@@ -70,7 +68,7 @@ fn answers_by_code_and_text() {
             false,
         ),
         (
-            "ERR the record has no deadline: it was taken away",
+            "ERR the record has no deadline: it was removed",
             WrongType,
             false,
             false,
@@ -133,35 +131,35 @@ fn answers_by_code_and_text() {
             "{line}"
         );
         assert!(!format!("{error} {error:?}").contains("secret"), "{error:?}");
-        // A lone answer may be all that is told of a pipeline, other commands of which have run.
+        // A pipeline may report only this error, although its other commands ran.
         let from_pipeline = Error::from(error_reply(line));
         assert_eq!((from_pipeline.kind(), from_pipeline.may_have_run()), (kind, true), "{line}");
     }
 }
 
 #[test]
-fn what_no_server_answered() {
+fn local_errors_are_classified() {
     use ErrorKind::*;
     let io = |kind: io::ErrorKind| RedisError::from(io::Error::from(kind));
     let local = |kind: redis::ErrorKind| RedisError::from((kind, "text"));
-    // What the crate makes of a SELECT that fails in a handshake, and of a connection that ends within an answer.
+    // The `redis` crate's errors for a failed SELECT in the handshake, and for a truncated reply.
     let refused = |text: &str| {
         let kind = redis::ServerErrorKind::ResponseError.into();
         RedisError::from((kind, "Redis server refused to switch database", text.to_owned()))
     };
-    let cut = || {
+    let truncated = || {
         let text = "Parse error at 8: Unexpected end of input";
         RedisError::from(redis::ParsingError::from(text))
     };
     for (error, kind, may_have_run) in [
-        // The last attempt of a connection that repeats commands; the first may have been sent.
+        // A retrying connection may have sent the command in an earlier attempt.
         (io(io::ErrorKind::ConnectionRefused), Connection, true),
         (
             NotSent::wrap(io(io::ErrorKind::ConnectionRefused)),
             Connection,
             false,
         ),
-        // A Unix socket that is not there yet.
+        // A Unix socket that does not exist yet.
         (NotSent::wrap(io(io::ErrorKind::NotFound)), Connection, false),
         (io(io::ErrorKind::BrokenPipe), Connection, true),
         (io(io::ErrorKind::ConnectionReset), Connection, true),
@@ -176,8 +174,8 @@ fn what_no_server_answered() {
         ),
         (local(redis::ErrorKind::Parse), Protocol, true),
         (NotSent::wrap(local(redis::ErrorKind::Parse)), Protocol, false),
-        (cut(), Connection, true),
-        (NotSent::wrap(cut()), Connection, false),
+        (truncated(), Connection, true),
+        (NotSent::wrap(truncated()), Connection, false),
         (refused("DB index is out of range"), InvalidArgument, true),
         (
             NotSent::wrap(refused("DB index is out of range")),
@@ -227,9 +225,8 @@ fn what_no_server_answered() {
     }
 }
 
-/// Servers repeat arguments of commands, and the error of a pipeline holds the answers of all of them.
 #[test]
-fn no_argument_of_a_command_gets_into_a_text() {
+fn quoted_arguments_are_redacted() {
     for line in [
         "ERR unknown command 'IDEM', with args beginning with: 'secret' 'BEGIN' ",
         "ERR Unknown subcommand or wrong number of arguments for \"secret\"",

@@ -1,148 +1,171 @@
-//! The commands as typed methods on the connections of the `redis` crate.
+//! Typed methods for the commands of idemd, on the connections and pipelines of the `redis` crate.
 //!
-//! | trait | on |
-//! |---|---|
-//! | [`AsyncIdempotencyCommands`] | everything that is a `redis::aio::ConnectionLike`: multiplexed, managed, cluster |
-//! | [`IdempotencyCommands`] | everything that is a `redis::ConnectionLike`: blocking, pooled, cluster |
-//! | [`IdempotencyPipeline`] | `redis::Pipeline`, also as a transaction; answers come out typed ([`Begin`], `bool`, `Option<`[`Inspection`]`>`, [`Limit`]) |
+//! The list at the end of this file declares each command once. A macro adds it to all three traits.
 //!
-//! A method sends one command and never repeats it. Arguments are bytes; they are checked before anything is sent.
-//!
-//! Time-outs, pools and reconnecting stay those of the connection. Two things to know of the crate's:
-//! * **A cluster connection repeats commands by itself** after a lost connection. Build it with `retries(0)`. Otherwise a
-//!   repeated BEGIN finds its own record (`pending`), a repeated ONCE answers `false` to the first caller, a repeated LIMIT
-//!   counts twice, and an error speaks of the last attempt only, so that [`Error::may_have_run`] can be wrong.
-//! * **A blocking connection that failed while it wrote** (a write time-out) has sent half a command; what is sent next
-//!   becomes the rest of it. Drop a blocking connection after any error that is not the server's answer.
-//!
-//! The pipelines of a *blocking* cluster connection are left out: after a failure they leave answers unread, and the next
-//! command on the connection gets one of those.
-//!
-//! [`Begin`]: crate::Begin
-//! [`Inspection`]: crate::Inspection
+//! Pipelines of blocking cluster connections are not supported. After a failure they leave replies unread, and the next
+//! command receives one of those replies.
 
-mod asynchronous;
-mod blocking;
-mod pipeline;
 mod reply;
+mod request;
 
 use std::time::Duration;
 
-use redis::{Cmd, FromRedisValue, RedisResult, Value};
-
-pub use asynchronous::AsyncIdempotencyCommands;
-pub use blocking::IdempotencyCommands;
-pub use pipeline::IdempotencyPipeline;
-
-use crate::validate;
 use crate::error::Error;
+use crate::limit::{Limit, LimitMode};
+use crate::outcome::{Begin, Inspection};
 
-/// How LIMIT counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum LimitMode {
-    /// A window that the first call opens.
-    Fixed,
-    /// The previous window counts by its overlap.
-    Sliding,
-    /// A bucket of `max` tokens that refills over the window.
-    Tokens {
-        /// Tokens that this call takes: 1 to `max`.
-        cost: u32,
-    },
-}
-
-/// The answer of LIMIT.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use = "a call that was refused must not be made"]
-pub enum Limit {
-    /// The call fits and is counted.
-    Allowed {
-        /// Calls (of cost 1) that would still fit now.
-        left: u32,
-    },
-    /// The call does not fit; nothing is counted.
-    Refused {
-        /// The shortest time after which this very call would fit if no other came in between; at least 1 ms.
-        retry_after: Duration,
-    },
-}
-
-impl Limit {
-    /// Whether the call fits.
-    pub fn is_allowed(self) -> bool {
-        matches!(self, Limit::Allowed { .. })
-    }
-}
-
-/// The answer of one command. What the connection says is told apart from an answer that the command does not have.
-fn read<T: FromRedisValue>(reply: RedisResult<Value>) -> Result<T, Error> {
-    let value = reply.and_then(Value::extract_error).map_err(Error::from_command)?;
-    T::from_redis_value(value).map_err(|_| Error::unexpected_reply())
-}
-
-fn idem(key: &[u8], action: &str) -> Cmd {
-    let mut cmd = redis::cmd("IDEM");
-    cmd.arg(key).arg(action);
-    cmd
-}
-
-pub(crate) fn begin(key: &[u8], fingerprint: &[u8], owner: &[u8], ttl: Duration) -> Result<Cmd, Error> {
-    validate::key(key)?;
-    validate::token("fingerprint", fingerprint)?;
-    validate::token("owner", owner)?;
-    let ttl_ms = validate::ttl_ms(ttl)?;
-    let mut cmd = idem(key, "BEGIN");
-    cmd.arg(fingerprint).arg(owner).arg(ttl_ms);
-    Ok(cmd)
-}
-
-pub(crate) fn complete(key: &[u8], fingerprint: &[u8], owner: &[u8], result: &[u8]) -> Result<Cmd, Error> {
-    validate::key(key)?;
-    validate::token("fingerprint", fingerprint)?;
-    validate::token("owner", owner)?;
-    validate::result(result)?;
-    let mut cmd = idem(key, "COMPLETE");
-    cmd.arg(fingerprint).arg(owner).arg(result);
-    Ok(cmd)
-}
-
-pub(crate) fn abort(key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<Cmd, Error> {
-    validate::key(key)?;
-    validate::token("fingerprint", fingerprint)?;
-    validate::token("owner", owner)?;
-    let mut cmd = idem(key, "ABORT");
-    cmd.arg(fingerprint).arg(owner);
-    Ok(cmd)
-}
-
-pub(crate) fn inspect(key: &[u8]) -> Result<Cmd, Error> {
-    validate::key(key)?;
-    Ok(idem(key, "INSPECT"))
-}
-
-fn once(key: &[u8], ttl: Duration) -> Result<Cmd, Error> {
-    validate::key(key)?;
-    let ttl_ms = validate::ttl_ms(ttl)?;
-    let mut cmd = redis::cmd("ONCE");
-    cmd.arg(key).arg(ttl_ms);
-    Ok(cmd)
-}
-
-/// Always with WITHRETRY: without it a refusal says nothing about how long to wait.
-fn limit(key: &[u8], max: u32, window: Duration, mode: LimitMode) -> Result<Cmd, Error> {
-    validate::key(key)?;
-    let window_ms = validate::limit(max, window, mode)?;
-    let mut cmd = redis::cmd("LIMIT");
-    cmd.arg(key).arg(max).arg(window_ms);
-    match mode {
-        LimitMode::Fixed => {}
-        LimitMode::Sliding => {
-            cmd.arg("SLIDING");
+macro_rules! commands {
+    ($(
+        $(#[$doc:meta])*
+        fn $name:ident($($arg:ident: $type:ty),* $(,)?) -> $reply:ty {
+            $request:expr => $parse:path
         }
-        LimitMode::Tokens { cost } => {
-            cmd.arg("TOKENS").arg("COST").arg(cost);
-        }
+    )*) => {
+        /// The commands of idemd, on any async connection of the `redis` crate.
+        ///
+        /// Each method sends one command and never retries it. Dropping the future does not cancel a command that was
+        /// sent. Timeouts and reconnects are those of the connection.
+        ///
+        /// **Build cluster connections with `retries(0)`.** Otherwise they resend commands after a lost connection. BEGIN
+        /// then finds its own record, ONCE rejects its first caller, LIMIT counts twice, and [`Error::may_have_run`] can
+        /// be wrong.
+        ///
+        /// # Errors
+        /// An argument is invalid (nothing is sent), the server replies with an error, or the connection fails.
+        ///
+        /// ```no_run
+        /// use std::time::Duration;
+        /// use idem_client::{AsyncIdempotencyCommands, Begin, OwnerToken};
+        ///
+        /// # async fn f() -> Result<(), Box<dyn std::error::Error>> {
+        /// let client = redis::Client::open("redis://127.0.0.1:6379")?;
+        /// let mut connection = client.get_multiplexed_async_connection().await?;
+        /// let (key, fingerprint, owner) = ("order:17", "sha256:9f86d081", OwnerToken::random()?);
+        /// match connection.idempotency_begin(key, fingerprint, &owner, Duration::from_secs(86_400)).await? {
+        ///     Begin::Acquired => {
+        ///         let stored = connection.idempotency_complete(key, fingerprint, &owner, "receipt 42").await?;
+        ///         assert!(stored, "the record expired before the work finished");
+        ///     }
+        ///     Begin::Completed(receipt) => println!("already done: {}", String::from_utf8_lossy(&receipt)),
+        ///     Begin::Pending => println!("another attempt is running or has failed"),
+        ///     Begin::Conflict => println!("the key was used for a different order"),
+        /// }
+        /// # Ok(()) }
+        /// ```
+        pub trait AsyncIdempotencyCommands: redis::aio::ConnectionLike + Send {$(
+            $(#[$doc])*
+            fn $name(&mut self, $($arg: $type),*) -> impl Future<Output = Result<$reply, Error>> + Send {
+                let command = $request;
+                async move { $parse(self.req_packed_command(&command?).await) }
+            }
+        )*}
+
+        /// The blocking version of [`AsyncIdempotencyCommands`], with the same rules and errors.
+        ///
+        /// **Drop the connection after a `Connection`, `Timeout` or `Protocol` error.** A failed write may have sent half
+        /// a command. The server would read the next command as the other half, and could store a corrupt result.
+        ///
+        /// ```no_run
+        /// use std::time::Duration;
+        /// use idem_client::IdempotencyCommands;
+        ///
+        /// # fn f() -> Result<(), Box<dyn std::error::Error>> {
+        /// let mut connection = redis::Client::open("redis://127.0.0.1:6379")?.get_connection()?;
+        /// if connection.once("welcome:ada", Duration::from_secs(3600))? {
+        ///     println!("first call within the hour");
+        /// }
+        /// # Ok(()) }
+        /// ```
+        pub trait IdempotencyCommands: redis::ConnectionLike {$(
+            $(#[$doc])*
+            fn $name(&mut self, $($arg: $type),*) -> Result<$reply, Error> {
+                $parse(self.req_command(&$request?))
+            }
+        )*}
+
+        /// Adds the commands of idemd to a `redis::Pipeline` or a transaction.
+        ///
+        /// The replies have the same types as in [`IdempotencyCommands`]. On an invalid argument, a method returns an
+        /// error and leaves the pipeline unchanged.
+        ///
+        /// `Error::from` converts the error of a whole pipeline. Some or all of its commands may have run. This also
+        /// applies to a transaction, because the error omits the reply to `EXEC`.
+        ///
+        /// ```no_run
+        /// use idem_client::IdempotencyPipeline;
+        ///
+        /// # fn f(owner: &str) -> Result<(), Box<dyn std::error::Error>> {
+        /// let mut connection = redis::Client::open("redis://127.0.0.1:6379")?.get_connection()?;
+        /// // A crash keeps both writes or neither. SET also runs when COMPLETE replies 0.
+        /// let mut pipeline = redis::pipe();
+        /// pipeline.atomic().cmd("SET").arg("order:17").arg("paid").ignore();
+        /// pipeline.idempotency_complete("pay:17", "fp", owner, "ok")?;
+        /// let (stored,): (bool,) = pipeline.query(&mut connection)?;
+        /// # assert!(stored); Ok(()) }
+        /// ```
+        pub trait IdempotencyPipeline {$(
+            $(#[$doc])*
+            fn $name(&mut self, $($arg: $type),*) -> Result<&mut Self, Error>;
+        )*}
+
+        impl IdempotencyPipeline for redis::Pipeline {$(
+            fn $name(&mut self, $($arg: $type),*) -> Result<&mut Self, Error> {
+                Ok(self.add_command($request?))
+            }
+        )*}
+    };
+}
+
+impl<C: redis::aio::ConnectionLike + Send + ?Sized> AsyncIdempotencyCommands for C {}
+
+impl<C: redis::ConnectionLike + ?Sized> IdempotencyCommands for C {}
+
+commands! {
+    /// `IDEM key BEGIN fingerprint owner ttl`: tries to acquire an operation.
+    ///
+    /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 7 days in whole milliseconds.
+    fn idempotency_begin(
+        key: impl AsRef<[u8]>,
+        fingerprint: impl AsRef<[u8]>,
+        owner: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Begin {
+        request::begin(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), ttl) => reply::parse
     }
-    cmd.arg("WITHRETRY");
-    Ok(cmd)
+
+    /// `IDEM key COMPLETE fingerprint owner result`: stores a result of at most 4 MiB.
+    ///
+    /// The reply is false if the record is missing, belongs to another attempt, or holds a different result.
+    fn idempotency_complete(
+        key: impl AsRef<[u8]>,
+        fingerprint: impl AsRef<[u8]>,
+        owner: impl AsRef<[u8]>,
+        result: impl AsRef<[u8]>,
+    ) -> bool {
+        request::complete(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), result.as_ref()) => reply::parse_flag
+    }
+
+    /// `IDEM key ABORT fingerprint owner`: the reply is true if the server removed this owner's pending record.
+    ///
+    /// Abort only work that certainly had no effect. Never abort after the reply to COMPLETE was lost.
+    fn idempotency_abort(key: impl AsRef<[u8]>, fingerprint: impl AsRef<[u8]>, owner: impl AsRef<[u8]>) -> bool {
+        request::abort(key.as_ref(), fingerprint.as_ref(), owner.as_ref()) => reply::parse_flag
+    }
+
+    /// `IDEM key INSPECT`: describes the key's live record, if any, without its result.
+    fn idempotency_inspect(key: impl AsRef<[u8]>) -> Option<Inspection> {
+        request::inspect(key.as_ref()) => reply::parse
+    }
+
+    /// `ONCE key ttl`: the reply is true for the first call, and then false for `ttl` (1 ms to 7 days).
+    fn once(key: impl AsRef<[u8]>, ttl: Duration) -> bool {
+        request::once(key.as_ref(), ttl) => reply::parse_flag
+    }
+
+    /// `LIMIT key max window …`: counts a call if it is within the rate limit.
+    ///
+    /// `max` is 1 to 2147483647, or 1 to 1000000 for a token bucket. `window` is 1 to 4294967295 whole milliseconds.
+    fn limit(key: impl AsRef<[u8]>, max: u32, window: Duration, mode: LimitMode) -> Limit {
+        request::limit(key.as_ref(), max, window, mode) => reply::parse
+    }
 }

@@ -1,17 +1,33 @@
-//! From answers to types, in RESP2 and RESP3.
+//! Parses RESP2 and RESP3 replies into types.
 //!
-//! The texts of errors here name what was expected, and never what came: that may be a client's data.
+//! Errors never quote the reply, because it may contain user data.
 
 use std::time::Duration;
 
-use redis::{FromRedisValue, ParsingError, Value};
+use redis::{FromRedisValue, ParsingError, RedisResult, Value};
 
-use super::Limit;
+use crate::error::Error;
+use crate::limit::Limit;
 use crate::outcome::{Begin, Inspection, State};
+
+/// Parses the reply to a single command, or classifies its error.
+pub(super) fn parse<T: FromRedisValue>(reply: RedisResult<Value>) -> Result<T, Error> {
+    let value = reply.and_then(Value::extract_error).map_err(Error::from_command)?;
+    T::from_redis_value(value).map_err(|_| Error::unexpected_reply())
+}
+
+/// Accepts only 1 and 0. The `redis` crate's `bool` would also treat replies such as `OK` as success.
+pub(super) fn parse_flag(reply: RedisResult<Value>) -> Result<bool, Error> {
+    match parse(reply)? {
+        Value::Int(1) => Ok(true),
+        Value::Int(0) => Ok(false),
+        _ => Err(Error::unexpected_reply()),
+    }
+}
 
 impl FromRedisValue for Begin {
     fn from_redis_value(value: Value) -> Result<Begin, ParsingError> {
-        let unexpected = || ParsingError::from("an answer of BEGIN was expected");
+        let unexpected = || ParsingError::from("unexpected reply to BEGIN");
         let Value::Array(items) = value else {
             return Err(unexpected());
         };
@@ -30,9 +46,9 @@ impl FromRedisValue for Begin {
 }
 
 impl FromRedisValue for Inspection {
-    /// Fields by name: a later server may add some.
+    /// Looks fields up by name, because a newer server may add fields.
     fn from_redis_value(value: Value) -> Result<Inspection, ParsingError> {
-        let unexpected = || ParsingError::from("an answer of INSPECT was expected");
+        let unexpected = || ParsingError::from("unexpected reply to INSPECT");
         let mut fields = into_pairs(value).ok_or_else(unexpected)?;
         let mut take = |name: &str| {
             let at = fields
@@ -69,24 +85,10 @@ impl FromRedisValue for Limit {
                 Err(_) if *left == -1 => Ok(Limit::Refused {
                     retry_after: Duration::from_millis(retry_ms),
                 }),
-                Err(_) => Err("an answer of LIMIT holds an impossible number".into()),
+                Err(_) => Err("the count in the reply to LIMIT is out of range".into()),
             };
         }
-        Err("an answer of LIMIT was expected".into())
-    }
-}
-
-/// 1 or 0, of COMPLETE, ABORT and ONCE, and nothing else: to take another answer for one of them would be to promise what
-/// the server did not.
-pub(super) struct Flag(pub(super) bool);
-
-impl FromRedisValue for Flag {
-    fn from_redis_value(value: Value) -> Result<Flag, ParsingError> {
-        match value {
-            Value::Int(1) => Ok(Flag(true)),
-            Value::Int(0) => Ok(Flag(false)),
-            _ => Err("1 or 0 was expected".into()),
-        }
+        Err("unexpected reply to LIMIT".into())
     }
 }
 
@@ -113,7 +115,7 @@ fn into_count(value: &Value) -> Option<u64> {
     }
 }
 
-/// A map, or what stands for one in RESP2.
+/// Reads a RESP3 map or a flat RESP2 array.
 fn into_pairs(value: Value) -> Option<Vec<(Value, Value)>> {
     match value {
         Value::Map(pairs) => Some(pairs),
@@ -140,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_begin() {
+    fn begin_replies() {
         for (wire, expected) in [
             ("*1\r\n$8\r\nacquired\r\n", Some(Begin::Acquired)),
             ("*1\r\n$7\r\npending\r\n", Some(Begin::Pending)),
@@ -168,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_inspect() {
+    fn inspect_replies() {
         let fields = |head: &str| {
             format!(
                 "{head}+state\r\n$7\r\npending\r\n+fingerprint\r\n$2\r\nfp\r\n+owner\r\n$1\r\no\r\n+deadline_ms\r\n\
@@ -187,16 +189,16 @@ mod tests {
             assert_eq!(read(&fields(head)), Some(Some(expected.clone())), "{head}");
         }
         let longer = fields("%7\r\n") + "+something_new\r\n:5\r\n";
-        assert_eq!(read(&longer), Some(Some(expected)), "a later server says more");
+        assert_eq!(read(&longer), Some(Some(expected)), "unknown fields are ignored");
         for null in ["$-1\r\n", "*-1\r\n", "_\r\n"] {
             assert_eq!(read::<Option<Inspection>>(null), Some(None), "{null}");
         }
-        let without_one = "%1\r\n+state\r\n$7\r\npending\r\n";
-        assert_eq!(read::<Option<Inspection>>(without_one), None);
+        let incomplete = "%1\r\n+state\r\n$7\r\npending\r\n";
+        assert_eq!(read::<Option<Inspection>>(incomplete), None);
     }
 
     #[test]
-    fn answers_of_limit() {
+    fn limit_replies() {
         let ms = Duration::from_millis;
         for (wire, expected) in [
             ("*2\r\n:4\r\n:0\r\n", Some(Limit::Allowed { left: 4 })),
@@ -230,13 +232,13 @@ mod tests {
             ("_\r\n", None),
             ("*0\r\n", None),
         ] {
-            let flag = read::<super::Flag>(wire).map(|super::Flag(is_one)| is_one);
+let flag = super::parse_flag(parse_redis_value(wire.as_bytes())).ok();
             assert_eq!(flag, expected, "{wire}");
         }
     }
 
     #[test]
-    fn an_error_about_an_answer_does_not_show_it() {
+    fn errors_do_not_quote_the_reply() {
         let value = parse_redis_value(b"*1\r\n$6\r\nsecret\r\n").unwrap();
         let error = Begin::from_redis_value(value).unwrap_err();
         assert!(!error.to_string().contains("secret"));

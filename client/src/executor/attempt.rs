@@ -1,4 +1,4 @@
-//! One attempt, and giving its record back when the work fails, panics or is dropped.
+//! The commands of one attempt, and a guard that sends ABORT when the work fails, panics or is dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,13 +6,16 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-use super::count_outcome;
 use crate::error::{Error, ErrorKind};
 use crate::outcome::Begin;
 use crate::owner::OwnerToken;
 use crate::store::Store;
 
-/// What has been warned of: each once for an executor, or a queue of failing messages would fill the log.
+pub(super) fn count_outcome(outcome: &'static str) {
+    metrics::counter!("idem_outcomes_total", "outcome" => outcome).increment(1);
+}
+
+/// Each warning is logged once per executor. Otherwise a queue of failing messages would flood the log.
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
     is_abort_unsupported: AtomicBool,
@@ -20,7 +23,7 @@ pub(super) struct Warnings {
     has_no_runtime: AtomicBool,
 }
 
-/// Everything that its commands need, owned: a future that is dropped leaves nothing to borrow from.
+/// Owns its arguments, because ABORT may run after the caller's future was dropped.
 #[derive(Clone)]
 pub(super) struct Attempt<S> {
     pub(super) store: S,
@@ -45,7 +48,6 @@ impl<S: Store> Attempt<S> {
             .await
     }
 
-    /// From here on ABORT is sent when the guard goes.
     pub(super) fn abort_when_dropped(self) -> AbortGuard<S> {
         AbortGuard {
             attempt: Some(self),
@@ -54,16 +56,16 @@ impl<S: Store> Attempt<S> {
         }
     }
 
-    /// Sends ABORT. What becomes of it changes nothing for the caller: the error of the work is the one that counts.
+    /// Sends ABORT. A failure is only logged, so that it does not hide the error of the work.
     async fn abort(self) {
         let owner = self.owner.as_bytes();
         match self.store.abort(&self.key, &self.fingerprint, owner).await {
             Ok(true) => count_outcome("aborted"),
-            Ok(false) => tracing::debug!("ABORT found the record ended or in other hands"),
+            Ok(false) => tracing::debug!("ABORT had no effect: the record expired or has another owner"),
             Err(error) if error.kind() == ErrorKind::Unsupported => {
                 if !self.warnings.is_abort_unsupported.swap(true, Ordering::Relaxed) {
                     tracing::warn!(
-                        "the server does not know ABORT: failed work keeps its key until the end of its retention"
+                        "the server does not support ABORT; keys of failed work stay pending until they expire"
                     );
                 }
             }
@@ -73,7 +75,7 @@ impl<S: Store> Attempt<S> {
                 } else {
                     tracing::warn!(
                         %error,
-                        "ABORT failed: the key stays taken until the end of its retention; further ones are debug"
+                        "ABORT failed; the key may stay pending until it expires. Further failures are logged at debug level"
                     );
                 }
             }
@@ -81,27 +83,27 @@ impl<S: Store> Attempt<S> {
     }
 }
 
-/// Holds an attempt while its work runs.
+/// Sends ABORT when dropped, unless it was disarmed.
 pub(super) struct AbortGuard<S: Store> {
     attempt: Option<Attempt<S>>,
     runtime: Option<Handle>,
 }
 
 impl<S: Store> AbortGuard<S> {
-    /// The work succeeded: there will be no ABORT.
+    /// Cancels the ABORT after the work has succeeded.
     pub(super) fn disarm(mut self) -> Attempt<S> {
         self.attempt
             .take()
-            .expect("only disarming and aborting take it, and both take the guard")
+            .expect("only methods that consume the guard take the attempt")
     }
 
-    /// Sends ABORT and waits for what becomes of it. In a task: it is sent also when the caller is dropped meanwhile.
+    /// Sends ABORT and waits for the reply. Uses a task, so that dropping the caller does not cancel the command.
     pub(super) async fn abort(mut self) {
         let Some(attempt) = self.attempt.take() else {
             return;
         };
         match &self.runtime {
-            // The task fails only when the runtime ends.
+            // The task fails only when the runtime shuts down.
             Some(runtime) => drop(runtime.spawn(attempt.abort()).await),
             None => attempt.abort().await,
         }
@@ -118,7 +120,7 @@ impl<S: Store> Drop for AbortGuard<S> {
             None => {
                 if !attempt.warnings.has_no_runtime.swap(true, Ordering::Relaxed) {
                     tracing::warn!(
-                        "work was dropped outside of tokio: its key stays taken until its retention ends"
+                        "cannot send ABORT without a tokio runtime; the key stays pending until it expires"
                     );
                 }
             }

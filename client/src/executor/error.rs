@@ -1,47 +1,45 @@
-//! What can go wrong with a call, and what is to be done then.
+//! The error type of the executor.
 
 use std::fmt;
 
 use crate::codec::CodecError;
 use crate::error::Error;
 
-/// Why a call ended without an [`Outcome`](super::Outcome).
+/// The reason why a call has no [`Outcome`](super::Outcome).
 ///
-/// Two of them carry the value: the work *was* done. Whoever handles them must not do it again.
+/// `Unstorable` and `Complete` carry the value: the work *succeeded*, and the caller must not run it again.
 pub enum ExecuteError<T, E> {
-    /// An argument is outside of its bounds, or there were no random bytes. Nothing was sent and nothing was done.
+    /// An argument is invalid, or creating the owner token failed. Nothing was sent, and the work did not run.
     Refused(Error),
-    /// BEGIN was answered with an error, or its answer was lost. The work was not done. When the error
-    /// [may have run](Error::may_have_run), the key can be taken until the end of its retention, and the next call is
-    /// `Pending`.
+    /// BEGIN failed or its reply was lost. The work did not run. If BEGIN [may have run](Error::may_have_run), the key
+    /// may stay pending until it expires.
     Begin(Error),
-    /// The work failed with this. Its record stays pending until its retention ends, or was given back when
-    /// `abort_on_error` is on.
+    /// The work returned this error. The record stays pending until it expires, unless `abort_on_error` removed it.
     Work(E),
-    /// The work was done; its value cannot be encoded, or is over 4 MiB. The record stays pending.
+    /// The work succeeded, but the codec rejects its value or the value exceeds 4 MiB. The record stays pending.
     Unstorable {
-        /// What the work returned.
+        /// The return value of the work.
         value: T,
-        /// Why it cannot be stored.
+        /// The codec or size error.
         error: CodecError,
     },
-    /// The work was done; whether its value is stored is not known. A later call tells: `Replayed`, or `Pending`. The
-    /// same COMPLETE is not sent again, and there is no ABORT.
+    /// The work succeeded, but COMPLETE failed or its reply was lost. A later call returns `Replayed` if the value was
+    /// stored, and `Pending` otherwise. The executor does not retry or abort.
     Complete {
-        /// What the work returned.
+        /// The return value of the work.
         value: T,
-        /// What became of COMPLETE.
+        /// The error of COMPLETE.
         error: Error,
     },
-    /// It was done before, and what is stored is no value of this type.
+    /// The work ran earlier, but its stored result is not a valid `T`.
     Undecodable {
-        /// What the codec says.
+        /// The codec's error.
         error: CodecError,
     },
 }
 
 impl<T, E> ExecuteError<T, E> {
-    /// The value, when the work was done now.
+    /// The return value of the work, if it succeeded in this call.
     pub fn into_value(self) -> Option<T> {
         match self {
             ExecuteError::Unstorable { value, .. } | ExecuteError::Complete { value, .. } => Some(value),
@@ -52,7 +50,7 @@ impl<T, E> ExecuteError<T, E> {
         }
     }
 
-    /// The error of the store, when it is one.
+    /// The underlying store error, if any.
     pub fn store_error(&self) -> Option<&Error> {
         match self {
             ExecuteError::Refused(error)
@@ -65,7 +63,7 @@ impl<T, E> ExecuteError<T, E> {
     }
 }
 
-/// Without the value: an error ends in logs.
+/// Omits the value, because errors are often logged.
 impl<T, E: fmt::Debug> fmt::Debug for ExecuteError<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -91,16 +89,16 @@ impl<T, E: fmt::Display> fmt::Display for ExecuteError<T, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ExecuteError::Refused(error) => write!(f, "nothing was sent: {error}"),
-            ExecuteError::Begin(error) => write!(f, "not run, BEGIN failed: {error}"),
+            ExecuteError::Begin(error) => write!(f, "BEGIN failed, so the work did not run: {error}"),
             ExecuteError::Work(error) => write!(f, "the work failed: {error}"),
             ExecuteError::Unstorable { error, .. } => {
-                write!(f, "run, but its value cannot be stored: {error}")
+                write!(f, "the work ran, but its value cannot be stored: {error}")
             }
             ExecuteError::Complete { error, .. } => {
-                write!(f, "run, and it is not known whether its value is stored: {error}")
+                write!(f, "the work ran, but its value may not be stored: {error}")
             }
             ExecuteError::Undecodable { error } => {
-                write!(f, "run before, but what is stored is no value: {error}")
+                write!(f, "the work ran earlier, but its stored value cannot be decoded: {error}")
             }
         }
     }

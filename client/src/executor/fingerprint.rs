@@ -1,11 +1,11 @@
-//! What exactly is asked for.
+//! The fingerprint argument of the executor.
 
-/// What no fingerprint sends.
+/// Sent when the caller passes no fingerprint.
 const NONE: &[u8] = b"-";
 
-/// The fingerprint of a call: 1 to 128 bytes that are compared and never interpreted, or none.
+/// Identifies the contents of a request: 1 to 128 opaque bytes, usually a digest.
 ///
-/// Made from a reference to anything that is bytes (`&str`, `&[u8; 32]`, `&String`, the digest of a hash), or `None`.
+/// Converts from a reference to bytes (`&str`, `&[u8; 32]`, `&String`) and from `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fingerprint<'a>(&'a [u8]);
 

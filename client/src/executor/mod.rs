@@ -1,4 +1,4 @@
-//! Running work once, and keeping what it returned.
+//! The executor: runs work once per key and stores its result.
 //!
 //! ```text
 //!             ┌─ completed ──────────────────────────────────────────────▶ Replayed
@@ -11,13 +11,12 @@
 //! ```
 //!
 //! Invariants
-//! * One command for a repeat, two for a run, three for a failed run with `abort_on_error`; never more, and none twice.
-//! * The work runs only after `acquired` was read. Every other answer, and no answer, means that it does not run.
-//! * After a COMPLETE was begun there is no ABORT any more: the result may be stored.
-//! * The owner's token is new for each call.
+//! * A repeat sends one command. A run sends at most two. No command is retried.
+//! * The work runs only after the reply `acquired`.
+//! * ABORT never follows COMPLETE, because the work has taken effect.
+//! * Each call has a new owner token.
 
 mod attempt;
-mod builder;
 mod error;
 mod fingerprint;
 
@@ -31,7 +30,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tracing::Instrument;
 
-pub use builder::ExecutorBuilder;
 pub use error::ExecuteError;
 pub use fingerprint::Fingerprint;
 
@@ -41,75 +39,124 @@ use crate::error::Error;
 use crate::outcome::Begin;
 use crate::owner::OwnerToken;
 use crate::store::Store;
-use attempt::{Attempt, Warnings};
+use attempt::{Attempt, Warnings, count_outcome};
 
-/// How a call ended.
+const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The result of [`IdempotentExecutor::execute_once`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use = "Pending and Conflict mean that nothing was run"]
 pub enum Outcome<T> {
-    /// The work ran now.
+    /// The work ran in this call.
     Executed {
-        /// What it returned.
+        /// The return value of the work.
         value: T,
-        /// Whether a repeat will get it. False: the record had ended or was lost before COMPLETE, so that the work may be
-        /// run again.
+        /// False if the record expired or was lost before COMPLETE. The work can then run again.
         stored: bool,
     },
-    /// It ran before; what it returned then.
+    /// The work ran in an earlier call.
     Replayed {
         /// The stored value.
         value: T,
     },
-    /// Another call runs it, or a run failed and its record has not ended.
+    /// Another call is running the work, or a run failed and its record has not expired.
     Pending,
     /// The key was used with another fingerprint.
     Conflict,
 }
 
-/// Runs work once for each key. Cheap to clone.
+/// Runs work once per key. Cheap to clone.
 ///
-/// Counts `idem_outcomes_total{outcome}` through the `metrics` crate: `executed`, `replayed`, `pending`, `conflict`,
-/// `aborted`. Its span (`idem_execute_once`, level debug) has the outcome and nothing else.
+/// The `metrics` counter `idem_outcomes_total{outcome}` counts `executed`, `replayed`, `pending`, `conflict` and
+/// `aborted`. The debug span `idem_execute_once` records only the outcome.
 #[derive(Clone, Debug)]
 pub struct IdempotentExecutor<S, C = Json> {
     settings: Arc<Settings<S, C>>,
+    warnings: Arc<Warnings>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Settings<S, C> {
     store: S,
     codec: C,
     key_prefix: Vec<u8>,
     retention: Duration,
     abort_on_error: bool,
-    warnings: Arc<Warnings>,
+}
+
+/// Configures an [`IdempotentExecutor`].
+#[derive(Clone, Debug)]
+#[must_use = "call `build` to create the executor"]
+pub struct ExecutorBuilder<S, C = Json>(Settings<S, C>);
+
+impl<S: Store, C: Codec> ExecutorBuilder<S, C> {
+    /// Sets how long results are kept, unless a call overrides it: 1 ms to 7 days in whole milliseconds. Default: one
+    /// day. A failed run blocks its key for the same time.
+    pub fn retention(mut self, retention: Duration) -> Self {
+        self.0.retention = retention;
+        self
+    }
+
+    /// Releases the key when the work fails, panics or is dropped, so that a retry can run immediately. Default: off.
+    ///
+    /// Enable this only if failed work has no effect. An error can occur after the card was charged.
+    pub fn abort_on_error(mut self, abort_on_error: bool) -> Self {
+        self.0.abort_on_error = abort_on_error;
+        self
+    }
+
+    /// Sets the format of stored values. Default: [`Json`].
+    pub fn codec<D: Codec>(self, codec: D) -> ExecutorBuilder<S, D> {
+        ExecutorBuilder(Settings {
+            store: self.0.store,
+            codec,
+            key_prefix: self.0.key_prefix,
+            retention: self.0.retention,
+            abort_on_error: self.0.abort_on_error,
+        })
+    }
+
+    /// Validates the settings and creates the executor. Opens no connection.
+    ///
+    /// # Errors
+    /// The key prefix is empty, or the retention is out of range.
+    pub fn build(self) -> Result<IdempotentExecutor<S, C>, Error> {
+        if self.0.key_prefix.is_empty() {
+            return Err(Error::invalid("the key prefix is empty; pass a prefix that only this executor uses"));
+        }
+        validate::ttl_ms(self.0.retention)?;
+        Ok(IdempotentExecutor { settings: Arc::new(self.0), warnings: Arc::default() })
+    }
 }
 
 impl<S: Store> IdempotentExecutor<S> {
-    /// Begins to configure one. `key_prefix` stands before each key and may not be empty: it keeps the operations of one
-    /// executor apart from everything else on the server. No prefix may be the beginning of another one's: `order:` with
-    /// the key `line:5` and `order:line:` with the key `5` are one key.
+    /// Starts configuring an executor that prepends the non-empty `key_prefix` to every key.
+    ///
+    /// No executor's prefix may start with another's: `order:` + `line:5` and `order:line:` + `5` are the same key.
     pub fn builder(store: S, key_prefix: impl Into<Vec<u8>>) -> ExecutorBuilder<S> {
-        ExecutorBuilder::new(store, key_prefix.into())
+        ExecutorBuilder(Settings {
+            store,
+            codec: Json,
+            key_prefix: key_prefix.into(),
+            retention: DEFAULT_RETENTION,
+            abort_on_error: false,
+        })
     }
 }
 
 impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
-    /// Runs `work` unless it was run before, and keeps what it returns.
+    /// Runs `work` and stores its value, unless the key already has a record.
     ///
-    /// * `key` names the operation; the executor's prefix is put before it. It is not empty, and both together have at most
-    ///   16 MiB.
-    /// * `fingerprint` says what exactly is asked for: bytes, a string, or `None` when the key alone identifies the work.
-    ///   Empty or over 128 bytes is an error before anything is sent: pass a digest then.
-    /// * `retention`: how long the outcome is kept, and how long a failed run blocks its key; 1 ms to 7 days in whole
-    ///   milliseconds, `None` for the executor's.
+    /// * `key` identifies the operation and must not be empty. With the prefix, it has at most 16 MiB.
+    /// * `fingerprint` identifies the request's contents in 1 to 128 bytes. Pass `None` if the key alone is enough.
+    /// * `retention` overrides [`ExecutorBuilder::retention`], unless it is `None`.
     ///
-    /// A future that is dropped stops the work wherever it was; see [`ExecutorBuilder::abort_on_error`]. One that is dropped
-    /// while it waits for BEGIN may have taken the key, like a BEGIN whose answer is lost. A panic of the work goes through.
+    /// Dropping the future cancels the work; see [`ExecutorBuilder::abort_on_error`]. Dropping it during BEGIN may
+    /// leave the key pending. A panic in `work` propagates to the caller.
     ///
     /// # Errors
-    /// [`ExecuteError`] says which step failed, and so whether the work was done. It is a `std::error::Error` when `E` is
-    /// one; `anyhow::Error` and `Box<dyn Error>` are none, so match on it, or let the work return an error type.
+    /// [`ExecuteError`] names the failed step, and thus whether the work ran. It implements `std::error::Error` only if
+    /// `E` does. With `anyhow::Error` or `Box<dyn Error>`, use `match` instead of `?`.
     pub async fn execute_once<T, E, W, F>(
         &self,
         key: impl AsRef<[u8]>,
@@ -125,7 +172,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         let settings = &*self.settings;
         let fingerprint = fingerprint.into();
         let retention = retention.into().unwrap_or(settings.retention);
-        // A store is not asked to check what can be known here: an error of BEGIN then always is one of the store.
+        // Validate here, so that `ExecuteError::Begin` always means a failure of the store.
         let key = key.as_ref();
         validate_key(&settings.key_prefix, key)
             .and_then(|()| validate::token("fingerprint", fingerprint.as_bytes()))
@@ -137,7 +184,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             key: [settings.key_prefix.as_slice(), key].concat(),
             fingerprint: fingerprint.as_bytes().to_vec(),
             owner,
-            warnings: Arc::clone(&settings.warnings),
+warnings: Arc::clone(&self.warnings),
         };
         let span = tracing::debug_span!("idem_execute_once", outcome = tracing::field::Empty);
         let outcome = self
@@ -182,7 +229,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             Ok(result) => result,
             Err(error) => return Err(ExecuteError::Unstorable { value, error }),
         };
-        // What cannot be read again would be stored for its whole retention, and no repeat could be answered.
+        // Storing an undecodable value would make every repeat fail until the record expires.
         let readable = validate::result(&result)
             .map_err(CodecError::from)
             .and_then(|()| self.settings.codec.decode::<T>(&result).map(drop));
@@ -195,8 +242,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         }
     }
 
-    /// Runs the work of an attempt that has acquired its record, and gives the record back when it fails and that is asked
-    /// for.
+    /// Runs the work of an acquired attempt. With `abort_on_error`, a failure releases the key.
     async fn run_work<T, E, W, F>(&self, attempt: Attempt<S>, work: W) -> Result<(Attempt<S>, T), E>
     where
         W: FnOnce() -> F,
@@ -206,7 +252,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             return Ok((attempt, work().await?));
         }
         let guard = attempt.abort_when_dropped();
-        // The work's future ends before the guard: what was given up does nothing any more when ABORT is sent.
+        // This future is dropped before the guard, so the work has stopped when ABORT is sent.
         let result = AssertUnwindSafe(async { work().await }).catch_unwind().await;
         match result {
             Ok(Ok(value)) => Ok((guard.disarm(), value)),
@@ -222,28 +268,12 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
     }
 }
 
-/// Counts one outcome.
-fn count_outcome(outcome: &'static str) {
-    metrics::counter!("idem_outcomes_total", "outcome" => outcome).increment(1);
-}
-
-/// What a call refuses: no key at all, as easily forgotten as a prefix, would make one operation of all of them.
+/// Rejects an empty key. It usually means a missing id, and would merge unrelated calls into one operation.
 fn validate_key(prefix: &[u8], key: &[u8]) -> Result<(), Error> {
     if key.is_empty() {
         return Err(Error::invalid(
-            "an empty key names no operation: every call with it would be the same one",
+            "the key is empty; pass the id of the operation",
         ));
     }
     validate::key_length(prefix.len().saturating_add(key.len()))
-}
-
-/// What an executor refuses to be made of.
-fn checked_prefix(prefix: &[u8]) -> Result<(), Error> {
-    if prefix.is_empty() {
-        Err(Error::invalid(
-            "an executor needs a key prefix: without one its keys are anybody's",
-        ))
-    } else {
-        Ok(())
-    }
 }

@@ -1,0 +1,70 @@
+//! Validates arguments and builds commands.
+
+use std::time::Duration;
+
+use redis::Cmd;
+
+use crate::error::Error;
+use crate::limit::LimitMode;
+use crate::validate;
+
+fn idem(key: &[u8], action: &str) -> Cmd {
+    let mut cmd = redis::cmd("IDEM");
+    cmd.arg(key).arg(action);
+    cmd
+}
+
+pub(super) fn begin(key: &[u8], fingerprint: &[u8], owner: &[u8], ttl: Duration) -> Result<Cmd, Error> {
+    validate::attempt(key, fingerprint, owner)?;
+    let ttl_ms = validate::ttl_ms(ttl)?;
+    let mut cmd = idem(key, "BEGIN");
+    cmd.arg(fingerprint).arg(owner).arg(ttl_ms);
+    Ok(cmd)
+}
+
+pub(super) fn complete(key: &[u8], fingerprint: &[u8], owner: &[u8], result: &[u8]) -> Result<Cmd, Error> {
+    validate::attempt(key, fingerprint, owner)?;
+    validate::result(result)?;
+    let mut cmd = idem(key, "COMPLETE");
+    cmd.arg(fingerprint).arg(owner).arg(result);
+    Ok(cmd)
+}
+
+pub(super) fn abort(key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<Cmd, Error> {
+    validate::attempt(key, fingerprint, owner)?;
+    let mut cmd = idem(key, "ABORT");
+    cmd.arg(fingerprint).arg(owner);
+    Ok(cmd)
+}
+
+pub(super) fn inspect(key: &[u8]) -> Result<Cmd, Error> {
+    validate::key(key)?;
+    Ok(idem(key, "INSPECT"))
+}
+
+pub(super) fn once(key: &[u8], ttl: Duration) -> Result<Cmd, Error> {
+    validate::key(key)?;
+    let ttl_ms = validate::ttl_ms(ttl)?;
+    let mut cmd = redis::cmd("ONCE");
+    cmd.arg(key).arg(ttl_ms);
+    Ok(cmd)
+}
+
+/// Always adds WITHRETRY, so that a refusal includes the time to wait.
+pub(super) fn limit(key: &[u8], max: u32, window: Duration, mode: LimitMode) -> Result<Cmd, Error> {
+    validate::key(key)?;
+    let window_ms = validate::limit(max, window, mode)?;
+    let mut cmd = redis::cmd("LIMIT");
+    cmd.arg(key).arg(max).arg(window_ms);
+    match mode {
+        LimitMode::Fixed => {}
+        LimitMode::Sliding => {
+            cmd.arg("SLIDING");
+        }
+        LimitMode::Tokens { cost } => {
+            cmd.arg("TOKENS").arg("COST").arg(cost);
+        }
+    }
+    cmd.arg("WITHRETRY");
+    Ok(cmd)
+}
