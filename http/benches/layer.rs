@@ -1,16 +1,13 @@
-//! What the layer costs: on an unmarked route nothing, on a marked one hashing, a task, and at most two round trips.
+//! The overhead of the layer. A marked route adds hashing, one task and at most two round trips.
 //!
 //! ```text
-//! cargo bench -p idem-http                                    # with a store that answers at once
-//! IDEM_TEST_ADDR=127.0.0.1:6379 cargo bench -p idem-http      # and with a running server
+//! cargo bench -p idem-http                                    # with a stub store
+//! IDEM_TEST_ADDR=127.0.0.1:6379 cargo bench -p idem-http      # also with a running server
 //! ```
 //!
-//! * `unmarked`: a route of a router that has a marked one beside it, and the same route of a router that has none.
-//! * `marked`: a handler without the layer, a run and a replay behind it. The store answers at once, so the difference is
-//!   the layer's own work.
-//! * `server`: a run beside the BEGIN and COMPLETE that it consists of, sent by hand; a replay beside its BEGIN.
-//!
-//! How many commands a request costs is counted before anything is measured, and is no matter of luck.
+//! * `unmarked` compares an unmarked route in routers with and without a marked route.
+//! * `marked` compares a bare handler, a run and a replay on the stub store. It also asserts the number of commands.
+//! * `server` compares a run and a replay with the same commands sent directly.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -28,7 +25,7 @@ use idem_http::{IdempotencyLayer, Principal, storage_key};
 use tokio::runtime::Runtime;
 use tower::ServiceExt;
 
-/// Answers at once: every key is new, or, once there is an answer to replay, was completed.
+/// Replies immediately: `completed` if `replay` is set, and `acquired` otherwise.
 #[derive(Clone, Default)]
 struct StubStore {
     commands: Arc<AtomicU64>,
@@ -53,17 +50,15 @@ impl Store for StubStore {
 }
 
 fn once<S: Store>(store: S, namespace: &str) -> IdempotencyLayer<S> {
-    IdempotencyLayer::builder(store)
-        .namespace(namespace)
-        .principal(|_| Some(Principal::new("Bearer", "bench", "ada")))
-        .scope(|_| "acme".to_owned())
+    let principal = |_: &_| Some(Principal::new("Bearer", "bench", "ada"));
+    IdempotencyLayer::builder(store, namespace, principal, |_| "acme".to_owned())
         .max_request_bytes(1 << 20)
         .retention(Duration::from_secs(60))
         .build()
-        .expect("its values are within their bounds")
+        .expect("the settings are in range")
 }
 
-/// Reads its body, as a handler does.
+/// Reads the body, like a real handler.
 fn handler() -> axum::routing::MethodRouter {
     post(async |body: Bytes| body.len().to_string())
 }
@@ -73,7 +68,7 @@ fn request(path: &str, key: &str, body: &Bytes) -> Request<Body> {
         .header("content-type", "application/json")
         .header("idempotency-key", key)
         .body(Body::from(body.clone()))
-        .expect("a request of constants")
+        .expect("the request is valid")
 }
 
 fn call(runtime: &Runtime, router: &Router, request: Request<Body>) -> u16 {
@@ -140,7 +135,7 @@ fn marked(criterion: &mut Criterion) {
 
 fn server(criterion: &mut Criterion) {
     let Ok(address) = std::env::var("IDEM_TEST_ADDR") else {
-        eprintln!("no IDEM_TEST_ADDR: nothing is measured on a server");
+        eprintln!("IDEM_TEST_ADDR is not set; skipping the server benchmarks");
         return;
     };
     let runtime = runtime();
@@ -159,15 +154,18 @@ fn server(criterion: &mut Criterion) {
     };
 
     let mut group = criterion.benchmark_group("server");
-    group.bench_function("BEGIN and COMPLETE by hand", |bencher| {
+    group.bench_function("direct BEGIN and COMPLETE", |bencher| {
         bencher.iter(|| {
             runtime.block_on(async {
                 let key = fresh();
-                assert_eq!(begin(&key).await.expect("a server"), Begin::Acquired);
+                assert_eq!(
+                    begin(&key).await.expect("the server is reachable"),
+                    Begin::Acquired
+                );
                 let done = store
                     .complete(key.as_bytes(), &fingerprint, token.as_bytes(), b"1024")
                     .await;
-                assert!(done.expect("a server"));
+                assert!(done.expect("the server is reachable"));
             });
         });
     });
@@ -175,15 +173,15 @@ fn server(criterion: &mut Criterion) {
         bencher.iter(|| assert_eq!(call(&runtime, &router, request("/", &fresh(), &body)), 200));
     });
     let key = fresh();
-    group.bench_function("BEGIN by hand", |bencher| {
-        bencher.iter(|| black_box(runtime.block_on(begin(&key)).expect("a server")));
+    group.bench_function("direct BEGIN", |bencher| {
+        bencher.iter(|| black_box(runtime.block_on(begin(&key)).expect("the server is reachable")));
     });
     group.bench_function("replay", |bencher| {
         bencher.iter(|| assert_eq!(call(&runtime, &router, request("/", "replayed", &body)), 200));
     });
     group.finish();
 
-    // The server has afterwards what it had before.
+    // Remove the benchmark's keys from the server.
     let caller = Principal::new("Bearer", "bench", "ada");
     let stored = |key: &str| storage_key(&namespace, &caller, "acme", key);
     let mut delete = redis::cmd("DEL");
@@ -193,8 +191,8 @@ fn server(criterion: &mut Criterion) {
         delete.arg(stored(&key)).arg(key);
     }
     let client = redis::Client::open(format!("redis://{address}/")).expect("IDEM_TEST_ADDR is host:port");
-    let mut connection = client.get_connection().expect("a server");
-    delete.exec(&mut connection).expect("a server");
+    let mut connection = client.get_connection().expect("the server is reachable");
+    delete.exec(&mut connection).expect("the server is reachable");
 }
 
 criterion_group! {

@@ -1,4 +1,4 @@
-//! A payment service to try everything on.
+//! A demo payment service with idempotent routes.
 //!
 //! ```text
 //! cargo run -p idem-http --example payments -- --store 127.0.0.1:6379 --listen 127.0.0.1:8080
@@ -8,11 +8,10 @@
 //! curl http://127.0.0.1:8080/runs
 //! ```
 //!
-//! SIGTERM and SIGINT (Ctrl-C) end it in order: it takes no more requests, answers those that it has, and waits for
-//! attempts whose clients are gone, each within the response timeout and 10 seconds.
+//! SIGTERM and SIGINT (Ctrl-C) start a graceful shutdown. The service finishes open requests, and then waits for
+//! attempts whose clients disconnected. Each step may take the response timeout plus 10 seconds.
 //!
-//! The login is a demonstration: it believes whatever it is told. What to copy is where it stands: outside of the layer,
-//! so that it is asked on every request and on every replay.
+//! The demo login trusts any token. Copy only its position: outside the layer, so that it also runs on replays.
 
 use std::collections::BTreeMap;
 use std::future::IntoFuture;
@@ -23,6 +22,7 @@ use std::time::Duration;
 
 use axum::extract::{Extension, Path, Query, Request, State};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, LOCATION, SET_COOKIE};
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
@@ -36,40 +36,40 @@ use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
-/// The most that `POST /big` makes: enough to be over every limit.
+/// The largest response of `POST /big`. It exceeds every possible limit of the layer.
 const BIG_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// What an attempt needs beside its handler's time, at the end: to store its answer, and a client to read it.
+/// Extra time at shutdown for storing and sending responses.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 
 /// A payment service whose requests run once.
 #[derive(Parser)]
 struct Flags {
-    /// The idempotency store: HOST:PORT of an idemd, or a redis:// URL. It may be away, also at the start.
+    /// The idempotency store: HOST:PORT of an idemd, or a redis:// URL. It may be down at startup.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:6379")]
     store: String,
-    /// Where to listen; port 0 takes a free one.
+    /// The address to listen on; port 0 picks a free port.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8080")]
     listen: SocketAddr,
-    /// Whether a key that was used for another request is answered with 409 or, as the IETF's draft has it, with 422.
+    /// The status for a key that is reused with a different request: 409 (standard) or 422 (ietf).
     #[arg(long, value_enum, default_value = "standard")]
     profile: ProfileName,
-    /// The longest request body, 1 byte to 1 MiB.
+    /// Maximum request body size, 1 byte to 1 MiB.
     #[arg(long, value_name = "BYTES", default_value_t = 64 * 1024)]
     max_request: usize,
-    /// The longest response body, 1 byte to 1 MiB.
+    /// Maximum response body size, 1 byte to 1 MiB.
     #[arg(long, value_name = "BYTES", default_value_t = 64 * 1024)]
     max_response: usize,
-    /// How long answers are remembered, 1 ms to 7 days.
+    /// How long responses are kept, 1 ms to 7 days.
     #[arg(long, value_name = "MS", default_value_t = 24 * 60 * 60 * 1000)]
     retention_ms: u64,
-    /// How long a handler has for its answer.
+    /// The time limit for a handler.
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
     response_timeout_ms: u64,
-    /// How many attempts may be under way at once.
+    /// Maximum number of attempts in flight.
     #[arg(long, value_name = "N", default_value_t = 1024)]
     max_detached: usize,
-    /// What tells this deployment's keys apart from another one's.
+    /// Separates this deployment's keys from those of other deployments.
     #[arg(long, value_name = "NAME", default_value = "payments-example")]
     namespace: String,
 }
@@ -80,14 +80,14 @@ enum ProfileName {
     Ietf,
 }
 
-/// Who was let in, by the demonstration login.
+/// The caller's identity, set by the demo login.
 #[derive(Clone)]
 struct Login {
     tenant: String,
     user: String,
 }
 
-/// How often each route's handler was started: what idempotency is about.
+/// Counts handler runs per route. `GET /runs` shows that retries do not increase them.
 #[derive(Clone, Default)]
 struct Runs(Arc<Mutex<BTreeMap<&'static str, u64>>>);
 
@@ -119,19 +119,9 @@ async fn serve(flags: Flags) -> Result<(), Box<dyn std::error::Error>> {
         format!("redis://{}", flags.store)
     };
     let response_timeout = Duration::from_millis(flags.response_timeout_ms);
-    // Neither of these connects.
+    // Neither the store nor the layer connects yet.
     let store = RedisStore::open(address.as_str()).map_err(|error| format!("--store: {error}"))?;
-    let once = IdempotencyLayer::builder(store)
-        .namespace(flags.namespace)
-        .principal(|request| {
-            let login = request.extensions.get::<Login>()?;
-            Some(Principal::new("Bearer", "demonstration", login.user.as_str()))
-        })
-        // The tenant comes from the login, never from a header that the caller could have written.
-        .scope(|request| {
-            let login = request.extensions.get::<Login>();
-            login.map(|login| login.tenant.clone()).unwrap_or_default()
-        })
+    let once = IdempotencyLayer::builder(store, flags.namespace, principal, tenant)
         .profile(match flags.profile {
             ProfileName::Standard => Profile::Standard,
             ProfileName::Ietf => Profile::Ietf,
@@ -152,7 +142,7 @@ async fn serve(flags: Flags) -> Result<(), Box<dyn std::error::Error>> {
         .route("/panic", post(panic))
         .route("/big", post(big))
         .route("/empty", post(empty))
-        // Only what has a handler: a method that a route does not have is answered by the router.
+        // With `route_layer`, requests that match no route bypass the layer.
         .route_layer(once.clone());
     let unmarked = Router::new()
         .route("/plain", post(plain))
@@ -164,7 +154,7 @@ async fn serve(flags: Flags) -> Result<(), Box<dyn std::error::Error>> {
         .with_state(Runs::default());
 
     let listener = tokio::net::TcpListener::bind(flags.listen).await?;
-    // Before the address is told: who knows it may send a signal.
+    // Install the signal handlers first: a supervisor may send a signal as soon as it reads the address.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     println!("listening on http://{}", listener.local_addr()?);
@@ -179,21 +169,31 @@ async fn serve(flags: Flags) -> Result<(), Box<dyn std::error::Error>> {
         _ = interrupt.recv() => {}
     }
     let _ = stop.send(());
-    // Bounded: a client that does not finish its request, or does not read, must not hold up the end.
+    // A stalled client must not block the shutdown.
     let served = timeout(response_timeout.saturating_add(SHUTDOWN_GRACE), server).await;
-    // Attempts whose clients are gone, or are given up now, are not the server's to wait for. None takes longer than this.
+    // axum does not wait for attempts whose clients disconnected.
     let idle = timeout(response_timeout.saturating_add(SHUTDOWN_GRACE), once.idle()).await;
     match (served, idle) {
         (Ok(result), Ok(())) => Ok(result?),
         (Err(_), Ok(())) => {
-            Err("connections were still open at the end; what they had begun is stored".into())
+            Err("all attempts finished, but some connections were still open at shutdown".into())
         }
-        (_, Err(_)) => Err("attempts were given up at the end: their keys stay pending".into()),
+        (_, Err(_)) => Err("some attempts did not finish; their keys stay pending".into()),
     }
 }
 
-/// `Authorization: Bearer TENANT:USER`. Whoever has none goes on as nobody: marked routes answer 401 themselves, in the
-/// order that the layer keeps. An empty tenant or user is passed on, to show what the layer says to it.
+fn principal(request: &Parts) -> Option<Principal> {
+    let login = request.extensions.get::<Login>()?;
+    Some(Principal::new("Bearer", "demonstration", login.user.as_str()))
+}
+
+/// The tenant comes from the login, never from a header that the client controls.
+fn tenant(request: &Parts) -> String {
+    let login = request.extensions.get::<Login>();
+    login.map(|login| login.tenant.clone()).unwrap_or_default()
+}
+
+/// Parses `Authorization: Bearer TENANT:USER`. Missing or empty values pass through, to show how the layer rejects them.
 async fn log_in(mut request: Request, next: Next) -> Response {
     let login = request
         .headers()
@@ -213,10 +213,10 @@ async fn log_in(mut request: Request, next: Next) -> Response {
 
 /// The router adds `Allow` with the methods of the route.
 async fn not_allowed() -> Response {
-    problem(StatusCode::METHOD_NOT_ALLOWED, "this resource has no such method")
+    problem(StatusCode::METHOD_NOT_ALLOWED, "this method is not allowed here")
 }
 
-/// Takes the body as bytes, so that a handler has started before it finds out that they are no JSON.
+/// Takes raw bytes, so that a request with invalid JSON also counts as a run.
 async fn create(State(runs): State<Runs>, body: Bytes) -> Response {
     runs.start("POST /payments");
     let Some(amount) = amount(&body) else {
@@ -229,7 +229,7 @@ async fn create(State(runs): State<Runs>, body: Bytes) -> Response {
     let headers = [
         (LOCATION, format!("/payments/{id}")),
         (ETAG, format!("\"{id}\"")),
-        // Belongs to this answer alone: a replay must not log anybody in.
+        // The layer does not store this header, so a replay cannot leak the session.
         (SET_COOKIE, format!("session={}; HttpOnly; Path=/", fresh_id())),
     ];
     (
@@ -273,13 +273,13 @@ async fn status(State(runs): State<Runs>, Query(query): Query<BTreeMap<String, u
             Json(json!({ "code": status.as_u16(), "run": fresh_id() })),
         )
             .into_response(),
-        _ => problem(StatusCode::BAD_REQUEST, "code is 100 to 999"),
+        _ => problem(StatusCode::BAD_REQUEST, "code must be 100 to 999"),
     }
 }
 
 async fn panic(State(runs): State<Runs>) -> Response {
     runs.start("POST /panic");
-    panic!("as asked");
+    panic!("deliberate panic");
 }
 
 /// `?bytes=n`
@@ -287,7 +287,7 @@ async fn big(State(runs): State<Runs>, Query(query): Query<BTreeMap<String, usiz
     runs.start("POST /big");
     let bytes = query.get("bytes").copied().unwrap_or(1024 * 1024);
     if bytes > BIG_BYTES_MAX {
-        return problem(StatusCode::BAD_REQUEST, "bytes is at most 16777216");
+        return problem(StatusCode::BAD_REQUEST, "bytes must be at most 16777216");
     }
     ([(CONTENT_TYPE, "text/plain")], "x".repeat(bytes)).into_response()
 }
@@ -316,10 +316,10 @@ fn amount(body: &[u8]) -> Option<u64> {
         .as_u64()
 }
 
-/// 128 random bits, so that two runs never look like one.
+/// 128 random bits, so that each run has a different response.
 fn fresh_id() -> String {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).expect("a demonstration needs random bytes");
+    getrandom::fill(&mut bytes).expect("the operating system supplies random bytes");
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 

@@ -1,25 +1,27 @@
-//! One attempt: BEGIN, the handler, COMPLETE. It runs in a task of its own and outlives its client.
+//! One attempt: BEGIN, the handler, COMPLETE. It runs in its own task and can outlive its client.
 //!
 //! ```text
-//! BEGIN ── conflict ──▶ 409 or 422        acquired ──▶ handler ── whole answer ──▶ COMPLETE ── 1 ──▶ the answer is sent
-//!       ── pending ───▶ 409, Retry-After                  │                                 ── 0 ──▶ 500
-//!       ── completed ─▶ replay                            │ panic, timeout, stream, too long   ── unclear ─▶ 503
-//!       ── no answer ─▶ 503                               └──▶ 500, the record stays pending
+//! BEGIN ─┬─ conflict ──▶ 409 or 422
+//!        ├─ pending ───▶ 409 with Retry-After
+//!        ├─ completed ─▶ replay
+//!        ├─ error ─────▶ 503
+//!        └─ acquired ──▶ handler ─┬─ panic, timeout, unstorable response ─▶ 500; the record stays pending
+//!                                 └─ response ─▶ COMPLETE ─┬─ 1 ──────────▶ the response
+//!                                                          ├─ 0 ──────────▶ 500
+//!                                                          └─ error ──────▶ 503
 //! ```
 //!
 //! Invariants
-//! * One BEGIN, at most one call of the handler, at most one COMPLETE: whatever fails, nothing is repeated here.
-//! * Nothing of an answer is sent before it is stored, and no failure is followed by ABORT: the handler may have acted.
-//!   The one ABORT is for an answer whose status the application does not want stored.
-//! * The inner service is asked whether it is ready only when it is to run, within the time that the handler has.
-//! * A client that goes away after BEGIN was sent changes nothing. If it did, a lost connection would leave a pending
-//!   record that nobody will complete.
+//! * No step is retried.
+//! * A response is stored before it is sent, unless `store_status` excludes it. Only that case sends ABORT. After a
+//!   failure, the handler may already have taken effect.
+//! * A client disconnect does not cancel the attempt. Otherwise its record would stay pending until the deadline.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Request, Response, response};
 use http_body::Body;
 use http_body_util::Full;
 use idem_client::{Begin, Error, OwnerToken, Store};
@@ -32,7 +34,7 @@ use crate::policy::{Policy, Settings};
 use crate::problem::Problem;
 use crate::stored_response::{StoredResponse, first_response};
 
-/// An attempt that has come to an answer.
+/// The result of an attempt.
 pub(crate) struct Finished {
     pub(crate) outcome: Outcome,
     pub(crate) response: Response<Full<Bytes>>,
@@ -47,11 +49,10 @@ impl Finished {
     }
 }
 
-/// Runs one attempt to its end.
+/// Runs one attempt.
 ///
 /// # Errors
-/// The handler's own, when it is a service that can fail, or that says it will never be ready: passed on as it is, and the
-/// record stays pending.
+/// An error from the inner service's `poll_ready` or `call` is returned unchanged. The record stays pending.
 pub(crate) async fn run<S, Inner, B>(
     policy: Arc<Policy<S>>,
     operation: OperationKey,
@@ -65,7 +66,7 @@ where
 {
     let settings = &policy.settings;
     let problem = |outcome, problem| Ok(Finished::problem(outcome, problem, settings));
-    // A fresh one for each attempt: an owner that another attempt has, too, would let one complete the other's record.
+    // With a shared token, one attempt could complete the record of another.
     let owner = match OwnerToken::random() {
         Ok(owner) => owner,
         Err(error) => {
@@ -75,11 +76,11 @@ where
     };
     let key = operation.storage_key().as_bytes();
     let fingerprint = operation.fingerprint().as_bytes();
-    let begun = policy
+    let reply = policy
         .store
         .begin(key, fingerprint, owner.as_bytes(), settings.retention)
         .await;
-    match begun {
+    match reply {
         Ok(Begin::Acquired) => {}
         Ok(Begin::Pending) => return problem(Outcome::Pending, Problem::Pending),
         Ok(Begin::Conflict) => return problem(Outcome::Conflict, Problem::Reused),
@@ -103,24 +104,37 @@ where
         let response = inner.call(request).await?;
         Ok(capture(response, settings.max_response_bytes).await)
     });
-    // Over the time the handler is dropped where it awaits: a place that is never given back would be worse.
-    let (parts, body) = match handled.await {
-        Ok(Ok(Ok(captured))) => captured,
-        Ok(Ok(Err(error))) => return problem(Outcome::Failed, Problem::Unstorable(error)),
-        Ok(Err(error)) => return Err(error),
-        Err(_) => return problem(Outcome::Failed, Problem::Timeout),
-    };
+    // The timeout cancels the handler. Otherwise a stuck handler would hold its permit forever.
+    match handled.await {
+        Ok(Ok(Ok((parts, body)))) => Ok(store_response(&policy, &operation, owner, parts, body).await),
+        Ok(Ok(Err(error))) => problem(Outcome::Failed, Problem::Unstorable(error)),
+        Ok(Err(error)) => Err(error),
+        Err(_) => problem(Outcome::Failed, Problem::Timeout),
+    }
+}
 
+/// Sends COMPLETE with the handler's response, or ABORT if `store_status` excludes its status.
+async fn store_response<S: Store>(
+    policy: &Policy<S>,
+    operation: &OperationKey,
+    owner: OwnerToken,
+    parts: response::Parts,
+    body: Bytes,
+) -> Finished {
+    let settings = &policy.settings;
+    let problem = |outcome, problem| Finished::problem(outcome, problem, settings);
+    let key = operation.storage_key().as_bytes();
+    let fingerprint = operation.fingerprint().as_bytes();
     let marker = settings.replay_header.as_ref();
     if !(settings.store_status)(parts.status) {
-        // A failed ABORT must not hide the handler's words; the record then stays pending until its deadline.
+        // A failed ABORT must not hide the response. The record then stays pending until its deadline.
         if let Err(error) = policy.store.abort(key, fingerprint, owner.as_bytes()).await {
             log_store_error(settings, "ABORT", &error);
         }
-        return Ok(Finished {
+        return Finished {
             outcome: Outcome::NotStored,
             response: first_response(parts, body, marker),
-        });
+        };
     }
     let (envelope, body) = match StoredResponse::new(&parts, body) {
         Ok(stored) => stored.into_envelope(),
@@ -131,10 +145,10 @@ where
         .complete(key, fingerprint, owner.as_bytes(), &envelope)
         .await;
     match completed {
-        Ok(true) => Ok(Finished {
+        Ok(true) => Finished {
             outcome: Outcome::Executed,
             response: first_response(parts, body, marker),
-        }),
+        },
         Ok(false) => problem(Outcome::Failed, Problem::CompletionRefused),
         Err(error) => {
             log_store_error(settings, "COMPLETE", &error);
@@ -143,14 +157,14 @@ where
     }
 }
 
-/// Kinds of errors only: their texts come from elsewhere and could hold a key.
+/// Logs only the error kind, because the message of a custom store could contain a key.
 fn log_store_error(settings: &Settings, command: &'static str, error: &Error) {
     if settings.instrumented {
         tracing::warn!(
             command,
             kind = ?error.kind(),
             may_have_run = error.may_have_run(),
-            "the idempotency store did not answer as hoped"
+            "a command to the idempotency store failed"
         );
     }
 }

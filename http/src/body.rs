@@ -1,10 +1,9 @@
-//! Bodies, read into memory up to a limit.
+//! Buffers request and response bodies in memory, up to a limit.
 //!
-//! Nothing is kept in files, and nothing is passed on in pieces: a request is hashed before it is begun, and an answer is
-//! stored before it is sent.
+//! Bodies cannot be streamed: the layer hashes a request before BEGIN, and stores a response before sending it.
 //!
-//! Every frame costs a unit of the task's budget ([`consume_budget`]). A body whose frames are always there (empty ones
-//! cost its sender nothing) would otherwise never let a timer be asked: no time-out, ours or an outer one, would hold.
+//! Each frame calls [`consume_budget`]. Otherwise an endless stream of empty frames would never yield, and no timeout
+//! could fire.
 
 use std::pin::{Pin, pin};
 use std::time::Duration;
@@ -16,15 +15,15 @@ use http_body::Body;
 use http_body_util::BodyExt;
 use tokio::task::coop::consume_budget;
 
-/// Where a body of unknown length begins to grow.
+/// Initial buffer size for a body of unknown length.
 const INITIAL_CAPACITY: usize = 4096;
 
-/// How much of a refused request is read and thrown away. A client that is still writing does not read: without this it
-/// would see a reset connection instead of the 413. Bounded, since whoever sends too much may send without end.
+/// Limits for draining an oversized request. Without draining, a client that is still writing would see a connection
+/// reset instead of the 413.
 const DRAIN_BYTES_MAX: u64 = 16 * 1024 * 1024;
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Why a request's body cannot be used.
+/// The reason for rejecting a request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestError {
     TooLarge,
@@ -32,7 +31,7 @@ pub(crate) enum RequestError {
     Broken,
 }
 
-/// Why a handler's answer cannot be stored.
+/// The reason why a response cannot be stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ResponseError {
     Informational,
@@ -40,17 +39,17 @@ pub(crate) enum ResponseError {
     Encoded,
     Trailers,
     TooLarge,
-    /// The values that are stored are too long together.
+    /// The stored header values exceed 8192 bytes in total.
     Headers,
-    /// There are too many of them.
+    /// There are more than 255 stored header values.
     HeaderValues,
     Broken,
 }
 
-/// Reads a request's body of at most `limit` bytes.
+/// Reads a request body of at most `limit` bytes.
 ///
-/// A length that is known, from the transport or from `Content-Length`, is allocated exactly, and the body has to have it.
-/// Request trailers are dropped: they are no part of the fingerprint, so no handler may act on them.
+/// A body of known length gets an exact allocation and must match that length. Trailers are dropped: they are not in
+/// the fingerprint, so the handler must not see them.
 pub(crate) async fn read_request<B: Body>(
     headers: &HeaderMap,
     body: B,
@@ -62,8 +61,8 @@ pub(crate) async fn read_request<B: Body>(
         Some(length) => match usize::try_from(length) {
             Ok(length) if length <= limit => length,
             _ => {
-                // Not worth beginning when its end is out of reach. Who asked whether to send at all is told by the
-                // answer; asking for the body would be the transport's "100 Continue".
+                // Draining helps only if it can reach the end. With `Expect`, polling the body would send "100
+                // Continue" and invite the upload.
                 if length <= DRAIN_BYTES_MAX && !expects_continue(headers) {
                     drain(body).await;
                 }
@@ -92,15 +91,13 @@ pub(crate) async fn read_request<B: Body>(
     match known {
         Some(known) if known != length => return Err(RequestError::Length),
         Some(_) => {}
-        // hyper ends the body of an HTTP/2 stream that was reset with NO_ERROR as if it were whole, and it looks for a
-        // reset only while the service is pending. So be pending once: a request of which only half came is dropped
-        // here, before anything is begun. Where the length was known, half of it is noticed above.
+        // After an HTTP/2 reset with NO_ERROR, hyper ends the body as if it were complete. It notices the reset only
+        // while the service is pending. Yielding once lets hyper drop a truncated request before BEGIN.
         None => tokio::task::yield_now().await,
     }
     Ok(Bytes::from(bytes))
 }
 
-/// Whether the client waits for a word before it sends its body (`Expect: 100-continue`).
 fn expects_continue(headers: &HeaderMap) -> bool {
     headers.get_all(EXPECT).iter().any(|value| {
         value
@@ -110,8 +107,8 @@ fn expects_continue(headers: &HeaderMap) -> bool {
     })
 }
 
-/// What the transport and the headers say, which must not be two things. Of two lengths it would be a guess which one
-/// somebody in front of this service has followed. Digits only: `+5` is a number for Rust and none for HTTP.
+/// The body length according to the transport and `Content-Length`. Conflicting lengths are rejected, because a proxy
+/// may have used either. Only digits are valid: Rust parses `+5`, but HTTP does not allow it.
 fn known_length<B: Body>(headers: &HeaderMap, body: &B) -> Result<Option<u64>, RequestError> {
     let exact = body.size_hint().exact();
     let mut known = exact;
@@ -142,7 +139,7 @@ async fn drain<B: Body>(mut body: Pin<&mut B>) {
             }
         }
     };
-    // Either the client has sent everything and reads the answer now, or it has had its chance.
+    // The caller replies 413 even if draining times out.
     let _ = tokio::time::timeout(DRAIN_TIME_MAX, read).await;
 }
 
@@ -156,7 +153,7 @@ fn append(bytes: &mut Vec<u8>, mut data: impl Buf) {
     }
 }
 
-/// Reads a handler's answer of at most `limit` bytes, when it is one that can be sent again later.
+/// Buffers a response body of at most `limit` bytes. Rejects responses that cannot be replayed.
 pub(crate) async fn capture<B: Body>(
     response: Response<B>,
     limit: usize,
@@ -198,7 +195,7 @@ pub(crate) async fn capture<B: Body>(
     Ok((parts, Bytes::from(bytes)))
 }
 
-/// Statuses that come without a body, whatever a handler put there.
+/// Whether HTTP forbids a body for this status.
 pub(crate) fn has_no_body(status: StatusCode) -> bool {
     matches!(
         status,
@@ -215,8 +212,8 @@ fn is_event_stream(value: &HeaderValue) -> bool {
     name.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")
 }
 
-/// Whether the bytes mean something only together with a header that is not stored. A compression layer inside does not
-/// get that far: the handler's request says nothing about encodings.
+/// Whether interpreting the body needs a header that is not stored. An inner compression layer does not trigger this,
+/// because the service removes `Accept-Encoding`.
 fn is_encoded(headers: &HeaderMap) -> bool {
     headers.contains_key(CONTENT_RANGE)
         || headers

@@ -1,19 +1,19 @@
-//! What exactly is asked for, as 64 hexadecimal digits.
+//! The request fingerprint: SHA-256, as 64 hexadecimal digits.
 //!
-//! Every field enters the hash behind its length, so that no two different requests are the same bytes: `("a:b", "c")` is
-//! not `("a", "b:c")`. The order and the encoding of the fields are stored in every record that is pending or completed
-//! somewhere: changing either makes all of them conflicts. Golden vectors hold them.
+//! Each field is length-prefixed, so `("a:b", "c")` and `("a", "b:c")` differ. Golden vectors pin the order and
+//! encoding. A change would turn every retry of a stored request into a conflict.
 //!
-//! Deliberately absent: all other headers (`Accept`, versions, preconditions). What of them decides about the answer is
-//! for the scope. The host, too: the namespace says which deployment it is.
+//! `Content-Type` is the only hashed header. Other headers that affect the response belong in the scope. The namespace
+//! replaces the host.
 
 use http::Uri;
 use sha2::{Digest, Sha256};
 
-use crate::policy::{FIELD_BYTES_MAX, Principal};
+use crate::limits::FIELD_BYTES_MAX;
+use crate::policy::Principal;
 
-/// SHA-256 over fields that are each delimited by their length: 8 bytes, big-endian. A field that is not there is eight
-/// bytes `ff`, which no length is: an absent query is not an empty one.
+/// SHA-256 over fields with an 8-byte big-endian length prefix. An absent field is eight `ff` bytes, so it differs from
+/// an empty field.
 pub(crate) struct FieldHash(Sha256);
 
 impl FieldHash {
@@ -66,9 +66,9 @@ fn hex(bytes: &[u8]) -> String {
 /// The parts of a fingerprint.
 pub(crate) struct Fingerprint<'a> {
     pub(crate) method: &'a str,
-    /// As the client sent it: not decoded, a nested router's prefix included.
+    /// The raw path, including the prefix of a nested router.
     pub(crate) path: &'a str,
-    /// As the client sent it: not decoded, in its order. `None`: there is no question mark.
+    /// The raw query; `None` if the URI has no question mark.
     pub(crate) query: Option<&'a str>,
     pub(crate) content_type: Option<&'a [u8]>,
     pub(crate) body: &'a [u8],
@@ -92,8 +92,7 @@ impl Fingerprint<'_> {
     }
 }
 
-/// The address that the client sent. A nested router of axum's takes its prefix off the URI; what it was before stands in
-/// an extension.
+/// The URI as the client sent it. A nested axum router strips its prefix and saves the original in an extension.
 pub(crate) fn original_uri(parts: &http::request::Parts) -> &Uri {
     #[cfg(feature = "axum")]
     if let Some(original) = parts.extensions.get::<axum::extract::OriginalUri>() {
@@ -102,7 +101,7 @@ pub(crate) fn original_uri(parts: &http::request::Parts) -> &Uri {
     &parts.uri
 }
 
-/// The first request field that is too long to be hashed, by its name.
+/// The name of the first request field that exceeds [`FIELD_BYTES_MAX`].
 pub(crate) fn too_long(uri: &Uri, content_type: Option<&[u8]>) -> Option<&'static str> {
     if uri.path().len() > FIELD_BYTES_MAX {
         Some("path")
@@ -136,7 +135,7 @@ mod tests {
         }
     }
 
-    /// From `testdata/vectors.py`, which builds the bytes by itself.
+    /// `testdata/vectors.py` computes the expected values independently.
     #[test]
     fn golden_fingerprints() {
         let ada = ada();
@@ -170,9 +169,9 @@ mod tests {
         }
     }
 
-    /// Each field counts, and moving bytes from one to the next does, too.
+    /// Changes each field, and also moves bytes between neighbouring fields.
     #[test]
-    fn no_two_different_requests_have_one_fingerprint() {
+    fn different_requests_have_different_fingerprints() {
         let ada = ada();
         let shifted = Principal::new("Bearer", "https://issuer.exampl", "eada");
         let eve = Principal::new("Bearer", "https://issuer.example", "eve");

@@ -1,23 +1,22 @@
-//! The `Idempotency-Key` of a request, and the key under which the store knows it.
+//! Parses the `Idempotency-Key` header and derives the storage key.
 //!
-//! A storage key is a hash: nothing readable of the caller, the tenant or the key is in it. That hides them from whoever
-//! sees key names; it is not encryption, and a guessable key of a known caller can be found by trying.
+//! The storage key is a hash, so key names in the store do not show the caller, tenant or key. This is not encryption:
+//! an attacker can still test guesses.
 
 use http::HeaderMap;
 
 use crate::fingerprint::FieldHash;
 use crate::policy::Principal;
 
-/// The request header.
+/// The name of the request header.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// What every key of this layer in a store begins with; reserve it for the layer. The braces are a hash tag: a cluster
-/// places a key by the 64 digits in them.
+/// The prefix of all storage keys. Reserve it for this layer.
 pub const STORAGE_PREFIX: &str = "idem:http:v1:";
 
 const KEY_BYTES_MAX: usize = 128;
 
-/// Why there is no usable key.
+/// The reason for rejecting an `Idempotency-Key`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyError {
     Missing,
@@ -26,8 +25,8 @@ pub(crate) enum KeyError {
     Invalid,
 }
 
-/// Reads the one key of a request: 1 to 128 printable ASCII characters without blanks, bare or as a quoted string of
-/// structured fields (RFC 9651), which is the same key.
+/// Reads the request's only key: 1 to 128 printable ASCII characters without spaces. A quoted structured-field string
+/// (RFC 9651) gives the same key as the bare form.
 pub(crate) fn parse(headers: &HeaderMap) -> Result<String, KeyError> {
     let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
     let value = values.next().ok_or(KeyError::Missing)?;
@@ -48,7 +47,7 @@ pub(crate) fn parse(headers: &HeaderMap) -> Result<String, KeyError> {
     String::from_utf8(key).map_err(|_| KeyError::Invalid)
 }
 
-/// What stands before the closing quote, which has to be the last byte. Only `\"` and `\\` are escapes.
+/// Unescapes the text after the opening quote. The closing quote must be last. Only `\"` and `\\` are escapes.
 fn unquote(rest: &[u8]) -> Result<Vec<u8>, KeyError> {
     let mut key = Vec::with_capacity(rest.len().min(KEY_BYTES_MAX));
     let mut bytes = rest.iter();
@@ -66,9 +65,9 @@ fn unquote(rest: &[u8]) -> Result<Vec<u8>, KeyError> {
     Err(KeyError::Invalid)
 }
 
-/// The key in the store of one request: `idem:http:v1:{<64 hexadecimal digits>}`. For support, which has a caller's key in
-/// hand and wants to ask the server about it (`IDEM key INSPECT`). `key` is what the client sent, without the quotes of a
-/// quoted one.
+/// Computes a request's storage key: `idem:http:v1:{<64 hexadecimal digits>}`. The braces are a Redis Cluster hash tag.
+///
+/// Use it to look up a request with `IDEM key INSPECT`. `key` is the unquoted `Idempotency-Key`.
 pub fn storage_key(namespace: &str, principal: &Principal, scope: &str, key: &str) -> String {
     let digest = FieldHash::new()
         .field(namespace.as_bytes())
@@ -95,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_count() {
+    fn valid_keys() {
         let longest = "k".repeat(128);
         let quoted_longest = format!("\"{longest}\"");
         for (value, expected) in [
@@ -106,7 +105,7 @@ mod tests {
             ),
             ("\"8e03\"", "8e03"),
             (r#""a\"b\\c""#, r#"a"b\c"#),
-            // A quote that does not come first is a character like any other.
+            // Only a leading quote starts a quoted string.
             ("a\"b", "a\"b"),
             ("a\\b", "a\\b"),
             ("!~", "!~"),
@@ -119,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_do_not() {
+    fn invalid_keys() {
         let long = "k".repeat(129);
         let very_long = "k".repeat(10_000);
         check(&[], Err(KeyError::Missing));
@@ -151,7 +150,7 @@ mod tests {
         }
     }
 
-    /// From `testdata/vectors.py`, which builds the bytes by itself.
+    /// `testdata/vectors.py` computes the expected values independently.
     #[test]
     fn golden_storage_keys() {
         let ada = Principal::new("Bearer", "https://issuer.example", "ada");
@@ -170,9 +169,8 @@ mod tests {
         }
     }
 
-    /// The parts are kept apart by their lengths, not by a character that one of them could hold.
     #[test]
-    fn parts_that_change_places_are_other_keys() {
+    fn moving_bytes_between_fields_changes_the_key() {
         let principal = |subject: &str| Principal::new("Bearer", "i", subject);
         let keys = [
             storage_key("a:b", &principal("s"), "c", "k"),

@@ -1,4 +1,4 @@
-//! HTTP requests that run once: a tower layer for routes whose clients send an `Idempotency-Key`.
+//! A tower layer that runs each HTTP request once per `Idempotency-Key`, and replays the response to retries.
 //!
 //! ```
 //! # #[cfg(feature = "axum")] mod example {
@@ -7,49 +7,50 @@
 //! use idem_http::{ConfigError, IdempotencyLayer, Principal};
 //!
 //! fn routes<S: Store>(store: S) -> Result<Router, ConfigError> {
-//!     let once = IdempotencyLayer::builder(store)
-//!         .namespace("payments-production")
-//!         .principal(|request| request.extensions.get::<Principal>().cloned())
-//!         .scope(|_| "the only tenant".to_owned())
-//!         .build()?;
+//!     let once = IdempotencyLayer::new(
+//!         store,
+//!         "payments-production",                                    // namespace
+//!         |request| request.extensions.get::<Principal>().cloned(), // principal
+//!         |_| "single-tenant".to_owned(),                           // scope
+//!     )?;
 //!     Ok(Router::new()
 //!         .route("/payments", post(async || "paid").route_layer(once))
-//!         .route("/health", get(async || "well"))) // untouched
+//!         .route("/health", get(async || "ok"))) // not affected by the layer
 //! }
 //! # }
 //! ```
 //!
 //! # Vocabulary
-//! * *marked route*: one that the layer was put on. An unmarked route does not know that the layer exists.
-//! * *principal*: the authenticated subject. *scope*: the tenant. *namespace*: the deployment. Together with the client's
-//!   key they are the *storage key*, as a hash.
-//! * *fingerprint*: a hash of everything that says what is asked for. The same key with another one is a conflict.
-//! * *attempt*: BEGIN, the handler, COMPLETE. *replay*: the stored answer of an attempt, sent again.
+//! * A *marked route* has the layer. Other routes are not affected.
+//! * The *principal* is the authenticated subject, the *scope* is the tenant, and the *namespace* is the deployment.
+//! * The *storage key* is a hash of these three and the client's key.
+//! * The *fingerprint* is a hash of the request. The same key with a different fingerprint is a conflict.
+//! * An *attempt* is BEGIN, the handler and COMPLETE. A *replay* sends the stored response again.
 //!
-//! # The order of layers
+//! # Layer order
+//!
 //! ```text
 //!   tracing, panic handling
-//!     compression of answers, decompression of requests
-//!       authentication and authorization          on every request, and so on every replay
+//!     response compression, request decompression
+//!       authentication and authorization          run on every request, including replays
 //!         ┌ IdempotencyLayer ┐
-//!         │     handler      │                    in a task of its own
+//!         │     handler      │                    runs in its own task
 //!         └──────────────────┘
 //! ```
 //!
 //! # Invariants
-//! * The handler runs only for a BEGIN that was answered with `acquired`, and once for it.
-//! * Nothing of its answer is sent before COMPLETE was acknowledged.
-//! * What failed after BEGIN leaves its record pending. Nothing here deletes one, except for a status that the application
-//!   does not want stored.
-//! * What has begun goes on without its client. [`IdempotencyLayer::idle`] waits for it at a shutdown.
+//! * The handler runs only after BEGIN replied `acquired`, and only once.
+//! * The layer sends the response only after COMPLETE is acknowledged, unless [`Builder::store_status`] excludes it.
+//! * A failure after BEGIN leaves the record pending.
+//! * An attempt continues when its client disconnects. [`IdempotencyLayer::idle`] waits for it at shutdown.
 //!
 //! # Deliberately absent
-//! Buffering in files, streamed answers, retries, locks that are renewed, and a default for who the caller is.
+//! Spooling to disk, streamed responses, retries, lease renewal, and a default principal.
 //!
 //! # Features
-//! `axum`, on by default: the path that is hashed is the one that the client sent, also behind nested routers of axum's.
+//! With `axum` (on by default), the fingerprint includes the path prefix that a nested axum router strips.
 //!
-//! It needs a tokio runtime with its timer. A build with `panic = "abort"` has no panics to catch.
+//! The layer needs a tokio runtime with timers enabled. It cannot catch panics under `panic = "abort"`.
 #![forbid(unsafe_code)]
 
 mod attempt;
@@ -57,6 +58,7 @@ mod body;
 mod fingerprint;
 mod key;
 mod layer;
+mod limits;
 mod observe;
 mod operation;
 mod policy;
@@ -64,8 +66,10 @@ mod problem;
 mod service;
 mod stored_response;
 
+pub use idem_client::RETENTION_MAX;
 pub use key::{IDEMPOTENCY_KEY, STORAGE_PREFIX, storage_key};
-pub use layer::{Builder, IdempotencyLayer, Missing, Namespace, PrincipalFound, ScopeFound};
+pub use layer::{Builder, IdempotencyLayer};
+pub use limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 pub use operation::OperationKey;
-pub use policy::{BODY_BYTES_MAX, ConfigError, FIELD_BYTES_MAX, Principal, Profile, RETENTION_MAX};
+pub use policy::{ConfigError, Principal, Profile};
 pub use service::{IdempotencyService, ResponseFuture};

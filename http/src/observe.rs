@@ -1,22 +1,22 @@
-//! One span and one counter, both off unless asked for, both with the outcome and nothing else.
+//! Optional instrumentation: one span and one counter, which record only the outcome.
 //!
-//! Keys, subjects and addresses are never in them: their number is unbounded, and some are secrets.
+//! Keys, subjects and URIs are excluded. They have unbounded cardinality and may be secret.
 
 use tracing::Span;
 
-/// How a request ended. A closed list, so that a label has few values.
+/// The outcome of a request, used as a metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The handler ran and its answer is stored.
+    /// The handler ran and its response is stored.
     Executed,
-    /// The handler ran and its status is one that is not stored.
+    /// The handler ran and `store_status` excluded its response.
     NotStored,
     Replayed,
     Pending,
     Conflict,
-    /// The request could not be used: 400, 401, 405, 413, or a subject or scope that cannot be.
+    /// The request was rejected before BEGIN: 400, 401, 405, 413, or 500 for a misconfigured service.
     Refused,
-    /// 503: crowded, or the store did not answer.
+    /// 503: too many attempts are in flight, or the store failed.
     Unavailable,
     /// 500 after BEGIN, or an attempt that was dropped.
     Failed,
@@ -37,16 +37,15 @@ impl Outcome {
     }
 }
 
-/// Watches one request. What it was told last is counted when it goes, so that a panic and an attempt whose client is gone
-/// are counted, too. A request that goes before anything was said of it has begun nothing and is not counted: its client
-/// left while it sent, a time-out outside gave up, or a closure of the application panicked.
+/// Records a request's outcome on drop, so that panics and cancelled attempts are counted too.
+///
+/// A request without an outcome is not counted. It was cancelled, or a closure panicked, before BEGIN.
 pub(crate) struct OutcomeRecorder {
     span: Option<Span>,
     outcome: Option<Outcome>,
 }
 
 impl OutcomeRecorder {
-    /// `on`: otherwise it makes no span and counts nothing.
     pub(crate) fn new(on: bool) -> OutcomeRecorder {
         OutcomeRecorder {
             span: on.then(|| tracing::info_span!("idempotent_request", outcome = tracing::field::Empty)),
@@ -54,12 +53,12 @@ impl OutcomeRecorder {
         }
     }
 
-    /// The span in which an attempt runs: a handler in a task of its own still logs into its request's span.
+    /// The span for the attempt's task. It keeps the handler's log lines inside the request's span.
     pub(crate) fn span(&self) -> Span {
         self.span.clone().unwrap_or_else(Span::current)
     }
 
-    /// Says that an attempt begins: from here on it has failed, unless something else is said of it.
+    /// Starts an attempt, which counts as failed until another outcome is set.
     pub(crate) fn begin(&mut self) {
         self.set(Outcome::Failed);
     }

@@ -1,19 +1,16 @@
-//! The key that a handler gives to other systems.
+//! Idempotency keys for downstream systems.
 //!
-//! The layer lets a handler begin once; it cannot undo what a handler did before it died. After the retention, or once an
-//! operator has settled a pending record, the same request may begin again. A payment provider that is given the same
-//! key both times then does the second one no harm. A key made up by the handler (a new UUID for each run) protects
-//! nothing.
+//! A request can run again after its record has expired or an operator has aborted it. A payment provider can
+//! deduplicate the second run only if it gets the same key. A new UUID per run would not allow that.
 
 use std::fmt;
 use std::sync::Arc;
 
 use crate::fingerprint::FieldHash;
 
-/// In the extensions of every request that reaches a handler behind the layer: names the operation towards other systems.
+/// Identifies the operation to downstream systems. The layer adds it to the extensions of the handler's request.
 ///
-/// The same for each attempt at one request, whatever becomes of the attempts; another one for another caller, key or
-/// content.
+/// All attempts of one request have the same value. A different caller, key or request gives a different value.
 ///
 /// ```
 /// # async fn charge(_: String) {}
@@ -39,7 +36,7 @@ impl OperationKey {
         }))
     }
 
-    /// The key of the record in the store: for a handler's own log, so that support finds the record.
+    /// The key of the record in the store. Log it to find the record later.
     pub fn storage_key(&self) -> &str {
         &self.0.storage_key
     }
@@ -48,9 +45,10 @@ impl OperationKey {
         &self.0.fingerprint
     }
 
-    /// The key for one call of another system: 64 lower-case hexadecimal digits, SHA-256 over storage key, fingerprint and
-    /// `purpose`. Say another purpose for each call that the handler makes, and never change one while requests can still
-    /// be repeated. Nothing of the caller can be read from it.
+    /// Derives an idempotency key for one downstream call: SHA-256 over storage key, fingerprint and `purpose`, as 64
+    /// lower-case hexadecimal digits.
+    ///
+    /// Use a different `purpose` for each call in a handler. Do not change it while clients may still retry.
     pub fn derive(&self, purpose: &str) -> String {
         FieldHash::new()
             .field(self.0.storage_key.as_bytes())
@@ -60,7 +58,7 @@ impl OperationKey {
     }
 }
 
-/// The storage key only: a fingerprint could be tried against known requests.
+/// Omits the fingerprint, because it would allow testing guesses of the request.
 impl fmt::Debug for OperationKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("OperationKey").field(&self.0.storage_key).finish()
@@ -75,7 +73,7 @@ mod tests {
         OperationKey::new(storage_key.to_owned(), fingerprint.to_owned())
     }
 
-    /// From `testdata/vectors.py`, which builds the bytes by itself: other systems keep these for as long as they like.
+    /// Downstream systems store these keys, so they must never change. `testdata/vectors.py` computes the value.
     #[test]
     fn golden_derived_key() {
         let derived = key("idem:http:v1:{00}", "ff").derive("bank: charge");
@@ -83,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_makes_another_key() {
+    fn each_field_changes_the_derived_key() {
         let keys = [
             key("a", "b").derive("c"),
             key("ab", "").derive("c"),
@@ -97,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_line_does_not_show_the_fingerprint() {
+    fn debug_output_omits_the_fingerprint() {
         assert_eq!(
             format!("{:?}", key("stored", "secret")),
             r#"OperationKey("stored")"#

@@ -1,40 +1,30 @@
-//! What a layer was told to do, checked once.
+//! The layer's configuration.
 //!
-//! Invariants
-//! * A [`Policy`] exists only with every bound checked: nothing is left to be refused when a request comes.
-//! * The namespace is neither empty nor longer than a field may be. Principal and scope come from requests and are
-//!   checked with each of them.
+//! [`Policy::new`] validates the namespace and all settings once. The service validates principal and scope per
+//! request.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
+use idem_client::RETENTION_MAX;
 use tokio::sync::Semaphore;
 
+use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 use crate::stored_response::can_mark_replay;
 
-/// The longest field that is hashed into a storage key or a fingerprint, and the longest stored headers together.
-pub const FIELD_BYTES_MAX: usize = 8192;
-
-/// The largest limit for a request or a response: 1 MiB. Both are held in memory whole.
-pub const BODY_BYTES_MAX: usize = 1024 * 1024;
-
-/// The longest retention, as the server has it.
-pub const RETENTION_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-
-/// The most places there can be: [`IdempotencyLayer::idle`](crate::IdempotencyLayer::idle) asks for all of them at once,
-/// in 32 bits.
+/// [`Policy::idle`] acquires all permits in one call, which takes a `u32`.
 const PERMITS_MAX: usize = if Semaphore::MAX_PERMITS < u32::MAX as usize {
     Semaphore::MAX_PERMITS
 } else {
     u32::MAX as usize
 };
 
-/// Who is asking, as the authentication before this layer found out.
+/// The authenticated identity of the caller. Build it only from verified credentials.
 ///
-/// All three are part of the storage key: the same subject under another issuer is somebody else, and so is a person who
-/// came with a certificate instead of a token. Never fill it from what the caller merely claims.
+/// All three fields are part of the storage key. The same subject with another issuer or authentication type is a
+/// different caller.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Principal {
     pub(crate) authentication_type: String,
@@ -43,8 +33,7 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// How somebody was authenticated (`Bearer`, `mtls`), by whom (an issuer's URL; may be empty), and who it is. Each at
-    /// most [`FIELD_BYTES_MAX`] bytes, or the request is answered with 500; an empty subject is nobody, 401.
+    /// Creates a principal. An empty subject gives 401. A field longer than [`FIELD_BYTES_MAX`] gives 500.
     pub fn new(
         authentication_type: impl Into<String>,
         issuer: impl Into<String>,
@@ -57,17 +46,17 @@ impl Principal {
         }
     }
 
-    /// How this principal was authenticated.
+    /// The authentication scheme, such as `Bearer` or `mtls`.
     pub fn authentication_type(&self) -> &str {
         &self.authentication_type
     }
 
-    /// Who vouches for the subject.
+    /// The issuer of the credentials, usually a URL. May be empty.
     pub fn issuer(&self) -> &str {
         &self.issuer
     }
 
-    /// Who it is.
+    /// The id of the user or service.
     pub fn subject(&self) -> &str {
         &self.subject
     }
@@ -79,13 +68,13 @@ impl Principal {
     }
 }
 
-/// How a key that was used for another request is answered. Nothing else depends on it.
+/// The status for a key that is reused with a different request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
     /// 409.
     #[default]
     Standard,
-    /// 422, as draft-ietf-httpapi-idempotency-key-header has it.
+    /// 422, as in draft-ietf-httpapi-idempotency-key-header.
     Ietf,
 }
 
@@ -98,48 +87,44 @@ impl Profile {
     }
 }
 
-/// A configuration that cannot work. Found when the layer is built, never by a request.
+/// An invalid setting, detected when the layer is built.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The namespace tells deployments apart that share a store.
-    #[error("the namespace has {bytes} bytes; it needs 1 to {FIELD_BYTES_MAX}")]
+    /// The namespace is empty or too long.
+    #[error("the namespace has {bytes} bytes, expected 1 to {FIELD_BYTES_MAX}")]
     Namespace {
-        /// Its length.
+        /// The length of the namespace.
         bytes: usize,
     },
-    /// Out of range, or not in whole milliseconds: a server would round it or refuse it.
-    #[error("a retention of {0:?} is not 1 ms to 7 days in whole milliseconds")]
+    /// The retention is out of range or has a fraction of a millisecond.
+    #[error("retention is {0:?}, expected 1 ms to 7 days in whole milliseconds")]
     Retention(Duration),
-    /// The limit of request bodies.
-    #[error("a request limit of {0} bytes is not 1 to {BODY_BYTES_MAX}")]
+    /// The request body limit is out of range.
+    #[error("max_request_bytes is {0}, expected 1 to {BODY_BYTES_MAX}")]
     MaxRequestBytes(usize),
-    /// The limit of response bodies.
-    #[error("a response limit of {0} bytes is not 1 to {BODY_BYTES_MAX}")]
+    /// The response body limit is out of range.
+    #[error("max_response_bytes is {0}, expected 1 to {BODY_BYTES_MAX}")]
     MaxResponseBytes(usize),
-    /// Without any time no handler could answer.
-    #[error("the response timeout is zero")]
+    /// The response timeout is zero.
+    #[error("response_timeout must be greater than zero")]
     ResponseTimeout,
-    /// Without a place no handler could run.
-    #[error("max_detached is {0}; it needs 1 to {PERMITS_MAX}")]
+    /// The limit of attempts in flight is out of range.
+    #[error("max_detached is {0}, expected 1 to {PERMITS_MAX}")]
     MaxDetached(usize),
-    /// It is stored, frames the answer, or means something else to whoever reads it.
-    #[error("`{0}` cannot mark a replay: it means something else")]
+    /// The replay header already has a meaning in HTTP.
+    #[error("replay_header `{0}` is a reserved header; choose another name")]
     ReplayHeader(HeaderName),
-    /// It is written into JSON as it is.
-    #[error("the base of the problem types may hold only characters of a URI")]
+    /// The problem type prefix contains a character that is invalid in a URI.
+    #[error("problem_base may contain only URI characters")]
     ProblemBase,
 }
 
-/// Finds who is asking.
-pub(crate) type PrincipalFn = Arc<dyn Fn(&Parts) -> Option<Principal> + Send + Sync>;
-/// Finds the tenant.
-pub(crate) type ScopeFn = Arc<dyn Fn(&Parts) -> String + Send + Sync>;
-/// Says which statuses are kept.
-pub(crate) type StatusFilter = Arc<dyn Fn(StatusCode) -> bool + Send + Sync>;
+pub(crate) type PrincipalFn = Box<dyn Fn(&Parts) -> Option<Principal> + Send + Sync>;
+pub(crate) type ScopeFn = Box<dyn Fn(&Parts) -> String + Send + Sync>;
+pub(crate) type StatusFilter = Box<dyn Fn(StatusCode) -> bool + Send + Sync>;
 
-/// What has a default. Checked by [`Settings::check`].
-#[derive(Clone)]
+/// The optional settings. [`Builder`](crate::Builder) documents each one.
 pub(crate) struct Settings {
     pub(crate) retention: Duration,
     pub(crate) max_request_bytes: usize,
@@ -168,7 +153,7 @@ impl Default for Settings {
             replay_header: Some(HeaderName::from_static("idempotent-replayed")),
             challenge: None,
             problem_base: "urn:idem:http:problem:".to_owned(),
-            store_status: Arc::new(|_| true),
+            store_status: Box::new(|_| true),
             instrumented: false,
         }
     }
@@ -203,14 +188,14 @@ impl Settings {
     }
 }
 
-/// A whole configuration, checked; shared by all services that one layer makes.
+/// A validated configuration, shared by all services of one layer.
 pub(crate) struct Policy<S> {
     pub(crate) store: S,
     pub(crate) namespace: String,
     pub(crate) principal: PrincipalFn,
     pub(crate) scope: ScopeFn,
     pub(crate) settings: Settings,
-    /// One place for each attempt that may outlive its client.
+    /// Each attempt in flight holds one permit.
     pub(crate) permits: Arc<Semaphore>,
 }
 
@@ -239,10 +224,10 @@ impl<S> Policy<S> {
         })
     }
 
-    /// Waits until nothing is under way: until all places are ours at once.
+    /// Waits until no attempt holds a permit.
     pub(crate) async fn idle(&self) {
-        let all = u32::try_from(self.settings.max_detached).expect("checked: at most PLACES_MAX");
-        // The places are never closed. All of them go back at once.
+        let all = u32::try_from(self.settings.max_detached).expect("validated to be at most PERMITS_MAX");
+        // This cannot fail, because the semaphore is never closed.
         drop(self.permits.acquire_many(all).await);
     }
 }

@@ -1,7 +1,7 @@
-//! Answers of the layer's own, as problem documents (RFC 9457).
+//! The layer's error responses, as problem documents (RFC 9457).
 //!
-//! Three have a type, because a client decides by it what to do: mend the key, choose another key, or come back later.
-//! The rest say with their status all that there is to decide (`about:blank`). No document repeats anything of the request.
+//! Three problems have a `type`, which tells the client to fix the key, use a new key, or retry later. The rest use
+//! `about:blank`. No document quotes the request.
 
 use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -13,38 +13,38 @@ use crate::key::KeyError;
 use crate::policy::Settings;
 use crate::stored_response::EnvelopeError;
 
-/// The methods that the layer takes, as `Allow` lists them.
+/// The value of the `Allow` header.
 const METHODS: &str = "POST, PUT, PATCH, DELETE";
 
-/// Everything that the layer answers without a handler's words.
+/// An error response that the layer generates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Problem {
-    /// The layer is inside of itself.
+    /// An outer layer has already begun the same operation.
     NestedLayer,
     Method,
     Unauthenticated,
-    /// The configured extractor gave something that cannot be used, by its name.
+    /// The named closure (`principal` or `scope`) returned an invalid value.
     InvalidCaller(&'static str),
     Key(KeyError),
-    /// A field of the request is too long, by its name.
+    /// The named request field is too long.
     FieldTooLong(&'static str),
     RepeatedContentType,
     Body(RequestError),
     TooManyInFlight,
-    /// BEGIN had no usable answer, or could not be sent.
+    /// BEGIN failed, or its reply was lost.
     StoreUnavailable,
     Pending,
     Reused,
     Stored(EnvelopeError),
-    /// The handler ran; its answer cannot be kept.
+    /// The handler ran, but its response cannot be stored.
     Unstorable(ResponseError),
     Timeout,
     Panicked,
-    /// The runtime is going away.
+    /// The runtime is shutting down.
     Interrupted,
-    /// COMPLETE had no usable answer.
+    /// COMPLETE failed, or its reply was lost.
     CompletionUnknown,
-    /// COMPLETE was answered with 0.
+    /// The reply to COMPLETE was 0.
     CompletionRefused,
 }
 
@@ -55,7 +55,7 @@ impl Problem {
             Some(suffix) => format!("{}{suffix}", settings.problem_base),
             None => "about:blank".to_owned(),
         };
-        // None of the parts has a character that JSON would escape: the base was checked, the rest stands below.
+        // No JSON escaping is needed: `problem_base` was validated, and the other strings are constants.
         let title = self.title(status);
         let body = format!(
             "{{\"type\":\"{type_uri}\",\"title\":\"{title}\",\"status\":{},\"detail\":\"{}\"}}",
@@ -75,7 +75,10 @@ impl Problem {
                     headers.insert(WWW_AUTHENTICATE, challenge.clone());
                 }
             }
-            Problem::Pending | Problem::TooManyInFlight | Problem::StoreUnavailable | Problem::CompletionUnknown => {
+            Problem::Pending
+            | Problem::TooManyInFlight
+            | Problem::StoreUnavailable
+            | Problem::CompletionUnknown => {
                 headers.insert(RETRY_AFTER, HeaderValue::from(settings.retry_after_seconds));
             }
             _ => {}
@@ -117,7 +120,7 @@ impl Problem {
         }
     }
 
-    /// Of a type of our own what it is; of `about:blank` the status's words, as RFC 9457 asks.
+    /// For `about:blank`, RFC 9457 recommends the reason phrase of the status.
     fn title(self, status: StatusCode) -> &'static str {
         match self {
             Problem::Key(_) => "Idempotency-Key is missing or invalid",
@@ -129,79 +132,71 @@ impl Problem {
 
     fn detail(self) -> &'static str {
         match self {
-            Problem::Method => "This resource takes POST, PUT, PATCH and DELETE.",
-            Problem::NestedLayer => {
-                "This resource is behind two idempotency layers, one inside of the other. This is a mistake in the service."
-            }
+            Problem::Method => "This resource accepts only POST, PUT, PATCH and DELETE.",
+            Problem::NestedLayer => "The service is misconfigured: this route has two idempotency layers.",
             Problem::Unauthenticated => "The request has no authenticated subject.",
             Problem::InvalidCaller("scope") => {
-                "The scope of this request is empty or too long. This is a mistake in the service."
+                "The service is misconfigured: the scope is empty or too long."
             }
-            Problem::InvalidCaller(_) => {
-                "The subject of this request is too long. This is a mistake in the service."
-            }
+            Problem::InvalidCaller(_) => "The service is misconfigured: the principal is too long.",
             Problem::Key(KeyError::Missing) => "Send one Idempotency-Key header.",
             Problem::Key(KeyError::Repeated) => "There is more than one Idempotency-Key header.",
             Problem::Key(KeyError::Empty) => "The Idempotency-Key is empty.",
             Problem::Key(KeyError::Invalid) => {
-                "An Idempotency-Key is 1 to 128 printable ASCII characters without blanks, bare or in quotes."
+                "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."
             }
             Problem::FieldTooLong("path") => "The path is longer than 8192 bytes.",
             Problem::FieldTooLong("query") => "The query is longer than 8192 bytes.",
             Problem::FieldTooLong(_) => "The Content-Type is longer than 8192 bytes.",
             Problem::RepeatedContentType => "There is more than one Content-Type header.",
-            Problem::Body(RequestError::TooLarge) => "The request body is over the limit. Nothing was begun.",
-            Problem::Body(RequestError::Length) => {
-                "The request body is not as long as announced. Nothing was begun."
+            Problem::Body(RequestError::TooLarge) => {
+                "The request body is over the limit. The handler did not run."
             }
-            Problem::Body(RequestError::Broken) => "The request body ended early. Nothing was begun.",
-            Problem::TooManyInFlight => "Too many requests are under way. Nothing was begun.",
-            Problem::StoreUnavailable => "The idempotency store cannot be used now. The handler did not run.",
+            Problem::Body(RequestError::Length) => {
+                "The Content-Length is invalid or does not match the body. The handler did not run."
+            }
+            Problem::Body(RequestError::Broken) => "The request body ended early. The handler did not run.",
+            Problem::TooManyInFlight => "Too many requests are in flight. The handler did not run.",
+            Problem::StoreUnavailable => "The idempotency store is unavailable. The handler did not run.",
             Problem::Pending => {
-                "It is still running, or it failed and its key is kept. Come back with the same key and request."
+                "The first request is still running or has failed. Retry later with the same key and request."
             }
             Problem::Reused => {
-                "Method, address, content type or body differ from the first request with this key."
+                "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."
             }
             Problem::Stored(EnvelopeError::Version(_)) => {
-                "The stored answer was written by another version. The handler did not run."
+                "The stored response was written by another version. The handler did not run."
             }
             Problem::Stored(EnvelopeError::Malformed) => {
-                "The stored answer cannot be read. The handler did not run."
+                "The stored response cannot be read. The handler did not run."
             }
-            Problem::Unstorable(ResponseError::Informational) => {
-                "The handler ran and switched protocols or sent an interim status, which cannot be replayed."
-            }
-            Problem::Unstorable(ResponseError::EventStream) => {
-                "The handler ran and answered with text/event-stream, which cannot be replayed."
-            }
-            Problem::Unstorable(ResponseError::Encoded) => {
-                "The handler ran and answered with a Content-Encoding or Content-Range, which is not stored."
-            }
-            Problem::Unstorable(ResponseError::Trailers) => {
-                "The handler ran and answered with trailers, which cannot be replayed."
-            }
-            Problem::Unstorable(ResponseError::TooLarge) => {
-                "The handler ran and its response body is over the limit."
-            }
-            Problem::Unstorable(ResponseError::Headers) => {
-                "The handler ran and the headers of its response that are stored are over 8192 bytes."
-            }
-            Problem::Unstorable(ResponseError::HeaderValues) => {
-                "The handler ran and its response has more than 255 values of headers that are stored."
-            }
-            Problem::Unstorable(ResponseError::Broken) => {
-                "The handler ran and its response body ended in an error."
-            }
-            Problem::Timeout => "The handler did not answer within the response timeout.",
+            Problem::Unstorable(error) => unstorable_detail(error),
+            Problem::Timeout => "The handler did not finish within the response timeout.",
             Problem::Panicked => "The handler panicked.",
             Problem::Interrupted => "The service is shutting down.",
             Problem::CompletionUnknown => {
-                "The handler ran, and it is unclear whether its answer was stored. The same key tells later."
+                "The handler ran, but it is unclear whether its response was stored. Retry with the same key."
             }
             Problem::CompletionRefused => {
-                "The handler ran, and its answer could not be stored: its record is gone."
+                "The handler ran, but its response was not stored: the record has expired or was deleted."
             }
         }
+    }
+}
+
+fn unstorable_detail(error: ResponseError) -> &'static str {
+    match error {
+        ResponseError::Informational => {
+            "The handler switched protocols or returned a 1xx status, which cannot be replayed."
+        }
+        ResponseError::EventStream => "The handler returned text/event-stream, which cannot be replayed.",
+        ResponseError::Encoded => {
+            "The handler returned Content-Encoding or Content-Range, which cannot be replayed."
+        }
+        ResponseError::Trailers => "The handler returned trailers, which cannot be replayed.",
+        ResponseError::TooLarge => "The handler ran, but its response body is over the limit.",
+        ResponseError::Headers => "The handler ran, but the headers to store exceed 8192 bytes.",
+        ResponseError::HeaderValues => "The handler ran, but the headers to store have more than 255 values.",
+        ResponseError::Broken => "The handler ran, but its response body ended in an error.",
     }
 }

@@ -1,11 +1,9 @@
-//! The service: what is checked of a request, in order, before anything begins.
+//! The service: validates a request and spawns its [`attempt`].
 //!
-//! Method, login, key, body: the cheapest first, and nothing of the body is read for a request that is refused anyway.
-//! Then the attempt starts in a task of its own ([`attempt`](crate::attempt)), and this future only waits for it: when it
-//! is dropped, because the client is gone, the attempt goes on.
+//! The checks run in this order: method, login, key, body. The service reads the body only if the other checks pass.
 //!
-//! The service is always ready. Whether the inner one is, only an attempt asks that has to run it: a limit inside holds up
-//! neither replays nor refusals, and a client that does not send its body occupies nothing of it.
+//! The service is always ready. An attempt waits for the inner service only when the handler must run. An inner
+//! concurrency limit therefore does not delay replays or rejections, and slow uploads do not count against it.
 
 use std::fmt;
 use std::future::Future;
@@ -27,12 +25,13 @@ use crate::attempt::{self, Finished};
 use crate::body::read_request;
 use crate::fingerprint::{Fingerprint, original_uri, too_long};
 use crate::key;
+use crate::limits::FIELD_BYTES_MAX;
 use crate::observe::{Outcome, OutcomeRecorder};
 use crate::operation::OperationKey;
-use crate::policy::{FIELD_BYTES_MAX, Policy, Principal};
+use crate::policy::{Policy, Principal};
 use crate::problem::Problem;
 
-/// A service behind an [`IdempotencyLayer`](crate::IdempotencyLayer).
+/// The service that an [`IdempotencyLayer`](crate::IdempotencyLayer) creates.
 pub struct IdempotencyService<S, Inner> {
     policy: Arc<Policy<S>>,
     inner: Inner,
@@ -63,7 +62,7 @@ impl<S, Inner: fmt::Debug> fmt::Debug for IdempotencyService<S, Inner> {
 
 type ServiceResult<E> = Result<Response<Full<Bytes>>, E>;
 
-/// Waits for the answer. Dropping it is what a lost client looks like: an attempt that has begun goes on without it.
+/// The response future of [`IdempotencyService`]. Dropping it does not cancel an attempt that has started.
 #[must_use = "futures do nothing unless polled"]
 pub struct ResponseFuture<E> {
     future: Pin<Box<dyn Future<Output = ServiceResult<E>> + Send>>,
@@ -100,13 +99,12 @@ where
     type Error = Inner::Error;
     type Future = ResponseFuture<Inner::Error>;
 
-    /// Always ready, see the module.
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: Request<RequestBody>) -> Self::Future {
-        // Nobody has asked ours whether it is ready, and the attempt asks its copy.
+        // Cloning is correct here: the attempt calls `poll_ready` on the clone.
         let future = handle(Arc::clone(&self.policy), self.inner.clone(), request);
         ResponseFuture {
             future: Box::pin(future),
@@ -118,7 +116,7 @@ async fn handle<S, Inner, RequestBody, ResponseBody>(
     policy: Arc<Policy<S>>,
     inner: Inner,
     request: Request<RequestBody>,
-) -> Result<Response<Full<Bytes>>, Inner::Error>
+) -> ServiceResult<Inner::Error>
 where
     S: Store,
     Inner: Service<Request<Full<Bytes>>, Response = Response<ResponseBody>> + Send + 'static,
@@ -159,13 +157,13 @@ where
     };
     match tokio::spawn(attempt.instrument(span)).await {
         Ok(finished) => finished.map(|finished| finished.response),
-        // Unwinding has given back the place. The record stays pending: the handler may have acted before.
+        // Unwinding released the permit. The record stays pending, because the handler may have taken effect.
         Err(error) if error.is_panic() => Ok(Problem::Panicked.response(&policy.settings)),
         Err(_) => Ok(Problem::Interrupted.response(&policy.settings)),
     }
 }
 
-/// Checks a request, in the order of the contract, and reads it whole.
+/// Validates a request, buffers its body and computes its operation key.
 async fn accept<S, B>(
     policy: &Policy<S>,
     request: Request<B>,
@@ -202,19 +200,19 @@ where
         key::storage_key(&policy.namespace, &principal, &scope, &key),
         fingerprint.hex(),
     );
-    // An outer layer has begun this very operation: it would be found under way here, and that would be stored as its
-    // answer. Other operations may be inside of one another, as when a handler calls other marked routes.
+    // If an outer layer began the same operation, BEGIN would reply `pending` and the outer layer would store the 409.
+    // Different operations may nest, for example when a handler calls another marked route.
     let outer = parts.extensions.insert(operation.clone());
     if outer.is_some_and(|outer| outer.storage_key() == operation.storage_key()) {
         return Err(Problem::NestedLayer);
     }
-    // What is stored has to suit every client that repeats the request, whatever encodings it reads. A compression layer
-    // outside still sees the header.
+    // Store the response uncompressed, because a retry may accept other encodings. An outer compression layer has
+    // already seen the header.
     parts.headers.remove(ACCEPT_ENCODING);
     Ok((operation, Request::from_parts(parts, Full::new(body))))
 }
 
-/// Who is asking, and for whom.
+/// Extracts and validates the principal and the scope.
 fn caller<S>(policy: &Policy<S>, parts: &Parts) -> Result<(Principal, String), Problem> {
     let principal = (policy.principal)(parts)
         .filter(|principal| !principal.subject.is_empty())
@@ -229,7 +227,7 @@ fn caller<S>(policy: &Policy<S>, parts: &Parts) -> Result<(Principal, String), P
     Ok((principal, scope))
 }
 
-/// The one content type, or none. Of two it would be a guess which one the handler follows.
+/// Rejects a repeated `Content-Type`, because the handler could use either value.
 fn content_type(parts: &Parts) -> Result<Option<&[u8]>, Problem> {
     let mut values = parts.headers.get_all(CONTENT_TYPE).iter();
     let first = values.next();

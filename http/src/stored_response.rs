@@ -1,21 +1,20 @@
-//! A handler's answer as bytes in the store.
+//! The envelope: the binary format of a stored response.
 //!
 //! ```text
 //! version  u8            1
 //! status   u16
-//! headers  u8            how many
+//! headers  u8            count
 //!   each:  u8            1 Content-Type, 2 Content-Language, 3 ETag, 4 Last-Modified; in this order
 //!          u16           length of the value
 //!          bytes         the value
-//! body     u32           its length
-//!          bytes         and nothing behind it
+//! body     u32           length
+//!          bytes         the body; no trailing bytes
 //! ```
-//! Numbers are big-endian. Golden bytes pin this: records of one release are read by the next. Another layout gets another
-//! version, and a version that is not known is an error and never a reason to run the handler again.
+//! Numbers are big-endian. Golden bytes pin the format, because records outlive a release. A new layout needs a new
+//! version. An unknown version is an error, and the handler does not run again.
 //!
-//! Deliberately absent: every other header. `Set-Cookie` and challenges would log in whoever repeats a request, caching and
-//! security headers belong to the time at which they are sent, and `Location` is not on the contract's list. Layers outside
-//! add theirs to a replay as to any answer.
+//! No other header is stored, not even `Location`. A replayed `Set-Cookie` would leak a session, and caching or security
+//! headers could be stale. Outer layers add their headers to replays too.
 
 use bytes::{Buf, Bytes};
 use http::header::{
@@ -26,15 +25,15 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, response};
 use http_body_util::Full;
 
 use crate::body::{ResponseError, has_no_body};
-use crate::policy::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
+use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 
 const VERSION: u8 = 1;
 
-/// The headers that are kept, by their number minus one.
+/// A header's number in the envelope is its index here plus one.
 const STORED_HEADERS: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED];
 
-/// Headers that mean something already, besides those that are kept. A marker of such a name would say `true` where a
-/// client reads a length, a cookie or a date, and would be taken off the first answer.
+/// Further headers that cannot mark a replay. The layer would set them to `true` on replays and remove them from first
+/// responses.
 const RESERVED_HEADERS: [HeaderName; 40] = [
     header::ACCEPT_RANGES,
     header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
@@ -78,20 +77,19 @@ const RESERVED_HEADERS: [HeaderName; 40] = [
     HeaderName::from_static("proxy-connection"),
 ];
 
-/// Whether a replay can be marked with this header.
 pub(crate) fn can_mark_replay(name: &HeaderName) -> bool {
     !STORED_HEADERS.contains(name) && !RESERVED_HEADERS.contains(name)
 }
 
-/// Why stored bytes are no answer.
+/// The reason why an envelope cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EnvelopeError {
-    /// Another program wrote it, which may be a newer one of ours.
+    /// An unknown version, possibly from a newer release.
     Version(u8),
     Malformed,
 }
 
-/// What of an answer outlives its request.
+/// The stored parts of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredResponse {
     status: StatusCode,
@@ -100,7 +98,7 @@ pub(crate) struct StoredResponse {
 }
 
 impl StoredResponse {
-    /// Takes from an answer what is kept of it. The headers may be 255 values of 8192 bytes together.
+    /// Selects the parts to store. Allows at most 255 header values with 8192 bytes in total.
     pub(crate) fn new(parts: &response::Parts, body: Bytes) -> Result<StoredResponse, ResponseError> {
         let mut headers = Vec::new();
         let mut bytes = 0;
@@ -128,10 +126,10 @@ impl StoredResponse {
         let mut bytes = Vec::with_capacity(8 + values + self.body.len());
         bytes.push(VERSION);
         bytes.extend(self.status.as_u16().to_be_bytes());
-        bytes.push(u8::try_from(self.headers.len()).expect("`of` and `decode` let at most 255 through"));
+        bytes.push(u8::try_from(self.headers.len()).expect("`new` and `decode` allow at most 255 values"));
         for (name, value) in &self.headers {
             let number = (1..).zip(&STORED_HEADERS).find(|(_, stored)| *stored == name);
-            bytes.push(number.expect("only kept headers are in it").0);
+            bytes.push(number.expect("the name is in STORED_HEADERS").0);
             let length = u16::try_from(value.len()).expect("a value has at most 8192 bytes");
             bytes.extend(length.to_be_bytes());
             bytes.extend(value.as_bytes());
@@ -142,14 +140,14 @@ impl StoredResponse {
         bytes
     }
 
-    /// The bytes to store, and the body as a piece of them: while COMPLETE is under way there is one copy of it here.
+    /// Returns the envelope, and the body as a slice of it. This avoids holding a second copy during COMPLETE.
     pub(crate) fn into_envelope(self) -> (Bytes, Bytes) {
         let envelope = Bytes::from(self.encode());
         let body = envelope.slice(envelope.len() - self.body.len()..);
         (envelope, body)
     }
 
-    /// Reads what [`encode`](Self::encode) writes and nothing else. The body is not copied.
+    /// Accepts only the exact output of [`encode`](Self::encode). Does not copy the body.
     pub(crate) fn decode(stored: Vec<u8>) -> Result<StoredResponse, EnvelopeError> {
         let mut bytes = Bytes::from(stored);
         let version = bytes.try_get_u8().map_err(malformed)?;
@@ -184,7 +182,7 @@ impl StoredResponse {
         if usize::try_from(length) != Ok(bytes.len()) || bytes.len() > BODY_BYTES_MAX {
             return Err(EnvelopeError::Malformed);
         }
-        // Nobody stores that. Sent as it is, its body could be read as the beginning of the next answer.
+        // The layer never stores such a body. A client could read it as the start of the next response.
         if has_no_body(status) && !bytes.is_empty() {
             return Err(EnvelopeError::Malformed);
         }
@@ -195,7 +193,7 @@ impl StoredResponse {
         })
     }
 
-    /// The answer to a repeated request. `marker` is the header that says so.
+    /// Builds the response to a retry. `marker` is the replay header.
     pub(crate) fn into_replay(self, marker: Option<&HeaderName>) -> Response<Full<Bytes>> {
         let (mut parts, ()) = Response::new(()).into_parts();
         parts.status = self.status;
@@ -213,8 +211,7 @@ fn malformed<E>(_: E) -> EnvelopeError {
     EnvelopeError::Malformed
 }
 
-/// The handler's own answer, once it is stored. Only what says how it was framed is made anew: it was collected from
-/// pieces that are no more.
+/// Builds the response to the first request. Replaces the framing headers, because the body is now buffered.
 pub(crate) fn first_response(
     mut parts: response::Parts,
     body: Bytes,
@@ -224,13 +221,13 @@ pub(crate) fn first_response(
     for name in [CONTENT_LENGTH, TRANSFER_ENCODING, TRAILER, CONNECTION] {
         parts.headers.remove(name);
     }
-    // Not framing but a wish: the handler wants this connection to end.
+    // `Connection: close` is an instruction from the handler, not framing.
     if closes {
         parts
             .headers
             .insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    // Whoever reads the marker relies on its absence, too.
+    // A handler must not be able to mark a first response as a replay.
     if let Some(marker) = marker {
         parts.headers.remove(marker);
     }
@@ -306,7 +303,7 @@ mod tests {
         ]
     }
 
-    /// From `testdata/vectors.py`, which builds the bytes by itself.
+    /// `testdata/vectors.py` computes the expected values independently.
     #[test]
     fn golden_envelopes() {
         for (stored, golden) in samples() {
@@ -316,15 +313,15 @@ mod tests {
         }
     }
 
-    /// Every cut, and every byte changed to every other value, is refused or is the encoding of what was read.
+    /// Tries every truncation and every single-byte change.
     #[test]
-    fn no_bytes_are_read_as_something_else() {
+    fn damaged_envelopes_are_rejected_or_round_trip() {
         for (stored, _) in samples() {
             let bytes = stored.encode();
             for end in 0..bytes.len() {
                 assert!(
                     StoredResponse::decode(bytes[..end].to_vec()).is_err(),
-                    "cut at {end}"
+                    "truncated at {end}"
                 );
             }
             let mut longer = bytes.clone();
@@ -345,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_headers_have_8192_bytes_together() {
+    fn stored_headers_are_limited_to_8192_bytes() {
         let build = |etag: usize, language: usize| {
             let response = Response::builder()
                 .header(ETAG, "e".repeat(etag))
@@ -359,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_headers_are_255_values() {
+    fn stored_headers_are_limited_to_255_values() {
         let build = |values: usize| {
             let mut response = Response::builder();
             for _ in 0..values {
@@ -374,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn statuses_without_a_body_have_none_in_the_store() {
+    fn a_body_is_malformed_for_bodyless_statuses() {
         for status in 200..=999 {
             let read = StoredResponse::decode(sample(status, &[], b"x").encode());
             let expected = matches!(status, 204 | 205 | 304).then_some(EnvelopeError::Malformed);
@@ -383,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_is_a_piece_of_what_is_stored() {
+    fn the_body_is_a_slice_of_the_envelope() {
         for (stored, golden) in samples() {
             let expected = stored.body.clone();
             let (envelope, body) = stored.into_envelope();
@@ -393,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replay_has_the_length_of_its_body_and_no_other_framing() {
+    fn a_replay_recomputes_content_length() {
         let replay = sample(200, &[(CONTENT_LENGTH, "99")], b"abc").into_replay(None);
         assert_eq!(replay.headers()[CONTENT_LENGTH], "3");
         let replay = sample(304, &[(CONTENT_LENGTH, "99")], b"").into_replay(None);

@@ -12,7 +12,7 @@ HERE = pathlib.Path(__file__).parent
 
 
 def fields(*parts):
-    """SHA-256 over fields behind their lengths; None is a field that is not there."""
+    """SHA-256 over length-prefixed fields; None is an absent field."""
     joined = b"".join(
         b"\xff" * 8 if part is None else struct.pack(">Q", len(part)) + part for part in parts
     )

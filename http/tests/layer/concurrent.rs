@@ -1,4 +1,4 @@
-//! Many at once, and clients that go away: at every stage, what has begun goes on without them.
+//! Concurrent requests, and clients that disconnect at each stage of an attempt.
 
 use std::time::Duration;
 
@@ -8,11 +8,12 @@ use http_body_util::{BodyExt, Full};
 use tower::ServiceExt;
 
 use crate::support::{
-    TestStore, Fault, Gate, RequestBody, builder, marked, numbered, numbered_service, post, send, with_timeout,
+    Fault, Gate, RequestBody, TestStore, builder, marked, numbered, numbered_service, post, send,
+    with_timeout,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn of_200_equal_requests_one_runs() {
+async fn concurrent_duplicates_run_once() {
     let store = TestStore::new();
     let runs = crate::support::Runs::default();
     let counter = runs.clone();
@@ -44,11 +45,15 @@ async fn of_200_equal_requests_one_runs() {
     assert!(send(&service, post("/payments", "k", "{}")).await.is_replay());
 }
 
-/// A client that is gone, for whoever polls its request once: it was being answered, and then it was not.
-async fn send_and_disconnect(service: &crate::support::Service, request: Request<RequestBody>, reached: &Gate) {
+/// Simulates a disconnect: drops the response future when the request reaches the gate.
+async fn send_and_disconnect(
+    service: &crate::support::Service,
+    request: Request<RequestBody>,
+    reached: &Gate,
+) {
     let mut response = Box::pin(service.clone().oneshot(request));
     tokio::select! {
-        _ = &mut response => panic!("it was answered"),
+        _ = &mut response => panic!("the response arrived before the gate opened"),
         () = reached.wait_reached() => {}
     }
     drop(response);
@@ -72,7 +77,7 @@ async fn wait_for_replay(service: &crate::support::Service, store: &TestStore) {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_during_begin_leaves_no_key_that_nobody_completes() {
+async fn a_disconnect_during_begin_still_stores_the_response() {
     let store = TestStore::new();
     let gate = store.hold_begin();
     let (service, runs) = numbered_service(builder(store.clone()));
@@ -83,7 +88,7 @@ async fn a_client_that_leaves_during_begin_leaves_no_key_that_nobody_completes()
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_while_the_handler_runs_finds_its_answer_later() {
+async fn a_disconnect_during_the_handler_still_stores_the_response() {
     let (store, gate, runs) = (TestStore::new(), Gate::new(), crate::support::Runs::default());
     let (held, counter) = (gate.clone(), runs.clone());
     let service = marked(builder(store.clone()), move |_| {
@@ -100,7 +105,7 @@ async fn a_client_that_leaves_while_the_handler_runs_finds_its_answer_later() {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_during_complete_finds_its_answer_later() {
+async fn a_disconnect_during_complete_still_stores_the_response() {
     let store = TestStore::new();
     let gate = store.hold_complete();
     let (service, runs) = numbered_service(builder(store.clone()));
@@ -111,7 +116,7 @@ async fn a_client_that_leaves_during_complete_finds_its_answer_later() {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_while_its_answer_is_sent_finds_it_later() {
+async fn an_unread_response_is_replayed() {
     let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()));
     let response = service.clone().oneshot(post("/", "k", "")).await.unwrap();
@@ -125,7 +130,7 @@ async fn a_client_that_leaves_while_its_answer_is_sent_finds_it_later() {
 }
 
 #[tokio::test]
-async fn a_client_that_leaves_while_it_sends_has_begun_nothing() {
+async fn a_disconnect_during_upload_sends_no_begin() {
     struct Endless;
     impl http_body::Body for Endless {
         type Data = Bytes;
@@ -154,7 +159,7 @@ async fn is_pending<F: Future + Unpin>(future: &mut F) -> bool {
 }
 
 #[tokio::test]
-async fn beyond_max_detached_nothing_is_begun() {
+async fn requests_over_max_detached_get_503_before_begin() {
     let store = TestStore::new();
     let gate = store.hold_complete();
     let (service, runs) = numbered_service(builder(store.clone()).max_detached(2));
@@ -180,9 +185,8 @@ async fn beyond_max_detached_nothing_is_begun() {
     gate.let_one_through();
 }
 
-/// Places are not lost: not by refusals, replays, conflicts, errors, and failures of the store.
 #[tokio::test]
-async fn places_come_back() {
+async fn every_outcome_releases_its_permit() {
     let store = TestStore::new();
     let (service, _) = numbered_service(builder(store.clone()).max_detached(1));
     for round in 0..20 {
@@ -204,13 +208,13 @@ async fn places_come_back() {
 }
 
 #[tokio::test]
-async fn nothing_is_sent_before_the_answer_is_stored() {
+async fn the_response_is_stored_before_it_is_sent() {
     let store = TestStore::new();
     let gate = store.hold_complete();
     let (service, _) = numbered_service(builder(store.clone()));
     let mut response = Box::pin(service.clone().oneshot(post("/", "k", "")));
     tokio::select! {
-        _ = &mut response => panic!("it was answered"),
+        _ = &mut response => panic!("the response arrived before COMPLETE"),
         () = gate.wait_reached() => {}
     }
     for _ in 0..100 {

@@ -1,4 +1,4 @@
-//! What the layer shows of itself: nothing, or one span and one counter with the outcome and nothing else.
+//! The span and the counter: off by default, and free of request data.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -8,13 +8,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
+use idem_http::IdempotencyLayer;
 use metrics::{Counter, CounterFn, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use tower::ServiceExt;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Subscriber};
 
-use crate::support::{TestStore, Fault, Gate, builder, channel_body, marked, numbered_service, poll_once, post, send};
+use crate::support::{
+    Fault, Gate, TestStore, builder, channel_body, marked, numbered_service, poll_once, post, principal,
+    send, tenant,
+};
 
 #[derive(Clone, Debug, Default)]
 struct Counters(Arc<Mutex<BTreeMap<String, u64>>>);
@@ -86,7 +90,7 @@ impl Subscriber for CapturedLogs {
     fn exit(&self, _: &Id) {}
 }
 
-/// Each outcome once, and what was counted and said of it.
+/// Triggers every outcome. Returns the counters and the log text.
 fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
     let (counters, logs) = (Counters::default(), CapturedLogs::default());
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -111,7 +115,7 @@ fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
         send(&service, post("/secret", "unstored", "")).await;
         let panicking = builder(TestStore::new()).instrument(instrumented);
         let service = marked(panicking, |request| async move {
-            assert_eq!(request.method(), "GET", "as asked");
+            assert_eq!(request.method(), "GET", "deliberate panic");
             Response::new(Full::<Bytes>::default())
         });
         send(&service, post("/secret", "panic", "")).await;
@@ -124,10 +128,9 @@ fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
     (counted, recorded)
 }
 
-/// What begins nothing is not counted as failed: the client leaves while it sends, a time-out outside, a panic of the
-/// application's own closure. What has begun is, whatever drops it.
+/// A disconnect, outer timeout or closure panic before BEGIN is not counted. A dropped attempt is.
 #[test]
-fn only_what_has_begun_can_fail() {
+fn only_started_attempts_count_as_failed() {
     let counters = Counters::default();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -143,8 +146,10 @@ fn only_what_has_begun_can_fail() {
         let waited = tokio::time::timeout(Duration::from_millis(5), send(&service, post("/", "k", body)));
         assert!(waited.await.is_err());
         for panicking in [
-            builder(TestStore::new()).principal(|_| panic!("as asked")),
-            builder(TestStore::new()).scope(|_| panic!("as asked")),
+            IdempotencyLayer::builder(TestStore::new(), "tests", |_| panic!("deliberate panic"), tenant),
+            IdempotencyLayer::builder(TestStore::new(), "tests", principal, |_| {
+                panic!("deliberate panic")
+            }),
         ] {
             let (service, _) = numbered_service(panicking.instrument(true));
             let panicked = tokio::spawn(async move { send(&service, post("/", "k", "")).await }).await;
@@ -169,7 +174,7 @@ fn only_what_has_begun_can_fail() {
             assert!(poll_once(response.as_mut()).await.is_none());
             gate.wait_reached().await;
         });
-        // Its attempt ends with the runtime.
+        // Dropping the runtime cancels the attempt.
         drop(runtime);
     });
     let failed = BTreeMap::from([("idem_http_outcomes_total outcome=failed".to_owned(), 1)]);
@@ -182,7 +187,7 @@ fn off_by_default() {
 }
 
 #[test]
-fn outcomes_and_nothing_else() {
+fn only_outcomes_are_recorded() {
     let (counted, recorded) = observe(true);
     let expected = [
         ("conflict", 1),
@@ -203,7 +208,10 @@ fn outcomes_and_nothing_else() {
             "{outcome}: {recorded}"
         );
     }
-    assert!(recorded.contains("kind=Connection may_have_run=false"), "{recorded}");
+    assert!(
+        recorded.contains("kind=Connection may_have_run=false"),
+        "{recorded}"
+    );
     for secret in ["secret", "ada", "acme", "lost", "idem:"] {
         assert!(!recorded.contains(secret), "{secret}: {recorded}");
     }

@@ -1,15 +1,10 @@
-//! The layer, from outside: as a tower service, behind axum's routers, over sockets, and on a real server.
+//! Tests of the layer as a tower service, in axum routers, over sockets, and with a real server.
 //!
-//! A test that needs a server starts one of its own. With `IDEM_TEST_ADDR=host:port` the suite in `server.rs` and
-//! `payments.rs` runs against that one instead, in a namespace of its own, and removes what it made; tests that kill
-//! servers always use their own.
+//! Tests start their own server. With `IDEM_TEST_ADDR=host:port`, they use that server with a unique namespace and
+//! remove their keys afterwards. Tests that kill the server always start their own.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
-mod responses;
 mod concurrent;
 mod instrumentation;
 mod outcomes;
@@ -19,6 +14,7 @@ mod readiness;
 mod replays;
 mod requests;
 mod resets;
+mod responses;
 mod routers;
 mod server;
 mod shutdown;

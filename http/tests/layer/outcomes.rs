@@ -1,4 +1,4 @@
-//! What a request is answered with, by what the store knows of its key.
+//! The response for each state of the record, and for each failure of the store.
 
 use std::time::Duration;
 
@@ -6,9 +6,11 @@ use http::HeaderValue;
 use idem_client::{Begin, State, Store};
 use idem_http::{Principal, Profile, storage_key};
 
-use crate::support::{TestStore, Fault, builder, numbered_service, post, request, send, with_timeout};
+use crate::support::{
+    Fault, TestStore, builder, builder_in, numbered_service, post, request, send, with_timeout,
+};
 
-/// Where the record of a request of `post` lies.
+/// The storage key of a request built by `post`.
 fn stored_under(key: &str) -> Vec<u8> {
     storage_key("tests", &Principal::new("test", "", "ada"), "acme", key).into_bytes()
 }
@@ -21,7 +23,7 @@ fn state(store: &TestStore, key: &str) -> Option<State> {
 }
 
 #[tokio::test]
-async fn a_repeated_request_is_answered_by_the_first_run() {
+async fn a_retry_replays_the_first_response() {
     let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()));
     let first = send(&service, post("/payments", "k", "{}")).await;
@@ -45,7 +47,7 @@ async fn a_repeated_request_is_answered_by_the_first_run() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_under_way_is_to_come_back() {
+async fn a_pending_request_gets_409_with_retry_after() {
     let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()).retry_after_seconds(7));
     let gate = store.hold_complete();
@@ -57,7 +59,7 @@ async fn a_request_that_is_under_way_is_to_come_back() {
     let second = send(&service, post("/", "k", "")).await;
     assert_eq!((second.status, second.header("retry-after")), (409, Some("7")));
     assert_eq!(second.problem_type(), "urn:idem:http:problem:in-progress");
-    // Another request is told that it is another one, even while the first is under way.
+    // A different request is a conflict, even while the first is pending.
     let other = send(&service, post("/", "k", "other")).await;
     assert_eq!((other.status, other.header("retry-after")), (409, None));
     assert_eq!(other.problem_type(), "urn:idem:http:problem:reused");
@@ -70,7 +72,7 @@ async fn a_request_that_is_under_way_is_to_come_back() {
 }
 
 #[tokio::test]
-async fn the_profile_of_the_ietf_changes_the_conflict_and_nothing_else() {
+async fn the_ietf_profile_changes_only_the_conflict_status() {
     for (profile, expected) in [(Profile::Standard, 409), (Profile::Ietf, 422)] {
         let store = TestStore::new();
         let (service, runs) = numbered_service(builder(store.clone()).profile(profile));
@@ -78,7 +80,7 @@ async fn the_profile_of_the_ietf_changes_the_conflict_and_nothing_else() {
         let conflict = send(&service, post("/", "k", "b")).await;
         assert_eq!((conflict.status, runs.count()), (expected, 1));
         assert_eq!(conflict.problem_type(), "urn:idem:http:problem:reused");
-        // Pending, missing, method, login: as ever.
+        // The other statuses are the same in both profiles.
         store.fail_complete(Fault::Unreachable);
         assert_eq!(send(&service, post("/", "p", "")).await.status, 503);
         assert_eq!(send(&service, post("/", "p", "")).await.status, 409);
@@ -87,9 +89,8 @@ async fn the_profile_of_the_ietf_changes_the_conflict_and_nothing_else() {
     }
 }
 
-/// One key on all of these: each is another request, and none is answered with another one's answer.
 #[tokio::test]
-async fn a_key_belongs_to_one_request() {
+async fn a_different_request_with_the_same_key_conflicts() {
     let (service, runs) = numbered_service(builder(TestStore::new()));
     assert_eq!(
         send(&service, post("/orders?dry=1&a=2", "k", "{}")).await.status,
@@ -118,7 +119,7 @@ async fn a_key_belongs_to_one_request() {
         request("DELETE", "/orders?dry=1&a=2", "k", "{}"),
         other_type(None),
         other_type(Some("text/plain")),
-        // A form with a new boundary has another body and another type: a conflict, and documented as one.
+        // A new multipart boundary changes the content type, so it is a conflict, as documented.
         other_type(Some("multipart/form-data; boundary=b2")),
     ] {
         let what = format!("{} {}", other.method(), other.uri());
@@ -127,12 +128,11 @@ async fn a_key_belongs_to_one_request() {
     assert_eq!(runs.count(), 1);
 }
 
-/// The same key of somebody else is another key.
 #[tokio::test]
 async fn callers_do_not_share_keys() {
     let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()));
-    let (elsewhere, other_runs) = numbered_service(builder(store).namespace("other"));
+    let (elsewhere, other_runs) = numbered_service(builder_in(store, "other"));
     for (user, tenant) in [
         ("ada", "acme"),
         ("eve", "acme"),
@@ -158,7 +158,7 @@ async fn callers_do_not_share_keys() {
 }
 
 #[tokio::test]
-async fn a_store_that_is_away_runs_nothing_and_the_first_request_after_its_return_works() {
+async fn a_store_outage_gives_503_until_the_store_returns() {
     for fault in [Fault::Unreachable, Fault::ReplyLost] {
         let store = TestStore::new();
         let (service, runs) = numbered_service(builder(store.clone()));
@@ -170,19 +170,22 @@ async fn a_store_that_is_away_runs_nothing_and_the_first_request_after_its_retur
                 (503, "about:blank".to_owned())
             );
         }
-        assert_eq!(store.commands(), ["BEGIN"; 3], "nothing is tried again");
+        assert_eq!(
+            store.commands(),
+            ["BEGIN is not retried"; 3],
+            "nothing is tried again"
+        );
         assert_eq!(runs.count(), 0);
         store.fail_begin(Fault::None);
-        // What was begun and never heard of blocks its own key only.
+        // A BEGIN with a lost reply blocks only its own key.
         let expected = if fault == Fault::ReplyLost { 409 } else { 201 };
         assert_eq!(send(&service, post("/", "k", "")).await.status, expected);
         assert_eq!(send(&service, post("/", "k2", "")).await.status, 201);
     }
 }
 
-/// The store fails after the handler: its record is never given back, and the handler never runs again.
 #[tokio::test]
-async fn a_completion_that_fails_is_not_followed_by_an_abort() {
+async fn a_failed_complete_never_aborts_or_reruns() {
     for (fault, status, later, replay) in [
         (Fault::Unreachable, 503, 409, false),
         (Fault::ReplyLost, 503, 201, true),
@@ -198,7 +201,7 @@ async fn a_completion_that_fails_is_not_followed_by_an_abort() {
         );
         assert!(
             !response.body.windows(5).any(|text| text == b"run 1"),
-            "the answer is not sent as if it were safe"
+            "an unacknowledged response must not be sent"
         );
         assert_eq!(store.commands(), ["BEGIN", "COMPLETE"]);
         store.fail_complete(Fault::None);
@@ -212,9 +215,8 @@ async fn a_completion_that_fails_is_not_followed_by_an_abort() {
     }
 }
 
-/// The record ended while the handler ran, and somebody else has its key.
 #[tokio::test]
-async fn an_answer_whose_record_is_gone_is_not_sent() {
+async fn the_response_is_withheld_if_the_record_expired() {
     let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()).retention(Duration::from_millis(1)));
     let gate = store.hold_complete();
@@ -232,11 +234,11 @@ async fn an_answer_whose_record_is_gone_is_not_sent() {
     gate.let_one_through();
     let response = with_timeout(running).await.unwrap();
     assert_eq!((response.status, runs.count()), (500, 1));
-    assert!(response.detail().contains("gone"));
+    assert!(response.detail().contains("expired"));
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_an_error_and_no_reason_to_run() {
+async fn an_unreadable_envelope_gives_500_without_a_rerun() {
     for (stored, detail) in [
         (&b"\x02whatever"[..], "another version"),
         (b"", "cannot be read"),
@@ -245,7 +247,7 @@ async fn what_cannot_be_read_is_an_error_and_no_reason_to_run() {
     ] {
         let store = TestStore::new();
         let (service, runs) = numbered_service(builder(store.clone()));
-        // The fingerprint of such a request, as the layer makes it.
+        // Run one request to learn its fingerprint.
         send(&service, post("/", "k", "")).await;
         let record = store.memory.inspect(&stored_under("k")).unwrap();
         let key = stored_under("other");

@@ -1,4 +1,4 @@
-//! The example `payments`, started as a reader would start it.
+//! Runs the `payments` example as a process.
 
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ fn executable() -> PathBuf {
     binaries::example("idem-http", "payments")
 }
 
-/// The running example; killed when a test lets go of it.
+/// The example's process. Killed on drop.
 struct Payments {
     child: Child,
     address: String,
@@ -83,7 +83,7 @@ impl Payments {
         collect(with_timeout(sender.send_request(request)).await.unwrap()).await
     }
 
-    /// Somebody's request with a key.
+    /// Sends an authenticated request with an idempotency key.
     async fn keyed(&self, method: &str, path: &str, key: &str, body: &str) -> TestResponse {
         let headers = [("authorization", "Bearer acme:ada"), ("idempotency-key", key)];
         self.call(method, path, &headers, body).await
@@ -96,7 +96,7 @@ impl Payments {
         runs.get(route).map_or(0, |count| count.as_u64().unwrap())
     }
 
-    /// Sends the head and body of a request and leaves the answer to whoever reads the stream.
+    /// Sends a request without reading the response.
     async fn start_request(&self, path: &str, key: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).await.unwrap();
         let request = format!(
@@ -125,7 +125,7 @@ impl Payments {
         .await
     }
 
-    /// Says what the test is about to make.
+    /// Registers these keys for cleanup.
     fn track_keys(&self, server: &Server, keys: &[&str]) {
         let principal = Principal::new("Bearer", "demonstration", "ada");
         for key in keys {
@@ -142,8 +142,8 @@ impl Drop for Payments {
 }
 
 #[tokio::test]
-async fn each_route_does_what_it_says() {
-    let Some(server) = Server::find("each_route_does_what_it_says") else {
+async fn marked_routes_run_once() {
+    let Some(server) = Server::find("marked_routes_run_once") else {
         return;
     };
     let payments = Payments::start(&server.address().to_string(), &[]);
@@ -209,8 +209,8 @@ async fn each_route_does_what_it_says() {
 }
 
 #[tokio::test]
-async fn refusals_come_in_order() {
-    let Some(server) = Server::find("refusals_come_in_order") else {
+async fn requests_are_validated_in_order() {
+    let Some(server) = Server::find("requests_are_validated_in_order") else {
         return;
     };
     let payments = Payments::start(&server.address().to_string(), &["--max-request", "10"]);
@@ -237,8 +237,8 @@ async fn refusals_come_in_order() {
 }
 
 #[tokio::test]
-async fn flags_change_what_they_say() {
-    let Some(server) = Server::find("flags_change_what_they_say") else {
+async fn flags_configure_the_layer() {
+    let Some(server) = Server::find("flags_configure_the_layer") else {
         return;
     };
     let flags = [
@@ -272,10 +272,10 @@ async fn flags_change_what_they_say() {
     }
 }
 
-/// Stopped in mid-handler it answers whoever waits, and stores the answer of whoever has left.
+/// The signal arrives during two handlers. One client waits for its response, and the other has disconnected.
 #[tokio::test]
-async fn a_signal_ends_it_after_what_is_under_way() {
-    let Some(server) = Server::find("a_signal_ends_it_after_what_is_under_way") else {
+async fn shutdown_finishes_attempts_in_flight() {
+    let Some(server) = Server::find("shutdown_finishes_attempts_in_flight") else {
         return;
     };
     let address = server.address().to_string();
@@ -306,10 +306,9 @@ async fn a_signal_ends_it_after_what_is_under_way() {
     }
 }
 
-/// It starts while its store is away, and serves when the store has come.
 #[tokio::test]
-async fn it_starts_with_the_store_away() {
-    let Some(mut server) = Server::start("it_starts_with_the_store_away") else {
+async fn starts_while_the_store_is_down() {
+    let Some(mut server) = Server::start("starts_while_the_store_is_down") else {
         return;
     };
     server.kill();

@@ -1,4 +1,4 @@
-//! Other ways to speak than HTTP/1.1: HTTP/2 with its streams, and gRPC-Web through tonic.
+//! HTTP/2, gRPC and gRPC-Web.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -19,10 +19,11 @@ use tower::{BoxError, ServiceExt};
 use tower_layer::Layer;
 
 use crate::support::{
-    TestStore, Gate, RequestBody, Runs, TestResponse, builder, channel_body, numbered, poll_once, post, request, collect, with_timeout,
+    Gate, RequestBody, Runs, TestResponse, TestStore, builder, channel_body, collect, numbered, poll_once,
+    post, request, with_timeout,
 };
 
-/// Serves `/` (numbered answers) and `/held` (the same behind a gate), over HTTP/1.1 and HTTP/2, until the test ends.
+/// Serves `/` (numbered responses) and `/held` (the same behind a gate) over HTTP/1.1 and HTTP/2.
 pub(crate) async fn serve(store: TestStore, runs: &Runs, gate: &Arc<Gate>) -> SocketAddr {
     let (first, second, gate) = (runs.clone(), runs.clone(), Arc::clone(gate));
     let held = async move || {
@@ -48,16 +49,16 @@ async fn connect(address: SocketAddr) -> SendRequest<RequestBody> {
     sender
 }
 
-/// A request as HTTP/2 has it: with scheme and authority, which are no part of what is hashed.
+/// An HTTP/2 request. Its scheme and authority are not part of the fingerprint.
 fn absolute(path: &str, key: &str, body: impl Into<RequestBody>) -> Request<RequestBody> {
     let mut request = request("POST", &format!("http://test{path}"), key, body);
     *request.version_mut() = http::Version::HTTP_2;
     request
 }
 
-/// A first attempt over HTTP/2, its repeats in pieces, with trailers, and over HTTP/1.1.
+/// Retries an HTTP/2 request in several frames with trailers, and then over HTTP/1.1.
 #[tokio::test]
-async fn a_request_is_the_same_over_http_2() {
+async fn an_http2_request_replays_over_any_framing() {
     let (runs, store) = (Runs::default(), TestStore::new());
     let address = serve(store.clone(), &runs, &Gate::new()).await;
     let mut client = connect(address).await;
@@ -80,7 +81,12 @@ async fn a_request_is_the_same_over_http_2() {
     trailers.insert("x-checksum", "1".parse().unwrap());
     sender.send(Frame::trailers(trailers)).unwrap();
     drop(sender);
-    let again = collect(with_timeout(client.send_request(absolute("/", "k", body))).await.unwrap()).await;
+    let again = collect(
+        with_timeout(client.send_request(absolute("/", "k", body)))
+            .await
+            .unwrap(),
+    )
+    .await;
     assert_eq!(
         (again.status, again.is_replay(), again.body),
         (201, true, first.body.clone())
@@ -112,10 +118,9 @@ async fn a_request_is_the_same_over_http_2() {
     assert_eq!(runs.count(), 1);
 }
 
-/// A stream that is reset while it sends has begun nothing; one that is reset while its handler runs has its answer
-/// stored. The connection and its other streams go on.
+/// A reset during the upload sends no BEGIN. After a reset during the handler, the response is still stored.
 #[tokio::test]
-async fn a_stream_that_is_reset_is_a_client_that_went_away() {
+async fn a_stream_reset_acts_like_a_disconnect() {
     let (runs, gate, store) = (Runs::default(), Gate::new(), TestStore::new());
     let address = serve(store.clone(), &runs, &gate).await;
     let mut client = connect(address).await;
@@ -123,7 +128,7 @@ async fn a_stream_that_is_reset_is_a_client_that_went_away() {
     let (sender, body) = channel_body();
     sender.send(Frame::data(Bytes::from_static(b"ab"))).unwrap();
     let mut sending = Box::pin(client.send_request(absolute("/", "half", body)));
-    // Its headers are on their way when another stream has been answered behind them.
+    // The response on a later stream proves that these headers have arrived.
     assert!(poll_once(sending.as_mut()).await.is_none());
     let other = collect(
         with_timeout(client.send_request(absolute("/", "other", "x")))
@@ -139,7 +144,7 @@ async fn a_stream_that_is_reset_is_a_client_that_went_away() {
     assert!(poll_once(held.as_mut()).await.is_none());
     gate.wait_reached().await;
     drop(held);
-    // The reset has arrived when a stream behind it has been answered.
+    // The response on a later stream proves that the reset has arrived.
     let other = collect(
         with_timeout(client.send_request(absolute("/", "other", "x")))
             .await
@@ -162,9 +167,8 @@ async fn a_stream_that_is_reset_is_a_client_that_went_away() {
     assert_eq!(runs.count(), 2);
 }
 
-/// Two hundred streams of one connection at once.
 #[tokio::test]
-async fn of_equal_streams_one_runs() {
+async fn duplicate_streams_on_one_connection_run_once() {
     let (runs, gate, store) = (Runs::default(), Gate::new(), TestStore::new());
     let address = serve(store.clone(), &runs, &gate).await;
     let client = connect(address).await;
@@ -191,26 +195,26 @@ async fn of_equal_streams_one_runs() {
     assert_eq!((first, runs.count()), (1, 1));
 }
 
-/// Messages that are their own bytes, so that nothing has to be generated.
+/// A codec for raw bytes, which avoids generated protobuf code.
 #[derive(Clone, Copy, Default)]
-struct Plain;
+struct RawCodec;
 
-impl Codec for Plain {
+impl Codec for RawCodec {
     type Encode = Bytes;
     type Decode = Bytes;
-    type Encoder = Plain;
-    type Decoder = Plain;
+    type Encoder = RawCodec;
+    type Decoder = RawCodec;
 
-    fn encoder(&mut self) -> Plain {
-        Plain
+    fn encoder(&mut self) -> RawCodec {
+        RawCodec
     }
 
-    fn decoder(&mut self) -> Plain {
-        Plain
+    fn decoder(&mut self) -> RawCodec {
+        RawCodec
     }
 }
 
-impl Encoder for Plain {
+impl Encoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -220,7 +224,7 @@ impl Encoder for Plain {
     }
 }
 
-impl Decoder for Plain {
+impl Decoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -229,7 +233,7 @@ impl Decoder for Plain {
     }
 }
 
-/// A unary method: a numbered answer, or the status that the message asks for.
+/// A unary method that returns a numbered response, or an error for the message `refuse`.
 fn unary(
     runs: &Runs,
 ) -> impl tower_service::Service<
@@ -252,7 +256,7 @@ fn unary(
                 }
             }
         });
-        async move { Ok(tonic::server::Grpc::new(Plain).unary(method, request).await) }
+        async move { Ok(tonic::server::Grpc::new(RawCodec).unary(method, request).await) }
     })
 }
 
@@ -281,9 +285,9 @@ where
     collect(with_timeout(service.clone().oneshot(request)).await.unwrap()).await
 }
 
-/// gRPC-Web has its trailers in the body, so that they are stored and replayed with it.
+/// gRPC-Web puts its trailers in the body, so they are stored with it.
 #[tokio::test]
-async fn grpc_web_inside_of_the_layer() {
+async fn grpc_web_inside_the_layer_is_replayed() {
     let (runs, store) = (Runs::default(), TestStore::new());
     let once = builder(store.clone()).build().unwrap();
     let service = once.layer(tonic_web::GrpcWebLayer::new().layer(unary(&runs)));
@@ -303,8 +307,8 @@ async fn grpc_web_inside_of_the_layer() {
     assert_eq!(call(&service, grpc(web, "k", b"pay more")).await.status, 409);
     assert_eq!((runs.count(), store.commands().len()), (1, 4));
 
-    // An error is a status in the headers and no body. It is stored, and the method does not run again; what it was has
-    // gone with the headers.
+    // An error has its status in the headers and no body. The method does not run again, but the replay lacks
+    // `grpc-status`.
     let refused = call(&service, grpc(web, "r", b"refuse")).await;
     assert_eq!((refused.status, refused.header("grpc-status")), (200, Some("9")));
     let again = call(&service, grpc(web, "r", b"refuse")).await;
@@ -313,7 +317,7 @@ async fn grpc_web_inside_of_the_layer() {
     assert_eq!(runs.count(), 2);
 }
 
-/// Trailers of HTTP cannot be stored: gRPC itself, and gRPC-Web when its layer is outside, are refused and not repeated.
+/// Native gRPC uses HTTP trailers, which cannot be stored. So does gRPC-Web when its layer is outside.
 #[tokio::test]
 async fn grpc_with_trailers_is_refused_after_one_run() {
     let (runs, store) = (Runs::default(), TestStore::new());

@@ -1,4 +1,4 @@
-//! Inner services that are not always ready: who waits for them, and who does not.
+//! Backpressure from the inner service.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -8,18 +8,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response};
 use http_body_util::Full;
+use idem_http::Builder;
 use tower::ServiceExt;
 use tower::limit::ConcurrencyLimit;
 use tower::util::BoxCloneSyncService;
 use tower_layer::Layer;
 
 use crate::support::{
-    FullResponse, TestStore, Gate, Ready, RequestBody, Runs, Service, builder, channel_body, numbered, post, request, send,
-    with_timeout,
+    FullResponse, Gate, RequestBody, Runs, Service, TestStore, builder, channel_body, numbered, post,
+    request, send, with_timeout,
 };
 
-/// So many places for handlers, which pass a gate.
-fn limited(builder: Ready<TestStore>, permits: usize) -> (Service, Arc<Gate>, Runs) {
+/// A service with an inner concurrency limit. Its handler waits at a gate.
+fn limited(builder: Builder<TestStore>, permits: usize) -> (Service, Arc<Gate>, Runs) {
     let (gate, runs) = (Gate::new(), Runs::default());
     let (held, counter) = (Arc::clone(&gate), runs.clone());
     let handler = tower::service_fn(move |_: Request<Full<Bytes>>| {
@@ -35,9 +36,8 @@ fn limited(builder: Ready<TestStore>, permits: usize) -> (Service, Arc<Gate>, Ru
     (service, gate, runs)
 }
 
-/// The only place is taken. What does not run waits for nobody; what is to run waits for its turn.
 #[tokio::test]
-async fn a_limit_inside_holds_up_runs_and_nothing_else() {
+async fn an_inner_limit_delays_only_handler_runs() {
     let store = TestStore::new();
     let (service, gate, runs) = limited(builder(store.clone()), 1);
     gate.let_one_through();
@@ -70,18 +70,17 @@ async fn a_limit_inside_holds_up_runs_and_nothing_else() {
     assert_eq!(
         send(&service, post("/", "waiting", "")).await.status,
         409,
-        "it has begun"
+        "the waiting request has acquired its key"
     );
-    assert_eq!(runs.count(), 2, "and does not run yet");
+    assert_eq!(runs.count(), 2, "the waiting request has not run yet");
     gate.let_one_through();
     assert_eq!(with_timeout(running).await.unwrap().body, "run 2");
     gate.let_one_through();
     assert_eq!(with_timeout(waiting).await.unwrap().body, "run 3");
 }
 
-/// A client that does not send its body occupies no place.
 #[tokio::test]
-async fn a_body_that_does_not_come_takes_no_place() {
+async fn a_stalled_upload_holds_no_inner_permit() {
     let (service, gate, runs) = limited(builder(TestStore::new()), 1);
     let (sender, body) = channel_body();
     let mut hanging = Box::pin(service.clone().oneshot(post("/", "hanging", body)));
@@ -94,9 +93,8 @@ async fn a_body_that_does_not_come_takes_no_place() {
     assert_eq!(runs.count(), 2);
 }
 
-/// Waiting for a turn is part of the handler's time.
 #[tokio::test]
-async fn a_turn_that_does_not_come_is_a_timeout() {
+async fn the_response_timeout_includes_waiting_for_readiness() {
     let store = TestStore::new();
     let limits = builder(store.clone()).response_timeout(Duration::from_millis(50));
     let (service, _, runs) = limited(limits, 0);
@@ -104,12 +102,12 @@ async fn a_turn_that_does_not_come_is_a_timeout() {
     assert_eq!((response.status, runs.count()), (500, 0));
     assert!(response.detail().contains("timeout"), "{}", response.detail());
     assert_eq!(send(&service, post("/", "k", "")).await.status, 409);
-    assert_eq!(store.commands(), ["BEGIN", "BEGIN"], "no key is given back");
+    assert_eq!(store.commands(), ["no ABORT", "BEGIN"], "no key is given back");
 }
 
-/// The copy that said it is ready is the one that is called.
+/// tower requires `poll_ready` and `call` on the same clone.
 #[tokio::test]
-async fn the_inner_service_is_asked_before_it_is_called() {
+async fn poll_ready_precedes_call() {
     let store = TestStore::new();
     let layer = builder(store.clone()).build().unwrap();
     let (mut service, mut handle) =
@@ -135,22 +133,22 @@ async fn the_inner_service_is_asked_before_it_is_called() {
     assert_eq!(response.headers()["x-seen"], "1");
 }
 
-/// Will never be ready, or panics when it is asked.
+/// A service whose `poll_ready` fails or panics.
 #[derive(Clone)]
-enum Never {
+enum NeverReady {
     Error,
     Panic,
 }
 
-impl tower_service::Service<Request<Full<Bytes>>> for Never {
+impl tower_service::Service<Request<Full<Bytes>>> for NeverReady {
     type Response = FullResponse;
     type Error = &'static str;
     type Future = std::future::Ready<Result<FullResponse, &'static str>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), &'static str>> {
         match self {
-            Never::Error => Poll::Ready(Err("it will never be ready")),
-            Never::Panic => panic!("as asked"),
+            NeverReady::Error => Poll::Ready(Err("it will never be ready")),
+            NeverReady::Panic => panic!("deliberate panic"),
         }
     }
 
@@ -160,16 +158,16 @@ impl tower_service::Service<Request<Full<Bytes>>> for Never {
 }
 
 #[tokio::test]
-async fn an_error_of_readiness_is_passed_on_and_a_panic_is_answered() {
+async fn a_readiness_error_propagates_and_a_panic_gives_500() {
     let store = TestStore::new();
     let layer = builder(store.clone()).build().unwrap();
-    let call = |inner: Never, key| with_timeout(layer.layer(inner).oneshot(post("/", key, "")));
+    let call = |inner: NeverReady, key| with_timeout(layer.layer(inner).oneshot(post("/", key, "")));
     assert_eq!(
-        call(Never::Error, "k").await.unwrap_err(),
+        call(NeverReady::Error, "k").await.unwrap_err(),
         "it will never be ready"
     );
-    assert_eq!(call(Never::Error, "k").await.unwrap().status(), 409);
-    assert_eq!(call(Never::Panic, "p").await.unwrap().status(), 500);
-    assert_eq!(call(Never::Panic, "p").await.unwrap().status(), 409);
+    assert_eq!(call(NeverReady::Error, "k").await.unwrap().status(), 409);
+    assert_eq!(call(NeverReady::Panic, "p").await.unwrap().status(), 500);
+    assert_eq!(call(NeverReady::Panic, "p").await.unwrap().status(), 409);
     assert_eq!(store.commands(), ["BEGIN"; 4]);
 }

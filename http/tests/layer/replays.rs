@@ -1,4 +1,4 @@
-//! What of an answer is stored, what is sent again, and what is given back instead.
+//! The stored and replayed parts of a response, and statuses that are excluded from storage.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -11,10 +11,10 @@ use http::{HeaderName, HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 use idem_http::{ConfigError, OperationKey, Principal, storage_key};
 
-use crate::support::{TestStore, Fault, Runs, builder, marked, numbered_service, post, send};
+use crate::support::{Fault, Runs, TestStore, builder, marked, numbered_service, post, send};
 
 #[tokio::test]
-async fn the_marker_has_any_name_or_none() {
+async fn the_replay_header_can_be_renamed_or_disabled() {
     for name in [Some(HeaderName::from_static("x-replay")), None] {
         let (service, _) = numbered_service(builder(TestStore::new()).replay_header(name.clone()));
         send(&service, post("/", "k", "")).await;
@@ -24,9 +24,8 @@ async fn the_marker_has_any_name_or_none() {
     }
 }
 
-/// A marker of such a name would say `true` where a client reads something else.
 #[test]
-fn a_header_that_means_something_else_marks_nothing() {
+fn reserved_headers_cannot_mark_a_replay() {
     for name in [
         "Content-Type",
         "Content-Language",
@@ -47,7 +46,9 @@ fn a_header_that_means_something_else_marks_nothing() {
         "Date",
     ] {
         let name: HeaderName = name.parse().unwrap();
-        let refused = builder(TestStore::new()).replay_header(Some(name.clone())).build();
+        let refused = builder(TestStore::new())
+            .replay_header(Some(name.clone()))
+            .build();
         assert_eq!(refused.err(), Some(ConfigError::ReplayHeader(name)));
     }
     for name in ["Idempotent-Replayed", "X-Content-Type", "X-Cache"] {
@@ -57,7 +58,7 @@ fn a_header_that_means_something_else_marks_nothing() {
 }
 
 #[tokio::test]
-async fn only_the_listed_headers_are_sent_again() {
+async fn only_the_listed_headers_are_replayed() {
     let kept = [
         (CONTENT_TYPE, "application/vnd.payment+json; charset=iso-8859-1"),
         (CONTENT_LANGUAGE, "de"),
@@ -72,7 +73,7 @@ async fn only_the_listed_headers_are_sent_again() {
         (HeaderName::from_static("cache-control"), "no-store"),
         (HeaderName::from_static("strict-transport-security"), "max-age=1"),
         (HeaderName::from_static("x-anything"), "1"),
-        // A handler cannot pretend.
+        // A handler cannot forge the replay marker or the framing.
         (HeaderName::from_static("idempotent-replayed"), "true"),
         (HeaderName::from_static("content-length"), "999"),
         (HeaderName::from_static("transfer-encoding"), "chunked"),
@@ -107,13 +108,12 @@ async fn only_the_listed_headers_are_sent_again() {
     assert_eq!(
         again.headers.len(),
         kept.len() + 2,
-        "besides: length and marker: {again:?}"
+        "the stored headers, Content-Length and the marker: {again:?}"
     );
 }
 
-/// The table of docs/http.md: every status is stored, and answered again.
 #[tokio::test]
-async fn every_status_is_stored_errors_too() {
+async fn every_status_is_stored_by_default() {
     for status in [
         200, 201, 202, 204, 205, 301, 303, 304, 400, 401, 404, 409, 422, 429, 500, 503, 599, 999,
     ] {
@@ -142,7 +142,7 @@ async fn every_status_is_stored_errors_too() {
 }
 
 #[tokio::test]
-async fn bodies_are_stored_byte_by_byte() {
+async fn bodies_are_replayed_byte_for_byte() {
     let all: Vec<u8> = (0..=255).collect();
     for body in [
         &b""[..],
@@ -183,7 +183,7 @@ async fn bodies_are_stored_byte_by_byte() {
 }
 
 #[tokio::test]
-async fn what_is_not_stored_is_sent_and_given_back() {
+async fn an_excluded_status_is_sent_and_releases_the_key() {
     let store = TestStore::new();
     let runs = Runs::default();
     let counter = runs.clone();
@@ -205,7 +205,7 @@ async fn what_is_not_stored_is_sent_and_given_back() {
 }
 
 #[tokio::test]
-async fn an_abort_that_fails_does_not_hide_the_answer() {
+async fn a_failed_abort_does_not_hide_the_response() {
     for fault in [Fault::Unreachable, Fault::ReplyLost, Fault::Zero] {
         let store = TestStore::new();
         store.fail_abort(fault);
@@ -214,24 +214,24 @@ async fn an_abort_that_fails_does_not_hide_the_answer() {
     }
 }
 
-/// What a handler calls another system with is the same when the same request runs again, and only then.
 #[tokio::test]
-async fn a_handler_has_a_key_for_other_systems() {
+async fn derived_keys_are_equal_only_for_the_same_request() {
     let recorded = Arc::new(Mutex::new(Vec::new()));
     let sink = recorded.clone();
-    // Nothing is kept, so every request runs.
-    let service = marked(builder(TestStore::new()).store_status(|_| false), move |request| {
-        let operation = request.extensions().get::<OperationKey>().unwrap();
-        let derived = operation.derive("bank: charge");
-        sink.lock()
-            .unwrap()
-            .push((operation.storage_key().to_owned(), derived));
-        async { Response::new(Full::<Bytes>::default()) }
-    });
+    // No status is stored, so every request runs.
+    let service = marked(
+        builder(TestStore::new()).store_status(|_| false),
+        move |request| {
+            let operation = request.extensions().get::<OperationKey>().unwrap();
+            let derived = operation.derive("bank: charge");
+            sink.lock()
+                .unwrap()
+                .push((operation.storage_key().to_owned(), derived));
+            async { Response::new(Full::<Bytes>::default()) }
+        },
+    );
     let mut other_user = post("/", "k", "a");
-    other_user
-        .headers_mut()
-        .insert("x-user", "eve".parse().unwrap());
+    other_user.headers_mut().insert("x-user", "eve".parse().unwrap());
     for request in [
         post("/", "k", "a"),
         post("/", "k", "a"),

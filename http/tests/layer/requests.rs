@@ -1,4 +1,4 @@
-//! What the layer asks of a request, and in which order. Nothing that is refused here reaches the store.
+//! Request validation. A rejected request never reaches the store.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -10,10 +10,10 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full};
 
 use crate::support::{
-    TestStore, RequestBody, builder, marked, numbered_service, on_one_thread, post, request, send,
+    RequestBody, TestStore, builder, marked, numbered_service, on_one_thread, post, request, send,
 };
 
-/// Changes a good request and says which status it gets then.
+/// Applies `change` to a valid request and checks the status.
 async fn check(change: impl Fn(&mut Request<RequestBody>), expected: u16) -> crate::support::TestResponse {
     let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()));
@@ -44,7 +44,7 @@ fn without(name: &'static str) -> impl Fn(&mut Request<RequestBody>) {
 }
 
 #[tokio::test]
-async fn four_methods_are_taken_and_others_are_told_so() {
+async fn unsupported_methods_get_405() {
     for method in ["POST", "PUT", "PATCH", "DELETE"] {
         check(|request| *request.method_mut() = method.parse().unwrap(), 201).await;
     }
@@ -56,18 +56,18 @@ async fn four_methods_are_taken_and_others_are_told_so() {
 }
 
 #[tokio::test]
-async fn nobody_is_told_so() {
+async fn a_missing_or_invalid_principal_is_rejected() {
     let response = check(without("x-user"), 401).await;
     assert_eq!(response.problem_type(), "about:blank");
     assert_eq!(response.header("www-authenticate"), None);
     check(set("x-user", ""), 401).await;
-    // A subject that is too long is the service's mistake.
+    // An overlong subject is a fault of the service, not of the client.
     check(set("x-user", &"u".repeat(8192)), 201).await;
     check(set("x-user", &"u".repeat(8193)), 500).await;
 }
 
 #[tokio::test]
-async fn a_challenge_goes_with_a_401_where_one_is_configured() {
+async fn a_401_includes_the_configured_challenge() {
     let challenged = builder(TestStore::new()).challenge(HeaderValue::from_static("Bearer"));
     let (service, _) = numbered_service(challenged);
     let mut request = post("/payments", "k", "");
@@ -80,7 +80,7 @@ async fn a_challenge_goes_with_a_401_where_one_is_configured() {
 }
 
 #[tokio::test]
-async fn an_empty_or_overlong_scope_is_the_services_mistake_before_anything_runs() {
+async fn an_empty_or_overlong_scope_gets_500() {
     check(without("x-tenant"), 500).await;
     check(set("x-tenant", ""), 500).await;
     check(set("x-tenant", &"t".repeat(8193)), 500).await;
@@ -88,11 +88,10 @@ async fn an_empty_or_overlong_scope_is_the_services_mistake_before_anything_runs
 }
 
 #[tokio::test]
-async fn one_key_of_printable_characters() {
+async fn exactly_one_printable_key_is_required() {
     for key in ["k", "\"k\"", &"k".repeat(128), "~!\"#$%&'()*+,-./:;<=>?@[]^_`{|}"] {
         check(set("idempotency-key", key), 201).await;
     }
-    // A key of 10 kB is refused, not hashed into one that somebody else may have.
     for key in [
         "",
         "\"\"",
@@ -104,10 +103,16 @@ async fn one_key_of_printable_characters() {
         &"k".repeat(10_000),
     ] {
         let response = check(set("idempotency-key", key), 400).await;
-        assert_eq!(response.problem_type(), "urn:idem:http:problem:missing-or-invalid");
+        assert_eq!(
+            response.problem_type(),
+            "urn:idem:http:problem:missing-or-invalid"
+        );
     }
     let response = check(without("idempotency-key"), 400).await;
-    assert_eq!(response.problem_type(), "urn:idem:http:problem:missing-or-invalid");
+    assert_eq!(
+        response.problem_type(),
+        "urn:idem:http:problem:missing-or-invalid"
+    );
     let twice = |request: &mut Request<RequestBody>| {
         request
             .headers_mut()
@@ -142,7 +147,7 @@ async fn method_comes_before_login_before_scope_before_key_before_body() {
 }
 
 #[tokio::test]
-async fn fields_of_a_request_have_a_bound() {
+async fn request_fields_are_limited_to_8192_bytes() {
     let uri =
         |uri: String| move |request: &mut Request<RequestBody>| *request.uri_mut() = uri.parse().unwrap();
     check(uri(format!("/{}", "p".repeat(8191))), 201).await;
@@ -160,7 +165,7 @@ async fn fields_of_a_request_have_a_bound() {
     check(without("content-type"), 201).await;
 }
 
-/// A body in frames of one size, with or without a length that is known.
+/// A body with fixed-size frames and an optional length hint.
 struct Frames {
     bytes: Bytes,
     frame_bytes: usize,
@@ -178,7 +183,7 @@ impl Body for Frames {
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         if self.bytes.is_empty() {
             let error = std::mem::take(&mut self.error_at_end);
-            return Poll::Ready(error.then_some(Err("cut")));
+            return Poll::Ready(error.then_some(Err("body error")));
         }
         let length = self.frame_bytes.min(self.bytes.len());
         Poll::Ready(Some(Ok(Frame::data(self.bytes.split_to(length)))))
@@ -198,13 +203,16 @@ fn frames(length: usize, frame_bytes: usize) -> Frames {
     }
 }
 
-/// Sends a body under a limit; the handler answers with the length that it saw.
+/// Sends a body to a handler that returns the body's length, and checks the status.
 async fn send_body(limit: usize, body: Frames, declared: Option<u64>, expected: u16) {
     let length = body.bytes.len().to_string();
-    let service = marked(builder(TestStore::new()).max_request_bytes(limit), |request| async {
-        let body = request.into_body().collect().await.unwrap().to_bytes();
-        Response::new(Full::<Bytes>::from(body.len().to_string()))
-    });
+    let service = marked(
+        builder(TestStore::new()).max_request_bytes(limit),
+        |request| async {
+            let body = request.into_body().collect().await.unwrap().to_bytes();
+            Response::new(Full::<Bytes>::from(body.len().to_string()))
+        },
+    );
     let mut request = post("/", "k", RequestBody::new(body));
     if let Some(length) = declared {
         request
@@ -219,7 +227,7 @@ async fn send_body(limit: usize, body: Frames, declared: Option<u64>, expected: 
 }
 
 #[tokio::test]
-async fn bodies_up_to_the_limit_and_one_byte_more() {
+async fn request_body_limit_is_exact() {
     for (limit, length, expected) in [
         (1, 0, 200),
         (1, 1, 200),
@@ -246,7 +254,7 @@ async fn bodies_up_to_the_limit_and_one_byte_more() {
 }
 
 #[tokio::test]
-async fn a_known_length_has_to_be_the_length() {
+async fn the_body_must_match_its_declared_length() {
     send_body(100, frames(5, 1), Some(6), 400).await;
     send_body(100, frames(5, 1), Some(4), 400).await;
     let hinted = |hint| Frames {
@@ -256,13 +264,13 @@ async fn a_known_length_has_to_be_the_length() {
     send_body(100, hinted(4), None, 400).await;
     send_body(100, hinted(6), None, 400).await;
     send_body(100, hinted(5), Some(6), 400).await;
-    // Nothing of this size is allocated, or waited for.
+    // The layer must not allocate or wait for the declared length.
     send_body(100, frames(5, 1), Some(u64::MAX), 413).await;
 }
 
-/// Two lengths, or one that is a number only for this program, could have been read otherwise by whoever passed it on.
+/// A proxy could interpret these values differently.
 #[tokio::test]
-async fn a_length_is_one_number_of_digits() {
+async fn an_ambiguous_content_length_is_rejected() {
     for (lengths, expected) in [
         (&["5"][..], 201),
         (&["005"], 201),
@@ -289,9 +297,8 @@ async fn a_length_is_one_number_of_digits() {
     }
 }
 
-/// A client that asks before it sends is told at once, and its body is not asked for.
 #[tokio::test]
-async fn an_announced_length_over_the_limit_is_refused_without_reading() {
+async fn an_oversized_expect_continue_is_rejected_without_reading() {
     struct Unread;
     impl Body for Unread {
         type Data = Bytes;
@@ -300,7 +307,7 @@ async fn an_announced_length_over_the_limit_is_refused_without_reading() {
             self: Pin<&mut Self>,
             _: &mut Context<'_>,
         ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-            panic!("it was asked for");
+            panic!("the body must not be polled");
         }
     }
     let expect_continue = |request: &mut Request<RequestBody>| {
@@ -316,10 +323,9 @@ async fn an_announced_length_over_the_limit_is_refused_without_reading() {
     check(within, 201).await;
 }
 
-/// Frames without bytes that never end, on the only thread: a caller's time-out holds, and so does the bound for what is
-/// thrown away.
+/// Endless empty frames must not starve an outer timeout, the drain timeout or other requests.
 #[test]
-fn a_body_without_end_leaves_others_the_thread() {
+fn an_endless_body_does_not_block_the_thread() {
     on_one_thread(async || {
         struct Endless(Option<Bytes>);
         impl Body for Endless {
@@ -354,7 +360,7 @@ fn a_body_without_end_leaves_others_the_thread() {
 }
 
 #[tokio::test]
-async fn a_body_that_breaks_off_begins_nothing() {
+async fn a_body_error_gets_400() {
     let broken = Frames {
         error_at_end: true,
         ..frames(10, 3)
@@ -362,9 +368,8 @@ async fn a_body_that_breaks_off_begins_nothing() {
     send_body(100, broken, None, 400).await;
 }
 
-/// The way in which bytes arrive is no part of what was asked.
 #[tokio::test]
-async fn a_mebibyte_in_frames_of_one_byte_is_the_same_request() {
+async fn frame_sizes_do_not_affect_the_fingerprint() {
     let (service, runs) = numbered_service(builder(TestStore::new()).max_request_bytes(1 << 20));
     for (frame_bytes, replayed) in [(1, false), (1 << 20, true), (1000, true)] {
         let body = RequestBody::new(frames(1 << 20, frame_bytes));
@@ -379,9 +384,8 @@ async fn a_mebibyte_in_frames_of_one_byte_is_the_same_request() {
     assert_eq!((response.status, runs.count()), (409, 1));
 }
 
-/// What the handler gets is what was hashed, and nothing that would make its answer depend on one client.
 #[tokio::test]
-async fn the_handler_sees_the_request_as_it_was_sent() {
+async fn the_handler_gets_the_request_without_accept_encoding() {
     let service = marked(builder(TestStore::new()), |request| async move {
         assert_eq!(request.uri(), "/payments?dry=1");
         assert_eq!(request.headers()["x-user"], "ada");

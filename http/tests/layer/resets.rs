@@ -1,7 +1,6 @@
-//! Uploads over HTTP/2 that are cut in the middle, by a client that sends single frames.
+//! HTTP/2 stream resets. A truncated upload must never run, whatever the error code.
 //!
-//! hyper's own client resets a stream with CANCEL and with nothing else. Which code a client chooses must not matter: what
-//! did not come whole was not asked for.
+//! These tests use `h2` directly, because hyper's client resets only with CANCEL.
 
 use std::net::SocketAddr;
 
@@ -12,7 +11,7 @@ use http::Request;
 use tokio::net::TcpStream;
 
 use crate::protocols::serve;
-use crate::support::{TestStore, Gate, Runs, with_timeout};
+use crate::support::{Gate, Runs, TestStore, with_timeout};
 
 struct Client(SendRequest<Bytes>);
 
@@ -24,7 +23,7 @@ impl Client {
         Client(sender)
     }
 
-    /// Sends the head of a request, and the length of its body where one is to be announced.
+    /// Sends the request headers, with an optional `Content-Length`.
     async fn begin(&mut self, key: &str, announced: Option<usize>) -> (ResponseFuture, SendStream<Bytes>) {
         let mut request = Request::builder()
             .method("POST")
@@ -41,7 +40,7 @@ impl Client {
         self.0.send_request(request, false).unwrap()
     }
 
-    /// A whole request: status and body of its answer.
+    /// Sends a complete request. Returns the response's status and body.
     async fn call(&mut self, key: &str, body: &'static str) -> (u16, Bytes) {
         let (response, mut stream) = self.begin(key, None).await;
         stream
@@ -58,15 +57,15 @@ impl Client {
     }
 }
 
-/// Every code, with and without a length. NO_ERROR is the one after which hyper ends the body as if it were whole.
+/// NO_ERROR is the critical code: hyper then ends the body as if it were complete.
 #[tokio::test]
-async fn an_upload_that_is_reset_has_begun_nothing_whatever_the_code() {
+async fn a_reset_during_upload_sends_no_begin() {
     let (runs, store) = (Runs::default(), TestStore::new());
     let address = serve(store.clone(), &runs, &Gate::new()).await;
     let mut client = Client::connect(address).await;
     let mut expected = 1;
     assert_eq!(client.call("other", "x").await, (201, Bytes::from("run 1")));
-    // 0 to 13 have names; 14 has none, and is a reset all the same.
+    // Codes 0 to 13 are defined; 14 is unknown.
     for code in 0..15 {
         for announced in [None, Some("half and half".len())] {
             let what = format!("{:?}, length {announced:?}", Reason::from(code));
@@ -74,7 +73,7 @@ async fn an_upload_that_is_reset_has_begun_nothing_whatever_the_code() {
             store.commands();
             let (response, mut stream) = client.begin(&key, announced).await;
             stream.send_data(Bytes::from_static(b"half "), false).unwrap();
-            // The half has arrived when a stream behind it has been answered, and so has the reset.
+            // Each response on a later stream proves that the earlier frames have arrived.
             assert_eq!(client.call("other", "x").await.0, 201);
             stream.send_reset(Reason::from(code));
             assert_eq!(client.call("other", "x").await.0, 201);
@@ -84,7 +83,7 @@ async fn an_upload_that_is_reset_has_begun_nothing_whatever_the_code() {
                 (expected, vec!["BEGIN"; 2]),
                 "{what}"
             );
-            // Its key is as free as before: for the whole request, and for the half if that is what is meant.
+            // The key is still unused.
             expected += 1;
             let body = Bytes::from(format!("run {expected}"));
             assert_eq!(client.call(&key, "half and half").await, (201, body), "{what}");
@@ -93,9 +92,8 @@ async fn an_upload_that_is_reset_has_begun_nothing_whatever_the_code() {
     assert_eq!(runs.count(), expected);
 }
 
-/// A client that resets with NO_ERROR after it has sent everything is one that went away: its request runs.
 #[tokio::test]
-async fn a_reset_after_the_whole_request_stops_nothing() {
+async fn a_reset_after_the_upload_does_not_cancel_the_attempt() {
     let (runs, gate, store) = (Runs::default(), Gate::new(), TestStore::new());
     let address = serve(store.clone(), &runs, &gate).await;
     let mut client = Client::connect(address).await;

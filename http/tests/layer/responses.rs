@@ -1,4 +1,4 @@
-//! Answers that cannot be kept: each is a 500 that says why, its record stays pending, and nobody runs the handler again.
+//! Unstorable responses. Each gives a 500 with the reason, leaves the record pending, and does not rerun the handler.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -10,9 +10,11 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 
-use crate::support::{TestStore, Gate, Runs, TestResponse, builder, marked, on_one_thread, post, send, with_timeout};
+use crate::support::{
+    Gate, Runs, TestResponse, TestStore, builder, marked, on_one_thread, post, send, with_timeout,
+};
 
-/// A handler's body, frame by frame.
+/// A response body that follows a list of steps.
 #[derive(Clone)]
 struct ScriptedBody {
     frames: Vec<Step>,
@@ -24,9 +26,9 @@ enum Step {
     Data(Bytes),
     Trailers,
     Error,
-    /// Never comes.
+    /// Stays pending forever.
     Never,
-    /// Always comes, and has no bytes.
+    /// Yields empty frames forever.
     Endless,
     Panic,
 }
@@ -48,8 +50,8 @@ impl Body for ScriptedBody {
         Poll::Ready(Some(match self.frames.remove(0) {
             Step::Data(bytes) => Ok(Frame::data(bytes)),
             Step::Trailers => Ok(Frame::trailers(HeaderMap::new())),
-            Step::Error => Err("cut"),
-            Step::Never | Step::Endless => unreachable!("it stays the first"),
+            Step::Error => Err("body error"),
+            Step::Never | Step::Endless => unreachable!("handled above"),
             Step::Panic => panic!("a body that panics"),
         }))
     }
@@ -70,12 +72,12 @@ fn data(length: usize) -> Step {
     Step::Data(Bytes::from(vec![b'x'; length]))
 }
 
-/// Sends a request whose handler answers with this, and then the same one again.
+/// Sends the same request twice to a handler that returns `response`.
 async fn check(response: Response<ScriptedBody>, limit: usize, expected: Result<(), &str>) -> TestResponse {
     let (store, runs) = (TestStore::new(), Runs::default());
     let counter = runs.clone();
     let (parts, body) = response.into_parts();
-    // Only a test about it waits for it; the others have all the time that a busy machine takes.
+    // Use a short timeout only when testing it, so that a busy machine does not fail the other tests.
     let timeout_ms = if expected == Err("timeout") { 50 } else { 20_000 };
     let service = marked(
         builder(store.clone())
@@ -107,11 +109,7 @@ async fn check(response: Response<ScriptedBody>, limit: usize, expected: Result<
                 first.detail()
             );
             assert_eq!(again.status, 409, "{again:?}");
-            assert_eq!(
-                store.commands(),
-                ["BEGIN", "BEGIN"],
-                "neither completed nor given back"
-            );
+            assert_eq!(store.commands(), ["BEGIN", "BEGIN"], "no COMPLETE and no ABORT");
         }
     }
     first
@@ -130,7 +128,7 @@ fn with_status(status: u16, body: ScriptedBody) -> Response<ScriptedBody> {
 }
 
 #[tokio::test]
-async fn bodies_up_to_the_limit_and_one_byte_more() {
+async fn response_body_limit_is_exact() {
     for (limit, length) in [(1, 1), (5000, 5000), (65_536, 65_536), (1 << 20, 1 << 20)] {
         check(Response::new(chunks([data(length)])), limit, Ok(())).await;
         check(
@@ -152,7 +150,7 @@ async fn bodies_up_to_the_limit_and_one_byte_more() {
 }
 
 #[tokio::test]
-async fn bodies_in_pieces_are_one_body() {
+async fn chunks_are_joined() {
     let first = check(Response::new(chunks([data(3), data(0), data(4)])), 7, Ok(())).await;
     assert_eq!((first.header("content-length"), first.body.len()), (Some("7"), 7));
 }
@@ -185,7 +183,7 @@ async fn streams_and_upgrades_are_refused() {
 }
 
 #[tokio::test]
-async fn bytes_that_need_a_header_which_is_not_stored_are_refused() {
+async fn encoded_bodies_and_oversized_headers_are_refused() {
     for value in ["gzip", "br", "identity, gzip"] {
         check(
             with(CONTENT_ENCODING, value, chunks([data(1)])),
@@ -215,7 +213,7 @@ async fn bytes_that_need_a_header_which_is_not_stored_are_refused() {
 }
 
 #[tokio::test]
-async fn a_body_that_breaks_off_is_no_answer() {
+async fn a_body_error_is_not_stored() {
     check(
         Response::new(chunks([data(1), Step::Error])),
         100,
@@ -225,13 +223,8 @@ async fn a_body_that_breaks_off_is_no_answer() {
 }
 
 #[tokio::test]
-async fn a_handler_that_is_too_slow_is_dropped_and_not_run_again() {
-    check(
-        Response::new(chunks([data(1), Step::Never])),
-        100,
-        Err("timeout"),
-    )
-    .await;
+async fn a_slow_handler_is_cancelled_and_not_rerun() {
+    check(Response::new(chunks([data(1), Step::Never])), 100, Err("timeout")).await;
 
     let (gate, runs) = (Gate::new(), Runs::default());
     let (held, counter) = (gate.clone(), runs.clone());
@@ -249,14 +242,14 @@ async fn a_handler_that_is_too_slow_is_dropped_and_not_run_again() {
     let response = send(&service, post("/", "k", "")).await;
     assert!(response.status == 500 && response.detail().contains("timeout"));
     assert_eq!(send(&service, post("/", "k", "")).await.status, 409);
-    // Its place is free again.
+    // The permit was released.
     assert_eq!(send(&service, post("/", "other", "")).await.status, 500);
     assert_eq!(runs.count(), 2);
 }
 
-/// Frames that are always there leave nobody else the only thread: the time-out holds, and others are answered.
+/// A body that is always ready must not starve the timer or other requests.
 #[test]
-fn a_body_without_end_is_a_timeout_too() {
+fn an_endless_body_times_out() {
     on_one_thread(async || {
         check(Response::new(chunks([Step::Endless])), 100, Err("timeout")).await;
 
@@ -282,7 +275,7 @@ fn a_body_without_end_is_a_timeout_too() {
         assert!(!running.is_finished());
         assert_eq!(with_timeout(running).await.unwrap().status, 500);
         assert_eq!(send(&service, post("/endless", "k", "")).await.status, 409);
-        // Both places are free again.
+        // Both permits were released.
         let both = ["a", "b"].map(|key| {
             let service = service.clone();
             tokio::spawn(async move { send(&service, post("/endless", key, "")).await })
@@ -294,7 +287,7 @@ fn a_body_without_end_is_a_timeout_too() {
 }
 
 #[tokio::test]
-async fn a_panic_is_an_answer_and_never_stored() {
+async fn a_panic_gives_500_and_is_not_stored() {
     check(
         Response::new(chunks([data(1), Step::Panic])),
         100,
@@ -310,7 +303,7 @@ async fn a_panic_is_an_answer_and_never_stored() {
             counter.started();
             tokio::task::yield_now().await;
             if counter.count() > 0 {
-                panic!("as asked");
+                panic!("deliberate panic");
             }
             Response::new(Full::<Bytes>::default())
         }
@@ -323,13 +316,12 @@ async fn a_panic_is_an_answer_and_never_stored() {
     assert_eq!(send(&service, post("/", "k", "")).await.status, 409);
     assert_eq!(runs.count(), 1);
     assert_eq!(store.commands(), ["BEGIN", "BEGIN"]);
-    // The place of an attempt that panicked is given back.
+    // The panic released the permit.
     assert_eq!(send(&service, post("/", "other", "")).await.status, 500);
 }
 
-/// A handler that is a service and can fail: its error is its caller's, and the record stays pending.
 #[tokio::test]
-async fn an_error_of_the_inner_service_is_passed_on() {
+async fn an_inner_error_propagates_and_leaves_the_key_pending() {
     let store = TestStore::new();
     let layer = builder(store.clone()).build().unwrap();
     let service = tower_layer::Layer::layer(

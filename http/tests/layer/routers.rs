@@ -1,4 +1,4 @@
-//! The layer among axum's routers and other layers: what it leaves alone, and which order of layers does what.
+//! The layer in axum routers, and its order relative to other layers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,18 +9,21 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post as on_post};
 use http::{HeaderValue, StatusCode};
+use idem_http::IdempotencyLayer;
 use tower::ServiceExt;
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::CompressionLayer;
 use tower_http::decompression::RequestDecompressionLayer;
 
-use crate::support::{TestStore, Runs, TestResponse, builder, numbered, post, request, collect, with_timeout};
+use crate::support::{
+    Runs, TestResponse, TestStore, builder, collect, numbered, post, principal, request, tenant, with_timeout,
+};
 
 async fn send(router: &Router, request: Request) -> TestResponse {
     collect(with_timeout(router.clone().oneshot(request)).await.unwrap()).await
 }
 
-/// A route whose answers are numbered and long enough to be compressed.
+/// A route with numbered responses that are long enough to be compressed.
 fn handler(runs: &Runs) -> axum::routing::MethodRouter {
     let runs = runs.clone();
     on_post(async move || {
@@ -56,14 +59,13 @@ async fn an_unmarked_route_is_untouched() {
     assert!(store.commands().is_empty());
     assert_eq!(send(&router, post("/marked", "k", "")).await.status, 201);
     assert_eq!(store.commands(), ["BEGIN", "COMPLETE"]);
-    // A method that the route does not have is the router's to answer.
+    // The router rejects methods that the route lacks.
     let response = send(&router, request("GET", "/marked", "k", "")).await;
     assert_eq!((response.status, response.header("allow")), (405, Some("POST")));
 }
 
-/// Two nested routers with the same inner paths: the handlers see one path, and the keys do not mix.
 #[tokio::test]
-async fn a_nested_routers_prefix_is_part_of_the_request() {
+async fn the_fingerprint_includes_the_prefix_of_a_nested_router() {
     let (store, runs) = (TestStore::new(), Runs::default());
     let once = builder(store.clone()).build().unwrap();
     let inner = || Router::new().route("/payments", handler(&runs).route_layer(once.clone()));
@@ -80,7 +82,7 @@ async fn a_nested_routers_prefix_is_part_of_the_request() {
             (409, true)
         );
     }
-    // Put on the whole of a nested router it sees the same.
+    // A layer on the whole nested router computes the same fingerprint.
     let outer = Router::new().nest(
         "/v1",
         Router::new()
@@ -99,7 +101,6 @@ fn accepting(encoding: &'static str) -> Request {
     request
 }
 
-/// Compression outside: each client gets its own encoding of the one stored answer.
 #[tokio::test]
 async fn compression_outside_encodes_each_replay_for_its_client() {
     for first_encoding in ["gzip", "identity"] {
@@ -121,9 +122,9 @@ async fn compression_outside_encodes_each_replay_for_its_client() {
     }
 }
 
-/// Compression inside does nothing: what is stored must suit every client.
+/// The stored response must be readable by every client.
 #[tokio::test]
-async fn compression_inside_is_not_stored() {
+async fn compression_inside_has_no_effect() {
     let runs = Runs::default();
     let once = builder(TestStore::new()).build().unwrap();
     let router = Router::new().route(
@@ -140,7 +141,7 @@ async fn compression_inside_is_not_stored() {
     assert_eq!(runs.count(), 1);
 }
 
-/// Decompression of requests outside: the fingerprint is that of the content. Inside: of the bytes that were sent.
+/// With decompression outside, the fingerprint covers the decompressed body. Inside, it covers the compressed bytes.
 #[tokio::test]
 async fn decompression_of_requests_on_both_sides() {
     // `{}` as gzip with stored blocks, made by hand: header, one stored block, CRC-32, length.
@@ -172,9 +173,8 @@ async fn decompression_of_requests_on_both_sides() {
     assert_eq!(send(&inside, post("/payments", "k", "{}")).await.status, 409);
 }
 
-/// Authorization outside runs on every replay. Inside it is asked once and never again, which is why it belongs outside.
 #[tokio::test]
-async fn a_right_that_was_revoked_is_not_replayed() {
+async fn only_outer_authorization_runs_on_replays() {
     let allowed = Arc::new(AtomicBool::new(true));
     let guard = |allowed: Arc<AtomicBool>| {
         from_fn(move |request: Request, next: Next| {
@@ -209,17 +209,17 @@ async fn a_right_that_was_revoked_is_not_replayed() {
     assert_eq!(
         (leaked.status, leaked.is_replay()),
         (201, true),
-        "what the docs warn of"
+        "inner authorization is bypassed, as documented"
     );
-    // Nothing is lost by the refusal: the answer is there when the right is.
+    // The 403 did not affect the stored response.
     allowed.store(true, Ordering::SeqCst);
     assert!(send(&outside, post("/payments", "k", "")).await.is_replay());
 }
 
-/// Panic handling outside has nothing to catch. Inside it would turn a panic into an answer that is stored.
+/// An inner panic handler turns the panic into an ordinary response, which is then stored.
 #[tokio::test]
 async fn panic_handling_belongs_outside() {
-    let panicking = || on_post(async || -> Response { panic!("as asked") });
+    let panicking = || on_post(async || -> Response { panic!("deliberate panic") });
     let once = || builder(TestStore::new()).build().unwrap();
     let outside = Router::new()
         .route("/", panicking().route_layer(once()))
@@ -238,11 +238,10 @@ async fn panic_handling_belongs_outside() {
     assert_eq!(
         (stored.status, stored.is_replay()),
         (500, true),
-        "what the docs warn of"
+        "the inner 500 is stored, as documented"
     );
 }
 
-/// A service that is no router, behind the same layer.
 #[tokio::test]
 async fn any_tower_service_can_be_marked() {
     let runs = Runs::default();
@@ -256,9 +255,9 @@ async fn any_tower_service_can_be_marked() {
     assert!(send(&router, post("/other", "k2", "")).await.status == 201);
 }
 
-/// The inner one would find the outer one's record, and the answer to everything would be "in progress".
+/// Without the check, the inner layer would reply "in progress" to every request.
 #[tokio::test]
-async fn twice_on_a_route_is_a_mistake_that_says_so() {
+async fn applying_the_layer_twice_gives_an_explanatory_500() {
     let (store, runs) = (TestStore::new(), Runs::default());
     let once = builder(store.clone()).build().unwrap();
     let inner = Router::new().route("/", handler(&runs).route_layer(once.clone()));
@@ -270,12 +269,16 @@ async fn twice_on_a_route_is_a_mistake_that_says_so() {
         "{}",
         response.detail()
     );
-    assert_eq!(store.commands(), ["BEGIN", "COMPLETE"], "the outer one's");
+    assert_eq!(
+        store.commands(),
+        ["sent by the outer layer", "COMPLETE"],
+        "the outer one's"
+    );
 }
 
-/// A handler that calls another marked route, with what its own request carries, begins another operation.
+/// The handler calls another marked route and forwards its request extensions.
 #[tokio::test]
-async fn operations_may_lie_inside_of_one_another() {
+async fn different_operations_can_nest() {
     let (store, runs) = (TestStore::new(), Runs::default());
     let once = builder(store.clone()).build().unwrap();
     let items = Router::new().route("/item", handler(&runs).route_layer(once.clone()));
@@ -295,9 +298,9 @@ async fn operations_may_lie_inside_of_one_another() {
         assert_eq!(response.body, "201 201 201");
     }
     assert_eq!(runs.count(), 2);
-    // In front of a layer of another namespace.
-    let inner = builder(store.clone()).namespace("inner").build().unwrap();
-    let outer = builder(store).namespace("gateway").build().unwrap();
+    // Layers with different namespaces can also nest.
+    let inner = IdempotencyLayer::new(store.clone(), "inner", principal, tenant).unwrap();
+    let outer = IdempotencyLayer::new(store, "gateway", principal, tenant).unwrap();
     let router = Router::new().route("/", handler(&runs).route_layer(inner).route_layer(outer));
     assert_eq!(send(&router, post("/", "k", "")).await.status, 201);
 }

@@ -1,4 +1,4 @@
-//! The layer on a real server: the same answers as on the double, and what only a process can do, which is to die.
+//! The layer with a real idemd, including crashes of the server.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -14,22 +14,22 @@ use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
 
-use crate::support::{builder, marked, numbered, numbered_service, post, send, with_timeout};
+use crate::support::{builder, builder_in, marked, numbered, numbered_service, post, send, with_timeout};
 
-/// A server to test on: the one that the environment names, or one of our own.
+/// The server under test: an external server, or a process that the test started.
 pub(crate) struct Server {
     address: SocketAddr,
-    /// What tests made, to be removed from a server that is not ours.
+    /// Keys to remove from an external server after the test.
     keys: Arc<Mutex<BTreeSet<Vec<u8>>>>,
-    /// Dropped in this order: the process first.
+    /// The process is dropped before its directory.
     process: Option<(Idemd, TestDir)>,
 }
 
-/// The server that the tests are to use, `host:port`.
+/// Names an external server as `host:port`.
 const ADDRESS_VARIABLE: &str = "IDEM_TEST_ADDR";
 
 impl Server {
-    /// `None`, said aloud, when there is none and none can be built.
+    /// Uses the external server or starts one. Reports a skip and returns `None` if idemd cannot be built.
     pub(crate) fn find(test: &str) -> Option<Server> {
         let Ok(named) = std::env::var(ADDRESS_VARIABLE) else {
             return Server::start(test);
@@ -53,7 +53,7 @@ impl Server {
         if catch_unwind(|| binaries::idemd().to_owned()).is_err() {
             skip(
                 test,
-                "idemd cannot be built here: only the in-memory double was tested",
+                "idemd cannot be built here: only the in-memory store was tested",
             );
             return None;
         }
@@ -74,12 +74,12 @@ impl Server {
         RedisStore::open(format!("redis://{}/", self.address)).unwrap()
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL.
     pub(crate) fn kill(&self) {
         self.process.as_ref().unwrap().0.sigkill();
     }
 
-    /// Starts again at the same address, with what is on its disk.
+    /// Restarts with the same address and data directory.
     pub(crate) fn restart(&mut self) {
         let (idemd, dir) = self.process.take().unwrap();
         drop(idemd);
@@ -87,14 +87,13 @@ impl Server {
         self.process = Some((idemd, dir));
     }
 
-    /// A test is about to make this: it is removed at the end, also of a test that fails.
+    /// Registers a key for cleanup, which also runs if the test fails.
     pub(crate) fn track(&self, key: impl Into<Vec<u8>>) {
         self.keys.lock().unwrap().insert(key.into());
     }
 }
 
 impl Drop for Server {
-    /// A server that was there before has afterwards what it had.
     fn drop(&mut self) {
         let keys = std::mem::take(&mut *self.keys.lock().unwrap_or_else(PoisonError::into_inner));
         if self.process.is_some() || keys.is_empty() {
@@ -121,13 +120,13 @@ fn options() -> IdemdOptions {
     IdemdOptions::default().policy(Policy::No).small_files()
 }
 
-/// A namespace that nobody else has.
+/// A unique namespace.
 pub(crate) fn namespace() -> String {
     let token = OwnerToken::random().unwrap();
     format!("idem-http-test-{}", String::from_utf8_lossy(token.as_bytes()))
 }
 
-/// A server's store that remembers under which keys it was asked, and how often for what.
+/// A store that records the keys and names of its commands.
 #[derive(Clone)]
 struct RecordingStore {
     store: RedisStore,
@@ -189,7 +188,7 @@ async fn runs_replays_and_conflicts() {
         return;
     };
     let store = RecordingStore::on(&server);
-    let (service, runs) = numbered_service(builder(store.clone()).namespace(namespace()));
+    let (service, runs) = numbered_service(builder_in(store.clone(), namespace()));
     let first = send(&service, post("/payments", "k", "{}")).await;
     assert_eq!((first.status, first.is_replay()), (201, false));
     let again = send(&service, post("/payments", "k", "{}")).await;
@@ -207,8 +206,8 @@ async fn runs_replays_and_conflicts() {
 }
 
 #[tokio::test]
-async fn every_byte_comes_back() {
-    let Some(server) = Server::find("every_byte_comes_back") else {
+async fn a_large_binary_body_round_trips() {
+    let Some(server) = Server::find("a_large_binary_body_round_trips") else {
         return;
     };
     let store = RecordingStore::on(&server);
@@ -216,9 +215,7 @@ async fn every_byte_comes_back() {
     let body = Bytes::from(bytes);
     let handler_body = body.clone();
     let service = marked(
-        builder(store.clone())
-            .namespace(namespace())
-            .max_response_bytes(1 << 20),
+        builder_in(store.clone(), namespace()).max_response_bytes(1 << 20),
         move |_| {
             let handler_body = response.clone();
             async move { Response::new(Full::new(handler_body)) }
@@ -231,12 +228,12 @@ async fn every_byte_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_200_equal_requests_one_runs() {
-    let Some(server) = Server::find("of_200_equal_requests_one_runs") else {
+async fn concurrent_duplicates_run_once() {
+    let Some(server) = Server::find("concurrent_duplicates_run_once") else {
         return;
     };
     let store = RecordingStore::on(&server);
-    let (service, runs) = numbered_service(builder(store.clone()).namespace(namespace()));
+    let (service, runs) = numbered_service(builder_in(store.clone(), namespace()));
     let mut requests = tokio::task::JoinSet::new();
     for _ in 0..200 {
         let service = service.clone();
@@ -256,10 +253,9 @@ async fn of_200_equal_requests_one_runs() {
     );
 }
 
-/// The server dies between the handler and COMPLETE. There is no ABORT, and the retry finds the key pending.
 #[tokio::test]
-async fn a_server_that_is_killed_before_complete_keeps_the_key_pending() {
-    let Some(server) = Server::start("a_server_that_is_killed_before_complete") else {
+async fn a_crash_before_complete_leaves_the_key_pending() {
+    let Some(server) = Server::start("crash_before_complete") else {
         return;
     };
     let store = RecordingStore::on(&server);
@@ -277,12 +273,12 @@ async fn a_server_that_is_killed_before_complete_keeps_the_key_pending() {
     assert_eq!(response.status, 503);
     assert!(response.detail().contains("unclear"), "{}", response.detail());
     assert_eq!(store.commands(), ["BEGIN", "COMPLETE"]);
-    // Away: nothing runs.
+    // No handler runs while the server is down.
     assert_eq!(send(&service, post("/", "k", "")).await.status, 503);
     assert_eq!(send(&service, post("/", "other", "")).await.status, 503);
     assert_eq!(runs.count(), 1);
     server.lock().unwrap().restart();
-    // Back: the first request works, and the first key waits for its deadline.
+    // The first request after the restart works. The interrupted key stays pending.
     assert_eq!(send(&service, post("/", "other", "")).await.status, 201);
     let pending = send(&service, post("/", "k", "")).await;
     assert_eq!((pending.status, runs.count()), (409, 2));
@@ -290,10 +286,9 @@ async fn a_server_that_is_killed_before_complete_keeps_the_key_pending() {
     assert!(!store.commands().contains(&"ABORT"));
 }
 
-/// What was stored before a crash is replayed after it.
 #[tokio::test]
-async fn an_answer_outlives_the_server() {
-    let Some(mut server) = Server::start("an_answer_outlives_the_server") else {
+async fn a_response_survives_a_crash() {
+    let Some(mut server) = Server::start("a_response_survives_a_crash") else {
         return;
     };
     let (service, runs) = numbered_service(builder(server.store()));

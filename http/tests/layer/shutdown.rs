@@ -1,4 +1,4 @@
-//! The end of a service: attempts whose clients are gone come to theirs before.
+//! Graceful shutdown with `IdempotencyLayer::idle`.
 
 use axum::Router;
 use axum::routing::post as on_post;
@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
 
 use crate::support::{
-    TestStore, Fault, Gate, RequestBody, Runs, builder, numbered, numbered_service, poll_once, post, send,
+    Fault, Gate, RequestBody, Runs, TestStore, builder, numbered, numbered_service, poll_once, post, send,
     with_timeout,
 };
 
@@ -19,9 +19,8 @@ async fn a_layer_without_attempts_is_idle_at_once() {
     }
 }
 
-/// The client leaves, the server ends, and the answer is in the store.
 #[tokio::test]
-async fn an_attempt_without_a_client_ends_before_the_layer_is_idle() {
+async fn idle_waits_for_detached_attempts() {
     let (store, gate, runs) = (TestStore::new(), Gate::new(), Runs::default());
     let layer = builder(store.clone()).build().unwrap();
     let (held, counter) = (gate.clone(), runs.clone());
@@ -49,7 +48,7 @@ async fn an_attempt_without_a_client_ends_before_the_layer_is_idle() {
     assert_eq!(
         store.commands(),
         ["BEGIN"],
-        "the server has ended, the attempt has not"
+        "the attempt outlives the HTTP server"
     );
 
     let mut idle = Box::pin(layer.idle());
@@ -65,9 +64,9 @@ async fn an_attempt_without_a_client_ends_before_the_layer_is_idle() {
     );
 }
 
-/// While somebody waits nothing new begins; afterwards, and when the wait is given up, all places are there again.
+/// The permits return when `idle` finishes or is dropped.
 #[tokio::test]
-async fn what_comes_while_somebody_waits_is_refused_before_it_begins() {
+async fn requests_get_503_while_idle_waits() {
     let store = TestStore::new();
     let gate = store.hold_complete();
     let layer = builder(store.clone()).max_detached(3).build().unwrap();
@@ -80,7 +79,11 @@ async fn what_comes_while_somebody_waits_is_refused_before_it_begins() {
             async move { Ok::<_, std::convert::Infallible>(response) }
         }),
     );
-    let call = async |key: &str| with_timeout(service.clone().oneshot(post("/", key, ""))).await.unwrap();
+    let call = async |key: &str| {
+        with_timeout(service.clone().oneshot(post("/", key, "")))
+            .await
+            .unwrap()
+    };
     let running = tokio::spawn(service.clone().oneshot(post("/", "a", "")));
     gate.wait_reached().await;
     store.hold_nothing();
@@ -103,9 +106,8 @@ async fn what_comes_while_somebody_waits_is_refused_before_it_begins() {
     }
 }
 
-/// However attempts end, their places come back.
 #[tokio::test]
-async fn attempts_that_fail_are_over_too() {
+async fn idle_returns_after_failed_attempts() {
     let store = TestStore::new();
     let ready = builder(store.clone()).response_timeout(std::time::Duration::from_millis(20));
     let layer = ready.build().unwrap();
@@ -113,7 +115,7 @@ async fn attempts_that_fail_are_over_too() {
         &layer,
         tower::service_fn(|request: http::Request<_>| async move {
             match request.uri().path() {
-                "/panic" => panic!("as asked"),
+                "/panic" => panic!("deliberate panic"),
                 "/slow" => std::future::pending().await,
                 _ => Err::<crate::support::FullResponse, _>("an error"),
             }

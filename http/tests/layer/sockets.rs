@@ -1,4 +1,4 @@
-//! Real connections: framing, bodies in pieces, clients that hang up.
+//! HTTP/1.1 over real sockets: framing, chunked bodies and disconnects.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,15 +9,17 @@ use bytes::Bytes;
 use http::{Request, StatusCode, Version};
 use http_body_util::Full;
 use hyper_util::rt::TokioIo;
+use idem_http::Builder;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::{
-    TestStore, Gate, Ready, Runs, TestResponse, builder, numbered, numbered_service, post, collect, send, with_timeout,
+    Gate, Runs, TestResponse, TestStore, builder, collect, numbered, numbered_service, post, send,
+    with_timeout,
 };
 
-/// Serves `/` (numbered answers), `/held` (the same behind a gate) and `/empty` until the test ends.
-async fn serve(builder: Ready<TestStore>, runs: &Runs, gate: &std::sync::Arc<Gate>) -> SocketAddr {
+/// Serves `/` (numbered responses), `/held` (the same behind a gate) and `/empty`.
+async fn serve(builder: Builder<TestStore>, runs: &Runs, gate: &std::sync::Arc<Gate>) -> SocketAddr {
     let (first, second, third, gate) = (runs.clone(), runs.clone(), runs.clone(), gate.clone());
     let router = Router::new()
         .route(
@@ -52,7 +54,7 @@ fn head(path: &str, key: &str, more: &str) -> String {
     )
 }
 
-/// Writes these pieces with pauses and reads the whole answer.
+/// Writes the chunks with pauses between them, and reads the whole response.
 async fn exchange(address: SocketAddr, chunks: &[&[u8]]) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     for chunk in chunks {
@@ -64,9 +66,8 @@ async fn exchange(address: SocketAddr, chunks: &[&[u8]]) -> String {
     String::from_utf8(response).unwrap()
 }
 
-/// How the bytes come does not count: in one piece or in three, chunked or not.
 #[tokio::test]
-async fn framing_is_no_part_of_a_request() {
+async fn framing_does_not_affect_the_fingerprint() {
     let (runs, gate) = (Runs::default(), Gate::new());
     let address = serve(builder(TestStore::new()), &runs, &gate).await;
     let whole = format!("{}abcdef", head("/", "k", "Content-Length: 6\r\n"));
@@ -99,7 +100,7 @@ async fn framing_is_no_part_of_a_request() {
 
 /// A client that writes everything before it reads sees the 413, not a reset connection.
 #[tokio::test]
-async fn a_body_over_the_limit_is_answered() {
+async fn an_oversized_body_is_drained() {
     let (runs, gate) = (Runs::default(), Gate::new());
     let address = serve(builder(TestStore::new()), &runs, &gate).await;
     let body = vec![b'x'; 3 << 20];
@@ -118,9 +119,8 @@ async fn a_body_over_the_limit_is_answered() {
     assert_eq!(runs.count(), 0);
 }
 
-/// A client that asks first reads a 413, and not a 100 that makes it send.
 #[tokio::test]
-async fn a_client_that_asks_first_is_not_told_to_send_what_is_too_long() {
+async fn an_oversized_request_gets_413_instead_of_100_continue() {
     let (runs, gate) = (Runs::default(), Gate::new());
     let address = serve(builder(TestStore::new()), &runs, &gate).await;
     let expect_continue = |length| {
@@ -140,9 +140,8 @@ async fn a_client_that_asks_first_is_not_told_to_send_what_is_too_long() {
     assert_eq!(runs.count(), 1);
 }
 
-/// A handler that wants the connection to end says so with its own answer only.
 #[tokio::test]
-async fn a_handler_can_close_its_connection() {
+async fn connection_close_applies_only_to_the_first_response() {
     let layer = builder(TestStore::new()).build().unwrap();
     let handler = async || [("connection", "x-option, Close"), ("x-option", "1")];
     let router = Router::new().route("/", on_post(handler).route_layer(layer));
@@ -151,16 +150,17 @@ async fn a_handler_can_close_its_connection() {
     tokio::spawn(async move { axum::serve(listener, router).await });
     let request = head("/", "k", "Content-Length: 0\r\n").replace("Connection: close\r\n", "");
     let first = exchange(address, &[request.as_bytes()]).await;
-    assert!(
-        first.contains("connection: close"),
-        "it ended, and says so: {first}"
-    );
+    assert!(first.contains("connection: close"), "{first}");
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(request.repeat(2).as_bytes()).await.unwrap();
     let mut replays = Vec::new();
     with_timeout(async {
         while replays.windows(4).filter(|end| end == b"\r\n\r\n").count() < 2 {
-            assert_ne!(stream.read_buf(&mut replays).await.unwrap(), 0, "it was closed");
+            assert_ne!(
+                stream.read_buf(&mut replays).await.unwrap(),
+                0,
+                "closed by a replay"
+            );
         }
     })
     .await;
@@ -174,7 +174,7 @@ async fn a_handler_can_close_its_connection() {
 }
 
 #[tokio::test]
-async fn a_client_that_hangs_up_while_it_sends_has_begun_nothing() {
+async fn a_disconnect_during_upload_sends_no_begin() {
     let (runs, gate, store) = (Runs::default(), Gate::new(), TestStore::new());
     let address = serve(builder(store.clone()), &runs, &gate).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -188,7 +188,7 @@ async fn a_client_that_hangs_up_while_it_sends_has_begun_nothing() {
 }
 
 #[tokio::test]
-async fn a_client_that_hangs_up_while_the_handler_runs_finds_its_answer_later() {
+async fn a_disconnect_during_the_handler_still_stores_the_response() {
     let (runs, gate, store) = (Runs::default(), Gate::new(), TestStore::new());
     let address = serve(builder(store.clone()), &runs, &gate).await;
     let request = format!("{}abc", head("/held", "k", "Content-Length: 3\r\n"));
@@ -196,7 +196,7 @@ async fn a_client_that_hangs_up_while_the_handler_runs_finds_its_answer_later() 
     stream.write_all(request.as_bytes()).await.unwrap();
     gate.wait_reached().await;
     drop(stream);
-    // The server has to notice first, or the test would not be about a lost client.
+    // Give the server time to notice the disconnect.
     tokio::time::sleep(Duration::from_millis(50)).await;
     gate.let_one_through();
     with_timeout(async {
@@ -212,7 +212,7 @@ async fn a_client_that_hangs_up_while_the_handler_runs_finds_its_answer_later() 
     assert_eq!(runs.count(), 1);
 }
 
-/// One connection for many requests: answers without a body, refusals and replays leave it in step.
+/// Empty responses, rejections and replays must not desynchronize a keep-alive connection.
 #[tokio::test]
 async fn a_connection_stays_usable() {
     let (runs, gate) = (Runs::default(), Gate::new());
@@ -253,9 +253,8 @@ async fn a_connection_stays_usable() {
     assert_eq!(runs.count(), 2);
 }
 
-/// A retry may come over another version of HTTP.
 #[tokio::test]
-async fn the_version_of_the_protocol_is_no_part_of_a_request() {
+async fn the_http_version_does_not_affect_the_fingerprint() {
     let (service, runs) = numbered_service(builder(TestStore::new()));
     for version in [Version::HTTP_2, Version::HTTP_11, Version::HTTP_10] {
         let mut request = post("/", "k", "x");

@@ -1,4 +1,4 @@
-//! What the tests of the layer share: a store that can be told to fail, a handler that counts, and requests in one line.
+//! Test helpers: a store with fault injection, a counting handler, and request builders.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -9,11 +9,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::request::Parts;
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full};
 use idem_client::{Begin, Error, ErrorKind, MemoryStore, Store};
-use idem_http::{Builder, IdempotencyLayer, Namespace, Principal, PrincipalFound, ScopeFound};
+use idem_http::{Builder, IdempotencyLayer, Principal};
 use tokio::sync::{Semaphore, mpsc};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
@@ -21,21 +22,20 @@ use tower_layer::Layer;
 
 pub(crate) use axum::body::Body as RequestBody;
 
-/// What happens to a command of the double.
+/// A fault to inject into a command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// Nothing.
     #[default]
     None,
-    /// It does not arrive.
+    /// The command does not reach the store.
     Unreachable,
-    /// It is carried out, and its answer is lost.
+    /// The command runs, but its reply is lost.
     ReplyLost,
-    /// It is not carried out and answered with 0 (COMPLETE and ABORT).
+    /// COMPLETE or ABORT does not run and gets the reply 0.
     Zero,
 }
 
-/// A store in memory between whose commands a test can stand.
+/// An in-memory store that records commands, and can pause or fail them.
 #[derive(Clone)]
 pub(crate) struct TestStore {
     pub(crate) memory: MemoryStore,
@@ -52,7 +52,7 @@ struct Script {
     complete_gate: Mutex<Option<Arc<Gate>>>,
 }
 
-/// Where a test holds somebody up: `reached` gets a permit for each arrival, `open` has to have one for each to go on.
+/// Pauses tasks until the test releases them. Each task adds a permit to `reached` and then takes one from `open`.
 pub(crate) struct Gate {
     pub(crate) reached: Semaphore,
     pub(crate) open: Semaphore,
@@ -133,10 +133,10 @@ impl TestStore {
         let fault = *fault.lock().unwrap();
         match fault {
             Fault::None => run.await,
-            Fault::Unreachable => Err(Error::new(ErrorKind::Connection, "nobody is there", false)),
+            Fault::Unreachable => Err(Error::new(ErrorKind::Connection, "unreachable", false)),
             Fault::ReplyLost => {
                 run.await?;
-                Err(Error::new(ErrorKind::Timeout, "no answer", true))
+                Err(Error::new(ErrorKind::Timeout, "no reply", true))
             }
             Fault::Zero => Ok(zero),
         }
@@ -156,7 +156,8 @@ impl Store for TestStore {
             gate.pass().await;
         }
         let run = self.memory.begin(key, fingerprint, owner, ttl);
-        self.intercept("BEGIN", &self.script.begin, Begin::Pending, run).await
+        self.intercept("BEGIN", &self.script.begin, Begin::Pending, run)
+            .await
     }
 
     async fn complete(
@@ -171,7 +172,8 @@ impl Store for TestStore {
             gate.pass().await;
         }
         let run = self.memory.complete(key, fingerprint, owner, result);
-        self.intercept("COMPLETE", &self.script.complete, false, run).await
+        self.intercept("COMPLETE", &self.script.complete, false, run)
+            .await
     }
 
     async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
@@ -180,15 +182,14 @@ impl Store for TestStore {
     }
 }
 
-/// A bound for what must happen soon: a failing test says so instead of hanging.
+/// Fails the test instead of letting it hang.
 pub(crate) async fn with_timeout<T>(event: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(20), event)
         .await
-        .expect("it did not happen")
+        .expect("timed out")
 }
 
-/// Runs a test on one thread of its own. Where nobody yields no timer is asked, [`soon`]'s neither: then the test fails
-/// here, instead of hanging.
+/// Runs a test on a single-threaded runtime with a watchdog. [`with_timeout`] cannot fire if a task never yields.
 pub(crate) fn on_one_thread<F, Fut>(test: F)
 where
     F: FnOnce() -> Fut + Send + 'static,
@@ -207,26 +208,37 @@ where
     assert_ne!(
         waited,
         Err(std::sync::mpsc::RecvTimeoutError::Timeout),
-        "nobody yields"
+        "a task never yielded"
     );
     thread.join().unwrap();
 }
 
-pub(crate) type Ready<S> = Builder<S, Namespace, PrincipalFound, ScopeFound>;
+/// Trusts the `x-user` header, which is acceptable only in tests.
+pub(crate) fn principal(request: &Parts) -> Option<Principal> {
+    Some(Principal::new(
+        "test",
+        "",
+        request.headers.get("x-user")?.to_str().ok()?,
+    ))
+}
 
-/// A layer for callers who say who they are in headers, which only a test may believe.
-pub(crate) fn builder<S: Store>(store: S) -> Ready<S> {
-    let text =
-        |value: Option<&http::HeaderValue>| value.and_then(|value| value.to_str().ok()).map(str::to_owned);
-    IdempotencyLayer::builder(store)
-        .namespace("tests")
-        .principal(move |parts| Some(Principal::new("test", "", text(parts.headers.get("x-user"))?)))
-        .scope(move |parts| text(parts.headers.get("x-tenant")).unwrap_or_default())
+/// Trusts the `x-tenant` header, which is acceptable only in tests.
+pub(crate) fn tenant(request: &Parts) -> String {
+    let value = request.headers.get("x-tenant");
+    value.map_or("", |value| value.to_str().unwrap()).to_owned()
+}
+
+pub(crate) fn builder<S: Store>(store: S) -> Builder<S> {
+    builder_in(store, "tests")
+}
+
+pub(crate) fn builder_in<S: Store>(store: S, namespace: impl Into<String>) -> Builder<S> {
+    IdempotencyLayer::builder(store, namespace, principal, tenant)
 }
 
 pub(crate) type FullResponse = Response<Full<Bytes>>;
 
-/// Counts how often it was started.
+/// Counts handler runs.
 #[derive(Clone, Default)]
 pub(crate) struct Runs(Arc<AtomicUsize>);
 
@@ -240,18 +252,18 @@ impl Runs {
     }
 }
 
-/// Every run answers differently, so that a replay cannot be mistaken for a run.
+/// Returns a different body on each run, so that tests can tell a replay from a rerun.
 pub(crate) fn numbered(runs: &Runs) -> FullResponse {
     let mut response = Response::new(Full::from(format!("run {}", runs.started())));
     *response.status_mut() = StatusCode::CREATED;
     response
 }
 
-/// A service under test. Requests have any body, as they do behind a router.
+/// The service under test.
 pub(crate) type Service = BoxCloneSyncService<Request<RequestBody>, FullResponse, Infallible>;
 
-/// A handler behind a layer.
-pub(crate) fn marked<S, F, Fut, B>(builder: Ready<S>, handler: F) -> Service
+/// Wraps a handler in the layer.
+pub(crate) fn marked<S, F, Fut, B>(builder: Builder<S>, handler: F) -> Service
 where
     S: Store,
     F: Fn(Request<Full<Bytes>>) -> Fut + Clone + Send + Sync + 'static,
@@ -267,8 +279,8 @@ where
     })))
 }
 
-/// A handler whose answers are numbered, behind a layer.
-pub(crate) fn numbered_service<S: Store>(builder: Ready<S>) -> (Service, Runs) {
+/// Wraps [`numbered`] in the layer.
+pub(crate) fn numbered_service<S: Store>(builder: Builder<S>) -> (Service, Runs) {
     let runs = Runs::default();
     let counter = runs.clone();
     let service = marked(builder, move |_| {
@@ -278,7 +290,7 @@ pub(crate) fn numbered_service<S: Store>(builder: Ready<S>) -> (Service, Runs) {
     (service, runs)
 }
 
-/// A request of somebody known with a key.
+/// An authenticated POST with an idempotency key.
 pub(crate) fn post(uri: &str, key: &str, body: impl Into<RequestBody>) -> Request<RequestBody> {
     request("POST", uri, key, body)
 }
@@ -300,7 +312,7 @@ pub(crate) fn request(
         .unwrap()
 }
 
-/// An answer, read to its end.
+/// A fully buffered response.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TestResponse {
     pub(crate) status: u16,
@@ -317,7 +329,7 @@ impl TestResponse {
         self.header("idempotent-replayed") == Some("true")
     }
 
-    /// The members of a problem document.
+    /// Parses and validates the body as a problem document.
     pub(crate) fn problem(&self) -> serde_json::Value {
         assert_eq!(
             self.header("content-type"),
@@ -361,7 +373,7 @@ pub(crate) async fn send(service: &Service, request: Request<RequestBody>) -> Te
     collect(with_timeout(service.clone().oneshot(request)).await.unwrap()).await
 }
 
-/// A body that a test feeds, of unknown length: without `Content-Length`, and with trailers.
+/// A body of unknown length whose frames come from a channel.
 struct ChannelBody(mpsc::UnboundedReceiver<Frame<Bytes>>);
 
 impl Body for ChannelBody {
@@ -385,7 +397,7 @@ pub(crate) fn channel_body() -> (mpsc::UnboundedSender<Frame<Bytes>>, RequestBod
     (sender, RequestBody::new(ChannelBody(frames)))
 }
 
-/// Polls once, so that a request is sent and a test keeps the right to drop it.
+/// Starts a future without waiting for it to finish.
 pub(crate) async fn poll_once<F: Future + Unpin>(mut future: F) -> Option<F::Output> {
     std::future::poll_fn(|context| match Pin::new(&mut future).poll(context) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
