@@ -4,11 +4,7 @@
 //! * `may_have_run` is false only if the command certainly did not run.
 //! * Messages contain no keys or values.
 
-
-
 use std::borrow::Cow;
-
-
 
 /// A failed call to the store.
 ///

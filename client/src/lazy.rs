@@ -125,7 +125,10 @@ impl LazyConnection {
     fn link(&self) -> Link {
         let runtime_id = Handle::current().id();
         let mut links = self.shared.links.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, link)) = links.iter().find(|(id, link)| *id == runtime_id && !link.is_lost()) {
+        if let Some((_, link)) = links
+            .iter()
+            .find(|(id, link)| *id == runtime_id && !link.is_lost())
+        {
             return link.clone();
         }
         // This also removes the links of runtimes that have shut down.

@@ -44,8 +44,8 @@
 //! the application must install a rustls crypto provider, or every call to a `rediss://` URL fails.
 #![forbid(unsafe_code)]
 
-mod validate;
-mod classify; mod codec;
+mod classify;
+mod codec;
 mod commands;
 mod error;
 mod executor;
@@ -56,19 +56,20 @@ mod outcome;
 mod owner;
 mod redis_store;
 mod store;
+mod validate;
 
 /// Re-exported, so that applications can use the same version.
 pub use redis;
 
-pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_MAX, TOKEN_BYTES};
 pub use codec::{Codec, CodecError, Json};
 pub use commands::{AsyncIdempotencyCommands, IdempotencyCommands, IdempotencyPipeline};
-pub use limit::{Limit, LimitMode};
 pub use error::{Error, ErrorKind};
 pub use executor::{ExecuteError, ExecutorBuilder, Fingerprint, IdempotentExecutor, Outcome};
 pub use lazy::LazyConnection;
+pub use limit::{Limit, LimitMode};
 pub use memory::MemoryStore;
 pub use outcome::{Begin, Inspection, State};
 pub use owner::OwnerToken;
 pub use redis_store::RedisStore;
 pub use store::Store;
+pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_MAX, TOKEN_BYTES};

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use idem_protocol::idem::transition::{self, Abort, Complete};
 use idem_protocol::idem::{IdemRecord, IdemState};
 
-use crate::validate;
 use crate::error::Error;
 use crate::outcome::{Begin, Inspection, State};
 use crate::store::Store;
+use crate::validate;
 
 /// Minimum number of records that triggers a sweep for expired records.
 const SWEEP_RECORDS: usize = 1024;
@@ -120,8 +120,14 @@ impl MemoryStore {
 }
 
 impl Store for MemoryStore {
-async fn begin(&self, key: &[u8], fingerprint: &[u8], owner: &[u8], ttl: Duration) -> Result<Begin, Error> {
-validate::attempt(key, fingerprint, owner)?;
+    async fn begin(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        ttl: Duration,
+    ) -> Result<Begin, Error> {
+        validate::attempt(key, fingerprint, owner)?;
         let ttl_ms = validate::ttl_ms(ttl)?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
@@ -144,14 +150,14 @@ validate::attempt(key, fingerprint, owner)?;
         })
     }
 
-async fn complete(
+    async fn complete(
         &self,
         key: &[u8],
         fingerprint: &[u8],
         owner: &[u8],
         result: &[u8],
     ) -> Result<bool, Error> {
-validate::attempt(key, fingerprint, owner)?;
+        validate::attempt(key, fingerprint, owner)?;
         validate::result(result)?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
@@ -170,8 +176,8 @@ validate::attempt(key, fingerprint, owner)?;
         )
     }
 
-async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
-validate::attempt(key, fingerprint, owner)?;
+    async fn abort(&self, key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<bool, Error> {
+        validate::attempt(key, fingerprint, owner)?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
         let live = records.live(key, now).map(|entry| entry.record());
@@ -208,7 +214,7 @@ mod tests {
     use std::time::Duration;
 
     use super::MemoryStore;
-use crate::{Begin, Store};
+    use crate::{Begin, Store};
 
     fn store_with_manual_clock() -> (MemoryStore, Arc<AtomicU64>) {
         let now = Arc::new(AtomicU64::new(1_000));
@@ -216,30 +222,35 @@ use crate::{Begin, Store};
         (MemoryStore::with_clock(move || clock.load(Ordering::SeqCst)), now)
     }
 
-#[tokio::test]
-async fn a_record_expires_exactly_at_its_deadline() {
-let (store, now) = store_with_manual_clock();
-let begin = async |owner: &[u8]| store.begin(b"k", b"f", owner, Duration::from_millis(50)).await.unwrap();
-assert_eq!(begin(b"a").await, Begin::Acquired);
-now.store(1_049, Ordering::SeqCst);
-assert_eq!(begin(b"b").await, Begin::Pending);
-assert_eq!(store.inspect(b"k").unwrap().ttl, Duration::from_millis(1));
-now.store(1_050, Ordering::SeqCst);
-assert_eq!(store.inspect(b"k"), None);
-// The first owner loses the record in the same millisecond in which the second can acquire it.
-assert!(!store.complete(b"k", b"f", b"a", b"late").await.unwrap());
-assert_eq!(begin(b"b").await, Begin::Acquired);
-assert!(!store.abort(b"k", b"f", b"a").await.unwrap());
-assert!(store.complete(b"k", b"f", b"b", b"").await.unwrap());
-assert_eq!(begin(b"c").await, Begin::Completed(Vec::new()));
-}
+    #[tokio::test]
+    async fn a_record_expires_exactly_at_its_deadline() {
+        let (store, now) = store_with_manual_clock();
+        let begin = async |owner: &[u8]| {
+            store
+                .begin(b"k", b"f", owner, Duration::from_millis(50))
+                .await
+                .unwrap()
+        };
+        assert_eq!(begin(b"a").await, Begin::Acquired);
+        now.store(1_049, Ordering::SeqCst);
+        assert_eq!(begin(b"b").await, Begin::Pending);
+        assert_eq!(store.inspect(b"k").unwrap().ttl, Duration::from_millis(1));
+        now.store(1_050, Ordering::SeqCst);
+        assert_eq!(store.inspect(b"k"), None);
+        // The first owner loses the record in the same millisecond in which the second can acquire it.
+        assert!(!store.complete(b"k", b"f", b"a", b"late").await.unwrap());
+        assert_eq!(begin(b"b").await, Begin::Acquired);
+        assert!(!store.abort(b"k", b"f", b"a").await.unwrap());
+        assert!(store.complete(b"k", b"f", b"b", b"").await.unwrap());
+        assert_eq!(begin(b"c").await, Begin::Completed(Vec::new()));
+    }
 
-#[tokio::test]
-async fn expired_records_do_not_accumulate() {
-let (store, now) = store_with_manual_clock();
-for number in 0..100_000_u64 {
-let key = number.to_le_bytes();
-let reply = store.begin(&key, b"f", b"o", Duration::from_millis(10)).await;
+    #[tokio::test]
+    async fn expired_records_do_not_accumulate() {
+        let (store, now) = store_with_manual_clock();
+        for number in 0..100_000_u64 {
+            let key = number.to_le_bytes();
+            let reply = store.begin(&key, b"f", b"o", Duration::from_millis(10)).await;
             assert_eq!(reply.unwrap(), Begin::Acquired);
             now.fetch_add(1, Ordering::SeqCst);
         }

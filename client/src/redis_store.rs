@@ -66,9 +66,7 @@ impl RedisStore {
 
     fn with_timeouts(self, connect: Duration, response: Duration) -> Result<RedisStore, Error> {
         if connect.is_zero() || response.is_zero() {
-            return Err(Error::invalid(
-                "timeouts must be greater than zero",
-            ));
+            return Err(Error::invalid("timeouts must be greater than zero"));
         }
         let connection = LazyConnection::with_timeouts(self.connection.client(), connect, response)?;
         Ok(RedisStore::from_connection(connection))

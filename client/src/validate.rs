@@ -5,8 +5,8 @@ use std::time::Duration;
 use idem_protocol::idem::{RESULT_BYTES_MAX, TOKEN_BYTES_MAX, TTL_MS_MAX};
 use idem_protocol::limit::{BUCKET_MAX, CALLS_MAX};
 
-use crate::limit::LimitMode;
 use crate::error::Error;
+use crate::limit::LimitMode;
 
 /// Maximum key length in bytes: 16 MiB, the default `proto-max-bulk-len`. On a longer key, the server would close the
 /// connection and so fail all other calls on it.
@@ -86,7 +86,9 @@ pub(crate) fn limit(max: u32, window: Duration, mode: LimitMode) -> Result<u64, 
         LimitMode::Tokens { .. } => BUCKET_MAX,
     };
     if !(1..=upper_bound).contains(&max) {
-        return Err(Error::invalid(format!("max is {max}, expected 1 to {upper_bound}")));
+        return Err(Error::invalid(format!(
+            "max is {max}, expected 1 to {upper_bound}"
+        )));
     }
     if let LimitMode::Tokens { cost } = mode
         && !(1..=max).contains(&cost)
@@ -110,7 +112,7 @@ mod tests {
     use std::time::Duration;
 
     use super::{KEY_BYTES, key, limit, result, token, ttl_ms};
-use crate::limit::LimitMode;
+    use crate::limit::LimitMode;
 
     #[test]
     fn length_limits() {

@@ -1,5 +1,5 @@
-//! The commands on every kind of connection that the `redis` crate has: that this compiles is the test. The connections
-//! of the plain features are played with in the other tests; for these, other servers would have to run.
+//! Compile-time checks that every connection type of the `redis` crate has the commands. This is a separate binary
+//! because it needs optional features:
 //!
 //! `cargo test -p idem-client --features cluster,sentinel,connection-manager,tls --test connections`
 
@@ -11,7 +11,7 @@ use idem_client::{
 };
 use redis::aio::{ConnectionManager, MultiplexedConnection};
 
-/// What a pool hands out: something that has a connection inside.
+/// Imitates the guard type of a connection pool.
 struct Pooled<C>(C);
 
 impl<C> Deref for Pooled<C> {
@@ -40,7 +40,6 @@ fn with_blocking(connection: &mut (impl IdempotencyCommands + ?Sized)) -> Result
 
 fn is_store<S: Store>() {}
 
-/// A service moves its calls between threads.
 fn is_send(_: impl Send) {}
 
 #[test]
@@ -70,7 +69,7 @@ fn every_connection_has_the_commands() {
 }
 
 #[test]
-fn connections_of_sentinels_have_them() {
+fn sentinel_connections_have_the_commands() {
     async fn asynchronous(mut client: redis::sentinel::SentinelClient) -> Result<Begin, Error> {
         with_async(&mut client.get_async_connection().await?).await
     }
@@ -80,16 +79,14 @@ fn connections_of_sentinels_have_them() {
     let _ = (asynchronous, blocking);
 }
 
-/// The application chooses the cryptography of TLS. Without one nothing will ever connect: no error that is worth another
-/// try.
 #[cfg(feature = "tls")]
 #[tokio::test]
-async fn tls_without_a_cryptography_is_a_wrong_configuration() {
+async fn tls_without_a_crypto_provider_is_a_permanent_error() {
     let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
-    let address = listener.local_addr().expect("it is bound");
-    let store = RedisStore::open(format!("rediss://{address}/")).expect("an address");
+    let address = listener.local_addr().expect("the listener is bound");
+    let store = RedisStore::open(format!("the URL is valid")).expect("an address");
     let begun = store.begin(b"k", b"f", b"o", TTL).await;
-    let error = begun.expect_err("nobody speaks TLS");
+    let error = begun.expect_err("no crypto provider is installed");
     assert_eq!(
         (error.kind(), error.is_transient(), error.may_have_run()),
         (idem_client::ErrorKind::InvalidArgument, false, false),

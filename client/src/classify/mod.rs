@@ -94,11 +94,7 @@ impl Error {
 
     /// The reply has the wrong shape for the command.
     pub(crate) fn unexpected_reply() -> Error {
-        Error::new(
-            ErrorKind::Protocol,
-            "unexpected reply from the server",
-            true,
-        )
+        Error::new(ErrorKind::Protocol, "unexpected reply from the server", true)
     }
 
     fn classify(error: RedisError, is_one_command: bool) -> Error {
@@ -111,13 +107,14 @@ impl Error {
             }
             None => classify_local(&error),
         };
-let mut classified = Error::new(
+        let mut classified = Error::new(
             kind,
             message(kind, &error, reply.map(|(_, reply)| reply)),
-            may_have_run);
-            // Error replies can quote arguments, and unexpected replies can contain user data. Keep both out of logs.
-            classified.source = (replies.is_none() && kind != ErrorKind::Protocol).then_some(error);
-classified
+            may_have_run,
+        );
+        // Error replies can quote arguments, and unexpected replies can contain user data. Keep both out of logs.
+        classified.source = (replies.is_none() && kind != ErrorKind::Protocol).then_some(error);
+        classified
     }
 }
 
@@ -201,14 +198,13 @@ fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> 
         return error.to_string();
     }
     match (kind, reply) {
-        (ErrorKind::Unsupported, _) => "the server does not support the command; check that it is a current idemd".to_owned(),
+        (ErrorKind::Unsupported, _) => {
+            "the server does not support the command; check that it is a current idemd".to_owned()
+        }
         (ErrorKind::Protocol, _) => "unexpected reply from the server".to_owned(),
         (_, Some(reply)) => {
             let detail = reply.details().map(redact).unwrap_or_default();
-            format!(
-                "the server replied {} {detail}",
-                redact(reply.code())
-            )
+            format!("the server replied {} {detail}", redact(reply.code()))
         }
         (ErrorKind::Timeout, None) => format!("the server did not reply in time: {error}"),
         (ErrorKind::Connection, None) if error.is_io_error() => format!("the connection failed: {error}"),

@@ -133,7 +133,11 @@ fn error_replies_are_classified_by_code_and_text() {
         assert!(!format!("{error} {error:?}").contains("secret"), "{error:?}");
         // A pipeline may report only this error, although its other commands ran.
         let from_pipeline = Error::from(error_reply(line));
-        assert_eq!((from_pipeline.kind(), from_pipeline.may_have_run()), (kind, true), "{line}");
+        assert_eq!(
+            (from_pipeline.kind(), from_pipeline.may_have_run()),
+            (kind, true),
+            "{line}"
+        );
     }
 }
 

@@ -12,7 +12,9 @@ use crate::outcome::{Begin, Inspection, State};
 
 /// Parses the reply to a single command, or classifies its error.
 pub(super) fn parse<T: FromRedisValue>(reply: RedisResult<Value>) -> Result<T, Error> {
-    let value = reply.and_then(Value::extract_error).map_err(Error::from_command)?;
+    let value = reply
+        .and_then(Value::extract_error)
+        .map_err(Error::from_command)?;
     T::from_redis_value(value).map_err(|_| Error::unexpected_reply())
 }
 
@@ -232,7 +234,7 @@ mod tests {
             ("_\r\n", None),
             ("*0\r\n", None),
         ] {
-let flag = super::parse_flag(parse_redis_value(wire.as_bytes())).ok();
+            let flag = super::parse_flag(parse_redis_value(wire.as_bytes())).ok();
             assert_eq!(flag, expected, "{wire}");
         }
     }

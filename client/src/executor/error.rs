@@ -98,7 +98,10 @@ impl<T, E: fmt::Display> fmt::Display for ExecuteError<T, E> {
                 write!(f, "the work ran, but its value may not be stored: {error}")
             }
             ExecuteError::Undecodable { error } => {
-                write!(f, "the work ran earlier, but its stored value cannot be decoded: {error}")
+                write!(
+                    f,
+                    "the work ran earlier, but its stored value cannot be decoded: {error}"
+                )
             }
         }
     }

@@ -33,12 +33,12 @@ use tracing::Instrument;
 pub use error::ExecuteError;
 pub use fingerprint::Fingerprint;
 
-use crate::validate;
 use crate::codec::{Codec, CodecError, Json};
 use crate::error::Error;
 use crate::outcome::Begin;
 use crate::owner::OwnerToken;
 use crate::store::Store;
+use crate::validate;
 use attempt::{Attempt, Warnings, count_outcome};
 
 const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
@@ -122,10 +122,15 @@ impl<S: Store, C: Codec> ExecutorBuilder<S, C> {
     /// The key prefix is empty, or the retention is out of range.
     pub fn build(self) -> Result<IdempotentExecutor<S, C>, Error> {
         if self.0.key_prefix.is_empty() {
-            return Err(Error::invalid("the key prefix is empty; pass a prefix that only this executor uses"));
+            return Err(Error::invalid(
+                "the key prefix is empty; pass a prefix that only this executor uses",
+            ));
         }
         validate::ttl_ms(self.0.retention)?;
-        Ok(IdempotentExecutor { settings: Arc::new(self.0), warnings: Arc::default() })
+        Ok(IdempotentExecutor {
+            settings: Arc::new(self.0),
+            warnings: Arc::default(),
+        })
     }
 }
 
@@ -184,7 +189,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
             key: [settings.key_prefix.as_slice(), key].concat(),
             fingerprint: fingerprint.as_bytes().to_vec(),
             owner,
-warnings: Arc::clone(&self.warnings),
+            warnings: Arc::clone(&self.warnings),
         };
         let span = tracing::debug_span!("idem_execute_once", outcome = tracing::field::Empty);
         let outcome = self
@@ -271,9 +276,7 @@ warnings: Arc::clone(&self.warnings),
 /// Rejects an empty key. It usually means a missing id, and would merge unrelated calls into one operation.
 fn validate_key(prefix: &[u8], key: &[u8]) -> Result<(), Error> {
     if key.is_empty() {
-        return Err(Error::invalid(
-            "the key is empty; pass the id of the operation",
-        ));
+        return Err(Error::invalid("the key is empty; pass the id of the operation"));
     }
     validate::key_length(prefix.len().saturating_add(key.len()))
 }

@@ -1,4 +1,4 @@
-//! The typed methods, on each kind of connection and in both protocols.
+//! The typed commands, on each kind of connection and in RESP2 and RESP3.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::support::Server;
 const TTL: Duration = Duration::from_secs(60);
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// What COMPLETE stores here: bytes that are no text (idem-29: results come back byte for byte).
+/// Not valid UTF-8: results must be binary-safe.
 const RESULT: &[u8] = b"\x00\xff\r\n";
 
 macro_rules! awaited {
@@ -27,7 +27,7 @@ macro_rules! blocking {
     };
 }
 
-/// The names of the methods are those of both traits; what they are called on differs, and whether they are awaited.
+/// A macro, because the async and blocking traits share only their method names.
 macro_rules! check_all_commands {
     ($connection:expr, $server:expr, $name:literal, $send:ident) => {{
         let key = $server.key($name);
@@ -106,7 +106,7 @@ fn check_pending(found: Option<Inspection>) {
 
 fn check_refused(reply: Limit, mode: LimitMode) {
     let Limit::Refused { retry_after } = reply else {
-        panic!("the third call of two fits: {mode:?}");
+        panic!("a limit of two allowed a third call: {mode:?}");
     };
     assert!(
         retry_after > Duration::ZERO && retry_after <= 2 * WINDOW,
@@ -150,14 +150,13 @@ fn on_blocking_connections() {
         "blocking three",
         blocking
     );
-    // A client is a connection of its own for each command.
+    // `redis::Client` opens a new connection for each command.
     check_all_commands!(&mut server.client(false), server, "client", blocking);
 }
 
-/// A connection that the application has already, with its own time-outs.
 #[tokio::test]
-async fn a_store_over_a_connection_of_the_callers() {
-    let Some(server) = Server::find("a_store_over_a_connection") else {
+async fn a_store_can_use_an_existing_connection() {
+    let Some(server) = Server::find("existing_connection") else {
         return;
     };
     let connection = server
@@ -203,7 +202,7 @@ async fn in_pipelines_and_transactions() {
             .and_then(|pipeline| pipeline.idempotency_inspect(&key))
             .and_then(|pipeline| pipeline.idempotency_inspect(format!("{key}:missing")))
             .unwrap();
-        // What is out of bounds is not added.
+        // An invalid command is not added.
         let count = pipeline.len();
         assert!(pipeline.idempotency_begin(&key, "", "a", TTL).is_err());
         assert_eq!(pipeline.len(), count);
@@ -234,8 +233,8 @@ async fn in_pipelines_and_transactions() {
 }
 
 #[test]
-fn an_error_inside_of_a_pipeline_may_have_others_beside_it() {
-    let Some(server) = Server::find("an_error_inside_of_a_pipeline") else {
+fn a_failed_pipeline_may_have_run() {
+    let Some(server) = Server::find("failed_pipeline") else {
         return;
     };
     let key = server.key("string");
@@ -245,7 +244,7 @@ fn an_error_inside_of_a_pipeline_may_have_others_beside_it() {
     pipeline.idempotency_begin(&key, "f", "a", TTL).unwrap();
     let error: Error = pipeline.query::<(Begin,)>(&mut connection).unwrap_err().into();
     assert_eq!((error.kind(), error.may_have_run()), (ErrorKind::WrongType, true));
-    // Alone it is one that has not.
+    // The same error from a single command proves that it did not run.
     let error = connection.idempotency_begin(&key, "f", "a", TTL).unwrap_err();
     assert_eq!(
         (error.kind(), error.may_have_run()),
@@ -256,7 +255,7 @@ fn an_error_inside_of_a_pipeline_may_have_others_beside_it() {
 
 #[test]
 fn arguments_are_refused_before_anything_is_sent() {
-    // Nobody listens there: what is sent fails with a connection.
+    // The port is closed, so sending would give a connection error instead.
     let mut offline = redis::Client::open(format!("redis://{}/", crate::support::closed_address())).unwrap();
     let long = [b'x'; 129];
     let results = [
@@ -284,7 +283,7 @@ fn arguments_are_refused_before_anything_is_sent() {
             "{error}"
         );
     }
-    // Nothing was sent here, but a connection that repeats commands ends in the same words.
+    // Nothing was sent, but a retrying connection would report the same error after sending.
     let error = offline.once("k", TTL).unwrap_err();
     assert_eq!(
         (error.kind(), error.may_have_run()),

@@ -1,8 +1,7 @@
-//! The contract's cases, through a [`Store`]: the double and a server pass the same ones.
+//! Runs the contract cases through [`Store`], on both `MemoryStore` and a server.
 //!
-//! Of a case is played what a store can be asked. A step that only expects an error and cannot be asked (an action that
-//! does not exist, a time to live that is no number) is passed over: it changes nothing. A case that needs another command
-//! is left out; the server's own tests play it.
+//! Steps that the typed API cannot express, such as an unknown action, are skipped; they change no state. Cases that
+//! need other commands are left to the server's tests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -21,7 +20,7 @@ const FILES: [&str; 6] = [
     "inspect.case",
     "results.case",
 ];
-/// Fewer would mean that the suite has lost its cases.
+/// Guards against skipping most cases by accident.
 const CASES_MIN: usize = 40;
 
 trait InspectableStore: Store {
@@ -41,13 +40,13 @@ impl InspectableStore for RedisStore {
 }
 
 #[tokio::test]
-async fn the_double_keeps_the_contract() {
+async fn memory_store_passes_the_contract_cases() {
     run_cases(&MemoryStore::new(), "").await;
 }
 
 #[tokio::test]
-async fn a_server_keeps_the_contract() {
-    let Some(server) = Server::find("a_server_keeps_the_contract") else {
+async fn redis_store_passes_the_contract_cases() {
+    let Some(server) = Server::find("redis_store_passes_the_contract_cases") else {
         return;
     };
     run_cases(&server.store(), server.prefix()).await;
@@ -69,20 +68,22 @@ async fn run_cases(store: &impl InspectableStore, prefix: &str) {
         }
     }
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));
-    assert!(executed >= CASES_MIN, "only {executed} cases were played");
+    assert!(executed >= CASES_MIN, "only {executed} cases ran");
 }
 
-/// What a command becomes.
 enum StepResult {
-    /// It was asked, and answered this.
     Reply(Result<Value, Error>),
-    /// It cannot be asked; right when the case expects an error, or when nothing depends on it.
+    /// The typed API cannot express this step, and the step changes no state.
     Skipped,
-    /// The case is about something else than a store.
+    /// The case needs a command that `Store` lacks.
     Unsupported,
 }
 
-async fn run_case(store: &impl InspectableStore, case: &Case, prefix: &[u8]) -> Result<bool, (usize, String)> {
+async fn run_case(
+    store: &impl InspectableStore,
+    case: &Case,
+    prefix: &[u8],
+) -> Result<bool, (usize, String)> {
     let mut replies: BTreeMap<&str, VecDeque<StepResult>> = BTreeMap::new();
     let prefixed = |key: &[u8]| [prefix, key].concat();
     for (_, step) in &case.steps {
@@ -110,7 +111,9 @@ async fn run_case(store: &impl InspectableStore, case: &Case, prefix: &[u8]) -> 
                 Some(StepResult::Reply(Err(error))) if is_expected(&error, text) => {}
                 Some(StepResult::Skipped) => {}
                 Some(StepResult::Reply(other)) => return Err((*line, format!("{other:?}, not {text}"))),
-                Some(StepResult::Unsupported) | None => return Err((*line, "an answer to nothing".to_owned())),
+                Some(StepResult::Unsupported) | None => {
+                    return Err((*line, "no command precedes this reply".to_owned()));
+                }
             },
             Step::UntilEnded(key) => {
                 let key = prefixed(key);
@@ -129,7 +132,6 @@ async fn run_case(store: &impl InspectableStore, case: &Case, prefix: &[u8]) -> 
     Ok(true)
 }
 
-/// Commands that change something which a store does not have.
 fn is_unsupported(args: &[Vec<u8>]) -> bool {
     let name = args[0].to_ascii_uppercase();
     !matches!(
@@ -147,7 +149,11 @@ fn is_expected(error: &Error, text: &str) -> bool {
     }
 }
 
-async fn send(store: &impl InspectableStore, args: &[Vec<u8>], prefixed: &impl Fn(&[u8]) -> Vec<u8>) -> StepResult {
+async fn send(
+    store: &impl InspectableStore,
+    args: &[Vec<u8>],
+    prefixed: &impl Fn(&[u8]) -> Vec<u8>,
+) -> StepResult {
     let int = |number: u64| Value::Int(i64::try_from(number).unwrap());
     let name = args[0].to_ascii_uppercase();
     let action = args
@@ -161,7 +167,7 @@ async fn send(store: &impl InspectableStore, args: &[Vec<u8>], prefixed: &impl F
             let Ok(ttl_ms) = str::from_utf8(&args[5]).unwrap_or_default().parse::<u64>() else {
                 return StepResult::Skipped;
             };
-            // What Rust reads as a number and Redis does not.
+            // Rust accepts forms such as `+1` and `01`, which Redis rejects.
             if ttl_ms.to_string().as_bytes() != args[5] {
                 return StepResult::Skipped;
             }
@@ -218,9 +224,9 @@ async fn send(store: &impl InspectableStore, args: &[Vec<u8>], prefixed: &impl F
 }
 
 #[tokio::test]
-async fn two_hundred_equal_begins_acquire_once() {
+async fn concurrent_begins_acquire_once() {
     check_concurrent(MemoryStore::new(), b"k".to_vec()).await;
-    if let Some(server) = Server::find("two_hundred_equal_begins_acquire_once") {
+    if let Some(server) = Server::find("concurrent_begins_acquire_once") {
         check_concurrent(server.store(), server.key("k").into_bytes()).await;
     }
 }
@@ -248,7 +254,7 @@ async fn check_concurrent(store: impl Store, key: Vec<u8>) {
         }
         match expected {
             Begin::Pending => {
-                let owner = acquired.expect("one of them acquires");
+                let owner = acquired.expect("one caller acquires the record");
                 assert!(store.complete(&key, b"fp", owner.as_bytes(), b"r").await.unwrap());
             }
             _ => assert_eq!(acquired, None),

@@ -1,4 +1,4 @@
-//! Connections that end where a test wants them to: before, within and after an answer.
+//! Connections that close before or during a reply.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -9,8 +9,7 @@ use idem_client::{AsyncIdempotencyCommands, Begin, ErrorKind, IdempotencyCommand
 use crate::failures::{TTL, store_at};
 use crate::support::Server;
 
-/// Passes bytes on in one direction, and drops both connections when the server answers BEGIN: the command was carried
-/// out, and nobody is told.
+/// A proxy that closes the connection instead of forwarding `acquired`.
 fn proxy_dropping_reply(server: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let address = listener.local_addr().unwrap();
@@ -33,8 +32,8 @@ fn proxy_dropping_reply(server: SocketAddr) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn an_answer_that_is_lost_may_have_run_and_here_it_has() {
-    let Some(server) = Server::find("an_answer_that_is_lost") else {
+async fn a_command_with_a_lost_reply_may_have_run() {
+    let Some(server) = Server::find("lost_reply") else {
         return;
     };
     let address = server.address().parse().unwrap();
@@ -54,7 +53,7 @@ async fn an_answer_that_is_lost_may_have_run_and_here_it_has() {
         (State::Pending, b"o".as_slice())
     );
 
-    // The same over a connection of the `redis` crate, and a blocking one.
+    // Repeat with the `redis` crate's async and blocking connections.
     let client = redis::Client::open(format!("redis://{}/", proxy_dropping_reply(address))).unwrap();
     let mut connection = client.get_multiplexed_async_connection().await.unwrap();
     let error = connection
@@ -80,7 +79,7 @@ async fn an_answer_that_is_lost_may_have_run_and_here_it_has() {
     );
 }
 
-/// Passes everything on, and of what the server sends so many bytes only; then it drops both connections.
+/// A proxy that closes both connections after forwarding `bytes` bytes from the server.
 fn proxy_closing_after(bytes: usize, server: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let address = listener.local_addr().unwrap();
@@ -99,11 +98,10 @@ fn proxy_closing_after(bytes: usize, server: SocketAddr) -> SocketAddr {
     address
 }
 
-/// A connection that ends anywhere, within the handshake or within an answer, is a lost connection, and worth another
-/// try; within the handshake nothing was sent.
+/// During the handshake, the error must also report that no command was sent.
 #[tokio::test]
-async fn an_answer_that_is_cut_is_a_lost_connection_wherever_it_is_cut() {
-    let Some(server) = Server::find("an_answer_that_is_cut") else {
+async fn a_disconnect_at_any_byte_is_a_transient_error() {
+    let Some(server) = Server::find("disconnect_at_any_byte") else {
         return;
     };
     let address = server.address().parse().unwrap();
@@ -129,18 +127,17 @@ async fn an_answer_that_is_cut_is_a_lost_connection_wherever_it_is_cut() {
         } += 1;
         bytes += 1;
     }
-    // HELLO's answer and two of CLIENT SETINFO; `*1 $8 acquired`.
+    // `unsent` covers the replies to HELLO and CLIENT SETINFO. `lost` covers `*1 $8 acquired`.
     assert!(unsent > 50 && lost >= 17, "{unsent} {lost}");
 }
 
-/// What is accepted and never answered is no connection: nothing was sent, although it took as long as a time-out.
 #[tokio::test]
-async fn a_handshake_that_is_not_answered_has_sent_nothing() {
+async fn a_handshake_timeout_sends_no_command() {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let store = store_at(listener.local_addr().unwrap())
         .with_connect_timeout(Duration::from_millis(100))
         .unwrap();
-    // Two hundred calls wait for one attempt, and not one after the other.
+    // All calls share one connection attempt, so their timeouts do not add up.
     let started = Instant::now();
     let calls = (0..200).map(|_| {
         let store = store.clone();

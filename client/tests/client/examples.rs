@@ -1,4 +1,4 @@
-//! The examples, started as a reader would.
+//! Runs the examples as processes.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -49,7 +49,7 @@ fn run_once() {
     assert_eq!(run(&mut Command::new(example("run_once"))).0, Some(2));
 }
 
-/// idem-58: each outcome settles its message; a crash after COMPLETE and before the acknowledgement is a replay.
+/// Checks the action for each outcome. A crash between COMPLETE and the acknowledgement leads to a replay.
 #[test]
 fn queue_consumer() {
     let Some(server) = Server::start("queue_consumer") else {
@@ -70,7 +70,10 @@ fn queue_consumer() {
         start(&["--crash-before-ack"]),
         (Some(3), "m1 executed Ack".to_owned())
     );
-    assert!(queue.path().join("m1.first").exists(), "it was not acknowledged");
+    assert!(
+        queue.path().join("not acknowledged").exists(),
+        "it was not acknowledged"
+    );
     assert_eq!(start(&[]), (Some(0), "m1 replayed Ack".to_owned()));
 
     put("m1.second", "a book");
@@ -87,20 +90,20 @@ fn queue_consumer() {
     assert_eq!((code, text.as_str()), (Some(0), expected.join("\n").as_str()));
     assert!(queue.path().join("dead").join("m1.third").exists());
 
-    // The work fails at the first delivery, the record is given back, and the second one runs.
+    // The first delivery fails and releases the key, so the second delivery runs.
     put("m4", "fail once: a lamp");
     assert_eq!(
         start(&[]),
         (Some(0), "m4 failed Retry\nm4 executed Ack".to_owned())
     );
 
-    // Somebody else is at it until its record ends: each delivery comes back later.
+    // Another consumer holds the key. The example retries until that record expires.
     let mut connection = server.client(false).get_connection().unwrap();
     let held = redis::cmd("IDEM")
         .arg("example:queue:m5")
         .arg("BEGIN")
         .arg(empty_order_fingerprint())
-        .arg("somebody")
+        .arg("other-consumer")
         .arg(700)
         .query::<Vec<String>>(&mut connection)
         .unwrap();
@@ -116,7 +119,7 @@ fn queue_consumer() {
     );
 }
 
-/// What the example makes of an empty message.
+/// Must match the example's `fingerprint_of`.
 fn empty_order_fingerprint() -> String {
     use std::hash::{DefaultHasher, Hash, Hasher};
     let mut hasher = DefaultHasher::new();
@@ -129,7 +132,7 @@ fn run_once_with_redis_py() {
     let packages = target_directory().join("clients/python");
     check_snippet("run_once_with_redis_py", Library::RedisPy, || {
         let mut command = Command::new("python3");
-        // No byte code beside the script: a test leaves nothing in the tree.
+        // Keep `__pycache__` out of the source tree.
         command
             .env("PYTHONPATH", &packages)
             .env("PYTHONDONTWRITEBYTECODE", "1");
@@ -138,10 +141,10 @@ fn run_once_with_redis_py() {
     });
 }
 
-/// An application whose connection decodes answers has words as text, and results that are no text.
+/// Binary results must also work with `decode_responses=True`.
 #[test]
-fn run_once_with_redis_py_where_answers_are_decoded() {
-    let test = "run_once_with_redis_py_where_answers_are_decoded";
+fn run_once_with_redis_py_decode_responses() {
+    let test = "run_once_with_redis_py_decode_responses";
     if let Some(reason) = Library::RedisPy.missing() {
         return skip(test, &reason);
     }

@@ -1,4 +1,4 @@
-//! The executor where nothing fails but the work: outcomes, commands, arguments, values.
+//! The executor with a healthy store: outcomes, commands, arguments and values.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -17,7 +17,6 @@ use crate::support::Server;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The error of work in these tests.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("out of stock")]
 pub(crate) struct OutOfStock;
@@ -64,7 +63,7 @@ async fn one_command_for_a_repeat_and_two_for_a_run() {
     assert_eq!(store.take_names(), ["begin"]);
     let meanwhile: Call<u32> = once
         .execute_once("k2", "fp", None, async || {
-            // idem-2, another attempt while the first one works: it is pending, and the first one still completes.
+            // A second attempt during the work is pending, and does not disturb the first.
             let inner: Call<u32> = once.execute_once("k2", "fp", None, never_run).await;
             assert_eq!(inner.unwrap(), Outcome::Pending);
             Ok(7)
@@ -81,7 +80,7 @@ async fn one_command_for_a_repeat_and_two_for_a_run() {
 }
 
 #[tokio::test]
-async fn keys_fingerprints_retention_and_owners_as_they_are_sent() {
+async fn arguments_reach_the_store() {
     let store = RecordingStore::new();
     let once = executor(&store);
     let minute = Duration::from_secs(60);
@@ -97,7 +96,10 @@ async fn keys_fingerprints_retention_and_owners_as_they_are_sent() {
         .await
         .unwrap();
     let commands = store.commands();
-    let begun: Vec<_> = commands.iter().filter(|commands| commands.name == "begin").collect();
+    let begun: Vec<_> = commands
+        .iter()
+        .filter(|commands| commands.name == "begin")
+        .collect();
     for (begun, (key, fingerprint, retention)) in begun.iter().zip([
         (b"test:text".as_slice(), b"fp".as_slice(), minute),
         (b"test:\x00\xff", &bytes, minute),
@@ -110,7 +112,7 @@ async fn keys_fingerprints_retention_and_owners_as_they_are_sent() {
         );
         let ttl = store.memory.inspect(key).unwrap().ttl;
         assert!(ttl <= retention && ttl > retention / 2, "{ttl:?}");
-        // 128 bits of the operating system, 32 digits, used for this one attempt and for both of its commands.
+        // Each token appears only in the BEGIN and COMPLETE of one attempt.
         assert_eq!(begun.owner.len(), 32);
         let users = commands.iter().filter(|commands| commands.owner == begun.owner);
         assert!(users.clone().count() == 2 && users.clone().all(|commands| commands.key == begun.key));
@@ -118,7 +120,7 @@ async fn keys_fingerprints_retention_and_owners_as_they_are_sent() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_asked_is_refused_before_begin() {
+async fn invalid_arguments_are_refused_before_begin() {
     let store = RecordingStore::new();
     let once = executor(&store);
     let too_long = [b'x'; 129];
@@ -149,7 +151,7 @@ async fn what_cannot_be_asked_is_refused_before_begin() {
 }
 
 #[test]
-fn construction_checks_and_connects_to_nothing() {
+fn build_validates_without_connecting() {
     let build = |prefix: &str, retention: Option<Duration>| {
         let offline =
             idem_client::RedisStore::open(format!("redis://{}/", crate::support::closed_address())).unwrap();
@@ -174,9 +176,9 @@ fn construction_checks_and_connects_to_nothing() {
     }
 }
 
-/// idem-29: what other libraries did not store, or gave back as something else.
+/// Empty and falsy values are easily mistaken for a missing result.
 #[tokio::test]
-async fn values_that_look_like_nothing_come_back() {
+async fn edge_case_values_round_trip() {
     async fn check<T>(name: &str, value: T)
     where
         T: Serialize + DeserializeOwned + Clone + PartialEq + Debug,
@@ -204,7 +206,7 @@ async fn values_that_look_like_nothing_come_back() {
         check(&format!("text {text:?}"), text.to_owned()).await;
     }
     check("a mebibyte", "\u{ff}".repeat(1 << 19)).await;
-    // Amounts whose shortest decimals are read back as another float by a reader that takes the short way.
+    // Some of these amounts change without the `float_roundtrip` feature of `serde_json`.
     let amounts: Vec<f64> = (0..5_000_u32)
         .map(|cents| f64::from(cents) / 100.0 * 1.19)
         .collect();
@@ -216,9 +218,8 @@ async fn values_that_look_like_nothing_come_back() {
     .await;
 }
 
-/// What a codec cannot read again is told when it was made, and not to everybody who repeats it.
 #[tokio::test]
-async fn a_value_that_cannot_be_read_again_is_not_stored() {
+async fn an_undecodable_value_is_not_stored() {
     for value in [f64::NAN, f64::INFINITY] {
         let store = RecordingStore::new();
         let run = || async { Ok::<_, OutOfStock>(value) };
@@ -232,7 +233,6 @@ async fn a_value_that_cannot_be_read_again_is_not_stored() {
     }
 }
 
-/// A log is read by more people than may read what is stored.
 #[tokio::test]
 async fn an_error_does_not_show_a_stored_value() {
     let once = executor(&MemoryStore::new());
@@ -242,12 +242,12 @@ async fn an_error_does_not_show_a_stored_value() {
     let error = other.unwrap_err();
     let output = format!("{error} {error:?} {:?}", std::error::Error::source(&error));
     assert!(
-        output.contains("does not fit the type") && !output.contains("4111"),
+        output.contains("does not match the type") && !output.contains("4111"),
         "{output}"
     );
 }
 
-/// A codec that says how often it was used, and stores no JSON.
+/// A codec that stores reversed JSON and counts its calls.
 #[derive(Clone, Debug, Default)]
 struct Reversed(Arc<AtomicUsize>);
 
@@ -266,7 +266,7 @@ impl Codec for Reversed {
 }
 
 #[tokio::test]
-async fn another_codec_and_what_it_cannot_read() {
+async fn a_custom_codec_is_used() {
     let store = MemoryStore::new();
     let codec = Reversed::default();
     let builder = IdempotentExecutor::builder(store.clone(), "test:");
@@ -280,9 +280,9 @@ async fn another_codec_and_what_it_cannot_read() {
             value: "abc".to_owned()
         }
     );
-    // Encoded and tried once, and read for the replay.
+    // One encode, one decode before COMPLETE, and one decode for the replay.
     assert_eq!(codec.0.load(Ordering::SeqCst), 3);
-    // Another version of the application, which expects something else: an error, and no second run.
+    // A version of the application that expects another type gets an error, and does not rerun the work.
     let other: Call<u32> = executor(&store).execute_once("k", None, None, never_run).await;
     assert!(
         matches!(other, Err(ExecuteError::Undecodable { .. })),
@@ -290,7 +290,7 @@ async fn another_codec_and_what_it_cannot_read() {
     );
 }
 
-/// idem-8 and idem-5: who outlives the retention has run, and has nothing stored; the second one's record is its own.
+/// The late COMPLETE must not overwrite the record of the next attempt.
 #[tokio::test]
 async fn a_run_that_outlives_its_retention_stores_nothing() {
     let now = Arc::new(AtomicU64::new(1_000_000));
@@ -331,9 +331,9 @@ async fn a_run_that_outlives_its_retention_stores_nothing() {
 }
 
 #[tokio::test]
-async fn two_hundred_calls_at_once_run_the_work_once() {
+async fn concurrent_calls_run_the_work_once() {
     check_concurrent(MemoryStore::new(), "two-hundred").await;
-    if let Some(server) = Server::find("two_hundred_calls_at_once_run_the_work_once") {
+    if let Some(server) = Server::find("concurrent_calls_run_the_work_once") {
         check_concurrent(server.store(), &server.key("two-hundred")).await;
     }
 }
@@ -366,6 +366,6 @@ async fn check_concurrent(store: impl Store, prefix: &str) {
     assert!(!values.is_empty());
     assert!(
         values.iter().all(|value| *value == values[0]),
-        "all got the value of the one run"
+        "all calls return the same value"
     );
 }

@@ -1,4 +1,4 @@
-//! The executor where something fails: the work, a command, its answer, or the caller who goes away.
+//! The executor with failing work, failing commands, lost replies and cancelled calls.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -28,9 +28,8 @@ async fn failed_work_leaves_its_record_pending() {
     assert_eq!(store.take_names(), ["begin", "begin"]);
 }
 
-/// idem-56: work fails with abort-on-error, so the redelivery runs.
 #[tokio::test]
-async fn failed_work_gives_its_record_back_when_that_is_asked_for() {
+async fn abort_on_error_lets_a_retry_run() {
     let store = RecordingStore::new();
     let once = aborting(&store);
     let failed: Call<u32> = once.execute_once("k", None, None, fail).await;
@@ -50,7 +49,6 @@ async fn failed_work_gives_its_record_back_when_that_is_asked_for() {
     assert_eq!(store.take_names(), ["begin", "complete"]);
 }
 
-/// idem-10: an attempt's late ABORT is bound to the attempt, and frees nobody else's record.
 #[tokio::test]
 async fn a_late_abort_does_not_free_the_next_attempt() {
     let store = RecordingStore::new();
@@ -95,16 +93,12 @@ async fn a_failed_abort_never_hides_the_error_of_the_work() {
             matches!(failed, Err(ExecuteError::Work(OutOfStock))),
             "{failed:?}"
         );
-        assert_eq!(
-            store.take_names(),
-            ["begin", "abort"],
-            "sent once, whatever became of it"
-        );
+        assert_eq!(store.take_names(), ["begin", "abort"], "ABORT is not retried");
     }
 }
 
 #[tokio::test]
-async fn a_panic_goes_through_and_gives_the_record_back_when_that_is_asked_for() {
+async fn a_panic_propagates_and_aborts_if_configured() {
     for (is_aborting, names) in [(false, vec!["begin"]), (true, vec!["begin", "abort"])] {
         let store = RecordingStore::new();
         let once = if is_aborting {
@@ -112,20 +106,20 @@ async fn a_panic_goes_through_and_gives_the_record_back_when_that_is_asked_for()
         } else {
             executor(&store)
         };
-        // At the first call of the work, and while it is awaited.
+        // Panic on the first poll, and on a later poll.
         for (key, immediately) in [("first", true), ("later", false)] {
             let work = async || -> Result<u32, OutOfStock> {
                 if !immediately {
                     tokio::task::yield_now().await;
                 }
-                panic!("a fault of the work")
+                panic!("deliberate panic")
             };
             let call = once.execute_once(key, None, None, work);
             let panic = AssertUnwindSafe(call)
                 .catch_unwind()
                 .await
-                .expect_err("it panics");
-            assert_eq!(panic.downcast_ref::<&str>(), Some(&"a fault of the work"));
+                .expect_err("the panic propagates");
+            assert_eq!(panic.downcast_ref::<&str>(), Some(&"deliberate panic"));
             assert_eq!(store.take_names(), names);
             let left = store.memory.inspect(format!("test:{key}").as_bytes());
             assert_eq!(left.is_none(), is_aborting);
@@ -134,7 +128,7 @@ async fn a_panic_goes_through_and_gives_the_record_back_when_that_is_asked_for()
 }
 
 #[tokio::test]
-async fn work_that_is_dropped_gives_the_record_back_when_that_is_asked_for() {
+async fn cancelled_work_aborts_if_configured() {
     for is_aborting in [false, true] {
         let store = RecordingStore::new();
         let once = if is_aborting {
@@ -148,17 +142,17 @@ async fn work_that_is_dropped_gives_the_record_back_when_that_is_asked_for() {
             std::future::pending().await
         };
         tokio::select! {
-            _ = once.execute_once("k", None, None, work) => panic!("the work has no end"),
+            _ = once.execute_once("the work never finishes", None, None, work) => panic!("the work has no end"),
             _ = has_started => {}
         }
-        // ABORT goes out in a task of its own.
+        // A background task sends the ABORT.
         tokio::time::timeout(Duration::from_secs(10), async {
             while is_aborting && store.memory.inspect(b"test:k").is_some() {
                 tokio::task::yield_now().await;
             }
         })
         .await
-        .expect("the record is given back");
+        .expect("ABORT removes the record");
         let names = if is_aborting {
             vec!["begin", "abort"]
         } else {
@@ -169,9 +163,9 @@ async fn work_that_is_dropped_gives_the_record_back_when_that_is_asked_for() {
     }
 }
 
-/// idem-35: after a COMPLETE was begun nobody knows whether it was carried out; ABORT could allow a second run.
+/// The work has taken effect, so ABORT could allow a second run.
 #[tokio::test]
-async fn who_is_dropped_while_completing_does_not_abort() {
+async fn cancelling_during_complete_does_not_abort() {
     let store = RecordingStore::new();
     store.fail_next("complete", Fault::Hangs);
     let once = aborting(&store);
@@ -188,9 +182,8 @@ async fn who_is_dropped_while_completing_does_not_abort() {
     assert_eq!(store.memory.inspect(b"test:k").unwrap().state, State::Pending);
 }
 
-/// A BEGIN that never came back may have begun. Nothing is deleted for it.
 #[tokio::test]
-async fn who_is_dropped_while_beginning_sends_nothing_more() {
+async fn cancelling_during_begin_does_not_abort() {
     let store = RecordingStore::new();
     store.fail_next("begin", Fault::Hangs);
     let once = aborting(&store);
@@ -207,7 +200,7 @@ async fn who_is_dropped_while_beginning_sends_nothing_more() {
 }
 
 #[tokio::test]
-async fn a_begin_that_fails_runs_nothing_and_is_sent_once() {
+async fn a_failed_begin_skips_the_work_and_is_not_retried() {
     let kinds = [
         ErrorKind::WrongType,
         ErrorKind::NotWritable,
@@ -239,9 +232,9 @@ async fn a_begin_that_fails_runs_nothing_and_is_sent_once() {
     }
 }
 
-/// idem-35: the error carries the value, there is no ABORT and no second COMPLETE. A later BEGIN tells what became of it.
+/// A later BEGIN shows whether the value was stored.
 #[tokio::test]
-async fn a_failed_complete_carries_the_value_and_is_followed_by_nothing() {
+async fn a_failed_complete_returns_the_value_without_retry_or_abort() {
     for (fault, later) in [
         (Fault::ReplyLost, Outcome::Replayed { value: 42 }),
         (Fault::CommandLost, Outcome::Pending),
@@ -267,10 +260,10 @@ async fn a_failed_complete_carries_the_value_and_is_followed_by_nothing() {
 }
 
 #[tokio::test]
-async fn a_value_that_cannot_be_stored_comes_with_the_error() {
+async fn an_oversized_value_is_returned_in_the_error() {
     let store = RecordingStore::new();
     let once = aborting(&store);
-    // In JSON two bytes more than the limit.
+    // The JSON quotes make this two bytes too long.
     let large = "x".repeat(idem_client::RESULT_BYTES);
     let run = || async { Ok::<_, OutOfStock>(large.clone()) };
     let failed = once.execute_once("k", None, None, run).await;

@@ -1,4 +1,4 @@
-//! Servers that are away, slow, killed, full, or none of ours.
+//! Servers that are down, slow, killed, out of memory, or not idemd.
 
 use std::future::Future;
 use std::task::Poll;
@@ -23,7 +23,7 @@ pub(crate) fn store_at(address: impl std::fmt::Display) -> RedisStore {
     RedisStore::open(format!("redis://{address}/")).unwrap()
 }
 
-/// A server is stopped and goes on when this goes.
+/// Suspends a server with SIGSTOP, and resumes it on drop.
 struct Stopped(Pid);
 
 impl Stopped {
@@ -41,8 +41,8 @@ impl Drop for Stopped {
 }
 
 #[tokio::test]
-async fn a_server_that_is_away_fails_calls_and_the_first_one_after_its_return_works() {
-    if !can_start("a_server_that_is_away_fails_calls") {
+async fn calls_fail_fast_until_the_server_starts() {
+    if !can_start("calls_fail_fast_until_the_server_starts") {
         return;
     }
     let address = closed_address();
@@ -57,17 +57,17 @@ async fn a_server_that_is_away_fails_calls_and_the_first_one_after_its_return_wo
         );
         assert!(error.is_transient() && started.elapsed() < Duration::from_secs(1));
     }
-    let (_idemd, _dir) = start_idemd("away", options().port(address.port()));
+    let (_idemd, _dir) = start_idemd("late_start", options().port(address.port()));
     assert_eq!(store.begin(b"k", b"f", b"o", TTL).await.unwrap(), Begin::Acquired);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_was_killed_is_found_again_by_a_runtime_of_many_threads() {
+async fn the_first_call_after_a_restart_works_multi_thread() {
     killed_while_idle().await;
 }
 
 #[tokio::test]
-async fn a_server_that_was_killed_while_nobody_asked_is_found_again_by_the_first_call() {
+async fn the_first_call_after_a_restart_works_current_thread() {
     killed_while_idle().await;
 }
 
@@ -83,9 +83,9 @@ async fn killed_while_idle() {
     }
 }
 
-/// Programs that make a runtime for each piece of work share a store all the same.
+/// Some programs create a new runtime for each job.
 #[test]
-fn a_store_outlives_the_runtime_that_it_was_used_in() {
+fn a_store_outlives_the_runtime() {
     let Some(server) = Server::find("a_store_outlives_the_runtime") else {
         return;
     };
@@ -101,9 +101,9 @@ fn a_store_outlives_the_runtime_that_it_was_used_in() {
     }
 }
 
-/// Runtimes side by side, one of which stands still for as long as nobody blocks on it, or ends while others call.
+/// An idle or dropped runtime must not affect calls in another runtime.
 #[test]
-fn a_store_in_several_runtimes_has_a_connection_in_each() {
+fn each_runtime_has_its_own_connection() {
     let Some(server) = Server::find("a_store_in_several_runtimes") else {
         return;
     };
@@ -128,7 +128,7 @@ fn a_store_in_several_runtimes_has_a_connection_in_each() {
     for owner in [b"b", b"c", b"d"] {
         assert_eq!(begin(&other, owner), Begin::Pending);
     }
-    // An attempt to connect that was begun and not waited for.
+    // Start a call and abandon it.
     let begun = current();
     begun.block_on(async {
         let store = server.store();
@@ -142,10 +142,9 @@ fn a_store_in_several_runtimes_has_a_connection_in_each() {
     assert_eq!(begin(&current(), b"g"), Begin::Pending);
 }
 
-/// A database that the server does not have is no lost connection, and nothing was sent.
 #[tokio::test]
-async fn a_database_that_is_not_there_is_a_wrong_configuration() {
-    let Some(server) = Server::find("a_database_that_is_not_there") else {
+async fn an_unknown_database_is_an_invalid_argument() {
+    let Some(server) = Server::find("unknown_database") else {
         return;
     };
     let store = RedisStore::open(format!("redis://{}/12345", server.address())).unwrap();
@@ -158,8 +157,8 @@ async fn a_database_that_is_not_there_is_a_wrong_configuration() {
 }
 
 #[tokio::test]
-async fn no_answer_in_time_may_have_run_and_a_kill_between_command_and_answer_too() {
-    let Some(mut server) = Server::start("no_answer_in_time") else {
+async fn a_command_may_have_run_after_a_timeout_or_crash() {
+    let Some(mut server) = Server::start("timeout_or_crash") else {
         return;
     };
     let store = server
@@ -177,7 +176,7 @@ async fn no_answer_in_time_may_have_run_and_a_kill_between_command_and_answer_to
         (ErrorKind::Timeout, true),
         "{error}"
     );
-    // This one waits longer than the server lives.
+    // The server is killed while this call waits.
     let waiting = tokio::spawn(async move { long_timeout.begin(b"killed", b"f", b"o", TTL).await });
     tokio::time::sleep(Duration::from_millis(50)).await;
     std::mem::forget(stopped);
@@ -191,9 +190,8 @@ async fn no_answer_in_time_may_have_run_and_a_kill_between_command_and_answer_to
     assert_eq!(store.begin(b"k", b"f", b"o", TTL).await.unwrap(), Begin::Pending);
 }
 
-/// idem-35: the server dies after the work and before COMPLETE. No ABORT, the value is not lost, and the retry is pending.
 #[tokio::test]
-async fn a_server_that_dies_before_complete_leaves_the_record_pending() {
+async fn a_crash_before_complete_leaves_the_record_pending() {
     let Some(mut server) = Server::start("dies_before_complete") else {
         return;
     };
@@ -215,8 +213,8 @@ async fn a_server_that_dies_before_complete_leaves_the_record_pending() {
 }
 
 #[test]
-fn errors_that_a_server_answers() {
-    let Some(server) = Server::find("errors_that_a_server_answers") else {
+fn real_error_replies_are_classified() {
+    let Some(server) = Server::find("real_error_replies_are_classified") else {
         return;
     };
     let mut connection = server.client(false).get_connection().unwrap();
@@ -245,7 +243,7 @@ fn errors_that_a_server_answers() {
         connection.idempotency_begin(&key, "f", "o", TTL),
         ErrorKind::WrongType,
     );
-    // An action of a later version, as this one answers it.
+    // An action that this server does not support.
     let error = redis::cmd("IDEM")
         .arg("secret")
         .arg("RENEW")
@@ -255,24 +253,26 @@ fn errors_that_a_server_answers() {
     assert_eq!(
         (error.kind(), error.may_have_run()),
         (ErrorKind::Unsupported, true),
-        "{error}: nothing says that it was one command"
+        "{error}: `Error::from` must assume a pipeline"
     );
 }
 
-/// Whatever a transaction's error says, its commands may have run: what EXEC answered is not in it.
 #[test]
-fn an_error_of_a_transaction_is_no_proof() {
-    let Some(server) = Server::find("an_error_of_a_transaction") else {
+fn a_failed_transaction_may_have_run() {
+    let Some(server) = Server::find("failed_transaction") else {
         return;
     };
     let key = server.key("k");
     let mut connection = server.client(false).get_connection().unwrap();
     let mut pipeline = redis::pipe();
     pipeline.atomic().idempotency_begin(&key, "f", "o", TTL).unwrap();
-    // Refused while it is queued, and EXEC does not mind.
+    // The server rejects WATCH inside MULTI, but EXEC still runs.
     pipeline.cmd("WATCH").arg("x");
     let error = idem_client::Error::from(pipeline.exec(&mut connection).unwrap_err());
-    assert!(connection.idempotency_inspect(&key).unwrap().is_some(), "it ran");
+    assert!(
+        connection.idempotency_inspect(&key).unwrap().is_some(),
+        "BEGIN ran"
+    );
     assert!(error.may_have_run(), "{error}");
 
     let mut pipeline = redis::pipe();
@@ -288,8 +288,8 @@ fn an_error_of_a_transaction_is_no_proof() {
 }
 
 #[test]
-fn a_full_server_has_no_space() {
-    if !can_start("a_full_server_has_no_space") {
+fn oom_is_a_transient_no_space_error() {
+    if !can_start("oom_is_a_transient_no_space_error") {
         return;
     }
     let (idemd, _dir) = start_idemd("full", options().option("maxmemory", "1"));
@@ -300,7 +300,7 @@ fn a_full_server_has_no_space() {
                 .idempotency_begin(format!("k{number}"), "f", "o", TTL)
                 .err()
         })
-        .expect("a byte is not much");
+        .expect("a maxmemory of one byte rejects BEGIN");
     assert_eq!(
         (error.kind(), error.may_have_run()),
         (ErrorKind::NoSpace, false),
@@ -310,8 +310,8 @@ fn a_full_server_has_no_space() {
 }
 
 #[test]
-fn a_server_that_is_no_idemd_does_not_know_the_command() {
-    let test = "a_server_that_is_no_idemd";
+fn plain_redis_gives_an_unsupported_error() {
+    let test = "plain_redis";
     let dir = TestDir::new(test, 1);
     match RedisTarget::start(&dir.data()) {
         Ok(redis) => {

@@ -1,4 +1,4 @@
-//! What an executor shows of itself: one counter, one span, and no keys and values.
+//! The executor's counter, span and warnings.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -51,7 +51,7 @@ impl Recorder for Counters {
     }
 }
 
-/// Everything that is said, at every level, as text.
+/// The text of all spans and events, and the number of warnings.
 #[derive(Clone, Debug, Default)]
 struct CapturedLogs(Arc<Mutex<(String, usize)>>);
 
@@ -90,7 +90,7 @@ impl Subscriber for CapturedLogs {
 }
 
 #[test]
-fn outcomes_are_counted_and_nothing_of_a_call_is_told() {
+fn outcomes_are_counted_without_leaking_keys_or_values() {
     let counters = Counters::default();
     let logs = CapturedLogs::default();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -113,11 +113,11 @@ fn outcomes_are_counted_and_nothing_of_a_call_is_told() {
         "{text}"
     );
     assert!(!text.contains("secret"), "{text}");
-    // Three times a server without ABORT and twice another failure: each kind is a warning once.
+    // ABORT failed five times in two ways. Each way is logged as a warning once.
     assert_eq!(warnings, 2, "{text}");
 }
 
-/// Every key, fingerprint, value and error of the work has the word `secret` in it.
+/// The keys, fingerprints and values contain the word `secret`.
 async fn calls() {
     let store = RecordingStore::new();
     let builder = IdempotentExecutor::builder(store.clone(), "secret-prefix:");

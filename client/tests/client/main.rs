@@ -1,12 +1,9 @@
-//! The client against a server, and its double beside it.
+//! Tests of the client with a real server and with `MemoryStore`.
 //!
-//! A test that needs a server starts one of its own. With `IDEM_TEST_ADDR=host:port` the suites run against that one
-//! instead, with keys of their own, and remove what they made; tests that kill servers always use their own.
+//! Tests start their own server. With `IDEM_TEST_ADDR=host:port`, they use that server with a unique key prefix and
+//! remove their keys afterwards. Tests that kill the server always start their own.
 
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod commands;
 mod contract;

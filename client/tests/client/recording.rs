@@ -1,11 +1,10 @@
-//! A store that writes down what it was asked, and fails when it is told to.
+//! A store that records commands and injects faults.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{Begin, Error, ErrorKind, MemoryStore, Store};
 
-/// One command, as it was asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Command {
     pub(crate) name: &'static str,
@@ -14,20 +13,19 @@ pub(crate) struct Command {
     pub(crate) owner: Vec<u8>,
 }
 
-/// What goes wrong with the next command of a name.
+/// A fault to inject into one command.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
-    /// It is answered with this, and was not carried out.
+    /// The command does not run and gets this error.
     Refused(ErrorKind),
-    /// It is carried out; its answer is lost.
+    /// The command runs, but its reply is lost.
     ReplyLost,
-    /// It is not carried out, and nobody can know: the connection is lost.
+    /// The connection fails before the command runs. The caller sees the same error as for `ReplyLost`.
     CommandLost,
-    /// It is never answered.
+    /// The command never gets a reply.
     Hangs,
 }
 
-/// The double, watched.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordingStore {
     pub(crate) memory: MemoryStore,
@@ -48,7 +46,7 @@ impl RecordingStore {
         }
     }
 
-    /// The next command of this name goes wrong.
+    /// Injects `fault` into the next command with this name.
     pub(crate) fn fail_next(&self, name: &'static str, fault: Fault) {
         self.faults.lock().unwrap().push((name, fault));
     }
@@ -57,7 +55,7 @@ impl RecordingStore {
         self.commands.lock().unwrap().clone()
     }
 
-    /// The names of the commands so far; forgets them.
+    /// Returns the names of the recorded commands and clears the list.
     pub(crate) fn take_names(&self) -> Vec<&'static str> {
         std::mem::take(&mut *self.commands.lock().unwrap())
             .iter()

@@ -10,19 +10,19 @@ use idem_testsuite::process::{Idemd, IdemdOptions, Policy, binaries};
 use idem_testsuite::require::{REQUIRE_VARIABLE, skip};
 use idem_testsuite::testdir::TestDir;
 
-/// A server that is already there.
+/// Names an external server as `host:port`.
 const ADDRESS_VARIABLE: &str = "IDEM_TEST_ADDR";
 
-/// A server, and a prefix that no other test and no user of it has.
+/// The server under test, and a unique key prefix.
 pub(crate) struct Server {
     address: String,
     prefix: String,
-    /// Dropped in this order: the process first.
+    /// `None` for an external server. The process is dropped before its directory.
     process: Option<(Idemd, TestDir)>,
 }
 
 impl Server {
-    /// The one that the environment names, or one of our own; `None`, said aloud, when none can be built.
+    /// Uses the external server or starts one. Reports a skip and returns `None` if idemd cannot be built.
     pub(crate) fn find(test: &str) -> Option<Server> {
         if let Ok(address) = std::env::var(ADDRESS_VARIABLE) {
             let server = Server::at(address, None);
@@ -34,7 +34,7 @@ impl Server {
         Server::start(test)
     }
 
-    /// One that may be killed.
+    /// Starts a server that the test may kill.
     pub(crate) fn start(test: &str) -> Option<Server> {
         if !can_start(test) {
             return None;
@@ -46,7 +46,11 @@ impl Server {
     fn at(address: String, process: Option<(Idemd, TestDir)>) -> Server {
         let token = OwnerToken::random().unwrap();
         let prefix = format!("idem-client-test:{}:", String::from_utf8_lossy(token.as_bytes()));
-        Server { address, prefix, process }
+        Server {
+            address,
+            prefix,
+            process,
+        }
     }
 
     pub(crate) fn client(&self, resp3: bool) -> redis::Client {
@@ -58,7 +62,7 @@ impl Server {
         RedisStore::open(format!("redis://{}/", self.address)).unwrap()
     }
 
-    /// A key of this test.
+    /// Prepends this test's prefix.
     pub(crate) fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
@@ -71,12 +75,11 @@ impl Server {
         &self.address
     }
 
-    /// The process, of one of our own.
     pub(crate) fn idemd(&self) -> &Idemd {
-        &self.process.as_ref().expect("asked of a server of our own").0
+        &self.process.as_ref().expect("the test started this server").0
     }
 
-    /// SIGKILL, and a start at the same address with what is on its disk.
+    /// Sends SIGKILL, and restarts with the same address and data directory.
     pub(crate) fn restart(&mut self) {
         let (idemd, dir) = self.process.take().unwrap();
         let port = idemd.address().port();
@@ -88,14 +91,13 @@ impl Server {
 }
 
 impl Drop for Server {
-    /// A server that was there before has afterwards what it had. When that fails, it is said, and does not stand in the
-    /// way of what made the test fail.
+    /// Removes this test's keys from an external server. Only prints an error, so that it cannot hide a test failure.
     fn drop(&mut self) {
         if self.process.is_none()
             && let Err(error) = self.remove_keys()
         {
             eprintln!(
-                "keys below {} may be left on {}: {error}",
+                "keys with the prefix {} may be left on {}: {error}",
                 self.prefix, self.address
             );
         }
@@ -121,18 +123,17 @@ impl Server {
     }
 }
 
-/// Clients are the matter here, and not the promise of the default policy.
+/// These tests do not check durability, so the server need not sync.
 pub(crate) fn options() -> IdemdOptions {
     IdemdOptions::default().policy(Policy::No).small_files()
 }
 
-/// A process of our own with these options.
 pub(crate) fn start_idemd(test: &str, options: IdemdOptions) -> (Idemd, TestDir) {
     let dir = TestDir::new(test, 1);
     (Idemd::start(&dir.data(), &options), dir)
 }
 
-/// Whether there is a server to start; when not, that is said, once.
+/// Whether idemd can be built. Otherwise reports a skip, once.
 pub(crate) fn can_start(test: &str) -> bool {
     static AVAILABLE: OnceLock<bool> = OnceLock::new();
     static REPORTED: AtomicBool = AtomicBool::new(false);
@@ -141,13 +142,13 @@ pub(crate) fn can_start(test: &str) -> bool {
     if !available && (is_required || !REPORTED.swap(true, Ordering::SeqCst)) {
         skip(
             test,
-            "idemd cannot be built here: every test that needs a server is left out, the in-memory double is tested",
+            "idemd cannot be built here: only the in-memory store is tested",
         );
     }
     available
 }
 
-/// An address at which nobody listens now, and a server may later.
+/// A local address whose port is currently unused.
 pub(crate) fn closed_address() -> SocketAddr {
     let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).unwrap();
     listener.local_addr().unwrap()
