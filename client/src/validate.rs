@@ -82,7 +82,7 @@ pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
 /// Checks the arguments of LIMIT and returns the window in milliseconds.
 pub(crate) fn limit(max: u32, window: Duration, mode: LimitMode) -> Result<u64, Error> {
     let upper_bound = match mode {
-        LimitMode::Fixed | LimitMode::Sliding => MAX_MAX,
+        LimitMode::Fixed | LimitMode::Sliding => CALLS_MAX,
         LimitMode::Tokens { .. } => BUCKET_MAX,
     };
     if !(1..=upper_bound).contains(&max) {

@@ -120,7 +120,7 @@ async fn every_status_is_stored_by_default() {
         let runs = Runs::default();
         let counter = runs.clone();
         let service = marked(builder(TestStore::new()), move |_| {
-            let body = format!("answer {}", counter.started());
+            let body = format!("result {}", counter.started());
             let response = Response::builder().status(status).header("content-length", "77");
             async move { response.body(Full::<Bytes>::from(body)).unwrap() }
         });

@@ -217,7 +217,7 @@ async fn a_large_binary_body_round_trips() {
     let service = marked(
         builder_in(store.clone(), namespace()).max_response_bytes(1 << 20),
         move |_| {
-            let handler_body = response.clone();
+            let handler_body = handler_body.clone();
             async move { Response::new(Full::new(handler_body)) }
         },
     );
