@@ -70,10 +70,7 @@ fn queue_consumer() {
         start(&["--crash-before-ack"]),
         (Some(3), "m1 executed Ack".to_owned())
     );
-    assert!(
-        queue.path().join("not acknowledged").exists(),
-        "it was not acknowledged"
-    );
+    assert!(queue.path().join("m1.first").exists(), "not acknowledged");
     assert_eq!(start(&[]), (Some(0), "m1 replayed Ack".to_owned()));
 
     put("m1.second", "a book");

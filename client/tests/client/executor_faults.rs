@@ -142,7 +142,7 @@ async fn cancelled_work_aborts_if_configured() {
             std::future::pending().await
         };
         tokio::select! {
-            _ = once.execute_once("the work never finishes", None, None, work) => panic!("the work has no end"),
+            _ = once.execute_once("k", None, None, work) => panic!("the work never finishes"),
             _ = has_started => {}
         }
         // A background task sends the ABORT.

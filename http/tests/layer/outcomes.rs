@@ -170,11 +170,7 @@ async fn a_store_outage_gives_503_until_the_store_returns() {
                 (503, "about:blank".to_owned())
             );
         }
-        assert_eq!(
-            store.commands(),
-            ["BEGIN is not retried"; 3],
-            "nothing is tried again"
-        );
+        assert_eq!(store.commands(), ["BEGIN"; 3], "BEGIN is not retried");
         assert_eq!(runs.count(), 0);
         store.fail_begin(Fault::None);
         // A BEGIN with a lost reply blocks only its own key.

@@ -102,7 +102,7 @@ async fn the_response_timeout_includes_waiting_for_readiness() {
     assert_eq!((response.status, runs.count()), (500, 0));
     assert!(response.detail().contains("timeout"), "{}", response.detail());
     assert_eq!(send(&service, post("/", "k", "")).await.status, 409);
-    assert_eq!(store.commands(), ["no ABORT", "BEGIN"], "no key is given back");
+    assert_eq!(store.commands(), ["BEGIN", "BEGIN"], "no ABORT");
 }
 
 /// tower requires `poll_ready` and `call` on the same clone.

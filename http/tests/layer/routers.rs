@@ -269,11 +269,7 @@ async fn applying_the_layer_twice_gives_an_explanatory_500() {
         "{}",
         response.detail()
     );
-    assert_eq!(
-        store.commands(),
-        ["sent by the outer layer", "COMPLETE"],
-        "the outer one's"
-    );
+    assert_eq!(store.commands(), ["BEGIN", "COMPLETE"], "sent by the outer layer");
 }
 
 /// The handler calls another marked route and forwards its request extensions.
