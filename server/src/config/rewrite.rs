@@ -71,7 +71,8 @@ fn edit<'r>(
     }
     lines.extend(appended.to_string().lines().map(String::from));
     let newline = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    Ok(lines.join(newline) + newline)
+    let ends_with_newline = text.ends_with('\n') || !appended.is_empty();
+    Ok(lines.join(newline) + if ends_with_newline { newline } else { "" })
 }
 
 /// Converts a value from the form that CONFIG GET shows.
@@ -144,7 +145,7 @@ mod tests {
         check(
             text,
             &[("timeout", "5"), ("maxmemory", "3221225472")],
-            "# ours\n\nport   =  7000 # not 6379\n'timeout'\t= 5#\n  maxmemory=\"3gb\"  # for now\n# end\n",
+            "# ours\n\nport   =  7000 # not 6379\n'timeout'\t= 5#\n  maxmemory=\"3gb\"  # for now\n# end",
         );
         check(
             "timeout = 1\r\nidem-evictable = false # é\r\nlog-level = 'warn'\r\n",
