@@ -1,15 +1,15 @@
-// What both clients of Node share. See README.md for what is printed and asked.
+// Helpers for the two Node scripts. README.md describes their arguments and output.
 
 import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 
 export const [host, port, protocol, target] = process.argv.slice(2);
-/** The protocol that a connection has to have come to. */
+/** The protocol version that a connection must negotiate. */
 export const resp = protocol === "default" ? 3 : Number(protocol);
-/** Milliseconds for what comes by itself: a message, a server that is starting. */
-const PATIENCE = 20_000;
+/** The limit for every wait, in milliseconds. */
+const TIMEOUT = 20_000;
 
-/** Bytes that text handling breaks: none, line ends, zero, every byte, no UTF-8, longer than any buffer. */
+/** Values that a client would corrupt if it treated them as text. */
 export const BINARY = [
   Buffer.alloc(0),
   Buffer.from("\r\n"),
@@ -19,7 +19,7 @@ export const BINARY = [
   Buffer.alloc(1_000_000, Buffer.from([0xc3, 0x28])),
 ];
 
-/** Deep, and exact in its types; an object without a prototype counts as its entries. */
+/** Strict deep equality, except that Maps and objects are compared by their entries. */
 export function equal(found, expected) {
   assert.deepEqual(plain(found), plain(expected));
 }
@@ -34,13 +34,13 @@ function plain(value) {
   return value;
 }
 
-/** The error of a call, whose message has to contain `text`. */
+/** Asserts that `promise` rejects with an error that contains `text`, and returns the error. */
 export async function fails(promise, text) {
   let found;
   try {
     found = await promise;
   } catch (error) {
-    assert.ok(`${error.constructor.name}: ${error.message}`.includes(text), `${error} does not say ${text}`);
+    assert.ok(`${error.constructor.name}: ${error.message}`.includes(text), `${error} does not contain ${text}`);
     return error;
   }
   assert.fail(`an error with "${text}" expected, found ${JSON.stringify(found)}`);
@@ -50,25 +50,25 @@ export function contains(text, part) {
   assert.ok(String(text).includes(part), `${JSON.stringify(String(text))} does not contain ${part}`);
 }
 
-/** Waits until `done` gives something true. */
+/** Waits until `done` returns a truthy value, and returns that value. */
 export async function until(what, done) {
-  const end = Date.now() + PATIENCE;
+  const end = Date.now() + TIMEOUT;
   for (;;) {
     const found = await done();
     if (found) return found;
-    assert.ok(Date.now() < end, `in time: ${what}`);
+    assert.ok(Date.now() < end, `timed out waiting until ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
 }
 
-/** What comes by itself, in its order: `push` puts in, `take` waits for the next. */
-export class Arrivals {
+/** A queue of Pub/Sub messages. `take` waits for the next one. */
+export class MessageQueue {
   #items = [];
 
   push = (...item) => void this.#items.push(item);
 
   async take() {
-    return until("an arrival", () => this.#items.shift());
+    return until("a message arrives", () => this.#items.shift());
   }
 
   get left() {
@@ -78,20 +78,20 @@ export class Arrivals {
 
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
-/** Has the server killed and started again. */
+/** Asks the test to kill and restart the server. */
 export async function restart() {
   console.log("restart");
   equal((await lines.next()).value, "restarted");
 }
 
-/** Carries out the steps that were asked for, and ends the process: a client that was left open is no hang. */
+/** Runs the requested steps, then exits, so that an open client cannot keep the process alive. */
 export async function run(steps) {
   for (const name of process.argv.slice(6)) {
-    // A reply that never comes has no stack: the step at least has a name.
+    // A missing reply leaves no stack trace, so report the name of the step.
     const watchdog = setTimeout(() => {
-      console.error(`${name} did not end`);
+      console.error(`${name} timed out`);
       process.exit(1);
-    }, 2 * PATIENCE);
+    }, 2 * TIMEOUT);
     await steps[name]();
     clearTimeout(watchdog);
     console.log(`ok ${name}`);

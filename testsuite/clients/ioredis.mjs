@@ -2,9 +2,9 @@
 // PROTOCOL is `default` or `2`, TARGET `idemd` or `redis`.
 
 import { createRequire } from "node:module";
-import { Arrivals, BINARY, contains, equal, fails, host, port, protocol, resp, restart, run, target, until } from "./common.mjs";
+import { MessageQueue, BINARY, contains, equal, fails, host, port, protocol, resp, restart, run, target, until } from "./common.mjs";
 
-// The packages lie in a directory of the build, named by NODE_PATH, which `import` does not look at.
+// The packages are in NODE_PATH, which `import` ignores.
 const Redis = createRequire(import.meta.url)("ioredis");
 const { version } = createRequire(import.meta.url)("ioredis/package.json");
 
@@ -13,7 +13,7 @@ const opened = [];
 function connect(more = {}) {
   const options = protocol === "default" ? more : { ...more, protocol: Number(protocol) };
   const client = new Redis(Number(port), host, options);
-  // Lost connections are part of the test; without a listener each prints a warning.
+  // The test drops connections. Without a listener, each drop prints a warning.
   client.on("error", () => {});
   opened.push(client);
   return client;
@@ -58,7 +58,7 @@ async function checkPipeline() {
   for (let index = 0; index < 5_000; index++) pipe.set(`p:${index}`, index).get(`p:${index}`);
   const found = await pipe.exec();
   equal(found.filter((_, at) => at % 2 === 1), Array.from({ length: 5_000 }, (_, index) => [null, String(index)]));
-  // Commands that nobody collected go out in one write as well, and each promise gets its own reply.
+  // Without an explicit pipeline, each promise must still get its own reply.
   const many = await Promise.all(Array.from({ length: 1_000 }, (_, index) => client.get(`p:${index}`)));
   equal(many, Array.from({ length: 1_000 }, (_, index) => String(index)));
   const mixed = await client.pipeline().set("text", "a").incr("text").hset("hash", "f", "1", "g", "\r\n").hgetall("hash").get("none").exec();
@@ -83,7 +83,7 @@ async function checkMulti() {
   const found = await client.multi().set("a", "1").hset("a", "f", "v").set("b", "2").exec();
   contains(found[1][0], "WRONGTYPE");
   equal([found[0], found[2]], [[null, "OK"], [null, "OK"]]);
-  // An error while queueing leaves nothing done.
+  // An error while queueing aborts the transaction.
   const error = await fails(client.multi().set("a", "not done").call("GET", "a", "b", "c").exec(), "EXECABORT");
   contains(error.previousErrors?.[0] ?? "", "wrong number of arguments");
   equal(await client.mget("a", "b"), ["1", "2"]);
@@ -113,41 +113,41 @@ async function checkWatch() {
 }
 
 async function checkPubsub() {
-  const [client, listener, arrivals] = [connect(), connect(), new Arrivals()];
-  listener.on("messageBuffer", (channel, data) => arrivals.push("message", channel, data));
-  listener.on("pmessageBuffer", (pattern, channel, data) => arrivals.push("pmessage", String(pattern), channel, data));
+  const [client, listener, messages] = [connect(), connect(), new MessageQueue()];
+  listener.on("messageBuffer", (channel, data) => messages.push("message", channel, data));
+  listener.on("pmessageBuffer", (pattern, channel, data) => messages.push("pmessage", String(pattern), channel, data));
   const [news, odd, data] = [Buffer.from("news"), Buffer.from("\xff\r\n", "latin1"), Buffer.from([0, 255])];
   equal(await listener.subscribe("news", odd), 2);
   equal(await listener.psubscribe("n[ae]*"), 3);
   equal(await client.pubsub("NUMPAT"), 1);
   equal(await client.pubsub("NUMSUB", "news", "none"), ["news", 1, "none", 0]);
   equal(await client.publish("news", data), 2);
-  equal(await arrivals.take(), ["message", news, data]);
-  equal(await arrivals.take(), ["pmessage", "n[ae]*", news, data]);
+  equal(await messages.take(), ["message", news, data]);
+  equal(await messages.take(), ["pmessage", "n[ae]*", news, data]);
   equal(await client.publish(odd, ""), 1);
-  equal(await arrivals.take(), ["message", odd, Buffer.alloc(0)]);
+  equal(await messages.take(), ["message", odd, Buffer.alloc(0)]);
   await listener.ping();
   if (resp === 3) {
-    // In RESP3 a subscribed connection takes every command.
+    // In RESP3 a subscribed connection accepts every command.
     equal(await listener.get("none"), null);
   } else {
-    // ioredis itself refuses it, and what it lets through is refused by the server.
+    // ioredis rejects the command without sending it.
     await fails(listener.get("none"), "subscriber mode");
   }
   equal(await client.multi().set("a", "1").publish("news", "in exec").exec(), [[null, "OK"], [null, 2]]);
-  equal(await arrivals.take(), ["message", news, Buffer.from("in exec")]);
-  equal((await arrivals.take())[0], "pmessage");
+  equal(await messages.take(), ["message", news, Buffer.from("in exec")]);
+  equal((await messages.take())[0], "pmessage");
   const counts = await Promise.all(Array.from({ length: 1_000 }, (_, index) => client.publish(odd, String(index))));
   equal(counts, Array(1_000).fill(1));
-  for (let index = 0; index < 1_000; index++) equal((await arrivals.take())[2], Buffer.from(String(index)));
+  for (let index = 0; index < 1_000; index++) equal((await messages.take())[2], Buffer.from(String(index)));
   equal(await listener.unsubscribe("news"), 2);
-  // By name: this client never resolves one without arguments while it has other subscriptions.
+  // Name the pattern: without arguments, ioredis never resolves the call while other subscriptions remain.
   equal(await listener.punsubscribe("n[ae]*"), 1);
   equal(await listener.unsubscribe(odd), 0);
   equal(await client.publish("news", "x"), 0);
   // Back to an ordinary connection.
   equal(await listener.get("none"), null);
-  equal(arrivals.left, 0);
+  equal(messages.left, 0);
 }
 
 async function checkIdem() {
@@ -160,9 +160,9 @@ async function checkIdem() {
     equal(await idem(key, "BEGIN", fingerprint, owner, 60_000), [bytes("acquired")]);
     equal(await idem(key, "BEGIN", fingerprint, owner, 60_000), [bytes("pending")]);
     equal(await idem(key, "BEGIN", "another", owner, 60_000), [bytes("conflict")]);
-    equal(await idem(key, "COMPLETE", fingerprint, "somebody", result), 0);
+    equal(await idem(key, "COMPLETE", fingerprint, "other owner", result), 0);
     equal(await idem(key, "COMPLETE", fingerprint, owner, result), 1);
-    equal(await idem(key, "BEGIN", fingerprint, "somebody", 60_000), [bytes("completed"), result]);
+    equal(await idem(key, "BEGIN", fingerprint, "other owner", 60_000), [bytes("completed"), result]);
     const found = await idem(key, "INSPECT");
     const entries = Array.isArray(found) ? found : [...(found.entries?.() ?? Object.entries(found))].flat();
     equal(String(entries[0]), "state");
@@ -181,16 +181,16 @@ async function checkIdem() {
 }
 
 async function checkReconnect() {
-  const [client, listener, arrivals] = [connect(), connect(), new Arrivals()];
+  const [client, listener, messages] = [connect(), connect(), new MessageQueue()];
   await client.set("kept", "é");
-  listener.on("message", arrivals.push);
+  listener.on("message", messages.push);
   await listener.subscribe("after");
   await restart();
   // Commands wait in the client's own queue until it is connected again.
   equal(await client.get("kept"), "é");
   equal(field(await client.client("INFO"), "resp"), String(resp));
-  await until("the listener is back", async () => (await client.publish("after", "the restart")) === 1);
-  equal(await arrivals.take(), ["after", "the restart"]);
+  await until("the listener has resubscribed", async () => (await client.publish("after", "the restart")) === 1);
+  equal(await messages.take(), ["after", "the restart"]);
 }
 
 const steps = { connect: checkConnect, pipeline: checkPipeline, multi: checkMulti, watch: checkWatch, pubsub: checkPubsub, idem: checkIdem, reconnect: checkReconnect };

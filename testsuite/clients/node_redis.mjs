@@ -2,9 +2,9 @@
 // PROTOCOL is `default` or `2`, TARGET `idemd` or `redis`.
 
 import { createRequire } from "node:module";
-import { Arrivals, BINARY, contains, equal, fails, host, port, protocol, resp, restart, run, target, until } from "./common.mjs";
+import { MessageQueue, BINARY, contains, equal, fails, host, port, protocol, resp, restart, run, target, until } from "./common.mjs";
 
-// The packages lie in a directory of the build, named by NODE_PATH, which `import` does not look at.
+// The packages are in NODE_PATH, which `import` ignores.
 const require = createRequire(import.meta.url);
 const { createClient, RESP_TYPES } = require("redis");
 
@@ -14,14 +14,14 @@ async function connect(more = {}) {
   const options = { url: `redis://${host}:${port}`, ...more };
   if (protocol !== "default") options.RESP = Number(protocol);
   const client = createClient(options);
-  // Lost connections are part of the test; without a listener each ends the process.
+  // The test drops connections. Without a listener, a drop ends the process.
   client.on("error", () => {});
   opened.push(client);
   await client.connect();
   return client;
 }
 
-/** The same connection with bytes as bytes. */
+/** The same connection with bulk strings returned as Buffers. */
 const binary = (client) => client.withTypeMapping({ [RESP_TYPES.BLOB_STRING]: Buffer });
 
 function close() {
@@ -40,7 +40,7 @@ async function checkConnect() {
     contains(line, "lib-name=node-redis");
     await fails(client.sendCommand(["CLIENT", "MAINT_NOTIFICATIONS", "ON"]), "ERR");
     if (resp === 3) {
-      // Caching in the client needs the server's help: whoever asks for it is told so, and not left with stale data.
+      // idemd does not support client-side caching. It must reject the request, or the client would read stale data.
       const options = { clientSideCache: { ttl: 0 }, RESP: 3, socket: { reconnectStrategy: false } };
       await fails(connect(options), "client-side caching");
       opened.pop();
@@ -63,7 +63,7 @@ async function checkConnect() {
 
 async function checkPipeline() {
   const client = await connect();
-  // What is asked in one turn goes out in one write.
+  // Commands issued in one tick of the event loop go out in one write.
   const asked = [];
   for (let index = 0; index < 5_000; index++) asked.push(client.set(`p:${index}`, index.toString()), client.get(`p:${index}`));
   const found = await Promise.all(asked);
@@ -90,11 +90,11 @@ async function checkMulti() {
     await client.multi().set("a", "x").incrBy("b", 3).get("a").hGetAll("hash").get("none").exec(),
     ["OK", 3, "x", { f: "1", g: "\r\n" }, null],
   );
-  // An error inside of EXEC leaves the others done.
+  // After an error inside EXEC, the other commands still run.
   const error = await fails(client.multi().set("a", "1").hSet("a", "f", "v").set("b", "2").exec(), "MultiErrorReply");
   contains(error.replies[1], "WRONGTYPE");
   equal([error.replies[0], error.replies[2], error.errorIndexes], ["OK", "OK", [1]]);
-  // An error while queueing leaves nothing done.
+  // An error while queueing aborts the transaction.
   await fails(client.multi().set("a", "not done").addCommand(["GET", "a", "b", "c"]).exec(), "wrong number of arguments");
   equal(await client.mGet(["a", "b"]), ["1", "2"]);
 }
@@ -115,38 +115,38 @@ async function checkWatch() {
 }
 
 async function checkPubsub() {
-  const [client, listener, arrivals] = [await connect(), await connect(), new Arrivals()];
+  const [client, listener, messages] = [await connect(), await connect(), new MessageQueue()];
   const [news, odd, data] = [Buffer.from("news"), Buffer.from("\xff\r\n", "latin1"), Buffer.from([0, 255])];
-  const arrived = (message, channel) => arrivals.push(channel, message);
+  const arrived = (message, channel) => messages.push(channel, message);
   await listener.subscribe("news", arrived, true);
   await listener.pSubscribe("n[ae]*", arrived, true);
   await listener.subscribe("many", arrived);
   equal(await client.pubSubNumPat(), 1);
   equal(await client.pubSubNumSub(["news", "none"]), { news: 1, none: 0 });
   equal(await client.publish("news", data), 2);
-  equal(await arrivals.take(), [news, data]);
-  equal(await arrivals.take(), [news, data]);
+  equal(await messages.take(), [news, data]);
+  equal(await messages.take(), [news, data]);
   equal(await client.publish(odd, ""), 0);
   await listener.ping();
   if (resp === 3) {
-    // In RESP3 a subscribed connection takes every command.
+    // In RESP3 a subscribed connection accepts every command.
     equal(await listener.get("none"), null);
   }
   equal(await client.multi().set("a", "1").publish("news", "in exec").exec(), ["OK", 2]);
-  equal((await arrivals.take())[1], Buffer.from("in exec"));
-  equal((await arrivals.take())[1], Buffer.from("in exec"));
+  equal((await messages.take())[1], Buffer.from("in exec"));
+  equal((await messages.take())[1], Buffer.from("in exec"));
   const counts = await Promise.all(Array.from({ length: 1_000 }, (_, index) => client.publish("many", String(index))));
   equal(counts, Array(1_000).fill(1));
-  for (let index = 0; index < 1_000; index++) equal(await arrivals.take(), ["many", String(index)]);
+  for (let index = 0; index < 1_000; index++) equal(await messages.take(), ["many", String(index)]);
   await listener.unsubscribe("news");
   equal(await client.publish("news", "x"), 1);
-  equal((await arrivals.take())[1], Buffer.from("x"));
+  equal((await messages.take())[1], Buffer.from("x"));
   await listener.pUnsubscribe();
   await listener.unsubscribe();
   equal(await client.publish("news", "x"), 0);
   // Back to an ordinary connection.
   equal(await listener.get("none"), null);
-  equal(arrivals.left, 0);
+  equal(messages.left, 0);
 }
 
 async function checkIdem() {
@@ -160,9 +160,9 @@ async function checkIdem() {
     equal(await idem(key, "BEGIN", fingerprint, owner, "60000"), [bytes("acquired")]);
     equal(await idem(key, "BEGIN", fingerprint, owner, "60000"), [bytes("pending")]);
     equal(await idem(key, "BEGIN", "another", owner, "60000"), [bytes("conflict")]);
-    equal(await idem(key, "COMPLETE", fingerprint, "somebody", result), 0);
+    equal(await idem(key, "COMPLETE", fingerprint, "other owner", result), 0);
     equal(await idem(key, "COMPLETE", fingerprint, owner, result), 1);
-    equal(await idem(key, "BEGIN", fingerprint, "somebody", "60000"), [bytes("completed"), result]);
+    equal(await idem(key, "BEGIN", fingerprint, "other owner", "60000"), [bytes("completed"), result]);
     const found = await idem(key, "INSPECT");
     if (resp === 3) {
       equal(Object.keys(found).slice(0, 3), ["state", "fingerprint", "owner"]);
@@ -175,7 +175,7 @@ async function checkIdem() {
   await fails(idem("k", "BEGIN", "f", "o", "0"), "not an integer or out of range");
   equal(await client.sendCommand(["IDEM", "job:tx", "BEGIN", "f", "o", "60000"]), ["acquired"]);
   await client.del(["once", "limit"]);
-  // In a transaction this client reads every reply as text; the bytes are looked at afterwards.
+  // node-redis decodes the replies of a transaction as text, so the bytes are checked afterwards.
   const done = await client.multi()
     .addCommand(["IDEM", "job:tx", "COMPLETE", "f", "o", Buffer.from([255])])
     .addCommand(["ONCE", "once", "60000"])
@@ -189,14 +189,14 @@ async function checkIdem() {
 }
 
 async function checkReconnect() {
-  const [client, listener, arrivals] = [await connect(), await connect(), new Arrivals()];
+  const [client, listener, messages] = [await connect(), await connect(), new MessageQueue()];
   await client.set("kept", "é");
-  await listener.subscribe("after", (message, channel) => arrivals.push(channel, message));
+  await listener.subscribe("after", (message, channel) => messages.push(channel, message));
   await restart();
   // Commands wait in the client's own queue until it is connected again.
   equal(await client.get("kept"), "é");
-  await until("the listener is back", async () => (await client.publish("after", "the restart")) === 1);
-  equal(await arrivals.take(), ["after", "the restart"]);
+  await until("the listener has resubscribed", async () => (await client.publish("after", "the restart")) === 1);
+  equal(await messages.take(), ["after", "the restart"]);
 }
 
 const steps = { connect: checkConnect, pipeline: checkPipeline, multi: checkMulti, watch: checkWatch, pubsub: checkPubsub, idem: checkIdem, reconnect: checkReconnect };

@@ -1,6 +1,6 @@
 """redis-py in its default configuration, and with RESP2: redis_py.py HOST PORT PROTOCOL TARGET.
 
-PROTOCOL is `default` or `2`, TARGET `idemd` or `redis`. See README.md for what is printed and asked.
+PROTOCOL is `default` or `2`, TARGET `idemd` or `redis`. README.md describes the steps and the output.
 """
 
 import asyncio
@@ -15,9 +15,9 @@ from redis.cache import CacheConfig
 HOST, PORT, PROTOCOL, TARGET = sys.argv[1], int(sys.argv[2]), sys.argv[3], sys.argv[4]
 OPTIONS = {} if PROTOCOL == "default" else {"protocol": int(PROTOCOL)}
 RESP = 3 if PROTOCOL == "default" else int(PROTOCOL)
-# Seconds for what comes by itself: a message, a server that is starting.
-PATIENCE = 20
-# Bytes that text handling breaks: none, line ends, zero, every byte, no UTF-8, longer than any buffer.
+# The limit for every wait, in seconds.
+TIMEOUT = 20
+# Values that a client would corrupt if it treated them as text.
 BINARY = [b"", b"\r\n", b"\0", bytes(range(256)), b"\xff\xfe\r\n$-1\r\n", b"\xc3\x28" * 500_000]
 
 
@@ -33,15 +33,15 @@ def raises(kind, text, call):
     try:
         found = call()
     except kind as error:
-        assert text in str(error), f"{error!r} does not say {text!r}"
+        assert text in str(error), f"{error!r} does not contain {text!r}"
         return
     raise AssertionError(f"{kind.__name__} expected, found {found!r:.300}")
 
 
 def until(done):
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while not done():
-        assert time.monotonic() < end, "it did not happen in time"
+        assert time.monotonic() < end, "timed out"
         time.sleep(0.01)
 
 
@@ -64,18 +64,18 @@ def check_connect():
     assert client.command_count() > 50
     assert "get" in client.command()
     if TARGET == "idemd" and RESP == 3:
-        # Caching in the client needs the server's help: whoever asks for it is told so, and not left with stale data.
+        # idemd does not support client-side caching. It must reject the request, or the client would read stale data.
         cached = connect(cache_config=CacheConfig())
         raises(redis.ResponseError, "client-side caching", lambda: cached.get("a"))
     equal(client.role()[0] in (b"master", "master"), True)
     raises(redis.ResponseError, "unknown command", lambda: client.execute_command("NOSUCHCOMMAND", "a"))
     raises(redis.ResponseError, "cluster support disabled", lambda: client.execute_command("CLUSTER", "INFO"))
-    # A database of its own on each new connection, and text instead of bytes.
+    # The client selects the database on connect and decodes replies as text.
     other = connect(db=5, decode_responses=True)
     other.set("in five", "é")
     equal((other.get("in five"), client.exists("in five")), ("é", 0))
     other.flushdb()
-    # After the errors the connection is still the same one.
+    # The errors did not cause a reconnect.
     equal(client.client_info()["id"], me["id"])
     client.close()
     other.close()
@@ -96,7 +96,7 @@ def check_pipeline():
         pipe.set(f"p:{index}", index)
         pipe.get(f"p:{index}")
     equal(pipe.execute()[1::2], [str(index).encode() for index in range(5_000)])
-    # An error takes its own place and no other's.
+    # An error does not shift the other replies.
     pipe.set("text", "a").incr("text").hset("hash", mapping={b"\xff": b"\r\n", "f": 1}).hgetall("hash").get("none")
     found = pipe.execute(raise_on_error=False)
     assert isinstance(found[1], redis.ResponseError), found
@@ -116,12 +116,12 @@ def check_multi():
     with client.pipeline() as pipe:
         pipe.set("a", b"\xff").incrby("b", 3).get("a").hgetall("hash").get("none")
         equal(pipe.execute(), [True, 3, b"\xff", {b"\xff": b"\r\n", b"f": b"1"}, None])
-        # An error inside of EXEC leaves the others done.
+        # After an error inside EXEC, the other commands still run.
         pipe.set("a", "1").hset("a", "f", "v").set("b", "2")
         found = pipe.execute(raise_on_error=False)
         equal((found[0], type(found[1]), found[2]), (True, redis.ResponseError, True))
         assert str(found[1]).startswith("WRONGTYPE"), found
-        # An error while queueing leaves nothing done.
+        # An error while queueing aborts the transaction.
         pipe.set("a", "not done")
         pipe.execute_command("GET", "a", "b", "c")
         raises(redis.ResponseError, "wrong number of arguments", pipe.execute)
@@ -142,7 +142,7 @@ def check_watch():
         pipe.set("x", "not done")
         raises(redis.WatchError, "", pipe.execute)
         equal(client.mget("w", "x"), [b"2", b"1"])
-        # What was not touched since does not abort, nor does anything after UNWATCH.
+        # Neither an unchanged key nor a change before UNWATCH aborts the transaction.
         pipe.watch("w")
         pipe.multi()
         pipe.set("x", "done")
@@ -153,7 +153,7 @@ def check_watch():
         pipe.multi()
         pipe.get("w")
         equal(pipe.execute(), [b"3"])
-    # The client's own helper tries again until nobody was in between.
+    # The library's helper retries until no other client interferes.
     tries = []
 
     def increment(pipe):
@@ -171,7 +171,7 @@ def check_watch():
 def check_pubsub():
     client = connect()
     listener = client.pubsub()
-    take = lambda: listener.get_message(timeout=PATIENCE)
+    take = lambda: listener.get_message(timeout=TIMEOUT)
     fields = lambda message: (message["type"], message["pattern"], message["channel"], message["data"])
     listener.subscribe("news", b"\xff\r\n")
     listener.psubscribe("n[ae]*")
@@ -188,7 +188,7 @@ def check_pubsub():
     equal(fields(take()), ("message", None, b"\xff\r\n", b""))
     listener.ping(b"still there")
     equal(fields(take()), ("pong", None, None, b"still there"))
-    # A second one, and many messages in their order.
+    # A second subscriber receives many messages in order.
     second = client.pubsub(ignore_subscribe_messages=True)
     second.subscribe("many")
     second.get_message(timeout=1)
@@ -196,9 +196,9 @@ def check_pubsub():
         for index in range(1_000):
             pipe.publish("many", index)
         equal(pipe.execute(), [1] * 1_000)
-    found = [second.get_message(timeout=PATIENCE) for _ in range(1_000)]
+    found = [second.get_message(timeout=TIMEOUT) for _ in range(1_000)]
     equal([int(message["data"]) for message in found], list(range(1_000)))
-    # Of a transaction, too.
+    # PUBLISH inside a transaction.
     with client.pipeline() as pipe:
         equal(pipe.set("a", "1").publish("news", "in exec").execute(), [True, 2])
     equal(fields(take())[3], b"in exec")
@@ -227,9 +227,9 @@ def check_idem():
         equal(idem(key, "BEGIN", fingerprint, owner, 60_000), [b"acquired"])
         equal(idem(key, "BEGIN", fingerprint, owner, 60_000), [b"pending"])
         equal(idem(key, "BEGIN", "another", owner, 60_000), [b"conflict"])
-        equal(idem(key, "COMPLETE", fingerprint, "somebody", result), 0)
+        equal(idem(key, "COMPLETE", fingerprint, "other owner", result), 0)
         equal(idem(key, "COMPLETE", fingerprint, owner, result), 1)
-        equal(idem(key, "BEGIN", fingerprint, "somebody", 60_000), [b"completed", result])
+        equal(idem(key, "BEGIN", fingerprint, "other owner", 60_000), [b"completed", result])
         found = idem(key, "INSPECT")
         # A map in RESP3, a flat list in RESP2.
         found = found if RESP == 3 else dict(zip(found[::2], found[1::2]))
@@ -238,14 +238,14 @@ def check_idem():
     equal(idem("job:none", "INSPECT"), None)
     equal(idem("job:freed", "BEGIN", "f", "o", 60_000), [b"acquired"])
     equal(idem("job:freed", "ABORT", "f", "o"), 1)
-    # Threads share the client, each takes a connection of its own: one of them acquires.
+    # Each thread uses its own pooled connection. Exactly one call acquires the key.
     with ThreadPoolExecutor(16) as threads:
         race = lambda owner: idem("job:race", "BEGIN", "f", f"owner {owner}", 60_000)
         found = list(threads.map(race, range(200)))
     equal((found.count([b"acquired"]), found.count([b"pending"])), (1, 199))
     raises(redis.ResponseError, "not an integer or out of range", lambda: idem("k", "BEGIN", "f", "o", 0))
     raises(redis.ResponseError, "WRONGTYPE", lambda: idem("hash", "INSPECT"))
-    # With the effect it guards, in one transaction.
+    # COMPLETE and its side effect in one transaction.
     idem("job:tx", "BEGIN", "f", "o", 60_000)
     client.delete("once", "effect")
     with client.pipeline() as pipe:
@@ -263,13 +263,13 @@ def check_reconnect():
     client.set("kept", b"\xff")
     listener = client.pubsub()
     listener.subscribe("after")
-    equal(listener.get_message(timeout=PATIENCE)["type"], "subscribe")
+    equal(listener.get_message(timeout=TIMEOUT)["type"], "subscribe")
     print("restart", flush=True)
     equal(sys.stdin.readline(), "restarted\n")
-    # The default retries are the client's own; none of the calls has to be repeated here.
+    # redis-py reconnects and retries by default.
     equal(client.get("kept"), b"\xff")
     equal(client.client_info()["resp"], str(RESP))
-    # The listener notices, connects, and subscribes again by itself.
+    # The listener reconnects and resubscribes automatically.
     message = None
     while message is None or message["type"] != "message":
         message = listener.get_message(timeout=1)

@@ -8,11 +8,7 @@ use idem_testsuite::testdir::TestDir;
 
 #[test]
 fn every_part_of_the_comparison_runs_on_both_servers() {
-    let version = Command::new("redis-server")
-        .arg("--version")
-        .stdout(Stdio::null())
-        .status();
-    if !version.is_ok_and(|status| status.success()) {
+    if !require::is_installed("redis-server") {
         require::skip(
             "every_part_of_the_comparison_runs_on_both_servers",
             "redis-server is not installed",
@@ -42,12 +38,12 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
         "### One client",
         "### 300 pending records",
         "### Snapshots while serving",
-        "A check of the tool",
+        "Quick run",
     ] {
         assert!(report.contains(part), "no `{part}` in\n{report}");
     }
     // A quick run is too short to compare with the targets.
-    assert!(!report.contains("What has to be reached"), "{report}");
+    assert!(!report.contains("### Targets"), "{report}");
     let left: Vec<_> = std::fs::read_dir(directory.path())
         .expect("the directory exists")
         .collect();

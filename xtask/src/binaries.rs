@@ -1,7 +1,4 @@
-//! Builds the programs that a task starts, and says where they are.
-//!
-//! Cargo names each executable that it made on stdout, so that no path is guessed: target directory and profile are
-//! whatever the caller's configuration says.
+//! Builds the programs that a task needs. Their paths come from cargo's JSON output, so any target directory works.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -12,41 +9,27 @@ use serde_json::Value;
 
 use crate::failure::Failure;
 
-/// The two programs.
-#[derive(Clone, Debug)]
-pub(crate) struct Binaries {
-    pub(crate) idemd: PathBuf,
-    pub(crate) walctl: PathBuf,
-}
-
-/// The root of the workspace that `cargo xtask` was called in. The path at the time of the build would be another one when
-/// two checkouts share a target directory, and the wrong sources would be built.
+/// The root of the workspace in which `cargo xtask` was called. The compile-time path can be wrong when two checkouts
+/// share a target directory.
 pub(crate) fn workspace() -> PathBuf {
     let here = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
     Path::new(&here)
         .parent()
-        .expect("this crate lies in the workspace")
+        .expect("this crate is inside the workspace")
         .to_owned()
 }
 
-/// Cargo, as a fresh command in the workspace.
-pub(crate) fn cargo() -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")));
-    command.current_dir(workspace());
-    command
-}
-
-/// Builds both with the dev profile.
-pub(crate) fn build() -> Result<Binaries, Failure> {
-    let output = cargo()
-        .args([
-            "build",
-            "--package",
-            "idem-server",
-            "--package",
-            "walctl",
-            "--bins",
-        ])
+/// Builds `packages` with `profile` and returns the paths of the executables `names`.
+pub(crate) fn build<const N: usize>(
+    profile: &str,
+    packages: &[&str],
+    names: [&str; N],
+) -> Result<[PathBuf; N], Failure> {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
+    let output = Command::new(cargo)
+        .current_dir(workspace())
+        .args(["build", "--bins", "--profile", profile])
+        .args(packages.iter().flat_map(|package| ["--package", package]))
         .args(["--message-format", "json-render-diagnostics"])
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
@@ -55,19 +38,15 @@ pub(crate) fn build() -> Result<Binaries, Failure> {
     if !output.status.success() {
         return Err(Failure::new(format!("cargo build failed: {}", output.status)));
     }
-    let mut found = executables(&String::from_utf8_lossy(&output.stdout));
-    let mut take = |name: &str| {
-        let path = found.remove(name);
-        path.ok_or_else(|| Failure::new(format!("cargo build made no {name}")))
-    };
-    Ok(Binaries {
-        idemd: take("idemd")?,
-        walctl: take("walctl")?,
-    })
+    let found = executables(&String::from_utf8_lossy(&output.stdout));
+    if let Some(missing) = names.iter().find(|name| !found.contains_key(**name)) {
+        return Err(Failure::new(format!("cargo build did not produce {missing}")));
+    }
+    Ok(names.map(|name| found[name].clone()))
 }
 
-/// Name and path of each executable in cargo's messages, one JSON object a line.
-pub(crate) fn executables(messages: &str) -> BTreeMap<String, PathBuf> {
+/// The name and path of each executable in cargo's JSON messages.
+fn executables(messages: &str) -> BTreeMap<String, PathBuf> {
     let objects = messages
         .lines()
         .filter_map(|line| serde_json::from_str::<Value>(line).ok());

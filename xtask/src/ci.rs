@@ -1,4 +1,4 @@
-//! What continuous integration runs, here: the script `.ci/run`, with larger numbers for the long tier.
+//! `cargo xtask ci`: runs `.ci/run` locally. The long tier raises the iteration counts.
 
 use std::process::Command;
 
@@ -7,29 +7,29 @@ use clap::ValueEnum;
 use crate::binaries::workspace;
 use crate::failure::Failure;
 
-/// How much time there is.
+/// How thorough the run is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Tier {
-    /// Every push.
+    /// For every push.
     Quick,
-    /// Every night.
+    /// For nightly runs.
     Long,
 }
 
-/// What the long tier asks of tests that repeat themselves with new seeds. What the caller has set already wins.
+/// The iteration counts of the long tier. A variable that is already set keeps its value.
 const LONG: &[(&str, &str)] = &[
     // Starts of the real server after a SIGKILL.
     ("IDEM_KILL_CYCLES", "300"),
     // Histories of crashes, power losses and damage on the simulated disk.
     ("IDEM_HISTORIES", "20000"),
     ("PROPTEST_CASES", "4096"),
-    // Repetitions of every attack; with more than one, limits that take a minute are waited for.
+    // Repetitions of every attack. More than one also enables the tests of 60-second timeouts.
     ("IDEM_HOSTILE_ROUNDS", "5"),
-    // Ten thousand changed inputs for each target of the fuzzer.
+    // Each round runs 10,000 mutated inputs per fuzz target.
     ("IDEM_FUZZ_ROUNDS", "100"),
 ];
 
-/// Runs the script to its end.
+/// Runs `.ci/run` and waits for it.
 pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
     let mut command = Command::new(workspace().join(".ci/run"));
     command.current_dir(workspace());

@@ -1,9 +1,9 @@
-//! Why a task did not succeed: one line.
+//! The error type of all tasks.
 
 use std::fmt::Display;
 use std::io;
 
-/// What went wrong, in words.
+/// A one-line error message.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Failure(String);
@@ -13,7 +13,7 @@ impl Failure {
         Failure(message.into())
     }
 
-    /// For `map_err`: the system's error at doing `what`.
+    /// For `map_err`: prefixes an I/O error with `what`.
     pub(crate) fn io(what: impl Display) -> impl FnOnce(io::Error) -> Failure {
         move |error| Failure(format!("{what}: {error}"))
     }

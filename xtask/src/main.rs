@@ -1,9 +1,8 @@
-//! The task runner of this workspace: `cargo xtask TASK`. There is no other one.
+//! The task runner of this workspace: `cargo xtask TASK`.
 //!
-//! A task is a file of its own that builds what it needs with the cargo that runs it (the variable `CARGO`), prints for a
-//! person, and ends with 0 or with 1 and a line that says what does not hold.
+//! Each task is a module that builds the programs it needs. A failed task prints one line and exits with 1.
 //!
-//! Deliberately absent: anything that a plain `cargo` command does as well.
+//! Deliberately absent: tasks that a plain `cargo` command already does.
 
 #![forbid(unsafe_code)]
 
@@ -38,19 +37,19 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Shows the main job: begin, complete, a replayed duplicate, SIGKILL in a stream of writes, and a restart that has
-    /// everything acknowledged. Takes seconds after the build.
+    /// Show an idempotent operation, kill the server under load, and verify the recovery. Takes seconds after the
+    /// build.
     Demo,
-    /// Measures idemd beside redis-server, doing the same job in turns. `cargo xtask bench --help` lists its options.
+    /// Compare the performance of idemd and redis-server. `cargo xtask bench --help` lists the options.
     #[command(disable_help_flag = true)]
     Bench {
-        /// For the benchmark.
+        /// Arguments for the benchmark.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
-    /// Runs what continuous integration runs.
+    /// Run the checks of continuous integration.
     Ci {
-        /// quick: minutes. long: the same with hundreds of kill cycles and thousands of crash histories.
+        /// `quick` takes minutes. `long` adds hundreds of kill cycles and thousands of crash histories.
         #[arg(value_enum, default_value_t = Tier::Quick)]
         tier: Tier,
     },
@@ -61,7 +60,6 @@ fn main() -> ExitCode {
         Some(Task::Demo) => demo::run(),
         Some(Task::Bench { arguments }) => bench::run(&arguments),
         Some(Task::Ci { tier }) => ci::run(tier),
-        // Somebody who asks for nothing wants to know what there is.
         None => Cli::command()
             .print_help()
             .map_err(Failure::io("printing the help")),

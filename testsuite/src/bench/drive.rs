@@ -1,55 +1,61 @@
-//! One phase against a server that runs already, for whoever looks at it with a profiler meanwhile.
+//! `--load`: runs one phase against a running server, for profiling.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::load::{Connections, Measured, Numbers, Plan, Stop};
+use super::convert::to_f64;
+use super::failure::Failure;
+use super::load::{Connections, Measurement, Numbers, Plan, Stop};
 use super::scripts::Scripts;
 use super::server::info_text;
 use super::wire::{Dialect, Phase};
-use super::{Failure, number};
 use crate::process::Client;
 
-/// What is asked for.
+/// The parameters of `--load`.
 #[derive(Clone, Copy, Debug)]
 pub struct Drive {
-    /// Where the server listens.
+    /// The server's address.
     pub address: SocketAddr,
-    /// The phase that is measured; what it needs is done before.
+    /// The phase to measure. The phases that create its keys run first.
     pub phase: Phase,
-    /// Clients.
+    /// The number of connections.
     pub connections: usize,
-    /// Requests of one write.
+    /// The pipeline depth.
     pub depth: u64,
-    /// The measured phase ends after so long.
+    /// The duration of the measured phase.
     pub time: Duration,
-    /// Keys that are begun (and completed) before; a COMPLETE ends when there are no more.
+    /// The number of keys to prepare. The phase `complete` ends early when it runs out of keys.
     pub keys: u64,
-    /// The first operation. Another one each time, or the keys of the time before are found.
+    /// The first operation number. Each run needs a new range, or it finds the keys of the previous run.
     pub first: u64,
 }
 
 impl Drive {
-    /// Prepares and measures.
-    pub fn run(&self) -> Result<Measured, Failure> {
+    /// Prepares the keys and measures the phase.
+    pub fn run(&self) -> Result<Measurement, Failure> {
         let mut client = Client::connect(self.address).map_err(Failure::io(self.address))?;
         let dialect = match info_text(&mut client, "server_name") {
             Ok(name) if name == "idemd" => Dialect::Idem,
             _ => Dialect::Scripts(Scripts::load(&mut client)?),
         };
-        let before: &[Phase] = match self.phase {
+        let prerequisites: &[Phase] = match self.phase {
             Phase::Begin | Phase::Ping => &[],
             Phase::Probe | Phase::Complete => &[Phase::Begin],
             Phase::Replay => &[Phase::Begin, Phase::Complete],
         };
-        for phase in before {
-            self.phase(&dialect, *phase, Stop::After(PREPARATION, self.keys), 16)?;
+        for phase in prerequisites {
+            self.phase(&dialect, *phase, Stop::After(PREPARATION_TIMEOUT, self.keys), 16)?;
         }
-        let most = match self.phase {
+        let operations_max = match self.phase {
             Phase::Complete => self.keys,
             Phase::Begin | Phase::Probe | Phase::Replay | Phase::Ping => u64::MAX,
         };
-        self.phase(&dialect, self.phase, Stop::After(self.time, most), self.depth)
+        self.phase(
+            &dialect,
+            self.phase,
+            Stop::After(self.time, operations_max),
+            self.depth,
+        )
     }
 
     fn phase(
@@ -58,11 +64,11 @@ impl Drive {
         phase: Phase,
         stop: Stop<'_>,
         depth: u64,
-    ) -> Result<Measured, Failure> {
+    ) -> Result<Measurement, Failure> {
         let mut connections = Connections::open(self.address, dialect, self.connections)?;
         let numbers = match phase {
             Phase::Begin | Phase::Complete | Phase::Ping => Numbers::From(self.first),
-            Phase::Probe | Phase::Replay => Numbers::Around {
+            Phase::Probe | Phase::Replay => Numbers::Cycle {
                 first: self.first,
                 count: self.keys.max(1),
             },
@@ -76,21 +82,21 @@ impl Drive {
     }
 }
 
-/// How long the phases before the measured one may take.
-const PREPARATION: Duration = Duration::from_secs(600);
+/// The time limit for each preparing phase.
+const PREPARATION_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// One line about what was measured.
-pub fn line(measured: &Measured) -> String {
+/// A one-line summary.
+pub fn summary(measured: &Measurement) -> String {
     let seconds = measured.elapsed.as_secs_f64();
-    let at = |quantile| number(measured.latency.value_at_quantile(quantile)) / 1e3;
+    let at = |quantile| to_f64(measured.latency.value_at_quantile(quantile)) / 1e3;
     format!(
         "{} operations in {seconds:.2} s: {:.0}/s; p50 {:.0} µs, p99 {:.0}, p99.9 {:.0}, max {:.0}; generator {:.0} % busy",
         measured.operations,
-        number(measured.operations) / seconds,
+        to_f64(measured.operations) / seconds,
         at(0.5),
         at(0.99),
         at(0.999),
-        number(measured.latency.max()) / 1e3,
+        to_f64(measured.latency.max()) / 1e3,
         100.0 * measured.generator.as_secs_f64() / seconds
     )
 }

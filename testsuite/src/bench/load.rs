@@ -1,14 +1,13 @@
-//! The generator: a closed loop over some connections, on one thread, cheap enough not to be what is measured.
+//! The load generator: a closed loop over several connections on one thread.
 //!
-//! Each connection sends `depth` requests in one write, waits for all their replies, and sends the next. Every reply is
-//! compared with the one that is right; another one fails the run. A latency is the time from the write of the batch to
-//! the read that completed the reply, so at depth 16 it holds the wait for the batch.
+//! Each connection sends `depth` requests in one write and waits for all replies before it sends more. A wrong reply
+//! fails the run. Latency runs from the write of the batch to the read that completes the reply.
 //!
-//! Sockets block. Epoll says which of them have something, and each gets one read, so none blocks. A single connection
-//! needs no epoll.
+//! The sockets are blocking, but each gets only one read after epoll reports it readable. A single connection skips
+//! epoll.
 //!
-//! Deliberately absent: an open loop with a fixed rate. Both servers get the same treatment here, and a closed loop finds
-//! what they can do; its latencies are those at full load, and a pause is counted once for each connection that waits.
+//! Deliberately absent: an open loop with a fixed rate. A closed loop finds the maximum throughput. Its latencies are
+//! those at full load, and it does not correct for coordinated omission.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -19,69 +18,93 @@ use hdrhistogram::Histogram;
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 
+use super::convert::to_u64;
+use super::failure::Failure;
 use super::pin::thread_cpu;
 use super::wire::{Checker, Dialect, Phase, Template};
-use super::{Failure, count};
 
-/// The longest silence that is not yet a failure.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The run fails when no reply arrives for this long.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The longest latency that is told apart from longer ones, in nanoseconds.
+/// Longer latencies are recorded as this value.
 const LATENCY_NS_MAX: u64 = 60_000_000_000;
 
-/// Which operations a run is about.
+/// The concurrency of a load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Shape {
+    /// The number of connections.
+    pub connections: usize,
+    /// The pipeline depth.
+    pub depth: u64,
+}
+
+impl Shape {
+    /// The shapes that the benchmark measures.
+    pub const ALL: [Shape; 4] = [
+        Shape::new(1, 1),
+        Shape::new(1, 16),
+        Shape::new(50, 1),
+        Shape::new(50, 16),
+    ];
+
+    pub(super) const fn new(connections: usize, depth: u64) -> Shape {
+        Shape { connections, depth }
+    }
+}
+
+/// The operation numbers that a run uses. Each number identifies one key.
 #[derive(Clone, Copy, Debug)]
 pub enum Numbers {
-    /// `first` and those after it, each once.
+    /// Consecutive numbers, starting with this one.
     From(u64),
-    /// `count` operations from `first` on, again and again.
-    Around {
-        /// The first one.
+    /// Cycles through a range.
+    Cycle {
+        /// The start of the range.
         first: u64,
-        /// How many there are; not 0.
+        /// The length of the range; not 0.
         count: u64,
     },
 }
 
 impl Numbers {
-    fn of(self, index: u64) -> u64 {
+    fn nth(self, index: u64) -> u64 {
         match self {
             Numbers::From(first) => first + index,
-            Numbers::Around { first, count } => first + index % count,
+            Numbers::Cycle { first, count } => first + index % count,
         }
     }
 }
 
-/// When nothing more is sent. What is on its way is waited for.
+/// When to stop sending. The generator still waits for the requests in flight.
 #[derive(Clone, Copy, Debug)]
 pub enum Stop<'a> {
-    /// After so long, or after so many operations, whatever comes first.
+    /// After a duration or a number of operations, whichever comes first.
     After(Duration, u64),
-    /// When somebody says so.
+    /// When another thread sets the flag.
     When(&'a AtomicBool),
 }
 
-/// What to do.
+/// The parameters of one run.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan<'a> {
-    /// What is sent and expected.
+    /// The request and its expected reply.
     pub phase: Phase,
-    /// Requests of one write.
+    /// The pipeline depth.
     pub depth: u64,
-    /// For which operations.
+    /// The operation numbers.
     pub numbers: Numbers,
-    /// Until when.
+    /// When to stop.
     pub stop: Stop<'a>,
 }
 
-/// What came of it.
+/// The result of one run.
 #[derive(Clone, Debug)]
-pub struct Measured {
-    /// Replies, all of them right.
+pub struct Measurement {
+    /// The number of replies, all of them correct.
     pub operations: u64,
     /// From the first write to the last reply.
     pub elapsed: Duration,
-    /// Of each operation, in nanoseconds.
+    /// The latency of each operation, in nanoseconds.
     pub latency: Histogram<u64>,
     /// CPU time of the generator.
     pub generator: Duration,
@@ -97,30 +120,30 @@ pub struct Connections {
 
 struct Connection {
     stream: TcpStream,
-    /// What has come of the batch that is out; as long as its replies, and one byte more.
+    /// The receive buffer for one batch. It has one spare byte, to detect unexpected data.
     replies: Vec<u8>,
-    /// Bytes of `replies` that have come, and those that were compared.
+    /// The bytes of `replies` that were received, and that were checked.
     filled: usize,
     checked: usize,
-    /// The batch: index of its next reply, and of the one behind its last.
+    /// The operations `next..end` of the batch are still unanswered.
     next: u64,
     end: u64,
     sent: Instant,
 }
 
 impl Connections {
-    /// Opens `connections` of them.
+    /// Opens `connections` connections.
     pub fn open(address: SocketAddr, dialect: &Dialect, connections: usize) -> Result<Connections, Failure> {
-        let epoll =
-            epoll::create(epoll::CreateFlags::CLOEXEC).map_err(Failure::errno("making an epoll object"))?;
+        let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)
+            .map_err(Failure::errno("creating an epoll instance"))?;
         let mut all = Vec::with_capacity(connections);
         for index in 0..connections {
             let stream = TcpStream::connect(address).map_err(Failure::io("connecting"))?;
             stream
                 .set_nodelay(true)
-                .and_then(|()| stream.set_read_timeout(Some(PATIENCE)))
+                .and_then(|()| stream.set_read_timeout(Some(TIMEOUT)))
                 .map_err(Failure::io("preparing a socket"))?;
-            let data = epoll::EventData::new_u64(count(index));
+            let data = epoll::EventData::new_u64(to_u64(index));
             epoll::add(&epoll, &stream, data, epoll::EventFlags::IN)
                 .map_err(Failure::errno("watching a socket"))?;
             all.push(Connection {
@@ -141,15 +164,15 @@ impl Connections {
         })
     }
 
-    /// Carries a plan out.
-    pub fn run(&mut self, plan: &Plan<'_>) -> Result<Measured, Failure> {
-        let mut work = Work::new(&self.dialect, plan);
+    /// Runs a plan.
+    pub fn run(&mut self, plan: &Plan<'_>) -> Result<Measurement, Failure> {
+        let mut state = RunState::new(&self.dialect, plan);
         let cpu = thread_cpu();
         let begun = Instant::now();
         let mut now = begun;
         let mut busy = 0_usize;
         for connection in &mut self.all {
-            if work.send(connection, now.duration_since(begun))? {
+            if state.send(connection, now.duration_since(begun))? {
                 busy += 1;
             }
         }
@@ -164,28 +187,28 @@ impl Connections {
             for index in one.into_iter().chain(some) {
                 let index = usize::try_from(index).expect("it came from a usize");
                 let connection = &mut self.all[index];
-                let done = work.receive(connection)?;
+                let done = state.receive(connection)?;
                 now = Instant::now();
-                work.record(connection, done, now)?;
-                if connection.next == connection.end && !work.send(connection, now.duration_since(begun))? {
+                state.record(connection, done, now)?;
+                if connection.next == connection.end && !state.send(connection, now.duration_since(begun))? {
                     busy -= 1;
                 }
             }
         }
-        Ok(Measured {
-            operations: work.answered,
+        Ok(Measurement {
+            operations: state.answered,
             elapsed: now.duration_since(begun),
-            latency: work.latency,
+            latency: state.latency,
             generator: thread_cpu().saturating_sub(cpu),
         })
     }
 
     /// Fills `ready`.
     fn wait(&mut self) -> Result<(), Failure> {
-        let timeout = Timespec::try_from(PATIENCE).expect("a minute is a time");
+        let timeout = Timespec::try_from(TIMEOUT).expect("the timeout fits a timespec");
         loop {
             match epoll::wait(&self.epoll, spare_capacity(&mut self.ready), Some(&timeout)) {
-                Ok(0) => return Err(Failure::new(format!("no reply for {PATIENCE:?}"))),
+                Ok(0) => return Err(Failure::new(format!("no reply for {TIMEOUT:?}"))),
                 Ok(_) => return Ok(()),
                 Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(Failure::errno("waiting for replies")(error)),
@@ -194,8 +217,8 @@ impl Connections {
     }
 }
 
-/// A run under way.
-struct Work<'a> {
+/// The state of a run in progress.
+struct RunState<'a> {
     plan: &'a Plan<'a>,
     request: Template,
     checker: Checker,
@@ -205,20 +228,20 @@ struct Work<'a> {
     latency: Histogram<u64>,
 }
 
-impl<'a> Work<'a> {
-    fn new(dialect: &Dialect, plan: &'a Plan<'a>) -> Work<'a> {
-        Work {
+impl<'a> RunState<'a> {
+    fn new(dialect: &Dialect, plan: &'a Plan<'a>) -> RunState<'a> {
+        RunState {
             plan,
             request: Template::request(dialect, plan.phase),
             checker: Checker::new(plan.phase),
             batch: Vec::new(),
             sent: 0,
             answered: 0,
-            latency: latencies(),
+            latency: latency_histogram(),
         }
     }
 
-    /// Sends the next batch; `false` when there is none any more.
+    /// Sends the next batch. Returns false when the stop condition is met.
     fn send(&mut self, connection: &mut Connection, elapsed: Duration) -> Result<bool, Failure> {
         let size = match self.plan.stop {
             Stop::After(limit, _) if elapsed >= limit => 0,
@@ -234,7 +257,7 @@ impl<'a> Work<'a> {
         self.batch.clear();
         for index in connection.next..connection.end {
             self.batch
-                .extend_from_slice(self.request.of(self.plan.numbers.of(index)));
+                .extend_from_slice(self.request.render(self.plan.numbers.nth(index)));
         }
         let expected = usize::try_from(size).expect("a depth is small") * self.checker.reply_bytes();
         connection.replies.resize(expected + 1, 0);
@@ -247,7 +270,7 @@ impl<'a> Work<'a> {
         Ok(true)
     }
 
-    /// Reads once and compares. Returns how many replies became complete.
+    /// Reads once and checks the bytes. Returns the number of replies completed.
     fn receive(&mut self, connection: &mut Connection) -> Result<u64, Failure> {
         let got = connection
             .stream
@@ -257,22 +280,25 @@ impl<'a> Work<'a> {
             return Err(Failure::new("the server closed a connection"));
         }
         connection.filled += got;
-        let whole = self.checker.reply_bytes();
+        let reply_bytes = self.checker.reply_bytes();
         let mut done = 0;
-        while connection.filled - connection.checked >= whole && connection.next < connection.end {
-            let reply = &connection.replies[connection.checked..connection.checked + whole];
-            self.checker.check(self.plan.numbers.of(connection.next), reply)?;
-            connection.checked += whole;
+        while connection.filled - connection.checked >= reply_bytes && connection.next < connection.end {
+            let reply = &connection.replies[connection.checked..connection.checked + reply_bytes];
+            self.checker
+                .check(self.plan.numbers.nth(connection.next), reply)?;
+            connection.checked += reply_bytes;
             connection.next += 1;
             done += 1;
         }
         let rest = &connection.replies[connection.checked..connection.filled];
         if !rest.is_empty() {
             if connection.next == connection.end {
-                return Err(Failure::new("more came than was asked for"));
+                return Err(Failure::new(
+                    "the server sent unexpected data after the last reply",
+                ));
             }
-            // Also what is shorter than the right reply, an error for instance, shows itself now and not by silence.
-            self.checker.check(self.plan.numbers.of(connection.next), rest)?;
+            // Check partial replies too. A short error reply would otherwise end in a timeout.
+            self.checker.check(self.plan.numbers.nth(connection.next), rest)?;
         }
         Ok(done)
     }
@@ -287,9 +313,9 @@ impl<'a> Work<'a> {
     }
 }
 
-/// An empty record of latencies in nanoseconds, three digits each.
-pub fn latencies() -> Histogram<u64> {
-    Histogram::new_with_bounds(1, LATENCY_NS_MAX, 3).expect("the bounds are in order and 3 is a precision")
+/// An empty histogram of nanoseconds with three significant digits.
+pub fn latency_histogram() -> Histogram<u64> {
+    Histogram::new_with_bounds(1, LATENCY_NS_MAX, 3).expect("the bounds and the precision are valid")
 }
 
 #[cfg(test)]
@@ -301,8 +327,8 @@ mod tests {
     use super::super::wire::{Dialect, Phase};
     use super::{Connections, Numbers, Plan, Stop};
 
-    /// A peer that answers each read with `answer` on every connection until it is closed.
-    fn peer(connections: usize, answer: &'static [u8]) -> std::net::SocketAddr {
+    /// Starts a server that responds to every read with `answer`.
+    fn fake_server(connections: usize, answer: &'static [u8]) -> std::net::SocketAddr {
         let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let address = listener.local_addr().unwrap();
         std::thread::spawn(move || {
@@ -311,7 +337,7 @@ mod tests {
                 std::thread::spawn(move || {
                     let mut buffer = [0; 1 << 16];
                     while let Ok(1..) = stream.read(&mut buffer) {
-                        // In two pieces, the way a network may cut them.
+                        // Split the reply, as a network may.
                         let (one, two) = answer.split_at(answer.len() / 2);
                         if stream
                             .write_all(one)
@@ -328,7 +354,7 @@ mod tests {
     }
 
     fn check(connections: usize, depth: u64, answer: &'static [u8], expected: Result<u64, &str>) {
-        let address = peer(connections, answer);
+        let address = fake_server(connections, answer);
         let mut open = Connections::open(address, &Dialect::Idem, connections).unwrap();
         let measured = open.run(&Plan {
             phase: Phase::Ping,
@@ -347,17 +373,17 @@ mod tests {
     }
 
     #[test]
-    fn exactly_as_many_operations_as_were_asked_for() {
+    fn a_run_stops_after_the_requested_operations() {
         check(1, 1, b"+PONG\r\n", Ok(6));
         check(3, 1, b"+PONG\r\n", Ok(6));
         check(1, 2, b"+PONG\r\n+PONG\r\n", Ok(6));
     }
 
     #[test]
-    fn another_reply_fails_the_run() {
-        // The run fails with the first piece that is wrong, so that piece has to hold the words that are looked for.
+    fn a_wrong_reply_fails_the_run() {
+        // The run fails on the first wrong piece, so the expected text must be in that piece.
         check(1, 1, b"-ERR no\r\n", Err("-ERR"));
         check(2, 1, b"-LOADING", Err("-L"));
-        check(1, 1, b"+PONG\r\n+", Err("more came"));
+        check(1, 1, b"+PONG\r\n+", Err("unexpected data"));
     }
 }

@@ -1,25 +1,30 @@
-//! Where and with what a run was made. Numbers without that are rumours.
+//! Describes the machine and the software versions of a run.
 
 use std::path::Path;
 use std::process::Command;
 
 use super::pin::Cores;
-use super::server::Site;
+use super::server::Testbed;
 
-/// Lines of a description, each a name and what was found; `unknown` for what the machine does not tell.
-pub fn describe(site: &Site, arguments: &str) -> Vec<(&'static str, String)> {
+/// Name and value pairs for the report. A value that cannot be determined is `unknown`.
+pub fn describe(testbed: &Testbed, arguments: &str) -> Vec<(&'static str, String)> {
     let cpu = read("/proc/cpuinfo");
     let models = || cpu.lines().filter_map(|line| value(line, "model name"));
     let memory = read("/proc/meminfo");
     let memory = memory.lines().find_map(|line| value(line, "MemTotal"));
     let gigabytes = memory
         .and_then(|text| text.split_whitespace().next()?.parse::<u64>().ok())
-        .map(|kilobytes| format!("{:.1} GiB", super::number(kilobytes) / f64::from(1 << 20)));
-    let cores = match site.cores {
+        .map(|kilobytes| {
+            format!(
+                "{:.1} GiB",
+                super::convert::to_f64(kilobytes) / f64::from(1 << 20)
+            )
+        });
+    let cores = match testbed.cores {
         Some(Cores { server, generator }) => {
             format!("server on core {server}, generator on core {generator}")
         }
-        None => "one core for both: nothing is pinned, and the numbers mean little".to_owned(),
+        None => "none: server and generator share one core, so the results are unreliable".to_owned(),
     };
     vec![
         ("date", jiff::Timestamp::now().strftime("%F %R UTC").to_string()),
@@ -38,20 +43,20 @@ pub fn describe(site: &Site, arguments: &str) -> Vec<(&'static str, String)> {
             "kernel",
             format!("Linux {}", or_unknown(one_line("/proc/sys/kernel/osrelease"))),
         ),
-        ("file system", file_system(&read("/proc/mounts"), &site.root)),
-        ("Redis", redis(site)),
+        ("file system", file_system(&read("/proc/mounts"), &testbed.root)),
+        ("Redis", redis(testbed)),
     ]
 }
 
-fn redis(site: &Site) -> String {
-    let words = output(Command::new(&site.redis).arg("--version"));
+fn redis(testbed: &Testbed) -> String {
+    let words = output(Command::new(&testbed.redis).arg("--version"));
     let words = words.as_deref().unwrap_or_default().split_whitespace();
     let version = words.clone().find_map(|word| word.strip_prefix("v="));
     let allocator = words.clone().find_map(|word| word.strip_prefix("malloc="));
     format!("{}, {}", or_unknown(version), or_unknown(allocator))
 }
 
-/// The commit of this source, and whether something is changed on top of it.
+/// The commit of this source tree, marked when the tree has uncommitted changes.
 fn commit() -> String {
     let mut git = Command::new("git");
     git.current_dir(env!("CARGO_MANIFEST_DIR")).args([
@@ -68,7 +73,8 @@ fn output(command: &mut Command) -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// Type, device and options of the mount that holds `path`: the longest of those above it, the last of equal ones.
+/// Type, device and options of the mount that contains `path`. The longest mount point wins, and of equal ones the
+/// last.
 fn file_system(mounts: &str, path: &Path) -> String {
     let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let lines = mounts.lines().filter_map(|line| {
@@ -105,7 +111,7 @@ mod tests {
     use super::{file_system, value};
 
     #[test]
-    fn the_mount_that_holds_a_path() {
+    fn the_longest_matching_mount_wins() {
         let mounts =
             "/dev/a / ext4 rw 0 0\nproc /proc proc rw 0 0\n/dev/b /nowhere/data xfs rw,noatime 0 0\n";
         for (path, expected) in [

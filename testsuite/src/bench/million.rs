@@ -1,5 +1,4 @@
-//! A million pending records: what they weigh, what their making looks like to a client, how long a start takes that
-//! reads them back, and what a snapshot of them costs those who are served meanwhile.
+//! Measures a server with a million pending records: memory, insert latency, recovery time, and the cost of snapshots.
 //!
 //! ```text
 //!   empty server ─▶ a million BEGINs, 50 connections, depth 1 ─▶ SIGKILL ─▶ walctl verify ─▶ start
@@ -7,7 +6,7 @@
 //!   that server  ─▶ BEGINs undisturbed ─▶ BEGINs while snapshots run back to back
 //! ```
 //!
-//! A round does it with fresh servers, one after the other.
+//! Each round uses fresh servers, one at a time.
 
 use std::io;
 use std::path::Path;
@@ -18,106 +17,109 @@ use std::time::{Duration, Instant};
 use idem_protocol::resp::value::Value;
 use serde_json::Value as Json;
 
-use super::load::{Connections, Measured, Numbers, Plan, Stop};
-use super::server::{Server, Site, System, info, info_text};
+use super::convert::to_f64;
+use super::failure::Failure;
+use super::load::{Connections, Measurement, Numbers, Plan, Stop};
+use super::options::Options;
+use super::pin;
+use super::server::{Server, System, Testbed, info, info_text};
 use super::wire::Phase;
-use super::{Failure, Options, number, pin};
 use crate::process::Policy;
 
 const CONNECTIONS: usize = 50;
 
-/// How long snapshots may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The time limit for all snapshots of a round.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// How long the insertion may take.
-const INSERT_PATIENCE: Duration = Duration::from_secs(3600);
+/// The time limit for the inserts.
+const INSERT_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// The insertion of one round, and the start after it.
+/// The inserts of one round, and the restart after them.
 #[derive(Clone, Copy, Debug)]
 pub struct Insert {
-    /// Which server.
+    /// The server measured.
     pub system: System,
     /// Records inserted.
     pub records: u64,
-    /// A second.
+    /// Inserts per second.
     pub rate: f64,
-    /// Growth of resident memory for each.
+    /// Growth of resident memory per record.
     pub memory_bytes: f64,
-    /// The longest that a client waited for a reply.
+    /// The maximum latency.
     pub pause: Duration,
-    /// The longest sync of the log; only idemd tells.
+    /// The slowest log sync. Only idemd reports it.
     pub slowest_sync: Option<Duration>,
-    /// Growth of the log with all that belongs to it: frames, padding and headers of idemd's, RESP of Redis's.
+    /// Growth of the log, including idemd's frames, padding and headers, or the RESP framing of Redis.
     pub logged_bytes: u64,
-    /// From the start of the process to its first answer: it has read all of the log.
+    /// The time from process start until the server is ready, with the whole log replayed.
     pub recovery: Duration,
-    /// `walctl verify` of the same log, which the page cache holds.
+    /// The time of `walctl verify` on the same log, from the page cache.
     pub verify: Option<Duration>,
 }
 
 /// Snapshots of one round.
 #[derive(Clone, Copy, Debug)]
 pub struct Snapshot {
-    /// Which server.
+    /// The server measured.
     pub system: System,
-    /// BEGINs a second without and with a snapshot running.
+    /// BEGINs per second, without and with a running snapshot.
     pub rates: [f64; 2],
-    /// The longest that a client waited, without and with.
+    /// The maximum latency, without and with a running snapshot.
     pub pauses: [Duration; 2],
-    /// The longest sync since the start; only idemd tells.
+    /// The slowest log sync since the start. Only idemd reports it.
     pub slowest_sync: Option<Duration>,
-    /// Snapshots made, and how long they took together.
+    /// The number of snapshots taken.
     pub snapshots: u64,
-    /// From the first to the last.
+    /// The total time of those snapshots.
     pub took: Duration,
 }
 
-/// One round of one server.
+/// Measures one round on one server.
 pub fn round(
-    site: &Site,
+    testbed: &Testbed,
     options: &Options,
     round: usize,
     system: System,
 ) -> Result<(Option<Insert>, Option<Snapshot>), Failure> {
-    let dir = site.root.join(format!("{}-million-{round}", system.word()));
-    let server = Server::start(site, system, Policy::Always, &dir)?;
-    if options.settle {
-        server.settle()?;
+    let dir = testbed.root.join(format!("{}-million-{round}", system.word()));
+    let server = Server::start(testbed, system, Policy::Always, &dir)?;
+    if options.wait_for_idle {
+        server.wait_for_idle()?;
     }
     let insert = options.only.part("insert");
-    // Only the insertion that is measured has to be slow.
+    // Pipeline the inserts when they only prepare the snapshot test.
     let depth = if insert { 1 } else { 16 };
-    let (empty, log) = (server.resident_bytes()?, log_bytes(site, system, &dir)?);
-    let most = Stop::After(INSERT_PATIENCE, options.records);
-    let inserted = load(&server, depth, 0, most)?;
+    let (empty, log) = (server.resident_bytes()?, log_bytes(testbed, system, &dir)?);
+    let stop = Stop::After(INSERT_TIMEOUT, options.records);
+    let inserted = load(&server, depth, 0, stop)?;
     let memory = server.resident_bytes()?.saturating_sub(empty);
     let slowest_sync = slowest_sync(&server)?;
     server.kill();
-    let read_again = Instant::now();
-    let logged = log_bytes(site, system, &dir)?.saturating_sub(log);
-    let verify = (system == System::Idemd).then(|| read_again.elapsed());
-    let server = Server::start(site, system, Policy::Always, &dir)?;
+    let verify_start = Instant::now();
+    let logged = log_bytes(testbed, system, &dir)?.saturating_sub(log);
+    let verify = (system == System::Idemd).then(|| verify_start.elapsed());
+    let server = Server::start(testbed, system, Policy::Always, &dir)?;
     let insert = insert.then(|| Insert {
         system,
         records: inserted.operations,
         rate: rate(&inserted),
-        memory_bytes: number(memory) / number(inserted.operations),
+        memory_bytes: to_f64(memory) / to_f64(inserted.operations),
         pause: longest(&inserted),
         slowest_sync,
         logged_bytes: logged,
-        recovery: server.started_in,
+        recovery: server.startup_time,
         verify,
     });
     if let Some(insert) = &insert {
-        options.progress(&format!(
-            "round {}: {} inserted {} records at {:.0}/s, longest pause {:.1?}, read back in {:.2?}",
+        eprintln!(
+            "round {}: {} inserted {} records at {:.0}/s, longest pause {:.1?}, recovered in {:.2?}",
             round + 1,
             system.word(),
             insert.records,
             insert.rate,
             insert.pause,
             insert.recovery
-        ));
+        );
     }
     let snapshot = if options.only.part("snapshot") {
         Some(snapshots(&server, options, inserted.operations)?)
@@ -125,7 +127,7 @@ pub fn round(
         None
     };
     if let Some(snapshot) = &snapshot {
-        options.progress(&format!(
+        eprintln!(
             "round {}: {} took {} snapshots in {:.2?}; {:.0}/s without, {:.0}/s with",
             round + 1,
             system.word(),
@@ -133,14 +135,14 @@ pub fn round(
             snapshot.took,
             snapshot.rates[0],
             snapshot.rates[1]
-        ));
+        );
     }
     server.kill_and_remove()?;
     Ok((insert, snapshot))
 }
 
 /// BEGINs of fresh keys from 50 connections.
-fn load(server: &Server, depth: u64, first: u64, stop: Stop<'_>) -> Result<Measured, Failure> {
+fn load(server: &Server, depth: u64, first: u64, stop: Stop<'_>) -> Result<Measurement, Failure> {
     let mut connections = Connections::open(server.address(), server.dialect(), CONNECTIONS)?;
     connections.run(&Plan {
         phase: Phase::Begin,
@@ -150,11 +152,10 @@ fn load(server: &Server, depth: u64, first: u64, stop: Stop<'_>) -> Result<Measu
     })
 }
 
-/// The same load without and with snapshots. One snapshot follows the other, because a single one can be over before the
-/// rate means anything.
+/// Runs the same load without and with snapshots. Snapshots run back to back, because one may be too short to measure.
 fn snapshots(server: &Server, options: &Options, first: u64) -> Result<Snapshot, Failure> {
-    if options.settle {
-        server.settle()?;
+    if options.wait_for_idle {
+        server.wait_for_idle()?;
     }
     let without = load(
         server,
@@ -162,20 +163,19 @@ fn snapshots(server: &Server, options: &Options, first: u64) -> Result<Snapshot,
         first,
         Stop::After(options.snapshot_time, options.phase_operations),
     )?;
-    let over = AtomicBool::new(false);
+    let done = AtomicBool::new(false);
     let (with, taken) = std::thread::scope(|scope| {
-        let taker = scope.spawn(|| {
-            // Whatever happens here, the load has to end.
+        let snapshotter = scope.spawn(|| {
+            // Stop the load even when a snapshot fails.
             let taken = take_snapshots(server, options.snapshot_time);
-            over.store(true, Ordering::Relaxed);
+            done.store(true, Ordering::Relaxed);
             taken
         });
-        let with = load(server, 1, first + without.operations, Stop::When(&over));
-        (with, taker.join())
+        let with = load(server, 1, first + without.operations, Stop::When(&done));
+        (with, snapshotter.join())
     });
     let with = with?;
-    let (snapshots, took) =
-        taken.map_err(|_| Failure::new("the thread that asks for snapshots panicked"))??;
+    let (snapshots, took) = taken.map_err(|_| Failure::new("the snapshot thread panicked"))??;
     Ok(Snapshot {
         system: server.system(),
         rates: [rate(&without), rate(&with)],
@@ -186,8 +186,7 @@ fn snapshots(server: &Server, options: &Options, first: u64) -> Result<Snapshot,
     })
 }
 
-/// Asks for snapshots, each after the one before it, until `time` is over; for one at least. Returns how many, and how long
-/// they took.
+/// Takes snapshots back to back for `time`, and at least one. Returns their number and total time.
 fn take_snapshots(server: &Server, time: Duration) -> Result<(u64, Duration), Failure> {
     let mut client = server.client()?;
     let begun = Instant::now();
@@ -198,8 +197,8 @@ fn take_snapshots(server: &Server, time: Duration) -> Result<(u64, Duration), Fa
             other => return Err(Failure::new(format!("BGSAVE was answered with {other:?}"))),
         }
         while info(&mut client, "rdb_bgsave_in_progress")? > 0.0 {
-            if begun.elapsed() > PATIENCE {
-                return Err(Failure::new("a snapshot does not end"));
+            if begun.elapsed() > SNAPSHOT_TIMEOUT {
+                return Err(Failure::new("timed out waiting for a snapshot"));
             }
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -222,11 +221,11 @@ fn slowest_sync(server: &Server) -> Result<Option<Duration>, Failure> {
     }
 }
 
-/// Bytes that the log holds. idemd writes into files of zeros, so `walctl verify` has to say how much of them is used:
-/// records with their frames, padding and segment headers.
-fn log_bytes(site: &Site, system: System, dir: &Path) -> Result<u64, Failure> {
+/// The used bytes of the log. idemd preallocates its segments, so this asks `walctl verify` instead of using file
+/// sizes.
+fn log_bytes(testbed: &Testbed, system: System, dir: &Path) -> Result<u64, Failure> {
     match system {
-        System::Idemd => verify(site, dir),
+        System::Idemd => verify(testbed, dir),
         System::Redis => {
             let log = dir.join("appendonlydir");
             let sizes = std::fs::read_dir(&log).and_then(|files| {
@@ -240,15 +239,15 @@ fn log_bytes(site: &Site, system: System, dir: &Path) -> Result<u64, Failure> {
 }
 
 /// Runs `walctl verify` on the server's core. Returns the bytes used in all segments.
-fn verify(site: &Site, dir: &Path) -> Result<u64, Failure> {
-    let output = pin::as_server(site.cores, || {
-        Command::new(&site.walctl)
+fn verify(testbed: &Testbed, dir: &Path) -> Result<u64, Failure> {
+    let output = pin::on_server_core(testbed.cores, || {
+        Command::new(&testbed.walctl)
             .arg("verify")
             .arg(dir)
             .arg("--json")
             .stdin(Stdio::null())
             .output()
-            .map_err(Failure::io(format_args!("starting {}", site.walctl.display())))
+            .map_err(Failure::io(format_args!("starting {}", testbed.walctl.display())))
     })?;
     let text = String::from_utf8_lossy(&output.stdout);
     let verdict: Option<Json> = text
@@ -264,13 +263,13 @@ fn verify(site: &Site, dir: &Path) -> Result<u64, Failure> {
             .map(|segment| segment["used_bytes"].as_u64())
             .sum::<Option<u64>>()
     });
-    used.ok_or_else(|| Failure::new(format!("walctl verify says `{text}`")))
+    used.ok_or_else(|| Failure::new(format!("unexpected output of walctl verify: `{text}`")))
 }
 
-fn longest(measured: &Measured) -> Duration {
+fn longest(measured: &Measurement) -> Duration {
     Duration::from_nanos(measured.latency.max())
 }
 
-fn rate(measured: &Measured) -> f64 {
-    number(measured.operations) / measured.elapsed.as_secs_f64()
+fn rate(measured: &Measurement) -> f64 {
+    to_f64(measured.operations) / measured.elapsed.as_secs_f64()
 }

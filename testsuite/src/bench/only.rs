@@ -1,11 +1,13 @@
-//! `--only`: which parts of the benchmark run. Words of one kind add up, kinds restrict each other: `rates,always,c50` is
-//! all phases under `always` at 50 connections, `rates,d1,d16` the same as `rates`.
+//! `--only`: selects parts of the benchmark.
+//!
+//! Words of the same kind combine with OR, and different kinds with AND. `rates,always,c50` selects all phases with
+//! `always` and 50 connections. `rates,d1,d16` is the same as `rates`.
 
-use super::rates::Shape;
+use super::load::Shape;
 use super::wire::Phase;
 use crate::process::Policy;
 
-/// Words with the kind that they belong to, and what they choose, for the help.
+/// Every valid word, with its kind.
 const WORDS: [(&str, Kind); 14] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
@@ -32,47 +34,42 @@ enum Kind {
     Phase,
 }
 
-/// The chosen words; none means everything.
+/// The selected words. An empty list selects everything.
 #[derive(Clone, Debug, Default)]
-pub struct Only(Vec<&'static str>);
+pub struct Filter(Vec<&'static str>);
 
-impl Only {
-    /// Reads words that are separated by commas. The error names the ones that there are.
-    pub fn parse(text: &str) -> Result<Only, String> {
+impl Filter {
+    /// Parses comma-separated words. The error lists the valid ones.
+    pub fn parse(text: &str) -> Result<Filter, String> {
         let mut chosen = Vec::new();
         for word in text.split(',').filter(|word| !word.is_empty()) {
             let known = WORDS.iter().find(|(known, _)| *known == word);
             let (known, _) = known.ok_or_else(|| {
                 let all: Vec<&str> = WORDS.iter().map(|(known, _)| *known).collect();
-                format!("`{word}` is none of {}", all.join(", "))
+                format!("`{word}` is not one of {}", all.join(", "))
             })?;
             chosen.push(*known);
         }
-        Ok(Only(chosen))
+        Ok(Filter(chosen))
     }
 
-    /// Whether everything was asked for.
-    pub fn is_everything(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// `rates`, `latency`, `insert`, `snapshot`.
+    /// Whether the part `rates`, `latency`, `insert` or `snapshot` is selected.
     pub fn part(&self, word: &str) -> bool {
         self.has(Kind::Part, word)
     }
 
-    /// Of the part `rates`; the others run under `always`.
+    /// Whether `rates` runs with this policy. The other parts use only `always`.
     pub fn policy(&self, policy: Policy) -> bool {
         self.has(Kind::Policy, policy.word())
     }
 
-    /// Of the part `rates`.
+    /// Whether `rates` runs with this shape.
     pub fn shape(&self, shape: Shape) -> bool {
         self.has(Kind::Connections, &format!("c{}", shape.connections))
             && self.has(Kind::Depth, &format!("d{}", shape.depth))
     }
 
-    /// Of the part `rates`, with what a phase needs before it: keys that were begun, and completed for a replay.
+    /// Whether `rates` runs this phase, either because it is selected or because a selected phase needs its keys.
     pub fn phase(&self, phase: Phase) -> bool {
         match phase {
             Phase::Begin => true,
@@ -82,19 +79,23 @@ impl Only {
     }
 
     fn has(&self, kind: Kind, word: &str) -> bool {
-        let is_kind = |chosen: &str| WORDS.iter().any(|(known, its)| *known == chosen && *its == kind);
+        let is_kind = |chosen: &str| {
+            WORDS
+                .iter()
+                .any(|(known, known_kind)| *known == chosen && *known_kind == kind)
+        };
         self.0.contains(&word) || !self.0.iter().any(|chosen| is_kind(chosen))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Only, Phase, Policy, Shape};
+    use super::{Filter, Phase, Policy, Shape};
 
     #[test]
-    fn words_of_a_kind_add_up_and_kinds_restrict() {
+    fn words_combine_with_or_and_kinds_with_and() {
         let shapes = |text: &str| -> Vec<(usize, u64)> {
-            let only = Only::parse(text).unwrap();
+            let only = Filter::parse(text).unwrap();
             let chosen = Shape::ALL.into_iter().filter(|shape| only.shape(*shape));
             chosen.map(|shape| (shape.connections, shape.depth)).collect()
         };
@@ -110,16 +111,16 @@ mod tests {
     }
 
     #[test]
-    fn a_phase_brings_what_it_needs() {
-        let only = Only::parse("rates,always,replay").unwrap();
-        let phases: Vec<Phase> = Phase::JOB
+    fn a_phase_selects_its_prerequisites() {
+        let only = Filter::parse("rates,always,replay").unwrap();
+        let phases: Vec<Phase> = Phase::WORKLOAD
             .into_iter()
             .filter(|phase| only.phase(*phase))
             .collect();
         assert_eq!(phases, [Phase::Begin, Phase::Complete, Phase::Replay]);
         assert!(only.policy(Policy::Always) && !only.policy(Policy::Everysec));
         assert!(only.part("rates") && !only.part("insert"));
-        assert!(Only::parse("").unwrap().part("insert"));
-        assert!(Only::parse("fast").unwrap_err().contains("is none of rates"));
+        assert!(Filter::parse("").unwrap().part("insert"));
+        assert!(Filter::parse("fast").unwrap_err().contains("is not one of rates"));
     }
 }

@@ -1,20 +1,19 @@
-//! Which core runs what, and who has used how much of it.
+//! CPU pinning, and CPU and memory accounting.
 //!
-//! The server gets one core with all its threads, the generator another one. A child inherits the affinity of the thread
-//! that starts it, so the calling thread takes the server's core for the moment of the start. A machine with one core
-//! pins nothing, and the report says so.
+//! All server threads share one core, and the generator has another. A child inherits the affinity of its parent
+//! thread, so that thread moves to the server's core for the start. On a machine with one core, nothing is pinned.
 
 use std::time::Duration;
 
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::Failure;
+use super::failure::Failure;
 
-/// The kernel counts CPU time in hundredths of a second, whatever the machine.
+/// The unit of CPU times in `/proc` (USER_HZ is 100).
 const TICK: Duration = Duration::from_millis(10);
 
-/// A core each.
+/// The cores of the server and the generator.
 #[derive(Clone, Copy, Debug)]
 pub struct Cores {
     /// Number of the server's core.
@@ -24,10 +23,10 @@ pub struct Cores {
 }
 
 impl Cores {
-    /// The first core that this process may use for the generator (where interrupts usually are), the last for the server.
-    /// `None` when there is only one.
+    /// Gives the generator the first allowed core, which usually handles interrupts, and the server the last. `None`
+    /// with only one core.
     pub fn choose() -> Result<Option<Cores>, Failure> {
-        let allowed = sched_getaffinity(None).map_err(Failure::errno("asking for the cores"))?;
+        let allowed = sched_getaffinity(None).map_err(Failure::errno("reading the CPU affinity"))?;
         let cores: Vec<usize> = (0..CpuSet::MAX_CPU)
             .filter(|core| allowed.is_set(*core))
             .collect();
@@ -41,21 +40,24 @@ impl Cores {
     }
 }
 
-/// Moves the calling thread to a core for good; threads and processes that it starts follow.
-pub fn move_to(core: usize) -> Result<(), Failure> {
+/// Pins the calling thread to a core. Threads and processes that it starts inherit this.
+pub fn pin_to(core: usize) -> Result<(), Failure> {
     let mut set = CpuSet::new();
     set.set(core);
     sched_setaffinity(None, &set).map_err(Failure::errno(format_args!("moving to core {core}")))
 }
 
-/// Does something on the server's core, and goes back to the generator's, whatever became of it.
-pub fn as_server<T>(cores: Option<Cores>, work: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+/// Runs `work` on the server's core, then returns to the generator's core, even after an error.
+pub fn on_server_core<T>(
+    cores: Option<Cores>,
+    work: impl FnOnce() -> Result<T, Failure>,
+) -> Result<T, Failure> {
     let Some(cores) = cores else {
         return work();
     };
-    move_to(cores.server)?;
+    pin_to(cores.server)?;
     let done = work();
-    move_to(cores.generator)?;
+    pin_to(cores.generator)?;
     done
 }
 
@@ -69,22 +71,22 @@ pub fn thread_cpu() -> Duration {
 /// CPU time of a process with all its threads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cpu {
-    /// Outside of the kernel.
+    /// Time in user mode.
     pub user: Duration,
-    /// In the kernel.
+    /// Time in the kernel.
     pub system: Duration,
 }
 
 impl Cpu {
-    /// What `pid` has used since it was started.
+    /// The CPU time of `pid` since its start.
     pub fn of(pid: u32) -> Result<Cpu, Failure> {
         let path = format!("/proc/{pid}/stat");
         let stat = std::fs::read_to_string(&path).map_err(Failure::io(&path))?;
-        Cpu::parse(&stat).ok_or_else(|| Failure::new(format!("{path} cannot be understood: {stat}")))
+        Cpu::parse(&stat).ok_or_else(|| Failure::new(format!("cannot parse {path}: {stat}")))
     }
 
     fn parse(stat: &str) -> Option<Cpu> {
-        // The second field is the program's name in parentheses, and may hold blanks.
+        // The second field is the program name in parentheses, which may contain spaces.
         let (_, fields) = stat.rsplit_once(')')?;
         let mut fields = fields.split_whitespace().skip(11);
         let mut ticks = || Some(TICK * fields.next()?.parse::<u32>().ok()?);
@@ -94,7 +96,7 @@ impl Cpu {
         })
     }
 
-    /// What was used since `earlier`.
+    /// The CPU time used since `earlier`.
     pub fn since(self, earlier: Cpu) -> Cpu {
         Cpu {
             user: self.user.saturating_sub(earlier.user),
@@ -103,31 +105,31 @@ impl Cpu {
     }
 }
 
-/// What all cores together have done since the machine was started.
+/// The CPU time of all cores since boot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Machine {
-    /// For whatever process, and taken away by a hypervisor.
+pub struct MachineCpu {
+    /// Includes time stolen by a hypervisor.
     busy: Duration,
     idle: Duration,
 }
 
-impl Machine {
-    /// Until now.
-    pub fn now() -> Result<Machine, Failure> {
+impl MachineCpu {
+    /// Reads the current totals.
+    pub fn now() -> Result<MachineCpu, Failure> {
         let path = "/proc/stat";
         let stat = std::fs::read_to_string(path).map_err(Failure::io(path))?;
-        Machine::parse(&stat).ok_or_else(|| Failure::new(format!("{path} cannot be understood")))
+        MachineCpu::parse(&stat).ok_or_else(|| Failure::new(format!("cannot parse {path}")))
     }
 
-    fn parse(stat: &str) -> Option<Machine> {
+    fn parse(stat: &str) -> Option<MachineCpu> {
         let line = stat.lines().find_map(|line| line.strip_prefix("cpu "))?;
         let ticks: Option<Vec<Duration>> = line
             .split_whitespace()
             .map(|field| Some(TICK * field.parse::<u32>().ok()?))
             .collect();
-        // user, nice, system, idle, waiting for disks, interrupts, soft interrupts, stolen; guests are in user already.
+        // The fields are user, nice, system, idle, iowait, irq, softirq and steal. Guest time is included in user.
         match *ticks?.get(..8)? {
-            [user, nice, system, idle, disk, hard, soft, stolen] => Some(Machine {
+            [user, nice, system, idle, disk, hard, soft, stolen] => Some(MachineCpu {
                 busy: user + nice + system + hard + soft + stolen,
                 idle: idle + disk,
             }),
@@ -135,8 +137,8 @@ impl Machine {
         }
     }
 
-    /// The part of the cores' time since `earlier` that went to others than those who used `ours`.
-    pub fn busy_share_since(self, earlier: Machine, ours: Duration) -> f64 {
+    /// The busy fraction of all cores since `earlier`, excluding the benchmark's own time `ours`.
+    pub fn busy_share_since(self, earlier: MachineCpu, ours: Duration) -> f64 {
         let busy = self.busy.saturating_sub(earlier.busy);
         let all = busy + self.idle.saturating_sub(earlier.idle);
         if all.is_zero() {
@@ -154,7 +156,7 @@ pub fn resident_bytes(pid: u32) -> Result<u64, Failure> {
     line.and_then(|rest| rest.split_whitespace().next())
         .and_then(|number| number.parse::<u64>().ok())
         .map(|kilobytes| kilobytes * 1024)
-        .ok_or_else(|| Failure::new(format!("{path} names no resident bytes")))
+        .ok_or_else(|| Failure::new(format!("{path} has no VmRSS line")))
 }
 
 #[cfg(test)]
@@ -162,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_blanks_and_parentheses_shifts_nothing() {
+    fn a_program_name_may_contain_spaces_and_parentheses() {
         let stat = "7 (a b) c) S 1 7 7 0 -1 4194560 100 0 0 0 12 34 0 0 20 0 1 0 5 0 0";
         let cpu = Cpu::parse(stat).unwrap();
         assert_eq!(
@@ -177,18 +179,18 @@ mod tests {
     }
 
     #[test]
-    fn others_are_what_is_busy_and_not_ours() {
-        let machine = |text: &str| Machine::parse(text).unwrap();
+    fn the_busy_share_excludes_the_benchmark() {
+        let machine = |text: &str| MachineCpu::parse(text).unwrap();
         let earlier = machine("cpu  0 0 0 0 0 0 0 0 0 0\ncpu0 9 9 9 9 9 9 9 9 9 9\n");
         let later = machine("cpu  30 10 20 100 20 5 5 10 7 7\n");
         let share = later.busy_share_since(earlier, Duration::from_millis(300));
         assert!((share - 0.25).abs() < 1e-9, "{share}");
         assert_eq!(later.busy_share_since(later, Duration::ZERO), 0.0);
-        assert_eq!(Machine::parse("cpu  1 2 3"), None);
+        assert_eq!(MachineCpu::parse("cpu  1 2 3"), None);
     }
 
     #[test]
-    fn this_process_is_known() {
+    fn the_usage_of_this_process_is_readable() {
         let pid = std::process::id();
         assert!(resident_bytes(pid).unwrap() > 1 << 16);
         Cpu::of(pid).unwrap();

@@ -1,43 +1,23 @@
-//! How fast, how late, for how much CPU and how many bytes: each phase of the job on both servers, in turns.
+//! Measures throughput, latency, CPU time and log bytes for each phase on both servers.
 //!
 //! ```text
 //!   round ─▶ policy ─▶ fresh pair of servers ─▶ connections × depth ─▶ phase ─▶ one server, then the other
 //! ```
 //!
-//! The speed of a shared machine changes by half within a minute. So the two servers take turns within seconds, who is
-//! first changes with each round, and what counts is the median over the rounds of the *ratio within* a round.
+//! The speed of a shared machine can change by half within a minute. The servers therefore alternate within seconds,
+//! and their order changes each round. The report uses the median of the per-round ratios.
 
 use std::time::Duration;
 
-use super::load::{Connections, Measured, Numbers, Plan, Stop};
+use super::convert::to_f64;
+use super::failure::Failure;
+use super::load::{Connections, Measurement, Numbers, Plan, Shape, Stop};
+use super::options::Options;
 use super::pin::Cpu;
-use super::server::{Server, Site, System, info};
+use super::server::{Server, System, Testbed, info};
 use super::wire::Phase;
-use super::{Failure, Options, number, pin, selfcheck};
+use super::{pin, selfcheck};
 use crate::process::{Client, Policy};
-
-/// How many clients, and how many requests each has on its way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Shape {
-    /// Connections.
-    pub connections: usize,
-    /// Requests in one write.
-    pub depth: u64,
-}
-
-impl Shape {
-    /// Those of the comparison.
-    pub const ALL: [Shape; 4] = [
-        Shape::new(1, 1),
-        Shape::new(1, 16),
-        Shape::new(50, 1),
-        Shape::new(50, 16),
-    ];
-
-    const fn new(connections: usize, depth: u64) -> Shape {
-        Shape { connections, depth }
-    }
-}
 
 /// One phase on one server in one round.
 #[derive(Clone, Copy, Debug)]
@@ -46,63 +26,63 @@ pub struct Run {
     pub round: usize,
     /// `appendfsync`.
     pub policy: Policy,
-    /// Clients.
+    /// Connections and pipeline depth.
     pub shape: Shape,
-    /// What was done.
+    /// The phase measured.
     pub phase: Phase,
-    /// By whom.
+    /// The server measured.
     pub system: System,
     /// Operations done.
     pub operations: u64,
-    /// Operations a second.
+    /// Operations per second.
     pub rate: f64,
-    /// Latencies in nanoseconds: half, 99 %, 99.9 % of them at most so much, and the longest.
+    /// p50, p99, p99.9 and maximum.
     pub latency_ns: [u64; 4],
     /// CPU time of the server.
     pub cpu: Cpu,
     /// Bytes that the log grew by.
     pub logged_bytes: f64,
-    /// CPU time of the generator, as a part of the time that the phase took.
+    /// The generator's CPU time, as a fraction of the phase's duration.
     pub generator_share: f64,
-    /// CPU time of everybody else on all cores, as a part of what the cores had.
-    pub others_share: f64,
+    /// The CPU time of other processes, as a fraction of all cores.
+    pub background_share: f64,
 }
 
-/// One round of the chosen phases.
-pub fn round(site: &Site, options: &Options, round: usize, runs: &mut Vec<Run>) -> Result<(), Failure> {
+/// Measures one round of the selected phases.
+pub fn round(testbed: &Testbed, options: &Options, round: usize, runs: &mut Vec<Run>) -> Result<(), Failure> {
     for policy in [Policy::Always, Policy::Everysec] {
         if !options.only.policy(policy) {
             continue;
         }
         let mut pair = Vec::new();
-        for system in System::in_turns(round) {
-            let dir = site
+        for system in System::order_in_round(round) {
+            let dir = testbed
                 .root
                 .join(format!("{}-{}-{round}", system.word(), policy.word()));
-            pair.push(Keys::of(Server::start(site, system, policy, &dir)?));
+            pair.push(Subject::new(Server::start(testbed, system, policy, &dir)?));
         }
-        for keys in &mut pair {
-            if options.settle {
-                keys.server.settle()?;
+        for subject in &mut pair {
+            if options.wait_for_idle {
+                subject.server.wait_for_idle()?;
             }
-            selfcheck::check(&keys.server)?;
-            keys.warm_up(options)?;
+            selfcheck::check(&subject.server)?;
+            subject.warm_up(options)?;
         }
         for shape in Shape::ALL {
             if !options.only.shape(shape) {
                 continue;
             }
-            for keys in &mut pair {
-                keys.renew();
+            for subject in &mut pair {
+                subject.next_key_range();
             }
-            for phase in Phase::JOB {
+            for phase in Phase::WORKLOAD {
                 if !options.only.phase(phase) {
                     continue;
                 }
-                for keys in &mut pair {
-                    let run = keys.run(options, (round, policy), shape, phase)?;
-                    options.progress(&format!(
-                        "round {}: {} {:>2}×{:<2} {:<8} {:<5} {:>9.0}/s, others {:.0} %",
+                for subject in &mut pair {
+                    let run = subject.run(options, (round, policy), shape, phase)?;
+                    eprintln!(
+                        "round {}: {} {:>2}×{:<2} {:<8} {:<5} {:>9.0}/s, other processes {:.0} %",
                         round + 1,
                         policy.word(),
                         shape.connections,
@@ -110,32 +90,32 @@ pub fn round(site: &Site, options: &Options, round: usize, runs: &mut Vec<Run>) 
                         phase.word(),
                         run.system.word(),
                         run.rate,
-                        100.0 * run.others_share
-                    ));
+                        100.0 * run.background_share
+                    );
                     runs.push(run);
                 }
             }
         }
-        for keys in pair {
-            keys.server.kill_and_remove()?;
+        for subject in pair {
+            subject.server.kill_and_remove()?;
         }
     }
     Ok(())
 }
 
-/// A server, and which operations it knows.
-struct Keys {
+/// A server, and the range of operations that it stores.
+struct Subject {
     server: Server,
-    /// The first of the current shape.
+    /// The first operation number of the current shape.
     first: u64,
-    /// From there on: begun, and completed.
+    /// How many operations from `first` on are begun, and how many completed.
     begun: u64,
     completed: u64,
 }
 
-impl Keys {
-    fn of(server: Server) -> Keys {
-        Keys {
+impl Subject {
+    fn new(server: Server) -> Subject {
+        Subject {
             server,
             first: 0,
             begun: 0,
@@ -143,13 +123,13 @@ impl Keys {
         }
     }
 
-    /// From now on other operations than those before.
-    fn renew(&mut self) {
+    /// Switches to unused operation numbers.
+    fn next_key_range(&mut self) {
         self.first += self.begun;
         (self.begun, self.completed) = (0, 0);
     }
 
-    /// Memory is touched for the first time, and tables grow, before the clock runs.
+    /// Takes the first page faults and table growth out of the measurement.
     fn warm_up(&mut self, options: &Options) -> Result<(), Failure> {
         let measured = self.measure(
             Shape::new(50, 4),
@@ -167,19 +147,19 @@ impl Keys {
         shape: Shape,
         phase: Phase,
     ) -> Result<Run, Failure> {
-        let most = match phase {
+        let operations_max = match phase {
             Phase::Complete => self.begun.min(options.phase_operations),
             Phase::Begin | Phase::Probe | Phase::Replay | Phase::Ping => options.phase_operations,
         };
         let mut client = self.server.client()?;
         let system = self.server.system();
         let logged = logged_bytes(&mut client, system)?;
-        let machine = pin::Machine::now()?;
+        let machine = pin::MachineCpu::now()?;
         let cpu = self.server.cpu()?;
-        let measured = self.measure(shape, phase, Stop::After(options.phase_time, most))?;
+        let measured = self.measure(shape, phase, Stop::After(options.phase_time, operations_max))?;
         let cpu = self.server.cpu()?.since(cpu);
         let ours = cpu.user + cpu.system + measured.generator;
-        let others_share = pin::Machine::now()?.busy_share_since(machine, ours);
+        let background_share = pin::MachineCpu::now()?.busy_share_since(machine, ours);
         let logged_bytes = logged_bytes(&mut client, system)? - logged;
         match phase {
             Phase::Begin => self.begun += measured.operations,
@@ -187,7 +167,7 @@ impl Keys {
             Phase::Probe | Phase::Replay | Phase::Ping => {}
         }
         let seconds = measured.elapsed.max(Duration::from_nanos(1)).as_secs_f64();
-        // A quantile is the upper end of its bucket, which can lie a little above the longest of all.
+        // A quantile is the upper bound of its bucket, which can exceed the maximum.
         let max = measured.latency.max();
         let at = |quantile| measured.latency.value_at_quantile(quantile).min(max);
         Ok(Run {
@@ -197,31 +177,31 @@ impl Keys {
             phase,
             system,
             operations: measured.operations,
-            rate: number(measured.operations) / seconds,
+            rate: to_f64(measured.operations) / seconds,
             latency_ns: [at(0.5), at(0.99), at(0.999), max],
             cpu,
             logged_bytes,
             generator_share: measured.generator.as_secs_f64() / seconds,
-            others_share,
+            background_share,
         })
     }
 
-    fn measure(&self, shape: Shape, phase: Phase, stop: Stop<'_>) -> Result<Measured, Failure> {
-        let around = |count: u64| {
+    fn measure(&self, shape: Shape, phase: Phase, stop: Stop<'_>) -> Result<Measurement, Failure> {
+        let cycle = |count: u64| {
             let first = self.first;
             match count {
                 0 => Err(Failure::new(format!(
                     "{} has no operations to work on",
                     phase.word()
                 ))),
-                count => Ok(Numbers::Around { first, count }),
+                count => Ok(Numbers::Cycle { first, count }),
             }
         };
         let numbers = match phase {
             Phase::Begin => Numbers::From(self.first + self.begun),
-            Phase::Probe => around(self.begun)?,
+            Phase::Probe => cycle(self.begun)?,
             Phase::Complete => Numbers::From(self.first),
-            Phase::Replay => around(self.completed)?,
+            Phase::Replay => cycle(self.completed)?,
             Phase::Ping => Numbers::From(0),
         };
         let (address, dialect) = (self.server.address(), self.server.dialect());
@@ -235,12 +215,12 @@ impl Keys {
     }
 }
 
-/// Bytes that a server has logged since its start.
+/// The bytes that a server has logged since its start.
 ///
-/// idemd writes into files of zeros, so their length says nothing: the log's position counts the records, and each group
-/// has a header of 32 bytes and on average 4 of padding. The number of groups comes from INFO's average, good to a few in a
-/// thousand; the exact bytes of a whole log are in the part `insert`.
-pub fn logged_bytes(client: &mut Client, system: System) -> Result<f64, Failure> {
+/// idemd preallocates its segments, so this estimates the size from INFO. The lsn counts record bytes, and each group
+/// adds a 32-byte header and on average 4 bytes of padding. The error is below one percent. The part `insert` measures
+/// exact sizes.
+fn logged_bytes(client: &mut Client, system: System) -> Result<f64, Failure> {
     if system == System::Redis {
         return info(client, "aof_current_size");
     }

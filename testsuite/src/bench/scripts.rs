@@ -1,10 +1,9 @@
-//! The job for Redis: IDEM's BEGIN and COMPLETE as two Lua scripts of equal meaning.
+//! IDEM BEGIN and COMPLETE as Lua scripts for Redis.
 //!
-//! The stored string is the same as idemd's, byte for byte: an 11-byte header, fingerprint, owner, result. What the
-//! scripts leave out makes them cheaper, never dearer: the limits of arguments are not checked, and neither is a record
-//! whose deadline was taken away. ABORT is not needed for the comparison.
+//! The scripts store the same bytes as idemd: an 11-byte header, fingerprint, owner and result. They skip the checks
+//! for argument limits and for a missing deadline, which favours Redis. The benchmark does not use ABORT.
 
-use super::Failure;
+use super::failure::Failure;
 use crate::process::Client;
 use idem_protocol::resp::value::Value;
 
@@ -37,7 +36,7 @@ redis.call('SET', KEYS[1], 'IDM\1\1' .. string.char(f, o) .. struct.pack('<I4', 
 return 1
 ";
 
-/// Digests by which a server knows the scripts.
+/// The SHA-1 digests of the scripts, for EVALSHA.
 #[derive(Clone, Debug)]
 pub struct Scripts {
     /// BEGIN.
@@ -47,7 +46,7 @@ pub struct Scripts {
 }
 
 impl Scripts {
-    /// Gives both scripts to a server.
+    /// Loads both scripts into a server.
     pub fn load(client: &mut Client) -> Result<Scripts, Failure> {
         let mut load = |script: &str| match client.call(&[b"SCRIPT", b"LOAD", script.as_bytes()]) {
             Ok(Value::Bulk(digest)) => Ok(digest),

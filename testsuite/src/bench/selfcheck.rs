@@ -1,75 +1,96 @@
-//! Before anything is measured: both servers do the same job. A comparison of two different jobs would be worth nothing.
+//! Checks before measuring that idemd and the Redis scripts behave identically.
 
 use idem_protocol::resp::value::Value;
 
-use super::Failure;
+use super::failure::Failure;
 use super::server::Server;
 use super::wire::{Arguments, Phase};
 
-/// A command and its reply: phase, key, fingerprint, owner, result; what has to come.
+/// Phase, key, fingerprint, owner, result, and the expected reply.
 type Step = (
     Phase,
     &'static str,
     &'static str,
     &'static str,
     &'static str,
-    Answer,
+    Expected,
 );
 
 #[derive(Clone, Copy, Debug)]
-enum Answer {
+enum Expected {
     Words(&'static [&'static str]),
     Number(i64),
     Error(&'static str),
 }
 
-/// The tables of the contract, as far as the measured phases touch them.
+/// The rows of the IDEM contract that the measured phases depend on.
 const STEPS: &[Step] = &[
-    (Phase::Complete, "k", "f", "o", "r", Answer::Number(0)),
-    (Phase::Begin, "k", "f", "o", "", Answer::Words(&["acquired"])),
-    (Phase::Begin, "k", "f", "o", "", Answer::Words(&["pending"])),
-    (Phase::Begin, "k", "f", "other", "", Answer::Words(&["pending"])),
-    (Phase::Begin, "k", "other", "o", "", Answer::Words(&["conflict"])),
-    (Phase::Complete, "k", "other", "o", "r", Answer::Number(0)),
-    (Phase::Complete, "k", "f", "other", "r", Answer::Number(0)),
-    (Phase::Complete, "k", "f", "o", "r", Answer::Number(1)),
-    (Phase::Complete, "k", "f", "o", "r", Answer::Number(1)),
-    (Phase::Complete, "k", "f", "o", "another", Answer::Number(0)),
-    (Phase::Complete, "k", "f", "other", "r", Answer::Number(0)),
+    (Phase::Complete, "k", "f", "o", "r", Expected::Number(0)),
+    (Phase::Begin, "k", "f", "o", "", Expected::Words(&["acquired"])),
+    (Phase::Begin, "k", "f", "o", "", Expected::Words(&["pending"])),
+    (Phase::Begin, "k", "f", "other", "", Expected::Words(&["pending"])),
+    (
+        Phase::Begin,
+        "k",
+        "other",
+        "o",
+        "",
+        Expected::Words(&["conflict"]),
+    ),
+    (Phase::Complete, "k", "other", "o", "r", Expected::Number(0)),
+    (Phase::Complete, "k", "f", "other", "r", Expected::Number(0)),
+    (Phase::Complete, "k", "f", "o", "r", Expected::Number(1)),
+    (Phase::Complete, "k", "f", "o", "r", Expected::Number(1)),
+    (Phase::Complete, "k", "f", "o", "another", Expected::Number(0)),
+    (Phase::Complete, "k", "f", "other", "r", Expected::Number(0)),
     (
         Phase::Begin,
         "k",
         "f",
         "other",
         "",
-        Answer::Words(&["completed", "r"]),
+        Expected::Words(&["completed", "r"]),
     ),
-    (Phase::Begin, "k", "other", "o", "", Answer::Words(&["conflict"])),
-    (Phase::Begin, "empty", "f", "o", "", Answer::Words(&["acquired"])),
-    (Phase::Complete, "empty", "f", "o", "", Answer::Number(1)),
+    (
+        Phase::Begin,
+        "k",
+        "other",
+        "o",
+        "",
+        Expected::Words(&["conflict"]),
+    ),
     (
         Phase::Begin,
         "empty",
         "f",
         "o",
         "",
-        Answer::Words(&["completed", ""]),
+        Expected::Words(&["acquired"]),
     ),
-    (Phase::Begin, "plain", "f", "o", "", Answer::Error("WRONGTYPE")),
+    (Phase::Complete, "empty", "f", "o", "", Expected::Number(1)),
+    (
+        Phase::Begin,
+        "empty",
+        "f",
+        "o",
+        "",
+        Expected::Words(&["completed", ""]),
+    ),
+    (Phase::Begin, "plain", "f", "o", "", Expected::Error("WRONGTYPE")),
     (
         Phase::Complete,
         "plain",
         "f",
         "o",
         "r",
-        Answer::Error("WRONGTYPE"),
+        Expected::Error("WRONGTYPE"),
     ),
 ];
 
-/// What lies under `k` after the steps, in both servers.
+/// The value of `k` after all steps.
 const RECORD: &[u8] = b"IDM\x01\x01\x01\x01\x01\0\0\0for";
 
-/// Takes a server through all steps. It is empty before and afterwards.
+/// Runs all steps on an empty server, and empties it again.
 pub fn check(server: &Server) -> Result<(), Failure> {
     let mut client = server.client()?;
     let name = server.system().word();
@@ -88,7 +109,7 @@ pub fn check(server: &Server) -> Result<(), Failure> {
             result: result.as_bytes(),
         };
         let reply = call(&server.dialect().command(phase, &args))?;
-        if !fits(&reply, expected) {
+        if !is_expected(&reply, expected) {
             return Err(Failure::new(format!(
                 "self-check: {name} answers {step:?} with {reply:?}"
             )));
@@ -98,7 +119,7 @@ pub fn check(server: &Server) -> Result<(), Failure> {
     if stored != Value::Bulk(RECORD.to_vec()) {
         return Err(Failure::new(format!("self-check: {name} stores {stored:?}")));
     }
-    // The deadline is that of BEGIN: it is there, and a completion moved it by nothing.
+    // COMPLETE must keep the deadline of BEGIN.
     match call(&[b"PTTL", b"k"])? {
         Value::Int(1..=86_400_000) => {}
         other => {
@@ -111,17 +132,17 @@ pub fn check(server: &Server) -> Result<(), Failure> {
     Ok(())
 }
 
-fn fits(reply: &Value, expected: Answer) -> bool {
+fn is_expected(reply: &Value, expected: Expected) -> bool {
     match (reply, expected) {
-        (Value::Array(items), Answer::Words(words)) => {
+        (Value::Array(items), Expected::Words(words)) => {
             items.len() == words.len()
                 && items
                     .iter()
                     .zip(words)
                     .all(|(item, word)| matches!(item, Value::Bulk(bytes) if bytes == word.as_bytes()))
         }
-        (Value::Int(found), Answer::Number(number)) => *found == number,
-        (Value::Error(text), Answer::Error(code)) => text.starts_with(code),
+        (Value::Int(found), Expected::Number(number)) => *found == number,
+        (Value::Error(text), Expected::Error(code)) => text.starts_with(code),
         _ => false,
     }
 }

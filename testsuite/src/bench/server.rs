@@ -1,8 +1,8 @@
-//! The two servers under comparison, started alike: on the server's core, on a free port of the loopback, in directories
-//! of their own on one file system, with the same policy, and without rewriting or snapshots that nobody asked for.
+//! Starts idemd and Redis under equal conditions: the same core, file system and sync policy, and no automatic
+//! snapshots or AOF rewrites.
 //!
-//! A server is killed when its value goes away. Should the benchmark itself be killed, the kernel kills the servers
-//! (`setpriv --pdeathsig`, where it is installed).
+//! Dropping a [`Server`] kills it. If the benchmark itself is killed, the kernel kills the servers, provided that
+//! `setpriv` is installed.
 
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -12,31 +12,32 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
 
-use super::Failure;
+use super::failure::Failure;
 use super::pin::{self, Cores, Cpu};
 use super::scripts::Scripts;
 use super::wire::Dialect;
 use crate::process::kill::Process;
 use crate::process::{Client, Idemd, IdemdOptions, Policy};
+use crate::require::is_installed;
 
-/// How long a start, a stop and the making of spares may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The limit for a start, a reply, and the creation of spare segments.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Who is measured.
+/// A server under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum System {
-    /// Ours.
+    /// `idemd`.
     Idemd,
     /// `redis-server`.
     Redis,
 }
 
 impl System {
-    /// Both.
+    /// Both servers.
     pub const BOTH: [System; 2] = [System::Idemd, System::Redis];
 
-    /// Both, in the order of a round: who is first changes.
-    pub fn in_turns(round: usize) -> [System; 2] {
+    /// Both servers, in an order that alternates between rounds.
+    pub fn order_in_round(round: usize) -> [System; 2] {
         let [one, two] = System::BOTH;
         if round.is_multiple_of(2) {
             [one, two]
@@ -45,7 +46,7 @@ impl System {
         }
     }
 
-    /// As tables spell it.
+    /// The name in tables.
     pub fn word(self) -> &'static str {
         match self {
             System::Idemd => "idemd",
@@ -54,31 +55,31 @@ impl System {
     }
 }
 
-/// Where executables are and servers run.
+/// The executables, directory and cores of a run.
 #[derive(Clone, Debug)]
-pub struct Site {
+pub struct Testbed {
     /// `idemd`.
     pub idemd: PathBuf,
     /// `walctl`.
     pub walctl: PathBuf,
     /// `redis-server`.
     pub redis: PathBuf,
-    /// Below it each server gets a directory.
+    /// The parent of the servers' data directories.
     pub root: PathBuf,
-    /// A core each, unless there is only one.
+    /// `None` on a machine with one core.
     pub cores: Option<Cores>,
 }
 
-/// A server that answers.
+/// A running server.
 #[derive(Debug)]
 pub struct Server {
     running: Running,
     address: SocketAddr,
-    /// The directory that holds everything it writes.
+    /// The data directory.
     dir: PathBuf,
     dialect: Dialect,
-    /// From the start of the process until it answered: it has read all of its log.
-    pub started_in: Duration,
+    /// The time from process start until the server was ready, with the whole log replayed.
+    pub startup_time: Duration,
 }
 
 #[derive(Debug)]
@@ -88,15 +89,15 @@ enum Running {
 }
 
 impl Server {
-    /// Starts a server in `dir`, which is empty, or one that this server left.
-    pub fn start(site: &Site, system: System, policy: Policy, dir: &Path) -> Result<Server, Failure> {
+    /// Starts a server in `dir`, which is empty or holds data of the same system.
+    pub fn start(testbed: &Testbed, system: System, policy: Policy, dir: &Path) -> Result<Server, Failure> {
         std::fs::create_dir_all(dir).map_err(Failure::io(dir.display()))?;
         let begun = Instant::now();
-        let (running, address) = pin::as_server(site.cores, || match system {
-            System::Idemd => start_idemd(site, policy, dir),
-            System::Redis => start_redis(site, policy, dir),
+        let (running, address) = pin::on_server_core(testbed.cores, || match system {
+            System::Idemd => start_idemd(testbed, policy, dir),
+            System::Redis => start_redis(testbed, policy, dir),
         })?;
-        let started_in = begun.elapsed();
+        let startup_time = begun.elapsed();
         let mut client = connect(address)?;
         let dialect = match system {
             System::Idemd => Dialect::Idem,
@@ -107,11 +108,11 @@ impl Server {
             address,
             dir: dir.to_owned(),
             dialect,
-            started_in,
+            startup_time,
         })
     }
 
-    /// Which one it is.
+    /// Whether this is idemd or Redis.
     pub fn system(&self) -> System {
         match self.running {
             Running::Idemd(_) => System::Idemd,
@@ -119,22 +120,17 @@ impl Server {
         }
     }
 
-    /// Where it listens.
+    /// The listening address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// How it wants to be asked.
+    /// The commands that implement the workload on this server.
     pub fn dialect(&self) -> &Dialect {
         &self.dialect
     }
 
-    /// What it writes is below this.
-    pub fn dir(&self) -> &Path {
-        &self.dir
-    }
-
-    /// A connection for questions beside the measurement.
+    /// A connection for unmeasured commands.
     pub fn client(&self) -> Result<Client, Failure> {
         connect(self.address)
     }
@@ -144,7 +140,7 @@ impl Server {
         Cpu::of(self.pid())
     }
 
-    /// Bytes of memory that the system gave it.
+    /// Resident memory.
     pub fn resident_bytes(&self) -> Result<u64, Failure> {
         pin::resident_bytes(self.pid())
     }
@@ -156,12 +152,12 @@ impl Server {
         }
     }
 
-    /// Waits until the server has nothing to do but to serve: idemd makes two spare files in the first seconds of its life.
-    pub fn settle(&self) -> Result<(), Failure> {
+    /// Waits until background work is done: idemd creates two spare segments after its start.
+    pub fn wait_for_idle(&self) -> Result<(), Failure> {
         let Running::Idemd(_) = self.running else {
             return Ok(());
         };
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         let wal = self.dir.join("wal");
         loop {
             let names = std::fs::read_dir(&wal).map_err(Failure::io(wal.display()))?;
@@ -173,18 +169,18 @@ impl Server {
                 return Ok(());
             }
             if Instant::now() > end {
-                return Err(Failure::new("idemd makes no spare segments"));
+                return Err(Failure::new("timed out waiting for idemd's spare segments"));
             }
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// SIGKILL, and its end awaited.
+    /// Sends SIGKILL and waits for the exit.
     pub fn kill(self) {
         drop(self.running);
     }
 
-    /// The same, and its directory goes.
+    /// Kills the server and removes its directory.
     pub fn kill_and_remove(self) -> Result<(), Failure> {
         let dir = self.dir.clone();
         self.kill();
@@ -192,14 +188,14 @@ impl Server {
     }
 }
 
-/// A number that INFO names.
+/// A numeric field of INFO.
 pub fn info(client: &mut Client, name: &str) -> Result<f64, Failure> {
     let text = info_text(client, name)?;
     text.parse()
-        .map_err(|_| Failure::new(format!("INFO: {name} is `{text}` and no number")))
+        .map_err(|_| Failure::new(format!("INFO field {name} is not a number: `{text}`")))
 }
 
-/// What INFO says about a name.
+/// A field of INFO as text.
 pub fn info_text(client: &mut Client, name: &str) -> Result<String, Failure> {
     let text = match client.call(&[b"INFO"]) {
         Ok(Value::Bulk(text)) => text,
@@ -214,20 +210,13 @@ pub fn info_text(client: &mut Client, name: &str) -> Result<String, Failure> {
 
 fn connect(address: SocketAddr) -> Result<Client, Failure> {
     let mut client = Client::connect(address).map_err(Failure::io("connecting"))?;
-    client.set_timeout(PATIENCE);
+    client.set_timeout(TIMEOUT);
     Ok(client)
 }
 
-/// A program that `exec`s the next words and asks the kernel to kill them with their parent; nothing where it is not
-/// installed.
-fn bound_to_us() -> Vec<OsString> {
-    let there = Command::new("setpriv")
-        .arg("--version")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_ok_and(|status| status.success());
-    let words: &[&str] = if there {
+/// A command prefix that makes the kernel kill the program when its parent exits. Empty without `setpriv`.
+fn kill_with_parent() -> Vec<OsString> {
+    let words: &[&str] = if is_installed("setpriv") {
         &["setpriv", "--pdeathsig", "KILL", "--"]
     } else {
         &[]
@@ -235,28 +224,28 @@ fn bound_to_us() -> Vec<OsString> {
     words.iter().map(OsString::from).collect()
 }
 
-fn start_idemd(site: &Site, policy: Policy, dir: &Path) -> Result<(Running, SocketAddr), Failure> {
-    let options = IdemdOptions::for_binary(&site.idemd)
-        .through(bound_to_us())
+fn start_idemd(testbed: &Testbed, policy: Policy, dir: &Path) -> Result<(Running, SocketAddr), Failure> {
+    let options = IdemdOptions::for_binary(&testbed.idemd)
+        .through(kill_with_parent())
         .policy(policy)
-        // As Redis is told to rewrite nothing: a snapshot comes when the benchmark asks for one.
+        // Disable automatic snapshots, as automatic AOF rewrites are disabled for Redis.
         .option("snapshot-wal-bytes", "1000gb");
     let server = Idemd::try_start(dir, &options).map_err(|failure| {
-        let (status, said) = (failure.code(), failure.stderr);
-        Failure::new(format!("idemd did not get ready (exit {status}): {said}"))
+        let (status, stderr) = (failure.code(), failure.stderr);
+        Failure::new(format!("idemd failed to start (exit {status}): {stderr}"))
     })?;
     let address = server.address();
     Ok((Running::Idemd(server), address))
 }
 
-fn start_redis(site: &Site, policy: Policy, dir: &Path) -> Result<(Running, SocketAddr), Failure> {
-    // Redis has no way to ask for any free port. Somebody else can take this one meanwhile; then the next try gets another.
+fn start_redis(testbed: &Testbed, policy: Policy, dir: &Path) -> Result<(Running, SocketAddr), Failure> {
+    // Redis cannot pick a free port itself. Retry if another process takes the chosen port first.
     let mut tries = 3;
     loop {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .and_then(|listener| listener.local_addr())
             .map_err(Failure::io("looking for a free port"))?;
-        match try_redis(site, policy, dir, port) {
+        match try_redis(testbed, policy, dir, port) {
             Ok(process) => return Ok((Running::Redis(process), port)),
             Err(failure) if tries == 0 => return Err(failure),
             Err(_) => tries -= 1,
@@ -264,9 +253,9 @@ fn start_redis(site: &Site, policy: Policy, dir: &Path) -> Result<(Running, Sock
     }
 }
 
-fn try_redis(site: &Site, policy: Policy, dir: &Path, address: SocketAddr) -> Result<Process, Failure> {
-    let mut words = bound_to_us();
-    words.push(site.redis.clone().into());
+fn try_redis(testbed: &Testbed, policy: Policy, dir: &Path, address: SocketAddr) -> Result<Process, Failure> {
+    let mut words = kill_with_parent();
+    words.push(testbed.redis.clone().into());
     let mut command = Command::new(&words[0]);
     command
         .args(&words[1..])
@@ -282,26 +271,26 @@ fn try_redis(site: &Site, policy: Policy, dir: &Path, address: SocketAddr) -> Re
         .stderr(Stdio::null());
     let child = command
         .spawn()
-        .map_err(Failure::io(format_args!("starting {}", site.redis.display())))?;
+        .map_err(Failure::io(format_args!("starting {}", testbed.redis.display())))?;
     let process = Process::new(child);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while Instant::now() < end {
         if let Some(status) = process.wait_exit(Duration::from_millis(2)) {
             let log = std::fs::read_to_string(dir.join("redis.log")).unwrap_or_default();
             let last = log.lines().last().unwrap_or_default();
-            return Err(Failure::new(format!("redis-server ended ({status}): {last}")));
+            return Err(Failure::new(format!("redis-server exited ({status}): {last}")));
         }
         let Ok(mut client) = Client::connect(address) else {
             continue;
         };
-        // While it loads, it answers PING with an error.
+        // Redis answers PING with an error while it loads its data.
         if let Ok(Value::Simple(_)) = client.call(&[b"PING"]) {
-            // A stranger can have taken the port, and ours is about to end because of that.
+            // The reply may come from another process that took the port.
             if info_text(&mut client, "process_id")? == process.pid().to_string() {
                 return Ok(process);
             }
-            return Err(Failure::new(format!("{address} is another server")));
+            return Err(Failure::new(format!("another server listens on {address}")));
         }
     }
-    Err(Failure::new("redis-server does not get ready"))
+    Err(Failure::new("timed out waiting for redis-server to start"))
 }

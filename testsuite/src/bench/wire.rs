@@ -1,28 +1,25 @@
-//! The job in bytes: what is sent for operation `n`, and the one reply that is right.
+//! The request and the expected reply for operation `n`, as bytes.
 //!
-//! A request is a template, encoded once, in which a few bytes change from one operation to the next; a reply has one
-//! right form, known before. So the generator copies and compares, and neither encodes nor parses while it measures.
+//! Requests and replies are templates in which only a few bytes change per operation. The generator therefore only
+//! copies and compares while it measures. Key, fingerprint, owner and result are all derived from `n`, so it stores
+//! nothing per operation.
 //!
-//! Everything about operation `n` follows from `n`: key, fingerprint, owner and result can be made again when it is
-//! completed or replayed, and nothing has to be remembered.
-//!
-//! Sizes are those of the comparison: keys of 20 bytes, fingerprints of 64, owners of 32 (a pending record of 107), results
-//! of 256.
+//! Keys have 20 bytes, fingerprints 64, owners 32 and results 256. A pending record has 107 bytes.
 
-use super::Failure;
+use super::failure::Failure;
 use super::scripts::Scripts;
 use crate::process::client::encode_command;
 
-/// How long each record is kept, in milliseconds: a day, so that nothing ends in a run.
+/// One day, so that no record expires during a run.
 const TTL_MS: &str = "86400000";
 
-/// Bytes of a key and of the pending record under it.
+/// The size of a key plus its pending record.
 pub const KEY_AND_RECORD_BYTES: u64 = 20 + 107;
 
-/// A part of the job. The order is that of a key's life.
+/// A step of the workload, in the order in which a key passes through them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// BEGIN on keys that nobody has used: `acquired`.
+    /// BEGIN on new keys: `acquired`.
     Begin,
     /// BEGIN on keys that are pending: `pending`.
     Probe,
@@ -30,15 +27,15 @@ pub enum Phase {
     Complete,
     /// BEGIN on completed keys: `completed` and the result.
     Replay,
-    /// PING, which asks for nothing: what a round trip costs.
+    /// PING, to measure a round trip.
     Ping,
 }
 
 impl Phase {
-    /// Those that do the job.
-    pub const JOB: [Phase; 4] = [Phase::Begin, Phase::Probe, Phase::Complete, Phase::Replay];
+    /// All phases except `Ping`.
+    pub const WORKLOAD: [Phase; 4] = [Phase::Begin, Phase::Probe, Phase::Complete, Phase::Replay];
 
-    /// As tables and `--only` spell it.
+    /// The name in tables and in `--only`.
     pub fn word(self) -> &'static str {
         match self {
             Phase::Begin => "begin",
@@ -50,7 +47,7 @@ impl Phase {
     }
 }
 
-/// How a server wants to be asked.
+/// The commands that implement the workload on a server.
 #[derive(Clone, Debug)]
 pub enum Dialect {
     /// The command IDEM.
@@ -96,11 +93,11 @@ impl Dialect {
 pub struct Arguments<'a> {
     /// The key.
     pub key: &'a [u8],
-    /// Names the request.
+    /// Identifies the request.
     pub fingerprint: &'a [u8],
-    /// Names the attempt.
+    /// Identifies the attempt.
     pub owner: &'a [u8],
-    /// What COMPLETE stores.
+    /// The result that COMPLETE stores.
     pub result: &'a [u8],
 }
 
@@ -125,7 +122,7 @@ impl Field {
         }
     }
 
-    /// What stands for it while a template is made: bytes that occur nowhere else.
+    /// Marks the position of this field in a new template, with bytes that occur nowhere else.
     fn placeholder(self) -> Vec<u8> {
         let byte = match self {
             Field::Key => 0xF0,
@@ -136,34 +133,33 @@ impl Field {
         vec![byte; self.len()]
     }
 
-    /// Writes its value for operation `number` over `place`, which is `len` long and was written by this before: only the
-    /// first bytes change, the others are the same for all operations.
-    fn change(self, number: u64, place: &mut [u8]) {
+    /// Updates an earlier value of this field in place to that of operation `number`. Writes only the bytes that vary.
+    fn update(self, number: u64, bytes: &mut [u8]) {
         match self {
-            Field::Key => place[6..].copy_from_slice(&hex(number)[2..]),
-            Field::Fingerprint => place[..16].copy_from_slice(&hex(mixed(number))),
-            Field::Owner => place[..16].copy_from_slice(&hex(mixed(!number))),
-            Field::Result => place[..16].copy_from_slice(&hex(number)),
+            Field::Key => bytes[6..].copy_from_slice(&hex(number)[2..]),
+            Field::Fingerprint => bytes[..16].copy_from_slice(&hex(mixed(number))),
+            Field::Owner => bytes[..16].copy_from_slice(&hex(mixed(!number))),
+            Field::Result => bytes[..16].copy_from_slice(&hex(number)),
         }
     }
 
-    /// Its value for operation `number`.
+    /// The value of this field for operation `number`.
     fn value(self, number: u64) -> Vec<u8> {
         let mut value = match self {
             Field::Key => b"order:".to_vec(),
             Field::Fingerprint | Field::Owner | Field::Result => Vec::new(),
         };
         value.resize(self.len(), b'f');
-        self.change(number, &mut value);
+        self.update(number, &mut value);
         value
     }
 }
 
-/// Bytes with the places where they change.
+/// Encoded bytes, and the offsets of the fields that vary.
 #[derive(Clone, Debug)]
 pub struct Template {
     bytes: Vec<u8>,
-    places: Vec<(usize, Field)>,
+    fields: Vec<(usize, Field)>,
 }
 
 impl Template {
@@ -179,7 +175,7 @@ impl Template {
         Template::new(encode_command(&dialect.command(phase, &args)))
     }
 
-    /// The reply to it, in RESP2.
+    /// The expected reply of a phase, in RESP2.
     pub fn reply(phase: Phase) -> Template {
         Template::new(match phase {
             Phase::Begin => b"*1\r\n$8\r\nacquired\r\n".to_vec(),
@@ -196,37 +192,27 @@ impl Template {
     }
 
     fn new(mut bytes: Vec<u8>) -> Template {
-        let mut places = Vec::new();
+        let mut fields = Vec::new();
         for field in Field::ALL {
             let placeholder = field.placeholder();
             if let Some(at) = bytes.windows(field.len()).position(|part| part == placeholder) {
                 bytes[at..at + field.len()].copy_from_slice(&field.value(0));
-                places.push((at, field));
+                fields.push((at, field));
             }
         }
-        Template { bytes, places }
+        Template { bytes, fields }
     }
 
-    /// Bytes of each one that is made from it.
-    pub fn len(&self) -> usize {
-        self.bytes.len()
-    }
-
-    /// Whether there is nothing in it; there always is.
-    pub fn is_empty(&self) -> bool {
-        self.bytes.is_empty()
-    }
-
-    /// The one of operation `number`, valid until the next call.
-    pub fn of(&mut self, number: u64) -> &[u8] {
-        for (at, field) in &self.places {
-            field.change(number, &mut self.bytes[*at..*at + field.len()]);
+    /// The bytes for operation `number`.
+    pub fn render(&mut self, number: u64) -> &[u8] {
+        for (at, field) in &self.fields {
+            field.update(number, &mut self.bytes[*at..*at + field.len()]);
         }
         &self.bytes
     }
 }
 
-/// Compares replies with what they have to be.
+/// Compares replies with the expected bytes.
 #[derive(Debug)]
 pub struct Checker {
     phase: Phase,
@@ -234,7 +220,7 @@ pub struct Checker {
 }
 
 impl Checker {
-    /// For the replies of a phase.
+    /// A checker for the replies of `phase`.
     pub fn new(phase: Phase) -> Checker {
         Checker {
             phase,
@@ -242,14 +228,14 @@ impl Checker {
         }
     }
 
-    /// Bytes of a reply.
+    /// The length of a correct reply.
     pub fn reply_bytes(&self) -> usize {
-        self.expected.len()
+        self.expected.bytes.len()
     }
 
-    /// Whether `found`, a reply or the beginning of one, is right for operation `number`.
+    /// Checks that `found` is the correct reply to operation `number`, or a prefix of it.
     pub fn check(&mut self, number: u64, found: &[u8]) -> Result<(), Failure> {
-        if self.expected.of(number).starts_with(found) {
+        if self.expected.render(number).starts_with(found) {
             return Ok(());
         }
         Err(Failure::new(format!(
@@ -271,7 +257,7 @@ fn hex(number: u64) -> [u8; 16] {
     text
 }
 
-/// Spreads a number over 64 bits (the last steps of SplitMix64), as digests of requests and random tokens are spread.
+/// Hashes a number with SplitMix64, so that tokens look like real digests.
 fn mixed(number: u64) -> u64 {
     let mut z = number.wrapping_add(0x9E37_79B9_7F4A_7C15);
     z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -284,10 +270,10 @@ mod tests {
     use super::{Checker, Dialect, Field, Phase, Template};
 
     #[test]
-    fn a_template_makes_what_a_client_would_send() {
+    fn a_template_renders_a_valid_request() {
         let mut template = Template::request(&Dialect::Idem, Phase::Begin);
-        let one = template.of(7).to_vec();
-        let two = template.of(8).to_vec();
+        let one = template.render(7).to_vec();
+        let two = template.render(8).to_vec();
         let text = String::from_utf8(one.clone()).unwrap();
         assert!(
             text.starts_with("*6\r\n$4\r\nIDEM\r\n$20\r\norder:00000000000007\r\n$5\r\nBEGIN\r\n$64\r\n"),
@@ -296,11 +282,11 @@ mod tests {
         assert!(text.ends_with("\r\n$8\r\n86400000\r\n"), "{text}");
         assert_eq!(one.len(), two.len());
         assert_ne!(one, two);
-        assert_eq!(one, template.of(7), "what is made follows from the number alone");
+        assert_eq!(one, template.render(7), "the bytes depend only on the number");
     }
 
     #[test]
-    fn sizes_are_those_of_the_comparison() {
+    fn field_sizes_add_up_to_the_record_size() {
         let record = 11 + Field::Fingerprint.value(1).len() + Field::Owner.value(1).len();
         let all = u64::try_from(record + Field::Key.value(1).len()).unwrap();
         assert_eq!(all, super::KEY_AND_RECORD_BYTES);
@@ -308,7 +294,7 @@ mod tests {
 
     #[test]
     fn replies_are_compared_byte_by_byte() {
-        for (phase, reply, right) in [
+        for (phase, reply, correct) in [
             (Phase::Begin, "*1\r\n$8\r\nacquired\r\n", true),
             (Phase::Begin, "*1\r\n$8\r\nacq", true),
             (Phase::Begin, "*1\r\n$7\r\npending\r\n", false),
@@ -317,10 +303,10 @@ mod tests {
             (Phase::Ping, "+PONG\r\n", true),
         ] {
             let checked = Checker::new(phase).check(1, reply.as_bytes());
-            assert_eq!(checked.is_ok(), right, "{phase:?} {reply:?}");
+            assert_eq!(checked.is_ok(), correct, "{phase:?} {reply:?}");
         }
         let mut replay = Checker::new(Phase::Replay);
-        let of_two = Template::reply(Phase::Replay).of(2).to_vec();
+        let of_two = Template::reply(Phase::Replay).render(2).to_vec();
         assert!(replay.check(2, &of_two).is_ok());
         assert!(replay.check(3, &of_two).is_err(), "another operation's result");
     }

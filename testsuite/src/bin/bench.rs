@@ -1,82 +1,83 @@
-//! `bench`: the same job side by side with Redis. `cargo xtask bench` builds what it needs and runs it.
+//! `bench`: compares idemd with Redis. `cargo xtask bench` builds and runs it.
 //!
-//! The report is Markdown on stdout; what is going on goes to stderr.
+//! The Markdown report goes to stdout, and progress to stderr.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Parser;
 use idem_testsuite::bench::drive::{self, Drive};
-use idem_testsuite::bench::only::Only;
+use idem_testsuite::bench::only::Filter;
 use idem_testsuite::bench::pin::Cores;
 use idem_testsuite::bench::report::{self, targets};
-use idem_testsuite::bench::server::Site;
+use idem_testsuite::bench::server::Testbed;
 use idem_testsuite::bench::wire::Phase;
 use idem_testsuite::bench::{Failure, Options, Results, machine, run};
+use idem_testsuite::require::is_installed;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask bench                                        everything: a quarter of an hour
+  cargo xtask bench                                        all parts, about 15 minutes
   cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections
   cargo xtask bench --load begin --conns 50 --depth 16 --seconds 10 --addr 127.0.0.1:6379
                                                            one phase, for a profiler";
 
-/// Runs the same job on idemd and on redis-server, in turns, and compares.
+/// Runs the same workload on idemd and redis-server and compares the results.
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench", after_help = EXAMPLES)]
 struct Flags {
-    /// Rounds; medians are taken over them.
+    /// Number of rounds; the report shows medians.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Pending records for memory, pauses, recovery and snapshots.
+    /// Number of pending records for the parts insert and snapshot.
     #[arg(long, default_value_t = 1_000_000)]
     records: u64,
-    /// A few hundred operations and one round: whether the benchmark works, not how fast anything is.
+    /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with_all = ["strict", "write_docs"])]
     quick: bool,
-    /// Only some of: rates, latency, insert, snapshot; always, everysec; c1, c50; d1, d16; begin, probe, complete, replay.
-    /// Separated by commas; words of one kind add up, kinds restrict each other.
-    #[arg(long, value_name = "WORDS", value_parser = Only::parse, default_value = "", hide_default_value = true)]
-    only: Only,
-    /// Seconds of each phase.
+    /// Comma-separated filter: rates, latency, insert, snapshot; always, everysec; c1, c50; d1, d16; begin, probe,
+    /// complete, replay. Words of one group combine with OR, groups with AND.
+    #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
+    only: Filter,
+    /// Duration of each phase in seconds.
     #[arg(long, default_value_t = 1.0)]
     seconds: f64,
-    /// Writes the report to a file, too, anew after each round.
+    /// Also write the report to this file after each round.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Puts the report into docs/benchmarks.md.
+    /// Write the report into docs/benchmarks.md.
     #[arg(long)]
     write_docs: bool,
-    /// Ends with 1 when something fell short of what it has to reach.
+    /// Exit with 1 when a performance target is missed.
     #[arg(long)]
     strict: bool,
-    /// Where servers get their directories, on the file system that is measured [default: beside this program].
+    /// Parent of the data directories, on the file system to measure [default: next to this program].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// The server under test [default: beside this program].
+    /// The idemd executable [default: next to this program].
     #[arg(long, value_name = "FILE")]
     idemd: Option<PathBuf>,
-    /// The tool that reads its log [default: beside this program].
+    /// The walctl executable [default: next to this program].
     #[arg(long, value_name = "FILE")]
     walctl: Option<PathBuf>,
-    /// The other server.
+    /// The Redis executable.
     #[arg(long, value_name = "FILE", default_value = "redis-server")]
     redis: PathBuf,
-    /// Drives one phase (begin, probe, complete, replay, ping) against the server at --addr, and compares nothing.
+    /// Run only one phase (begin, probe, complete, replay, ping) against the server at --addr.
     #[arg(long, value_name = "PHASE", value_parser = phase, requires = "addr")]
     load: Option<Phase>,
-    /// With --load: where the server listens.
+    /// With --load: the server's address.
     #[arg(long, value_name = "HOST:PORT", requires = "load")]
     addr: Option<SocketAddr>,
-    /// With --load: connections.
+    /// With --load: number of connections.
     #[arg(long, default_value_t = 50, requires = "load")]
     conns: usize,
-    /// With --load: requests of one write.
+    /// With --load: pipeline depth.
     #[arg(long, default_value_t = 1, requires = "load")]
     depth: u64,
-    /// With --load: keys that are begun, or completed, before the phase.
+    /// With --load: number of keys to prepare before the phase.
     #[arg(long, default_value_t = 200_000, requires = "load")]
     keys: u64,
 }
@@ -108,7 +109,7 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
             "making a directory in {}",
             parent.display()
         )))?;
-    let site = Site {
+    let testbed = Testbed {
         idemd: beside(&flags.idemd, "idemd"),
         walctl: beside(&flags.walctl, "walctl"),
         redis: flags.redis.clone(),
@@ -118,27 +119,30 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
     let options = Options {
         rounds: if flags.quick { 1 } else { flags.rounds.max(1) },
         records: if flags.quick { 300 } else { flags.records.max(1) },
-        phase_time: if flags.quick { QUICK } else { time(flags)? },
+        phase_time: if flags.quick {
+            QUICK_PHASE_TIME
+        } else {
+            phase_time(flags)?
+        },
         snapshot_time: if flags.quick {
             Duration::from_millis(200)
         } else {
-            2 * time(flags)?
+            2 * phase_time(flags)?
         },
         phase_operations: if flags.quick { 300 } else { u64::MAX },
-        settle: !flags.quick,
+        wait_for_idle: !flags.quick,
         only: flags.only.clone(),
-        verbose: true,
     };
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let machine = machine::describe(&site, &without_paths(&arguments).join(" "));
+    let machine = machine::describe(&testbed, &without_paths(&arguments).join(" "));
     let render = |results: &Results| {
         if flags.quick {
-            report::check_of_the_tool(&machine, results)
+            report::render_quick(&machine, results)
         } else {
             report::render(&machine, results)
         }
     };
-    let results = run(&site, &options, |so_far| match &flags.out {
+    let results = run(&testbed, &options, |so_far| match &flags.out {
         Some(path) => std::fs::write(path, render(so_far)).map_err(Failure::io(path.display())),
         None => Ok(()),
     })?;
@@ -148,8 +152,8 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks.md");
         report::docs::write(&page, &report)?;
     }
-    let short = targets::all(&results).iter().any(targets::Target::is_short);
-    Ok(if flags.strict && short {
+    let missed = targets::all(&results).iter().any(targets::Target::is_missed);
+    Ok(if flags.strict && missed {
         ExitCode::FAILURE
     } else {
         ExitCode::SUCCESS
@@ -163,48 +167,42 @@ fn drive(flags: &Flags, phase: Phase, address: SocketAddr) -> Result<ExitCode, F
         phase,
         connections: flags.conns.max(1),
         depth: flags.depth.max(1),
-        time: time(flags)?,
+        time: phase_time(flags)?,
         keys: flags.keys.max(1),
-        // Keys have room for 56 bits: a run of each second has 16 million of its own.
+        // Operation numbers have 56 bits. Each start second gets its own range of 16 million.
         first: since.as_secs() << 24,
     }
     .run()?;
-    println!("{}", drive::line(&measured));
+    println!("{}", drive::summary(&measured));
     Ok(ExitCode::SUCCESS)
 }
 
 /// Long enough for a few hundred operations on any disk.
-const QUICK: Duration = Duration::from_secs(5);
+const QUICK_PHASE_TIME: Duration = Duration::from_secs(5);
 
-fn time(flags: &Flags) -> Result<Duration, Failure> {
-    Duration::try_from_secs_f64(flags.seconds).map_err(|_| Failure::new("--seconds is no time"))
+fn phase_time(flags: &Flags) -> Result<Duration, Failure> {
+    Duration::try_from_secs_f64(flags.seconds)
+        .map_err(|_| Failure::new("--seconds must be a finite number that is not negative"))
 }
 
 fn phase(text: &str) -> Result<Phase, String> {
-    let mut all = Phase::JOB.into_iter().chain([Phase::Ping]);
+    let mut all = Phase::WORKLOAD.into_iter().chain([Phase::Ping]);
     all.find(|phase| phase.word() == text)
-        .ok_or_else(|| "none of begin, probe, complete, replay, ping".to_owned())
+        .ok_or_else(|| "expected begin, probe, complete, replay or ping".to_owned())
 }
 
-/// Without the other side there is nothing to compare with.
 fn require_redis(redis: &Path) -> Result<(), Failure> {
-    let there = Command::new(redis)
-        .arg("--version")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_ok_and(|status| status.success());
-    if there {
+    if is_installed(redis) {
         Ok(())
     } else {
         Err(Failure::new(format!(
-            "{} does not run; on Debian and Ubuntu: apt-get install redis-server",
+            "cannot run {}; on Debian and Ubuntu: apt-get install redis-server",
             redis.display()
         )))
     }
 }
 
-/// The command as somebody else can repeat it: where programs and reports lie on this machine is left out.
+/// Removes machine-specific paths, so that the command in the report works on any machine.
 fn without_paths(arguments: &[String]) -> Vec<&str> {
     let mut kept = Vec::new();
     let mut words = arguments.iter().map(String::as_str);

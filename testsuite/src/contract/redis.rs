@@ -12,6 +12,7 @@ use super::case::Scope;
 use super::run::Target;
 use crate::process::Client;
 use crate::process::kill::Process;
+use crate::require::is_installed;
 
 /// How long a start may take.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,19 +35,10 @@ impl RedisTarget {
     /// Starts the `redis-server` from `PATH` in `dir`. Returns an error when Redis is not installed, and panics when it
     /// fails to start.
     pub fn start(dir: &Path) -> Result<RedisTarget, String> {
-        let found = Command::new("redis-server")
-            .arg("--version")
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .status();
-        match found {
-            Ok(status) if status.success() => Ok(Self::launch(dir)),
-            Ok(status) => Err(format!("redis-server --version ended with {status}")),
-            Err(error) => Err(format!(
-                "redis-server is not installed ({error}); apt-get install redis-server"
-            )),
+        if !is_installed("redis-server") {
+            return Err("redis-server is not installed; apt-get install redis-server".to_owned());
         }
+        Ok(Self::launch(dir))
     }
 
     /// The major and minor version.

@@ -5,6 +5,7 @@ use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use idem_testsuite::process::kill::Process;
+use idem_testsuite::require::is_installed;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -19,15 +20,7 @@ pub(crate) struct Output {
 
 /// The reason why `program` cannot run on this machine, if any.
 pub(crate) fn missing(program: &str) -> Option<String> {
-    let found = Command::new(program)
-        .arg("--version")
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status();
-    found
-        .err()
-        .map(|error| format!("{program} is not installed ({error}); apt-get install redis-tools"))
+    (!is_installed(program)).then(|| format!("{program} is not installed; apt-get install redis-tools"))
 }
 
 /// Runs the command to completion. Panics after [`TIMEOUT`].

@@ -1,13 +1,16 @@
-//! One connection, and commands and replies as `redis-cli` shows them.
+//! A minimal RESP client, and formatting in the style of `redis-cli`.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use idem_protocol::escape::escape;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 
-use super::PATIENCE;
 use crate::failure::Failure;
+
+/// The limit for every wait on the server.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A blocking connection with one command at a time.
 pub(super) struct Client {
@@ -21,7 +24,7 @@ impl Client {
         let failed = || Failure::io(format!("connecting to {address}"));
         let stream = TcpStream::connect(address).map_err(failed())?;
         stream.set_nodelay(true).map_err(failed())?;
-        stream.set_read_timeout(Some(PATIENCE)).map_err(failed())?;
+        stream.set_read_timeout(Some(TIMEOUT)).map_err(failed())?;
         Ok(Client {
             stream,
             decoder: ReplyDecoder::new(),
@@ -33,10 +36,10 @@ impl Client {
         &self.address
     }
 
-    /// Sends a command and waits for its reply. After an error nobody knows whether the command was carried out.
+    /// Sends a command and waits for its reply. After an error, the command may or may not have taken effect.
     pub(super) fn call(&mut self, args: &[&str]) -> Result<Value, Failure> {
-        let lost = || Failure::io("the connection");
-        self.stream.write_all(&command(args)).map_err(lost())?;
+        let lost = || Failure::io("talking to idemd");
+        self.stream.write_all(&encode_command(args)).map_err(lost())?;
         let mut buffer = [0; 4096];
         loop {
             if let Some(reply) = self
@@ -54,8 +57,8 @@ impl Client {
     }
 }
 
-/// The bytes of a command: an array of bulk strings.
-fn command(args: &[&str]) -> Vec<u8> {
+/// Encodes a command as an array of bulk strings.
+fn encode_command(args: &[&str]) -> Vec<u8> {
     let mut bytes = format!("*{}\r\n", args.len()).into_bytes();
     for arg in args {
         bytes.extend_from_slice(format!("${}\r\n{arg}\r\n", arg.len()).as_bytes());
@@ -63,8 +66,18 @@ fn command(args: &[&str]) -> Vec<u8> {
     bytes
 }
 
-/// A command as it would be typed: quotes where a shell's reader needs them.
-pub(super) fn typed(args: &[&str]) -> String {
+/// An array of bulk strings, for comparing with replies.
+pub(super) fn bulks(items: &[&str]) -> Value {
+    Value::Array(
+        items
+            .iter()
+            .map(|item| Value::Bulk(item.as_bytes().to_vec()))
+            .collect(),
+    )
+}
+
+/// Formats a command as a user would type it, with quotes where needed.
+pub(super) fn format_command(args: &[&str]) -> String {
     let words = args.iter().map(|arg| {
         if arg.contains(['"', ' ', '\\']) {
             format!("'{arg}'")
@@ -76,7 +89,7 @@ pub(super) fn typed(args: &[&str]) -> String {
 }
 
 /// A reply as `redis-cli` prints it.
-pub(super) fn shown(reply: &Value) -> String {
+pub(super) fn format_reply(reply: &Value) -> String {
     match reply {
         Value::Int(number) => format!("(integer) {number}"),
         Value::Null => "(nil)".to_owned(),
@@ -86,7 +99,7 @@ pub(super) fn shown(reply: &Value) -> String {
             let lines = items
                 .iter()
                 .enumerate()
-                .map(|(index, item)| format!("{}) {}", index + 1, shown(item)));
+                .map(|(index, item)| format!("{}) {}", index + 1, format_reply(item)));
             lines.collect::<Vec<_>>().join("\n")
         }
         other => match other.as_bytes() {
@@ -101,12 +114,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_and_replies_look_as_they_do_elsewhere() {
+    fn commands_and_replies_are_formatted_as_in_redis_cli() {
         assert_eq!(
-            command(&["GET", "ä"]),
+            encode_command(&["GET", "ä"]),
             "*2\r\n$3\r\nGET\r\n$2\r\nä\r\n".as_bytes()
         );
-        assert_eq!(typed(&["SET", "k", r#"{"a": 1}"#]), r#"SET k '{"a": 1}'"#);
+        assert_eq!(
+            format_command(&["SET", "k", r#"{"a": 1}"#]),
+            r#"SET k '{"a": 1}'"#
+        );
         for (reply, expected) in [
             (Value::Int(1), "(integer) 1"),
             (Value::Null, "(nil)"),
@@ -117,7 +133,7 @@ mod tests {
                 "1) \"completed\"\n2) \"\"",
             ),
         ] {
-            assert_eq!(shown(&reply), expected);
+            assert_eq!(format_reply(&reply), expected);
         }
     }
 }

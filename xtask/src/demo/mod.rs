@@ -1,4 +1,4 @@
-//! `cargo xtask demo`: the main job, in front of a person's eyes and checked on the way.
+//! `cargo xtask demo`: shows an idempotent operation and a crash recovery, and checks every step.
 //!
 //! ```text
 //!   start ─▶ BEGIN, COMPLETE, a duplicate ─▶ writes from several connections ─▶ SIGKILL ─▶ walctl verify
@@ -6,111 +6,136 @@
 //!   walctl verify, dump ◀─ SIGTERM ◀─ the duplicate again ◀─ every acknowledged write ◀─ start ◀┘
 //! ```
 //!
-//! Whatever does not hold ends the demo with one line, and the data directory is kept. Every wait has an end; the whole
-//! takes seconds after the build.
+//! A failed check ends the demo with a one-line error and keeps the data directory.
 
 mod client;
-mod proof;
+mod output;
+mod recovery;
 mod server;
-mod stream;
-mod tools;
+mod walctl;
+mod writers;
 
-use std::io::Write;
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::time::Instant;
 
 use idem_protocol::resp::value::Value;
 use tempfile::TempDir;
 
-use crate::binaries::{self, Binaries};
+use crate::binaries;
 use crate::failure::Failure;
-use client::Client;
+use client::{Client, bulks};
+use output::{say, title};
 use server::Server;
-
-/// How long records of the demo live: longer than it takes, so that none ends on the way.
-const TTL_MS: u64 = 600_000;
+use writers::{Ledger, TTL_MS};
 
 /// The operation that is begun, completed and repeated.
 const KEY: &str = "order:1001";
 const RESULT: &str = r#"{"charge":"ch_42","paid":true}"#;
 
-/// Builds, shows, checks, cleans up.
+/// Builds the binaries and runs the demo in a temporary directory.
 pub(crate) fn run() -> Result<(), Failure> {
     say("Building idemd and walctl.")?;
-    let binaries = binaries::build()?;
+    let [idemd, walctl] = binaries::build("dev", &["idem-server", "walctl"], ["idemd", "walctl"])?;
     let directory =
-        TempDir::with_prefix("idemd-demo-").map_err(Failure::io("making a temporary directory"))?;
+        TempDir::with_prefix("idemd-demo-").map_err(Failure::io("creating a temporary directory"))?;
     let begun = Instant::now();
-    match show(&binaries, &directory) {
+    match show(&idemd, &walctl, directory.path()) {
         Ok(()) => {
             let seconds = begun.elapsed().as_secs_f64();
             directory
                 .close()
                 .map_err(Failure::io("removing the temporary directory"))?;
             say(&format!(
-                "\nEverything held. {seconds:.1} seconds; nothing is left behind."
+                "\nAll checks passed in {seconds:.1} seconds. The temporary directory was removed."
             ))
         }
         Err(failure) => {
             let kept = directory.keep();
             Err(Failure::new(format!(
-                "the demo failed: {failure} (kept: {})",
+                "the demo failed: {failure} (its files are in {})",
                 kept.display()
             )))
         }
     }
 }
 
-fn show(binaries: &Binaries, directory: &TempDir) -> Result<(), Failure> {
-    let root = directory.path();
+fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failure> {
     say(&format!("The commands below run in {}.", root.display()))?;
 
-    title("1. A server with an empty data directory")?;
-    let server = start(binaries, directory)?;
+    title("1. Start a server with an empty data directory")?;
+    let server = start(idemd, root)?;
 
-    title("2. One operation: begun, completed, and replayed to a duplicate")?;
+    title("2. Begin an operation, complete it, and replay its result")?;
     one_operation(&mut server.connect()?)?;
 
-    title("3. Writes from several connections, and SIGKILL in the middle")?;
-    let stream = stream::run(&server, |acknowledged| {
-        say(&format!(
-            "{} connections begin and complete operations; after {acknowledged} acknowledged writes:\n$ kill -9 {}",
-            stream::WRITERS,
-            server.id()
-        ))
-    })?;
-    server.kill()?;
-    let ledger = stream.collect()?;
-    say(&format!(
-        "acknowledged  {:>6}   begins and completions whose reply arrived\nunknown       {:>6}   were on their way when the \
-         server died: done or not, both are right",
-        ledger.acknowledged(),
-        ledger.unknown()
-    ))?;
-    say("\nWhat the killed server left on the disk:")?;
-    let verdict = tools::verify(binaries, root)?;
+    title("3. Kill the server while several connections write")?;
+    let ledger = write_and_kill(server)?;
+    say("\nCheck the log that the killed server left:")?;
+    let verdict = walctl::verify(walctl, root)?;
     if !verdict.starts {
         return Err(Failure::new(format!(
-            "a kill is no damage, and the verdict is {}",
+            "a kill must not damage the log, but the verdict is {}",
             verdict.word
         )));
     }
 
-    title("4. The same directory again: everything acknowledged is there")?;
-    let server = start(binaries, directory)?;
-    let mut client = server.connect()?;
-    let proof = proof::check(&mut client, &ledger)?;
+    title("4. Restart and verify every acknowledged write")?;
+    let server = start(idemd, root)?;
+    verify_recovery(&server, &ledger)?;
+
+    title("5. Stop the server cleanly and inspect the log")?;
+    say(&format!("$ kill -TERM {}", server.id()))?;
+    server.stop()?;
+    let verdict = walctl::verify(walctl, root)?;
+    if (verdict.word.as_str(), verdict.letter.as_str()) != ("CLEAN", "A") {
+        return Err(Failure::new(format!(
+            "expected the verdict CLEAN, row A, after a clean stop; got {}, row {}",
+            verdict.word, verdict.letter
+        )));
+    }
+    say("")?;
+    walctl::dump_key(walctl, root, KEY)?;
+    if let Some(key) = ledger.completed_key() {
+        say("")?;
+        walctl::dump_key(walctl, root, key)?;
+    }
+    Ok(())
+}
+
+/// Kills the server under load. Returns the replies that the writers received.
+fn write_and_kill(server: Server) -> Result<Ledger, Failure> {
+    let (writers, acknowledged) = writers::start(&server)?;
     say(&format!(
-        "verified      {:>6}   of {} acknowledged: state, owner, fingerprint, deadline and result are those of the reply\n\
-         unknown       {:>6}   of {} turned out to be done",
-        proof.verified,
+        "{} connections begin and complete operations; after {acknowledged} acknowledged writes:\n$ kill -9 {}",
+        writers::WRITERS,
+        server.id()
+    ))?;
+    server.kill()?;
+    let ledger = writers.collect()?;
+    say(&format!(
+        "acknowledged  {:>6}   BEGINs and COMPLETEs whose reply arrived\nunknown       {:>6}   in flight at \
+         the kill; each may or may not have taken effect",
         ledger.acknowledged(),
-        proof.unknown_done,
         ledger.unknown()
     ))?;
-    if proof.verified != ledger.acknowledged() {
+    Ok(ledger)
+}
+
+fn verify_recovery(server: &Server, ledger: &Ledger) -> Result<(), Failure> {
+    let mut client = server.connect()?;
+    let counts = recovery::check(&mut client, ledger)?;
+    say(&format!(
+        "verified      {:>6}   of {} acknowledged: state, owner, fingerprint, deadline and result are \
+         unchanged\nunknown       {:>6}   of {} took effect",
+        counts.verified,
+        ledger.acknowledged(),
+        counts.unknown_applied,
+        ledger.unknown()
+    ))?;
+    if counts.verified != ledger.acknowledged() {
         return Err(Failure::new("not every acknowledged write was verified"));
     }
-    say("\nThe duplicate from before the crash still gets its answer:")?;
+    say("\nA duplicate of the first operation still gets the stored result:")?;
     let begin = [
         "IDEM",
         KEY,
@@ -119,41 +144,23 @@ fn show(binaries: &Binaries, directory: &TempDir) -> Result<(), Failure> {
         "attempt-91d7",
         "600000",
     ];
-    expect(&mut client, &begin, &replayed())?;
-    drop(client);
-
-    title("5. A clean stop, and the log as a tool sees it")?;
-    say(&format!("$ kill -TERM {}", server.id()))?;
-    server.stop()?;
-    let verdict = tools::verify(binaries, root)?;
-    if (verdict.word.as_str(), verdict.letter.as_str()) != ("CLEAN", "A") {
-        return Err(Failure::new(format!(
-            "a clean stop leaves CLEAN, row A, and not {}, row {}",
-            verdict.word, verdict.letter
-        )));
-    }
-    say("")?;
-    tools::dump_key(binaries, root, KEY)?;
-    if let Some(key) = ledger.a_completed_key() {
-        say("")?;
-        tools::dump_key(binaries, root, key)?;
-    }
-    Ok(())
+    expect(&mut client, &begin, &replayed())
 }
 
-fn start(binaries: &Binaries, directory: &TempDir) -> Result<Server, Failure> {
+fn start(idemd: &Path, root: &Path) -> Result<Server, Failure> {
     say("$ idemd --dir data --port 0")?;
-    let server = Server::start(&binaries.idemd, directory.path())?;
+    let server = Server::start(idemd, root)?;
     say(server.ready_line())?;
     Ok(server)
 }
 
-/// The contract of one key, as a person would type it.
+/// Shows each reply that BEGIN can give for one key.
 fn one_operation(client: &mut Client) -> Result<(), Failure> {
     let acquired = bulks(&["acquired"]);
     let fingerprint = "sha256-of-the-request";
     say(
-        "A worker begins an operation; it alone may do the work. The owner names this attempt (a random token in real use).",
+        "A worker begins an operation. Only the worker that receives `acquired` may run it.\nThe owner token \
+         identifies this attempt; real clients use a random one.",
     )?;
     let ttl = TTL_MS.to_string();
     expect(
@@ -161,7 +168,7 @@ fn one_operation(client: &mut Client) -> Result<(), Failure> {
         &["IDEM", KEY, "BEGIN", fingerprint, "attempt-4f1a", &ttl],
         &acquired,
     )?;
-    say("\nThe same request, delivered twice, while the first worker is busy:")?;
+    say("\nA duplicate request arrives while the first worker is busy:")?;
     expect(
         client,
         &["IDEM", KEY, "BEGIN", fingerprint, "attempt-c03e", &ttl],
@@ -173,7 +180,7 @@ fn one_operation(client: &mut Client) -> Result<(), Failure> {
         &["IDEM", KEY, "COMPLETE", fingerprint, "attempt-4f1a", RESULT],
         &Value::Int(1),
     )?;
-    say("\nA duplicate from now on gets the stored result, and nobody works twice:")?;
+    say("\nLater duplicates get the stored result, so the operation does not run twice:")?;
     expect(
         client,
         &["IDEM", KEY, "BEGIN", fingerprint, "attempt-91d7", &ttl],
@@ -198,41 +205,17 @@ fn replayed() -> Value {
     bulks(&["completed", RESULT])
 }
 
-fn bulks(items: &[&str]) -> Value {
-    Value::Array(
-        items
-            .iter()
-            .map(|item| Value::Bulk(item.as_bytes().to_vec()))
-            .collect(),
-    )
-}
-
-/// Types a command, shows the reply, and insists on it.
+/// Prints a command and its reply. Fails unless the reply is `expected`.
 fn expect(client: &mut Client, args: &[&str], expected: &Value) -> Result<(), Failure> {
-    say(&format!("{}> {}", client.address(), client::typed(args)))?;
+    say(&format!("{}> {}", client.address(), client::format_command(args)))?;
     let reply = client.call(args)?;
-    say(&client::shown(&reply))?;
+    say(&client::format_reply(&reply))?;
     if reply == *expected {
         return Ok(());
     }
     Err(Failure::new(format!(
         "{} should answer {}",
         args.join(" "),
-        client::shown(expected)
+        client::format_reply(expected)
     )))
 }
-
-fn title(text: &str) -> Result<(), Failure> {
-    say(&format!("\n── {text}"))
-}
-
-/// One line (or several) for the person who watches.
-fn say(text: &str) -> Result<(), Failure> {
-    let mut stdout = std::io::stdout().lock();
-    writeln!(stdout, "{text}")
-        .and_then(|()| stdout.flush())
-        .map_err(Failure::io("writing to stdout"))
-}
-
-/// The longest that anything may take before the demo gives up.
-const PATIENCE: Duration = Duration::from_secs(15);

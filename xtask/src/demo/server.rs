@@ -1,4 +1,4 @@
-//! A running `idemd`: started, waited for, killed or stopped. Dropping one kills it, so that nothing outlives the demo.
+//! A running `idemd`. Dropping it kills the process, so that no server outlives the demo.
 
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader};
@@ -9,16 +9,15 @@ use std::thread;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::PATIENCE;
-use super::client::Client;
+use super::client::{Client, TIMEOUT};
 use crate::failure::Failure;
 
-/// What the server says on stderr, below the demo's directory.
+/// The file in the demo's directory that receives the server's stderr.
 const LOG: &str = "idemd.log";
 
 pub(super) struct Server {
     child: Child,
-    /// Lines of stdout; closed when the process is gone.
+    /// Lines of stdout. The channel closes when the process exits.
     lines: Receiver<String>,
     ready: String,
     address: String,
@@ -26,7 +25,7 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Starts it in `directory` with the data directory `data`, on any free port, and waits until it is ready.
+    /// Starts a server on a free port with its data in `directory/data`, and waits until it is ready.
     pub(super) fn start(binary: &Path, directory: &Path) -> Result<Server, Failure> {
         let log = directory.join(LOG);
         let stderr = OpenOptions::new().create(true).append(true).open(&log);
@@ -41,15 +40,19 @@ impl Server {
         let stdout = child.stdout.take().expect("stdout is piped");
         let mut server = Server {
             child,
-            lines: lines_of(stdout),
+            lines: read_lines(stdout),
             ready: String::new(),
             address: String::new(),
             log,
         };
-        server.ready = match server.lines.recv_timeout(PATIENCE) {
+        server.ready = match server.lines.recv_timeout(TIMEOUT) {
             Ok(line) => line,
-            Err(RecvTimeoutError::Timeout) => return Err(server.complain("idemd does not get ready")),
-            Err(RecvTimeoutError::Disconnected) => return Err(server.complain("idemd ended at its start")),
+            Err(RecvTimeoutError::Timeout) => {
+                return Err(server.failure_with_log("timed out waiting for idemd to start"));
+            }
+            Err(RecvTimeoutError::Disconnected) => {
+                return Err(server.failure_with_log("idemd exited during its start"));
+            }
         };
         let address = server
             .ready
@@ -57,12 +60,12 @@ impl Server {
             .find_map(|word| word.strip_prefix("addr="));
         server.address = match address {
             Some(address) => address.to_owned(),
-            None => return Err(server.complain(&format!("no address in `{}`", server.ready))),
+            None => return Err(server.failure_with_log(&format!("no address in `{}`", server.ready))),
         };
         Ok(server)
     }
 
-    /// What it printed when it was ready.
+    /// The line that the server printed when it became ready.
     pub(super) fn ready_line(&self) -> &str {
         &self.ready
     }
@@ -86,7 +89,7 @@ impl Server {
         Ok(())
     }
 
-    /// SIGTERM, and the clean end that has to follow.
+    /// Sends SIGTERM and requires exit code 0.
     pub(super) fn stop(mut self) -> Result<(), Failure> {
         kill_process(Pid::from_child(&self.child), Signal::TERM)
             .map_err(|error| Failure::io("stopping idemd")(error.into()))?;
@@ -94,27 +97,29 @@ impl Server {
         if status.success() {
             Ok(())
         } else {
-            Err(self.complain(&format!("a clean stop ends with 0, not with {status}")))
+            Err(self.failure_with_log(&format!("idemd did not stop cleanly: {status}")))
         }
     }
 
-    /// Waits for the end of the process, which closes its stdout.
+    /// Waits for the exit, which closes stdout.
     fn wait(&mut self) -> Result<ExitStatus, Failure> {
         loop {
-            match self.lines.recv_timeout(PATIENCE) {
+            match self.lines.recv_timeout(TIMEOUT) {
                 Ok(_) => {}
                 Err(RecvTimeoutError::Disconnected) => break,
-                Err(RecvTimeoutError::Timeout) => return Err(self.complain("idemd does not end")),
+                Err(RecvTimeoutError::Timeout) => {
+                    return Err(self.failure_with_log("timed out waiting for idemd to exit"));
+                }
             }
         }
         self.child.wait().map_err(Failure::io("waiting for idemd"))
     }
 
-    /// `what`, with the last thing that the server said.
-    fn complain(&self, what: &str) -> Failure {
+    /// A failure that includes the server's last log line.
+    fn failure_with_log(&self, what: &str) -> Failure {
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         match log.lines().last() {
-            Some(last) => Failure::new(format!("{what}; its last words: {last}")),
+            Some(last) => Failure::new(format!("{what}; last log line: {last}")),
             None => Failure::new(what),
         }
     }
@@ -122,18 +127,18 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Both fail only for a process that is gone already.
+        // Both calls fail only when the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Reads on a thread of its own, because reading has no time-out; it ends with the process.
-fn lines_of(stdout: ChildStdout) -> Receiver<String> {
+/// Reads on a separate thread, because a pipe has no read timeout.
+fn read_lines(stdout: ChildStdout) -> Receiver<String> {
     let (sender, receiver) = channel();
     thread::spawn(move || {
         for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-            // Nobody listens any more: reading goes on, so that the server is never blocked by a full pipe.
+            // Keep reading after the receiver is dropped, so that the server never blocks on a full pipe.
             let _ = sender.send(line);
         }
     });

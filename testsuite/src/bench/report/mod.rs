@@ -1,80 +1,42 @@
-//! What a run found, as Markdown: read in a terminal and in `docs/benchmarks.md` alike.
+//! Renders the results as Markdown, for both the terminal and `docs/benchmarks.md`.
 
 pub mod docs;
+mod numbers;
+mod parts;
 pub mod phases;
-mod single;
 mod table;
 pub mod targets;
 
-use super::Results;
+use super::results::Results;
 
-/// The middle one; of an even number the mean of the two in the middle. `None` of nothing.
-pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
-    let mut values: Vec<f64> = values.into_iter().collect();
-    values.sort_by(f64::total_cmp);
-    let middle = values.len() / 2;
-    match values.len() {
-        0 => None,
-        odd if odd % 2 == 1 => Some(values[middle]),
-        _ => Some(f64::midpoint(values[middle - 1], values[middle])),
-    }
-}
-
-/// A number with so many digits; a dash for a ratio of nothing.
-fn digits(value: f64, digits: usize) -> String {
-    if value.is_finite() {
-        format!("{value:.digits$}")
-    } else {
-        "–".to_owned()
-    }
-}
-
-/// The whole report: where and with what, what was found, what had to be reached.
+/// The full report: machine, measurements and targets.
 pub fn render(machine: &[(&'static str, String)], results: &Results) -> String {
     let targets = targets::render(&targets::all(results));
-    let report = found(machine, results) + "### What has to be reached\n\n" + &targets;
+    let report = measurements(machine, results) + "### Targets\n\n" + &targets;
     report.trim_end().to_owned() + "\n"
 }
 
-/// The report of a run that is too short for numbers: they are shown, because that they come about is what was asked, and
-/// nothing is said about how good they are.
-pub fn check_of_the_tool(machine: &[(&'static str, String)], results: &Results) -> String {
-    let report = CHECK_OF_THE_TOOL.to_owned() + &found(machine, results);
+/// The report for `--quick`. It omits the targets, because the run is too short to compare with them.
+pub fn render_quick(machine: &[(&'static str, String)], results: &Results) -> String {
+    let report = QUICK_NOTICE.to_owned() + &measurements(machine, results);
     report.trim_end().to_owned() + "\n"
 }
 
-const CHECK_OF_THE_TOOL: &str = "\
-**A check of the tool: every part of the benchmark works.** So few operations were measured that the numbers below mean
-nothing, and none of them is judged.
+const QUICK_NOTICE: &str = "\
+**Quick run: every part of the benchmark works.** The run was too short for meaningful numbers, so they are not
+compared with the targets.
 
 ";
 
-/// Where and with what, and what was found.
-fn found(machine: &[(&'static str, String)], results: &Results) -> String {
+/// The machine description and all measurements.
+fn measurements(machine: &[(&'static str, String)], results: &Results) -> String {
     let machine = machine.iter().map(|(what, text)| format!("* {what}: {text}\n"));
     [
         machine.collect::<String>() + "\n",
         phases::render(&results.runs),
-        single::latencies(&results.latencies),
-        single::inserts(&results.inserts),
-        single::snapshots(&results.snapshots),
+        parts::latencies(&results.latencies),
+        parts::inserts(&results.inserts),
+        parts::snapshots(&results.snapshots),
     ]
     .concat()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::median;
-
-    #[test]
-    fn the_middle() {
-        for (values, expected) in [
-            (vec![], None),
-            (vec![3.0], Some(3.0)),
-            (vec![9.0, 1.0, 2.0], Some(2.0)),
-            (vec![4.0, 1.0, 2.0, 3.0], Some(2.5)),
-        ] {
-            assert_eq!(median(values), expected);
-        }
-    }
 }

@@ -1,11 +1,12 @@
-//! The phases: medians over the rounds, and ratios within them.
+//! The tables of the part `rates`.
 
 use std::time::Duration;
 
+use super::numbers::{digits, median};
 use super::table::table;
-use super::{digits, median};
-use crate::bench::number;
-use crate::bench::rates::{Run, Shape};
+use crate::bench::convert::to_f64;
+use crate::bench::load::Shape;
+use crate::bench::rates::Run;
 use crate::bench::server::System;
 use crate::bench::wire::Phase;
 use crate::process::Policy;
@@ -15,15 +16,15 @@ use crate::process::Policy;
 pub struct Cell<'a> {
     /// `appendfsync`.
     pub policy: Policy,
-    /// Clients.
+    /// Connections and pipeline depth.
     pub shape: Shape,
-    /// What was done.
+    /// The phase measured.
     pub phase: Phase,
     runs: Vec<&'a Run>,
 }
 
 impl Cell<'_> {
-    /// Those that were measured, in the order in which they were.
+    /// Groups the runs into cells, in the order of measurement.
     pub fn all(runs: &[Run]) -> Vec<Cell<'_>> {
         let mut cells: Vec<Cell<'_>> = Vec::new();
         for run in runs {
@@ -42,12 +43,12 @@ impl Cell<'_> {
         cells
     }
 
-    /// Median of what `of` takes from each run of a server.
+    /// The median of `of` over the runs of one server.
     pub fn median(&self, system: System, of: impl Fn(&Run) -> f64) -> f64 {
         median(self.of(system).map(of)).unwrap_or(f64::NAN)
     }
 
-    /// Median over the rounds of idemd's rate by Redis's rate.
+    /// The median over the rounds of idemd's rate divided by that of Redis.
     pub fn ratio(&self) -> f64 {
         let ratios = self.of(System::Idemd).filter_map(|idemd| {
             let redis = self.of(System::Redis).find(|redis| redis.round == idemd.round)?;
@@ -56,13 +57,13 @@ impl Cell<'_> {
         median(ratios).unwrap_or(f64::NAN)
     }
 
-    /// CPU time of a server for an operation, in microseconds: user, system. Over all rounds together, because the kernel
-    /// counts in hundredths of a second.
+    /// User and system CPU time per operation, in microseconds. Sums all rounds, because the kernel counts in units of
+    /// 10 ms.
     pub fn cpu_usec(&self, system: System) -> [f64; 2] {
         let operations: u64 = self.of(system).map(|run| run.operations).sum();
         let user: Duration = self.of(system).map(|run| run.cpu.user).sum();
         let kernel: Duration = self.of(system).map(|run| run.cpu.system).sum();
-        [user, kernel].map(|time| time.as_secs_f64() * 1e6 / number(operations))
+        [user, kernel].map(|time| time.as_secs_f64() * 1e6 / to_f64(operations))
     }
 
     fn of(&self, system: System) -> impl Iterator<Item = &Run> {
@@ -85,27 +86,27 @@ pub(super) fn render(runs: &[Run]) -> String {
     if cells.is_empty() {
         return String::new();
     }
-    let others = || runs.iter().map(|run| 100.0 * run.others_share);
+    let background = || runs.iter().map(|run| 100.0 * run.background_share);
     let busiest = runs
         .iter()
         .map(|run| 100.0 * run.generator_share)
         .fold(0.0, f64::max);
-    // A generator that has no time left measures itself.
+    // A saturated generator limits the measured rate.
     let warning = if busiest > 90.0 {
-        " **The generator's core was over 90 % busy: what it measured there is a lower bound.**"
+        " **Where the generator was over 90 % busy, the rate is a lower bound.**"
     } else {
         ""
     };
     format!(
-        "### Rates\n\nOperations a second. The ratio is the median of the rounds' ratios. Other processes took {:.0} % of \
-         the machine meanwhile (median; at most {:.0} %); the generator's core was at most {busiest:.0} % busy with it.\
+        "### Rates\n\nOperations per second. The ratio is the median of the per-round ratios. Other processes used \
+         {:.0} % of the CPU (median; at most {:.0} %). The generator used at most {busiest:.0} % of its core.\
          {warning}\n\n{}\
-         ### Latencies\n\nMicroseconds at full load, idemd / Redis; the median of the rounds, and for max the longest of \
-         all.\n\n{}\
-         ### CPU and log\n\nMicroseconds of the server's CPU and bytes of its log for an operation, idemd / Redis; CPU over \
-         all rounds.\n\n{}",
-        median(others()).unwrap_or(0.0),
-        others().fold(0.0, f64::max),
+         ### Latencies\n\nMicroseconds at full load, idemd / Redis. Percentiles are medians of the rounds; max covers \
+         all rounds.\n\n{}\
+         ### CPU and log\n\nServer CPU time in microseconds and log bytes, per operation, idemd / Redis. CPU time is \
+         averaged over all rounds.\n\n{}",
+        median(background()).unwrap_or(0.0),
+        background().fold(0.0, f64::max),
         rates(&cells),
         latencies(&cells),
         costs(&cells)
@@ -146,7 +147,7 @@ fn latencies(cells: &[Cell<'_>]) -> String {
         .iter()
         .map(|cell| {
             let both = |index: usize| {
-                let of = |system| cell.median(system, |run| number(run.latency_ns[index]) / 1e3);
+                let of = |system| cell.median(system, |run| to_f64(run.latency_ns[index]) / 1e3);
                 format!("{:.0} / {:.0}", of(System::Idemd), of(System::Redis))
             };
             let longest = |system| cell.of(system).map(|run| run.latency_ns[3]).max().unwrap_or(0) / 1000;
@@ -166,7 +167,7 @@ fn costs(cells: &[Cell<'_>]) -> String {
         .map(|cell| {
             let [user, kernel] = cell.cpu_usec(System::Idemd);
             let [redis_user, redis_kernel] = cell.cpu_usec(System::Redis);
-            let bytes = |system| cell.median(system, |run| run.logged_bytes / number(run.operations));
+            let bytes = |system| cell.median(system, |run| run.logged_bytes / to_f64(run.operations));
             [
                 cell.name(),
                 format!("{user:.2} / {redis_user:.2}"),

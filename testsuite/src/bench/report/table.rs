@@ -1,6 +1,6 @@
 //! A Markdown table whose columns line up, so that it can be read without being rendered.
 
-/// Lines with a header; the first column is text, the others are numbers and stand to the right.
+/// The first column is left-aligned text. The remaining columns are right-aligned numbers.
 pub(super) fn table<const N: usize>(header: [&str; N], rows: &[[String; N]]) -> String {
     let width = |column: usize| {
         let cells = rows.iter().map(|row| row[column].chars().count());

@@ -1,27 +1,26 @@
-//! `walctl` as an operator runs it: the command, what it prints, and what it says to programs.
+//! Runs `walctl` and prints each command with its output.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
-use super::say;
-use crate::binaries::Binaries;
+use super::output::say;
 use crate::failure::Failure;
 
-/// The answer of `walctl verify`.
+/// The result of `walctl verify`.
 #[derive(Clone, Debug)]
 pub(super) struct Verdict {
     pub(super) word: String,
     pub(super) letter: String,
-    /// Whether a server starts with it.
+    /// Whether the server would start on this directory.
     pub(super) starts: bool,
 }
 
-/// Shows the verdict on `data`, and returns it.
-pub(super) fn verify(binaries: &Binaries, directory: &Path) -> Result<Verdict, Failure> {
-    show(binaries, directory, &["verify", "data"])?;
-    let output = walctl(binaries, directory, &["verify", "data", "--json"])?;
+/// Prints and returns the verdict for the data directory.
+pub(super) fn verify(walctl: &Path, directory: &Path) -> Result<Verdict, Failure> {
+    show(walctl, directory, &["verify", "data"])?;
+    let output = run(walctl, directory, &["verify", "data", "--json"])?;
     let text = String::from_utf8_lossy(&output.stdout);
     let last: Value = text
         .lines()
@@ -32,34 +31,34 @@ pub(super) fn verify(binaries: &Binaries, directory: &Path) -> Result<Verdict, F
     Ok(Verdict {
         word: field("verdict"),
         letter: field("letter"),
-        // Clean, torn or unproven; everything above is refused.
+        // Clean, torn tail or unproven tail. The server refuses all other verdicts.
         starts: output.status.code().is_some_and(|code| [0, 2, 3].contains(&code)),
     })
 }
 
-/// Shows the records of one key. There have to be two at least: it was begun and completed.
-pub(super) fn dump_key(binaries: &Binaries, directory: &Path, key: &str) -> Result<(), Failure> {
+/// Prints the log records of a completed key. Fails unless there are at least two: BEGIN and COMPLETE.
+pub(super) fn dump_key(walctl: &Path, directory: &Path, key: &str) -> Result<(), Failure> {
     let arguments = ["dump", "data", "--key", key, "--values"];
-    let output = show(binaries, directory, &arguments)?;
+    let output = show(walctl, directory, &arguments)?;
     let lines = String::from_utf8_lossy(&output.stdout).lines().count();
     if output.status.success() && lines >= 2 {
         Ok(())
     } else {
         Err(Failure::new(format!(
-            "the log has {lines} records of {key}, and 2 were acknowledged"
+            "the log has {lines} records for {key}, but 2 were acknowledged"
         )))
     }
 }
 
-fn show(binaries: &Binaries, directory: &Path, arguments: &[&str]) -> Result<Output, Failure> {
+fn show(walctl: &Path, directory: &Path, arguments: &[&str]) -> Result<Output, Failure> {
     say(&format!("$ walctl {}", arguments.join(" ")))?;
-    let output = walctl(binaries, directory, arguments)?;
+    let output = run(walctl, directory, arguments)?;
     say(String::from_utf8_lossy(&output.stdout).trim_end())?;
     Ok(output)
 }
 
-fn walctl(binaries: &Binaries, directory: &Path, arguments: &[&str]) -> Result<Output, Failure> {
-    Command::new(&binaries.walctl)
+fn run(walctl: &Path, directory: &Path, arguments: &[&str]) -> Result<Output, Failure> {
+    Command::new(walctl)
         .args(arguments)
         .current_dir(directory)
         .stdin(Stdio::null())

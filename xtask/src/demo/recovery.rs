@@ -1,76 +1,81 @@
-//! After the restart: every operation of the ledger is looked up, and has to be what its clients were told.
+//! Checks after the restart that the server's state agrees with every reply in the ledger.
 
 use idem_protocol::resp::value::Value;
 
-use super::client::{Client, shown};
-use super::stream::{Ledger, Operation, Told};
-use super::{TTL_MS, bulks};
+use super::client::{Client, bulks, format_reply};
+use super::writers::{Ledger, Operation, Outcome, TTL_MS};
 use crate::failure::Failure;
 
-/// How far the server's clock (the wall clock at its start, then a steady one) may be from the demo's.
+/// The tolerance between the server's clock and the demo's.
 const CLOCK_MARGIN_MS: u64 = 1000;
 
-/// What the lookups gave.
+/// The result of a successful check.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Proof {
-    /// Acknowledged transitions that are there.
+pub(super) struct Counts {
+    /// Acknowledged transitions that were recovered.
     pub(super) verified: u64,
-    /// Unknown ones that were carried out.
-    pub(super) unknown_done: u64,
+    /// Transitions in flight at the kill that took effect.
+    pub(super) unknown_applied: u64,
 }
 
-/// Looks at every operation. The first that is not as it should be is the failure.
-pub(super) fn check(client: &mut Client, ledger: &Ledger) -> Result<Proof, Failure> {
-    let mut proof = Proof::default();
+/// Checks every operation and fails on the first mismatch.
+pub(super) fn check(client: &mut Client, ledger: &Ledger) -> Result<Counts, Failure> {
+    let mut counts = Counts::default();
     for operation in &ledger.0 {
         let found = client.call(&["IDEM", &operation.name, "INSPECT"])?;
         let wrong = |what: String| Failure::new(format!("{}: {what}", operation.name));
         let state = match &found {
-            Value::Null if operation.begin == Told::Acknowledged => {
-                return Err(wrong("it was acknowledged and is lost".to_owned()));
+            Value::Null if operation.begin == Outcome::Acknowledged => {
+                return Err(wrong(
+                    "BEGIN was acknowledged, but the record is missing".to_owned(),
+                ));
             }
             Value::Null => continue,
-            found => record(operation, found).map_err(wrong)?,
+            found => check_record(operation, found).map_err(wrong)?,
         };
         let completed = state == "completed";
-        for (told, done) in [(operation.begin, true), (operation.complete, completed)] {
-            match told {
-                Told::Acknowledged if done => proof.verified += 1,
-                Told::Acknowledged => {
+        for (outcome, done) in [(operation.begin, true), (operation.complete, completed)] {
+            match outcome {
+                Outcome::Acknowledged if done => counts.verified += 1,
+                Outcome::Acknowledged => {
                     return Err(wrong(format!(
-                        "its completion was acknowledged, and it is {state}"
+                        "COMPLETE was acknowledged, but the record is {state}"
                     )));
                 }
-                Told::Unknown => proof.unknown_done += u64::from(done),
-                Told::Nothing if done => return Err(wrong("it was completed by nobody".to_owned())),
-                Told::Nothing => {}
+                Outcome::Unknown => counts.unknown_applied += u64::from(done),
+                Outcome::NotSent if done => {
+                    return Err(wrong(
+                        "the record is completed, but no client sent COMPLETE".to_owned(),
+                    ));
+                }
+                Outcome::NotSent => {}
             }
         }
         if completed {
-            // A duplicate by another worker: the replay has the stored bytes.
+            // A duplicate from another worker must get the stored result.
             let replay = client.call(&[
                 "IDEM",
                 &operation.name,
                 "BEGIN",
                 &operation.fingerprint(),
-                "somebody-else",
+                "another-attempt",
                 "1000",
             ])?;
             if replay != bulks(&["completed", &operation.result()]) {
-                return Err(wrong(format!("its replay is {}", shown(&replay))));
+                return Err(wrong(format!("wrong replay: {}", format_reply(&replay))));
             }
         }
     }
-    Ok(proof)
+    Ok(counts)
 }
 
-/// Compares what INSPECT says with what was sent; returns the state.
-fn record(operation: &Operation, found: &Value) -> Result<String, String> {
+/// Compares the reply to INSPECT with the arguments of BEGIN. Returns the state.
+fn check_record(operation: &Operation, found: &Value) -> Result<String, String> {
     let text = |field: &str| {
         let value = found.entry(field.as_bytes()).and_then(Value::as_bytes);
         value
             .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
-            .ok_or_else(|| format!("INSPECT has no {field}: {}", shown(found)))
+            .ok_or_else(|| format!("INSPECT has no {field}: {}", format_reply(found)))
     };
     for (field, sent) in [
         ("fingerprint", operation.fingerprint()),
@@ -78,26 +83,26 @@ fn record(operation: &Operation, found: &Value) -> Result<String, String> {
     ] {
         let stored = text(field)?;
         if stored != sent {
-            return Err(format!("its {field} is {stored} instead of {sent}"));
+            return Err(format!("the {field} is {stored} instead of {sent}"));
         }
     }
     let deadline = found
         .entry(b"deadline_ms")
         .and_then(Value::as_int)
-        .ok_or("it has no deadline")?;
+        .ok_or("the record has no deadline")?;
     if let Some(known) = operation.deadline_ms
         && known != deadline
     {
         return Err(format!(
-            "its deadline is {deadline} and was {known} before the crash"
+            "the deadline is {deadline}, but was {known} before the crash"
         ));
     }
-    let (sent, answered) = operation.between_ms;
+    let (sent, answered) = operation.begin_window_ms;
     let earliest = (sent + TTL_MS).saturating_sub(CLOCK_MARGIN_MS);
     let latest = answered.saturating_add(TTL_MS).saturating_add(CLOCK_MARGIN_MS);
     if !u64::try_from(deadline).is_ok_and(|ms| (earliest..=latest).contains(&ms)) {
         return Err(format!(
-            "its deadline {deadline} is not between {earliest} and {latest}"
+            "the deadline {deadline} is not between {earliest} and {latest}"
         ));
     }
     text("state")
@@ -110,9 +115,9 @@ mod tests {
     fn operation() -> Operation {
         Operation {
             name: "k".to_owned(),
-            begin: Told::Acknowledged,
-            complete: Told::Nothing,
-            between_ms: (1_000_000, 1_000_005),
+            begin: Outcome::Acknowledged,
+            complete: Outcome::NotSent,
+            begin_window_ms: (1_000_000, 1_000_005),
             deadline_ms: None,
         }
     }
@@ -146,9 +151,9 @@ mod tests {
             (exact.clone(), "attempt-k", 1_600_003, true),
             (exact, "attempt-k", 1_600_004, false),
         ] {
-            let checked = record(&operation, &found(owner, deadline));
+            let checked = check_record(&operation, &found(owner, deadline));
             assert_eq!(checked.is_ok(), right, "{owner} {deadline}: {checked:?}");
         }
-        assert!(record(&operation(), &Value::Array(Vec::new())).is_err());
+        assert!(check_record(&operation(), &Value::Array(Vec::new())).is_err());
     }
 }

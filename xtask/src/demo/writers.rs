@@ -1,6 +1,6 @@
-//! Writers on several connections, each with one command on its way, and what each was told.
+//! Concurrent writers, each with one command in flight, and the ledger of their replies.
 //!
-//! A command whose reply did not arrive is *unknown*: it may have been carried out or not. It is never counted as either.
+//! A command without a reply is *unknown*: it may or may not have taken effect.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
@@ -8,37 +8,36 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use idem_protocol::resp::value::Value;
 
-use super::client::Client;
+use super::client::{Client, bulks, format_reply};
 use super::server::Server;
-use super::{TTL_MS, bulks};
 use crate::failure::Failure;
 
+/// Long enough that no record expires during the demo.
+pub(super) const TTL_MS: u64 = 600_000;
 /// How many connections write.
 pub(super) const WRITERS: usize = 4;
-/// The kill comes after so many acknowledged writes…
-const ENOUGH: u64 = 4000;
-/// … or after this time, on a slow disk; in either case in mid-stream.
-const LONG_ENOUGH: Duration = Duration::from_secs(4);
+/// The server is killed after this many acknowledged writes.
+const KILL_AFTER_WRITES: u64 = 4000;
+/// On a slow disk, the server is killed after this time instead.
+const KILL_AFTER_TIME: Duration = Duration::from_secs(4);
 
-/// What is known of one transition.
+/// The outcome of one transition, as the client knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Told {
-    /// It was not sent.
-    Nothing,
-    /// It was sent, and no reply came.
+pub(super) enum Outcome {
+    NotSent,
+    /// The command was sent, but no reply arrived.
     Unknown,
-    /// The server said that it is done.
     Acknowledged,
 }
 
-/// One operation of the stream. What it was begun with follows from its name.
+/// One operation. Its fingerprint, owner and result are derived from its name.
 #[derive(Clone, Debug)]
 pub(super) struct Operation {
     pub(super) name: String,
-    pub(super) begin: Told,
-    pub(super) complete: Told,
-    /// Unix milliseconds before BEGIN was sent and after its reply came (or failed to).
-    pub(super) between_ms: (u64, u64),
+    pub(super) begin: Outcome,
+    pub(super) complete: Outcome,
+    /// Unix time before BEGIN was sent, and after the call returned.
+    pub(super) begin_window_ms: (u64, u64),
     /// The deadline, when the client asked for it before the kill.
     pub(super) deadline_ms: Option<i64>,
 }
@@ -57,44 +56,44 @@ impl Operation {
     }
 }
 
-/// Everything that the clients know.
+/// The operations of all writers.
 #[derive(Debug, Default)]
 pub(super) struct Ledger(pub(super) Vec<Operation>);
 
 impl Ledger {
-    fn count(&self, told: Told) -> u64 {
+    fn count(&self, outcome: Outcome) -> u64 {
         let transitions = self
             .0
             .iter()
             .flat_map(|operation| [operation.begin, operation.complete]);
-        transitions.filter(|found| *found == told).count() as u64
+        transitions.filter(|found| *found == outcome).count() as u64
     }
 
     /// Transitions whose reply arrived.
     pub(super) fn acknowledged(&self) -> u64 {
-        self.count(Told::Acknowledged)
+        self.count(Outcome::Acknowledged)
     }
 
-    /// Transitions that were on their way.
+    /// Transitions that were in flight at the kill.
     pub(super) fn unknown(&self) -> u64 {
-        self.count(Told::Unknown)
+        self.count(Outcome::Unknown)
     }
 
-    /// One that went through its whole life, for showing.
-    pub(super) fn a_completed_key(&self) -> Option<&str> {
+    /// The key of a completed operation.
+    pub(super) fn completed_key(&self) -> Option<&str> {
         let completed = self
             .0
             .iter()
-            .rfind(|operation| operation.complete == Told::Acknowledged);
+            .rfind(|operation| operation.complete == Outcome::Acknowledged);
         completed.map(|operation| operation.name.as_str())
     }
 }
 
-/// Writers that run until their server is gone.
-pub(super) struct Stream(Vec<JoinHandle<Result<Vec<Operation>, Failure>>>);
+/// Threads that write until their connections break.
+pub(super) struct Writers(Vec<JoinHandle<Result<Vec<Operation>, Failure>>>);
 
-impl Stream {
-    /// To be called after the kill: what every writer knows.
+impl Writers {
+    /// Joins the writers. Call this after the kill.
     pub(super) fn collect(self) -> Result<Ledger, Failure> {
         let mut all = Vec::new();
         for writer in self.0 {
@@ -107,11 +106,9 @@ impl Stream {
     }
 }
 
-/// Starts the writers and returns while they are busy, once enough was acknowledged; `enough` is told how much.
-pub(super) fn run(
-    server: &Server,
-    enough: impl FnOnce(u64) -> Result<(), Failure>,
-) -> Result<Stream, Failure> {
+/// Starts the writers and waits until it is time for the kill. Returns the running writers and the number of
+/// acknowledged writes.
+pub(super) fn start(server: &Server) -> Result<(Writers, u64), Failure> {
     let (sender, acknowledgements) = channel();
     let mut writers = Vec::new();
     for index in 0..WRITERS {
@@ -120,27 +117,26 @@ pub(super) fn run(
         writers.push(thread::spawn(move || write(index, client, &sender)));
     }
     drop(sender);
-    let stream = Stream(writers);
+    let writers = Writers(writers);
     let Some(acknowledged) = wait(&acknowledgements) else {
-        // Each has stopped by itself; the first that says why is the reason.
-        stream.collect()?;
+        // All writers have stopped. Report the error of a writer, if there is one.
+        writers.collect()?;
         return Err(Failure::new(format!(
-            "every writer lost {} before the kill",
+            "all writers lost their connections to {} before the kill",
             server.address()
         )));
     };
     if acknowledged == 0 {
-        return Err(Failure::new("nothing was acknowledged within seconds"));
+        return Err(Failure::new("timed out waiting for the first acknowledged write"));
     }
-    enough(acknowledged)?;
-    Ok(stream)
+    Ok((writers, acknowledged))
 }
 
-/// Counts until it is enough, in writes or in time; none when every writer is gone.
+/// Counts acknowledgements until it is time for the kill. `None` when all writers have stopped.
 fn wait(acknowledgements: &Receiver<()>) -> Option<u64> {
-    let until = Instant::now() + LONG_ENOUGH;
+    let until = Instant::now() + KILL_AFTER_TIME;
     let mut count = 0;
-    while count < ENOUGH {
+    while count < KILL_AFTER_WRITES {
         match acknowledgements.recv_timeout(until.saturating_duration_since(Instant::now())) {
             Ok(()) => count += 1,
             Err(RecvTimeoutError::Timeout) => break,
@@ -150,15 +146,15 @@ fn wait(acknowledgements: &Receiver<()>) -> Option<u64> {
     Some(count)
 }
 
-/// One writer: operation after operation until the connection breaks. A reply that is no right one is a failure.
+/// Runs operations until the connection breaks. Fails on a wrong reply.
 fn write(index: usize, mut client: Client, acknowledged: &Sender<()>) -> Result<Vec<Operation>, Failure> {
     let mut operations = Vec::new();
     for number in 0u64.. {
         let mut operation = Operation {
             name: format!("stream:{index}:{number}"),
-            begin: Told::Unknown,
-            complete: Told::Nothing,
-            between_ms: (now_ms(), u64::MAX),
+            begin: Outcome::Unknown,
+            complete: Outcome::NotSent,
+            begin_window_ms: (now_ms(), u64::MAX),
             deadline_ms: None,
         };
         let open = step(&mut client, &mut operation, number, acknowledged)?;
@@ -170,7 +166,7 @@ fn write(index: usize, mut client: Client, acknowledged: &Sender<()>) -> Result<
     Ok(operations)
 }
 
-/// The commands of one operation; false once the connection is gone.
+/// Runs the commands of one operation. Returns false when the connection has broken.
 fn step(
     client: &mut Client,
     operation: &mut Operation,
@@ -180,14 +176,14 @@ fn step(
     let (fingerprint, owner) = (operation.fingerprint(), operation.owner());
     let (name, ttl) = (operation.name.clone(), TTL_MS.to_string());
     let reply = client.call(&["IDEM", &name, "BEGIN", &fingerprint, &owner, &ttl]);
-    operation.between_ms.1 = now_ms();
+    operation.begin_window_ms.1 = now_ms();
     let Ok(reply) = reply else { return Ok(false) };
     require(&reply, &bulks(&["acquired"]), &name)?;
-    operation.begin = Told::Acknowledged;
-    // Whoever waits may have seen enough and stopped listening.
+    operation.begin = Outcome::Acknowledged;
+    // The receiver is dropped shortly before the kill.
     let _ = acknowledged.send(());
 
-    // Some are asked for their deadline, to the millisecond; the others' is known from the times of the call.
+    // Sample some exact deadlines. The remaining deadlines are checked against the time of the call.
     if number.is_multiple_of(8) {
         let Ok(reply) = client.call(&["IDEM", &name, "INSPECT"]) else {
             return Ok(false);
@@ -197,11 +193,11 @@ fn step(
             return Err(Failure::new(format!("INSPECT of {name} has no deadline")));
         }
     }
-    // And some stay pending, as of a worker that died.
+    // Leave some operations pending, as if their worker had died.
     if number % 5 == 4 {
         return Ok(true);
     }
-    operation.complete = Told::Unknown;
+    operation.complete = Outcome::Unknown;
     let Ok(reply) = client.call(&[
         "IDEM",
         &name,
@@ -213,7 +209,7 @@ fn step(
         return Ok(false);
     };
     require(&reply, &Value::Int(1), &name)?;
-    operation.complete = Told::Acknowledged;
+    operation.complete = Outcome::Acknowledged;
     let _ = acknowledged.send(());
     Ok(true)
 }
@@ -224,8 +220,8 @@ fn require(reply: &Value, expected: &Value, name: &str) -> Result<(), Failure> {
     }
     Err(Failure::new(format!(
         "{name}: the reply is {} instead of {}",
-        super::client::shown(reply),
-        super::client::shown(expected)
+        format_reply(reply),
+        format_reply(expected)
     )))
 }
 

@@ -1,0 +1,24 @@
+//! The options of a benchmark run.
+
+use std::time::Duration;
+
+use super::only::Filter;
+
+/// The size and selection of the measurements.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The number of rounds; at least one.
+    pub rounds: usize,
+    /// Pending records for memory, pauses, recovery and snapshots.
+    pub records: u64,
+    /// The maximum duration of a phase.
+    pub phase_time: Duration,
+    /// The maximum number of operations in a phase.
+    pub phase_operations: u64,
+    /// How long the load runs without snapshots, and then at least how long with them.
+    pub snapshot_time: Duration,
+    /// Whether to wait for a server's background work before measuring it.
+    pub wait_for_idle: bool,
+    /// The selected parts.
+    pub only: Filter,
+}

@@ -1,0 +1,18 @@
+//! The results of a benchmark run.
+
+use super::latency::Latency;
+use super::million::{Insert, Snapshot};
+use super::rates::Run;
+
+/// Everything that was measured.
+#[derive(Clone, Debug, Default)]
+pub struct Results {
+    /// Part `rates`.
+    pub runs: Vec<Run>,
+    /// Part `latency`.
+    pub latencies: Vec<Latency>,
+    /// Part `insert`.
+    pub inserts: Vec<Insert>,
+    /// Part `snapshot`.
+    pub snapshots: Vec<Snapshot>,
+}
