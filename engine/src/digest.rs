@@ -1,11 +1,13 @@
-//! One number for the content of a keyspace: equal states have equal digests, on any node and after any history.
+//! A checksum of a keyspace. Equal states have equal digests, on any node and after any history.
 //!
-//! Each live entry is hashed by itself (xxh3, 128 bits) over `database u8 | type u8 | deadline u64 | key length u64 | key |
-//! value`, and the hashes are added up. A sum does not depend on the order of the entries, so neither the seed of the
-//! tables nor splits nor the moment of reclaiming shows in it. The value of a hash is `count u64` and the sum of the
-//! fields' hashes, each over `field length u64 | field | value`. Integers are little-endian.
+//! The digest is the sum of one xxh3-128 hash per live entry, so iteration order does not affect it. Integers are
+//! little-endian.
 //!
-//! This is a check against faults of ours, not against somebody who constructs collisions.
+//! * An entry is hashed as `database u8 | type u8 | deadline u64 | key length u64 | key | value`.
+//! * The value of a hash is `count u64` and the sum of its field hashes.
+//! * A field is hashed as `field length u64 | field | value`.
+//!
+//! The digest detects bugs. It does not resist deliberate collisions.
 
 use std::fmt;
 
@@ -24,7 +26,7 @@ impl fmt::Display for Digest {
     }
 }
 
-/// Digests what is live at `log_time`. Reads everything: for tools and tests, not for a serving node.
+/// Digests the entries that are live at `log_time`. Reads the whole keyspace, so use it only in tools and tests.
 pub fn digest(keyspace: &Keyspace, log_time: UnixMs) -> Digest {
     let live = keyspace
         .iter()
@@ -72,7 +74,7 @@ fn update_with_length(hasher: &mut Xxh3Default, bytes: &[u8]) {
 }
 
 fn length(n: usize) -> u64 {
-    u64::try_from(n).expect("what is in memory can be counted in 64 bits")
+    u64::try_from(n).expect("usize fits 64 bits")
 }
 
 #[cfg(test)]
@@ -102,9 +104,8 @@ mod tests {
         }
     }
 
-    /// Each of these states is another one.
     #[test]
-    fn tells_states_apart() {
+    fn different_states_have_different_digests() {
         let hash = |pairs: &[(u8, Fields)]| {
             let records = pairs.iter().map(|(db, fields)| {
                 (
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn order_seed_and_ended_entries_do_not_count() {
+    fn ignores_order_seed_and_expired_entries() {
         let one = state(1, &[(0, string(b"a", b"1", 0)), (3, string(b"b", b"2", 99))]);
         let two = state(
             2,
@@ -156,7 +157,7 @@ mod tests {
         assert_ne!(digest(&one, UnixMs::new(9)), digest(&two, UnixMs::new(9)));
     }
 
-    /// The encoding is the same in every build; `walctl replay` of two versions can be compared.
+    /// Operators compare the digests of `walctl replay` across versions, so the encoding must not change.
     #[test]
     fn known_values() {
         assert_eq!(

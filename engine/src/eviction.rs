@@ -1,37 +1,33 @@
-//! The memory limit: what counts, what is refused, and who goes first.
+//! The memory limit and the eviction policies. `node/evict.rs` performs the evictions and logs each as a Delete record.
 //!
-//! # Vocabulary
+//! # What counts against `maxmemory`
 //!
-//! * **limit**: `maxmemory`. What counts against it is the keyspace (`used_bytes`).
-//! * **not counted**: what has a bound of its own, and what evicting cannot lower. What was flushed is on its way back
-//!   already. The barrier's list of recent changes grows with each eviction, by about as much as a small key takes: if it
-//!   counted, one eviction would be the reason for the next, until nothing is left. (Redis leaves its replication and AOF
-//!   buffers out for this reason.) Clients' buffers have limits of their own.
-//! * **full**: more is used than the limit says. What a command is about to add is not asked for beforehand; so memory
-//!   stays within the limit and what one command adds.
-//! * **to evict**: to delete a key that nobody asked to delete, as a record of the log like any other deletion.
-//! * **may go**: what the policy and `idem-evictable` allow to be evicted.
+//! Only the keyspace counts. The node checks the limit before a command, so memory can exceed it by one command's data.
+//! These do not count:
 //!
-//! # Why IDEM records stay
+//! * The lazy-free queue, which is already being released.
+//! * The barrier's list of recent changes. Each eviction adds to it, so counting it would trigger further evictions.
+//!   Redis excludes its replication and AOF buffers for the same reason.
+//! * Client buffers, which have their own limits.
 //!
-//! A cache that loses an entry is slower; a record of IDEM that is lost admits its operation a second time. So an evicting
-//! policy leaves IDEM records alone unless it is told otherwise, and once they are all that is left, writes are refused as
-//! with `noeviction`. Markers of ONCE and counters of LIMIT are ordinary strings and may go.
+//! # IDEM records are protected
 //!
-//! Deliberately absent: a clock, and how the choice is carried out (`node/evict.rs`).
+//! Evicting an IDEM record lets its operation run twice. No policy evicts one unless `idem-evictable` is set. When only
+//! IDEM records remain, the node rejects writes as with `noeviction`. ONCE markers and LIMIT counters are ordinary
+//! strings and can be evicted.
 
 use crate::barrier::Barrier;
 use crate::keyspace::{EntryRef, Keyspace};
 
-/// The clock of accesses counts so many milliseconds as a power of two: 64. It lasts for eight years.
+/// The access clock ticks every 2^6 = 64 ms. Its 32 bits last eight years.
 pub(crate) const ACCESS_CLOCK_SHIFT: u32 = 6;
 
-/// What counts against the limit, in bytes.
+/// The bytes that count against the limit.
 pub(crate) fn used_bytes(keyspace: &Keyspace) -> u64 {
     keyspace.memory_bytes().saturating_sub(keyspace.lazy_free_bytes())
 }
 
-/// What the shard keeps beside it and does not count, in bytes.
+/// The bytes in use that do not count against the limit.
 pub(crate) fn uncounted_bytes(keyspace: &Keyspace, barrier: &Barrier) -> u64 {
     keyspace.lazy_free_bytes() + barrier.memory_bytes()
 }
@@ -39,18 +35,18 @@ pub(crate) fn uncounted_bytes(keyspace: &Keyspace, barrier: &Barrier) -> u64 {
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EvictionPolicy {
-    /// Nothing is evicted: what would write is refused.
+    /// Rejects writes instead of evicting.
     #[default]
     NoEviction,
-    /// Of what has a deadline, what ends first.
+    /// Evicts the key with the earliest deadline.
     VolatileTtl,
-    /// What was not used for longest.
+    /// Evicts the least recently used key.
     AllkeysLru,
-    /// The same, of what has a deadline.
+    /// Evicts the least recently used key that has a deadline.
     VolatileLru,
-    /// Anything.
+    /// Evicts a random key.
     AllkeysRandom,
-    /// Anything that has a deadline.
+    /// Evicts a random key that has a deadline.
     VolatileRandom,
 }
 
@@ -65,13 +61,13 @@ impl EvictionPolicy {
         ("volatile-random", EvictionPolicy::VolatileRandom),
     ];
 
-    /// As operators type it.
+    /// The name in the configuration.
     pub fn name(self) -> &'static str {
         let named = Self::ALL.iter().find(|(_, policy)| *policy == self);
         named.map_or("noeviction", |(name, _)| name)
     }
 
-    /// Whether only keys with a deadline may go.
+    /// Whether the policy evicts only keys with a deadline.
     pub(crate) const fn is_volatile(self) -> bool {
         matches!(
             self,
@@ -84,16 +80,16 @@ impl EvictionPolicy {
     }
 }
 
-/// How much memory a shard may use, and what is done about it.
+/// The memory limit of a shard and its eviction settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryLimit {
     /// `maxmemory` in bytes; 0 = no limit.
     pub bytes: u64,
     /// `maxmemory-policy`.
     pub policy: EvictionPolicy,
-    /// `maxmemory-samples`: how many keys are compared for each that goes; at least 1.
+    /// `maxmemory-samples`: the number of keys compared per eviction; at least 1.
     pub samples: usize,
-    /// `idem-evictable`: IDEM records are keys like any other.
+    /// `idem-evictable`: allows evicting IDEM records.
     pub idem_evictable: bool,
 }
 
@@ -114,12 +110,12 @@ impl MemoryLimit {
         self.bytes != 0 && used > self.bytes
     }
 
-    /// Whether the choice depends on when keys were used.
+    /// Whether the policy needs the last access time of keys.
     pub(crate) const fn wants_access_times(&self) -> bool {
         self.bytes != 0 && self.policy.is_lru()
     }
 
-    /// How many keys are compared for one that goes: more than one has no use where any will do.
+    /// The number of keys to sample per eviction. Random policies need only one.
     pub(crate) fn candidates(&self) -> usize {
         match self.policy {
             EvictionPolicy::AllkeysRandom | EvictionPolicy::VolatileRandom => 1,
@@ -127,14 +123,14 @@ impl MemoryLimit {
         }
     }
 
-    /// Whether an entry may go; one that has ended is as good as any.
+    /// Whether the settings allow evicting this entry. Expired entries get no special treatment.
     pub(crate) fn is_evictable(&self, entry: &EntryRef<'_>) -> bool {
         self.policy != EvictionPolicy::NoEviction
             && (self.idem_evictable || !entry.is_idem())
             && (!self.policy.is_volatile() || entry.deadline().is_some())
     }
 
-    /// Of two entries that may go, the one of the lower rank goes.
+    /// The node evicts the candidate with the lowest rank.
     pub(crate) fn rank(&self, entry: &EntryRef<'_>) -> u64 {
         match self.policy {
             EvictionPolicy::VolatileTtl => entry.deadline().get(),
@@ -158,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_of_zero_is_none() {
+    fn zero_means_unlimited() {
         let limit = |bytes| MemoryLimit {
             bytes,
             ..MemoryLimit::default()

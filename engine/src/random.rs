@@ -1,40 +1,37 @@
-//! Numbers for choices that nobody must be able to foresee and that need no secrecy: which key RANDOMKEY names, which
-//! entries a sample looks at.
+//! A non-cryptographic random number generator (splitmix64) for RANDOMKEY and eviction sampling.
 //!
-//! A counter that is mixed when it is read (splitmix64). The node has no randomness of its own: it is seeded with what it
-//! was given for hashing, so a test that gives the same seed sees the same choices. No record and no state depends on it.
+//! The node seeds it from its hash seed, so a test with the same seed sees the same choices. Replay does not depend on
+//! it.
 
-/// A stream of numbers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Random(u64);
 
-/// The golden ratio in 64 bits: odd, so that the counter visits every number before one comes again.
+/// The golden ratio in 64 bits. It is odd, so the counter has the full period.
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 impl Random {
-    /// A stream that the four words choose together, and from which they cannot be computed.
+    /// Folds the seed into 64 bits, so that the output does not reveal the seed.
     pub(crate) fn seeded(words: [u64; 4]) -> Self {
         Random(words.into_iter().fold(0, |state, word| mix(state ^ word)))
     }
 
-    /// Moves on without a number: one addition.
+    /// Advances the state without computing a number.
     pub(crate) fn step(&mut self) {
         self.0 = self.0.wrapping_add(STEP);
     }
 
-    /// The next number.
     pub(crate) fn next(&mut self) -> u64 {
         self.step();
         mix(self.0)
     }
 
-    /// A stream of its own for whoever may only look; another one after each [`Random::step`].
+    /// An independent generator for a caller with read-only access. The result changes after each [`Random::step`].
     pub(crate) const fn fork(self) -> Self {
         Random(mix(self.0 ^ STEP))
     }
 }
 
-/// Every bit of the result depends on every bit of `bits`; no two have the same result.
+/// A bijective mixer: every output bit depends on every input bit.
 const fn mix(bits: u64) -> u64 {
     let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -48,7 +45,7 @@ mod tests {
     use super::Random;
 
     #[test]
-    fn a_seed_gives_one_stream_and_other_seeds_give_others() {
+    fn the_seed_determines_the_stream() {
         let stream = |seed| {
             let mut random = Random::seeded(seed);
             std::array::from_fn::<u64, 8, _>(|_| random.next())
@@ -60,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn forks_of_different_steps_have_nothing_in_common() {
+    fn forks_of_different_steps_do_not_overlap() {
         let mut random = Random::seeded([5, 6, 7, 8]);
         let mut seen = HashSet::new();
         for _ in 0..1000 {
@@ -74,7 +71,7 @@ mod tests {
 
     /// Each bit is set in about half of the numbers.
     #[test]
-    fn bits_are_even() {
+    fn bits_are_unbiased() {
         let mut random = Random::seeded([9, 9, 9, 9]);
         let mut set = [0_u32; 64];
         for _ in 0..4096 {

@@ -1,40 +1,41 @@
-//! Reading a keyspace piece by piece while it changes: the fuzzy snapshot.
+//! Serializes a keyspace incrementally while it changes: the fuzzy snapshot.
 //!
-//! A [`SnapshotCursor`] walks database after database in hash order. Each step appends records (StringPut, HashPut) of
-//! what it finds *now*; between steps the node goes on applying. The result is no state that ever was, and need not be:
-//! records are physical and idempotent, so loading the items and replaying the log from the lsn at which the walk began
-//! gives the exact state, as soon as the replay has passed the lsn at which the walk ended.
+//! A [`SnapshotCursor`] visits each database in hash order and encodes entries as StringPut and HashPut records. The
+//! node applies commands between steps, so the snapshot alone is not consistent. Loading it and replaying the log from
+//! its start lsn to its end lsn gives the exact state:
 //!
-//! What makes that true:
-//! * an entry that is there from before the walk until its position is passed is written, in some version;
-//! * whatever changes later is in the log above the start, whatever changed earlier is in the version written;
-//! * what had ended at the log's time is left out: no record with a later time sees it any more, and one with an earlier
-//!   time that gave it a longer life would have changed the version found here.
+//! * The snapshot holds some version of every entry that exists from the start until the cursor passes it.
+//! * That version includes all earlier changes, and the log holds all later ones. Records are idempotent.
+//! * Expired entries are omitted. Later records treat them as absent, and earlier records did not extend their
+//!   deadline.
 //!
-//! A large hash is written over many steps, its parts come from different moments. A deletion or a new deadline in between
-//! is in the log, and the replay goes through it. What is not in the log is that a hash *ended* and was begun anew. So when
-//! the deadline of the last part has come before the next is written, the hash is written from its beginning again: was
-//! it prolonged, nothing is lost, and was it begun anew, nothing old is left, because loading takes the earlier parts as
-//! ended at the later items' time.
+//! # Large hashes
+//!
+//! A large hash takes many steps. Replay covers a deletion or a new deadline between two steps. An expiry has no
+//! record, however, and a client can then create a new hash under the same key.
+//!
+//! The cursor therefore restarts a hash when the deadline of its last written part has passed. On load, the earlier
+//! parts have expired at the time of the later items. An extended hash thus loses no field, and a new hash inherits
+//! none.
 
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use crate::keyspace::{EntryRef, HashPart, HashValue, Keyspace, ValueRef};
 
-/// Fields and values of one HashPut item, in bytes; a single larger field has an item of its own.
+/// The maximum field bytes of one HashPut item. A larger field gets an item of its own.
 const HASH_ITEM_BYTES_MAX: usize = 8 << 20;
-/// Partitions looked at in one step even when they hold nothing to write.
+/// The maximum number of partitions that one step visits, including empty ones.
 const PARTITIONS_PER_STEP: usize = 64;
 
-/// Where a snapshot has come to.
+/// The progress of a snapshot.
 #[derive(Debug)]
 pub struct SnapshotCursor {
     db: u8,
     /// Everything below this hash in `db` is written.
     position: u64,
     walked: bool,
-    /// Large hashes that the walk has come by: key, and the position in the hash order of the fields.
+    /// Large hashes that the cursor has passed but not fully written.
     large: Vec<LargeHash>,
     counts: Vec<(u8, u64)>,
 }
@@ -46,9 +47,9 @@ struct LargeHash {
     key: Box<[u8]>,
     /// Position in the hash order of the fields.
     from: u64,
-    /// The deadline that the last part carried.
+    /// The deadline in the last written part.
     deadline: Deadline,
-    /// A part of it is written. Until then it may go, and is no key of the snapshot.
+    /// The key counts only once a part is written, because a client can delete it before that.
     is_counted: bool,
 }
 
@@ -59,7 +60,7 @@ impl Default for SnapshotCursor {
 }
 
 impl SnapshotCursor {
-    /// At the beginning. The log's end at this moment is the snapshot's start lsn.
+    /// Starts a snapshot. The current end of the log is its start lsn.
     pub fn new() -> Self {
         Self {
             db: 0,
@@ -70,9 +71,10 @@ impl SnapshotCursor {
         }
     }
 
-    /// Appends the next items to `out`, framed as records with lsn `at` and time `log_time`, both those of the log's end
-    /// now. Stops when `max_bytes` or more have been added (it overshoots by one item) or a number of partitions was
-    /// looked at. True means that everything is written, and the log's end now is the snapshot's end lsn.
+    /// Appends the next items to `out`. `at` and `log_time` must be the log's current end and time.
+    ///
+    /// A step stops after the item that reaches `max_bytes`, or after a fixed number of partitions. Returns true when
+    /// the snapshot is complete; `at` is then its end lsn.
     pub fn step(
         &mut self,
         keyspace: &Keyspace,
@@ -81,7 +83,7 @@ impl SnapshotCursor {
         max_bytes: usize,
         out: &mut Vec<u8>,
     ) -> bool {
-        let mut items = Items {
+        let mut items = ItemWriter {
             at,
             log_time,
             full_at: out.len().saturating_add(max_bytes.max(1)),
@@ -97,15 +99,16 @@ impl SnapshotCursor {
         self.walked && self.large.is_empty()
     }
 
-    /// Keys written per database, for the trailer: each string, and each hash whose items follow one another. It is what a
-    /// reader counts, who refuses a snapshot that says otherwise: a key that went before it was written is not in it, and one
-    /// that was a hash at first and a string later is in it twice. Databases without keys are not in it.
+    /// The number of keys written per non-empty database, for the trailer.
+    ///
+    /// The reader rejects a snapshot whose counts differ from its own. It counts each string and each run of items of
+    /// one hash. A key that was written first as a hash and then as a string therefore counts twice.
     pub fn counts(&self) -> &[(u8, u64)] {
         &self.counts
     }
 
-    /// Writes what is left of one partition, or up to where the items are full.
-    fn walk(&mut self, keyspace: &Keyspace, items: &mut Items<'_>) {
+    /// Writes entries until the current partition ends or the output is full.
+    fn walk(&mut self, keyspace: &Keyspace, items: &mut ItemWriter<'_>) {
         let db = self.db;
         let next = keyspace.walk(db, self.position, &mut |entry| {
             if !entry.deadline().has_expired(items.log_time) {
@@ -135,8 +138,8 @@ impl SnapshotCursor {
         }
     }
 
-    /// Writes one item of a large hash; false when there is none.
-    fn write_large(&mut self, keyspace: &Keyspace, items: &mut Items<'_>) -> bool {
+    /// Writes one item of a queued large hash. Returns false if the queue is empty.
+    fn write_large(&mut self, keyspace: &Keyspace, items: &mut ItemWriter<'_>) -> bool {
         let Some(large) = self.large.last_mut() else {
             return false;
         };
@@ -145,7 +148,7 @@ impl SnapshotCursor {
         }
         let live = |entry: &EntryRef<'_>| !entry.deadline().has_expired(items.log_time);
         let next = match keyspace.get(large.db, &large.key).filter(live) {
-            // Gone since the walk came by: the log, or its time, says so.
+            // The key was deleted or has expired. Replay reproduces both.
             None => None,
             Some(entry) => match entry.value() {
                 ValueRef::Hash(value) => {
@@ -179,15 +182,15 @@ fn count(counts: &mut Vec<(u8, u64)>, db: u8) {
     }
 }
 
-/// Where the items of one step go.
-struct Items<'o> {
+/// The output of one step.
+struct ItemWriter<'o> {
     at: Lsn,
     log_time: UnixMs,
     full_at: usize,
     out: &'o mut Vec<u8>,
 }
 
-impl Items<'_> {
+impl ItemWriter<'_> {
     fn is_full(&self) -> bool {
         self.out.len() >= self.full_at
     }
@@ -204,7 +207,7 @@ impl Items<'_> {
         }
     }
 
-    /// One item of a large hash, from a position in its fields' hash order on; returns the next position.
+    /// Writes one item of a large hash from position `from`, and returns the next position.
     fn part(&mut self, db: u8, entry: EntryRef<'_>, value: &HashValue, from: u64) -> Option<u64> {
         let left = self.full_at.saturating_sub(self.out.len());
         let HashPart { fields, next } = value.part(from, left.min(HASH_ITEM_BYTES_MAX));

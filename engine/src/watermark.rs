@@ -1,16 +1,16 @@
-//! How far the log has come: three positions in one order.
+//! The progress of the log as three ordered positions.
 //!
-//! * `appended` bounds what memory shows. It moves within the command that writes.
-//! * `written` bounds what the kernel has. A crash of the process loses nothing below it, a power loss may.
-//! * `synced` bounds what the disk has. It says when the *last successful* sync was called, so it lags behind what happens
-//!   to be on the disk; and what lies above it may be there in part, in any order.
+//! * `appended` is the end of the data in memory. A write command advances it immediately.
+//! * `written` is the end of the data in the kernel. This data survives a process crash, but not a power loss.
+//! * `synced` is the written position when the last successful sync was *called*. Later data may be on disk in part,
+//!   and in any order.
 //!
-//! Intuition fails at one place: `appended` moves within a call, the others by events, so an event can report positions
-//! that are below what was appended long ago; it can never report more.
+//! The wal thread reports `written` and `synced` asynchronously. A report can lag far behind `appended`, but never
+//! exceeds it.
 
 use idem_protocol::Lsn;
 
-/// `synced <= written <= appended`. Asserted here, in production too, and nowhere else.
+/// Enforces `synced <= written <= appended`, in release builds too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Watermarks {
     appended: Lsn,
@@ -19,7 +19,7 @@ pub struct Watermarks {
 }
 
 impl Watermarks {
-    /// A log of which everything up to `end` is durable.
+    /// The positions of a log that is durable up to `end`.
     pub const fn durable(end: Lsn) -> Self {
         Watermarks {
             appended: end,
@@ -33,17 +33,17 @@ impl Watermarks {
         self.appended
     }
 
-    /// Below this the kernel has everything.
+    /// The end of the data that the kernel has.
     pub const fn written(self) -> Lsn {
         self.written
     }
 
-    /// Below this the disk has everything.
+    /// The end of the data that is known to be on disk.
     pub const fn synced(self) -> Lsn {
         self.synced
     }
 
-    /// A record was appended that ends at `end`.
+    /// Registers an appended record that ends at `end`.
     pub fn append(&mut self, end: Lsn) {
         self.advance(Watermarks {
             appended: end,
@@ -51,7 +51,7 @@ impl Watermarks {
         });
     }
 
-    /// The log thread reports how far it has come.
+    /// Updates the positions from a report of the wal thread.
     pub fn progress(&mut self, written: Lsn, synced: Lsn) {
         self.advance(Watermarks {
             written,
@@ -60,8 +60,7 @@ impl Watermarks {
         });
     }
 
-    /// The one place that checks the chain. A violation means that replies would go out for what is not there: nothing
-    /// sensible can be served after it.
+    /// Panics on a violation, because the server could otherwise acknowledge data that the log does not hold.
     fn advance(&mut self, next: Watermarks) {
         let in_order = next.synced <= next.written && next.written <= next.appended;
         assert!(in_order, "positions of the log out of order: {next:?}");
@@ -84,9 +83,9 @@ mod tests {
         }
     }
 
-    /// Every step between two states of a small range: allowed exactly when the chain holds and nothing goes back.
+    /// Enumerates small positions. A step must succeed exactly when it keeps the order and no position decreases.
     #[test]
-    fn the_chain_is_enforced() {
+    fn the_order_is_enforced() {
         let range = 0..4_u64;
         for (written, synced, appended) in range
             .clone()

@@ -1,38 +1,37 @@
-//! Which keys changed above the settled position, and where.
+//! Tracks the lsn of the last change of each key above the stable position.
 //!
-//! One table entry and one queue entry for each change, dropped when the position passes it. Keys are known by a 64-bit
-//! hash of database and key: two keys of one hash make each other's readers wait, which is never wrong. Bounded: from
-//! [`TRACKED_CHANGES_MAX`] kept changes on, later ones are not kept one by one, and every read waits for the last of them
-//! until the position has passed it.
+//! Keys are identified by a 64-bit hash of database and key. A collision only makes a reader wait longer, which is
+//! safe.
+//!
+//! Memory is bounded by [`TRACKED_CHANGES_MAX`]. Beyond that limit, changes are not tracked by key, and every read
+//! waits for the last untracked change.
 
 use std::collections::VecDeque;
 
 use hashbrown::HashTable;
 use idem_protocol::Lsn;
 
-/// How many changes are kept. About 40 bytes each.
+/// The maximum number of changes tracked by key, at about 40 bytes each.
 pub const TRACKED_CHANGES_MAX: usize = 1_000_000;
 
-/// What one of them takes: its place in the queue and in a table, with the tables' free places and tags.
+/// The memory of one change in the queue and the table, including table overhead.
 const CHANGE_BYTES: usize = 40;
 
-/// The table is cut in so many pieces that growing one of them moves few entries: a full table of a million would
-/// stand still for milliseconds when it grows.
+/// The table is partitioned because rehashing a million entries at once would block for milliseconds.
 const PARTITIONS: usize = 64;
 
-/// See the module's page.
+/// The changes above the stable position, by key.
 pub struct RecentChanges {
     partitions: Box<[HashTable<Change>; PARTITIONS]>,
-    /// In lsn order. An entry whose key changed again later is stale, and its table entry is left alone.
+    /// In lsn order. Dropping an entry leaves the table unchanged if the key has a later change.
     queue: VecDeque<Change>,
     /// Last change of a whole database. Grown to the highest database that was flushed.
     databases: Vec<Lsn>,
     /// Last change of all databases.
     all: Lsn,
-    /// Last change that was not kept, for want of room.
+    /// The last change that exceeded the tracking limit.
     untracked: Lsn,
-    /// At first the end of the epoch's EpochStart, then the settled position: everything of which nothing else is known
-    /// changed last at or below it.
+    /// The stable position, initially the end of the EpochStart record. Every read depends on at least this lsn.
     floor: Lsn,
     tracked_max: usize,
 }
@@ -43,18 +42,18 @@ struct Change {
     end: Lsn,
 }
 
-/// One number for a key of a database. The multiplier is odd, so databases of one key hash never meet.
+/// Combines database and key hash. The multiplier is odd, so one key never collides with itself in another database.
 fn slot_of(db: u8, hash: u64) -> u64 {
     hash.wrapping_add(u64::from(db).wrapping_mul(0x9E37_79B9_7F4A_7C15))
 }
 
-/// The piece of a slot: from bits that hashbrown does not use for its buckets or tags in tables of this size.
+/// Uses bits that hashbrown does not use for buckets or tags in tables of this size.
 fn partition_of(slot: u64) -> usize {
     usize::try_from((slot >> 48) % 64).expect("below 64")
 }
 
 impl RecentChanges {
-    /// Nothing changed above `floor`.
+    /// Creates an empty set with the stable position `floor`.
     pub fn new(floor: Lsn) -> Self {
         RecentChanges::with_limit(floor, TRACKED_CHANGES_MAX)
     }
@@ -73,7 +72,7 @@ impl RecentChanges {
 
     /// A record that ends at `end` changed a key.
     pub fn note_key(&mut self, db: u8, hash: u64, end: Lsn) {
-        assert!(end >= self.floor, "a change below the settled position");
+        assert!(end >= self.floor, "a change below the stable position");
         if self.queue.len() >= self.tracked_max {
             self.untracked = end;
             return;
@@ -106,7 +105,7 @@ impl RecentChanges {
         self.all = end;
     }
 
-    /// What a look at the key depends on.
+    /// The lsn that a read of the key depends on.
     pub fn of_key(&self, db: u8, hash: u64) -> Lsn {
         let whole = self.databases.get(usize::from(db)).copied().unwrap_or(Lsn::ZERO);
         let shared = self.floor.max(self.all).max(whole).max(self.untracked);
@@ -118,9 +117,9 @@ impl RecentChanges {
         own.map_or(shared, |tracked| tracked.end.max(shared))
     }
 
-    /// The position has come to `position`: what changed at or below it is settled.
+    /// Advances the stable position and drops the changes at or below it.
     pub fn advance(&mut self, position: Lsn) {
-        assert!(position >= self.floor, "the settled position went back");
+        assert!(position >= self.floor, "the stable position moved backwards");
         self.floor = position;
         while let Some(oldest) = self
             .queue
@@ -130,7 +129,7 @@ impl RecentChanges {
         {
             self.queue.pop_front();
             let partition = &mut self.partitions[partition_of(oldest.slot)];
-            // A later change of the same key has its own entry further back.
+            // Keep the table entry if it belongs to a later change of the same key.
             if let Ok(tracked) = partition.find_entry(oldest.slot, |tracked| {
                 tracked.slot == oldest.slot && tracked.end == oldest.end
             }) {
@@ -138,7 +137,7 @@ impl RecentChanges {
             }
         }
         if self.queue.is_empty() && self.queue.capacity() > 4096 {
-            // After a stall of the disk: the memory of up to a million changes goes back.
+            // A disk stall can queue up to a million changes. Release that memory.
             self.queue.shrink_to(1024);
             self.partitions
                 .iter_mut()
@@ -146,13 +145,12 @@ impl RecentChanges {
         }
     }
 
-    /// How many changes are kept.
+    /// The number of tracked changes.
     pub fn tracked(&self) -> usize {
         self.queue.len()
     }
 
-    /// About how much memory they take. By their number, so that it falls with each that is settled; the tables give it
-    /// back when all are.
+    /// Estimates memory from the number of changes. The tables actually shrink only when they are empty.
     pub fn memory_bytes(&self) -> usize {
         self.tracked() * CHANGE_BYTES
     }
@@ -161,7 +159,7 @@ impl RecentChanges {
 impl std::fmt::Debug for RecentChanges {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RecentChanges")
-            .field("kept", &self.tracked())
+            .field("tracked", &self.tracked())
             .field("floor", &self.floor)
             .finish_non_exhaustive()
     }
@@ -192,10 +190,10 @@ mod tests {
     }
 
     proptest! {
-        /// Against the plain list of all changes: never below the truth, exact while there is room, and never above what
-        /// has been appended.
+        /// Compares with a list of all changes. The result is never too low, never above the log's end, and exact below
+        /// the limit.
         #[test]
-        fn never_forgets_what_is_not_settled(steps in steps(), limit in prop_oneof![Just(5_usize), Just(1000)]) {
+        fn a_read_depends_on_every_unstable_change_of_its_key(steps in steps(), limit in prop_oneof![Just(5_usize), Just(1000)]) {
             let mut changes = RecentChanges::with_limit(Lsn::ZERO, limit);
             let mut truth: Vec<(Step, Lsn)> = Vec::new();
             let (mut appended, mut stable) = (0_u64, 0_u64);
@@ -247,11 +245,11 @@ mod tests {
         assert_eq!(
             changes.of_key(0, 1),
             Lsn::new(30),
-            "what was not kept may have been this key"
+            "the untracked change could affect this key"
         );
         changes.advance(Lsn::new(30));
         assert_eq!(changes.of_key(0, 1), Lsn::new(30));
         changes.note_key(0, 1, Lsn::new(40));
-        assert_eq!(changes.of_key(0, 2), Lsn::new(30), "room again: known key by key");
+        assert_eq!(changes.of_key(0, 2), Lsn::new(30), "tracking by key has resumed");
     }
 }

@@ -1,26 +1,24 @@
-//! When a reply may go out.
+//! Decides when a reply may be sent.
 //!
-//! Every reply carries the lsn of the newest thing that it reveals, and leaves when the *barrier position* has reached
-//! it. Memory runs ahead of the disk, replies never do: an error, a miss or a `pending` says as much about the state as
-//! an OK, and a client that acts on what a restart takes back acts twice.
+//! Memory runs ahead of the disk, but replies must not. Each reply carries the lsn of the newest change that it
+//! reveals, and waits until the *barrier position* reaches that lsn. Errors, misses and `pending` wait too. A client
+//! that acts on state that a restart loses could run an operation twice.
 //!
-//! What a reply that wrote depends on is simple: the end of its last record. For one that only looked it is the last
-//! change of what it looked at ([`RecentChanges`]), and, where it found an ended entry, the record that brought the log's time
-//! past the deadline ([`LogTimes`]).
+//! A write depends on the end of its last record. A read depends on the last change of its keys ([`RecentChanges`]). A
+//! read of an expired entry also depends on the record that advanced the log's time to the deadline ([`LogTimes`]).
 //!
 //! # Positions
 //!
-//! * *settled*: what `appendfsync` promises for: synced in `always`, written otherwise. Never goes back. What changed
-//!   last at or below it is forgotten here, and reading it depends on *this position*.
-//! * *barrier*: what replies are compared with. The same, but in `everysec` it falls back to the synced position while
-//!   the oldest unsynced record is older than a second. Since reads of settled keys depend on the settled position, they
-//!   wait then too: a power loss could take back more than the last second, and no reply may build on that.
+//! * The *stable position* is the synced lsn under `always`, and the written lsn otherwise. It never decreases. The
+//!   barrier forgets changes at or below it, so every read depends on at least this position.
+//! * The *barrier position* releases replies and normally equals the stable position. Under `everysec` it falls back to
+//!   the synced lsn while the oldest unsynced record is older than a second. Reads then wait too, because a power loss
+//!   could lose more than a second.
 //!
-//! # Another policy
+//! # Changing the policy
 //!
-//! [`Barrier::set_policy`] moves the barrier, forward or back; the settled position never goes back. So from *no* to *always* a
-//! read of what was settled as written depends on that position all the same, and waits until it is synced: from then on no
-//! reply goes out whose contents a power loss could take back, whenever they were written.
+//! [`Barrier::set_policy`] can lower the barrier position, but not the stable position. After a change from `no` to
+//! `always`, reads therefore wait until all earlier writes are synced.
 
 mod changes;
 mod times;
@@ -35,25 +33,25 @@ use crate::watermark::Watermarks;
 /// `appendfsync`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
-    /// A reply goes out when what it reveals is on the disk.
+    /// A reply waits until the data is synced.
     #[default]
     Always,
-    /// … is in the kernel's hands, and nothing unsynced is older than a second.
+    /// A reply waits until the data is written, and no unsynced record is older than a second.
     Everysec,
-    /// … is in the kernel's hands.
+    /// A reply waits until the data is written.
     No,
 }
 
 /// How old the oldest unsynced record may be in `everysec` before replies wait, in milliseconds.
 pub const UNSYNCED_AGE_MS_MAX: u64 = 1000;
 
-/// Positions of the log and what is needed to know, per look, which of them a reply waits for.
+/// Tracks the log's progress and computes the lsn that each read depends on.
 #[derive(Debug)]
 pub struct Barrier {
     policy: Durability,
-    /// What was settled when the policy changed.
+    /// The stable position at the last policy change.
     stable_before: Lsn,
-    /// In `everysec`: how old the records up to here are is not known, because nobody was to sync them when they came.
+    /// Records up to this lsn were written under `no`, so their age is unknown. `everysec` treats them as overdue.
     unknown_age_end: Lsn,
     marks: Watermarks,
     changes: RecentChanges,
@@ -61,7 +59,7 @@ pub struct Barrier {
 }
 
 impl Barrier {
-    /// A barrier for a log of which everything up to `end` is durable, with `log_time` the time of its newest record.
+    /// Creates a barrier for a log that is durable up to `end`. `log_time` is the time of its newest record.
     pub fn new(policy: Durability, end: Lsn, log_time: UnixMs) -> Self {
         Barrier {
             policy,
@@ -73,12 +71,12 @@ impl Barrier {
         }
     }
 
-    /// Starts over, as [`Barrier::new`] with the same policy.
+    /// Resets the barrier like [`Barrier::new`] and keeps the policy.
     pub fn reopen(&mut self, end: Lsn, log_time: UnixMs) {
         *self = Barrier::new(self.policy, end, log_time);
     }
 
-    /// Takes another policy from now on. The log has to be synced under it, and is to be synced once soon.
+    /// Changes the policy. The caller must apply the same policy to the log and request a sync.
     pub fn set_policy(&mut self, policy: Durability) {
         self.stable_before = self.stable();
         if self.policy == Durability::No {
@@ -98,35 +96,35 @@ impl Barrier {
         self.times.newest()
     }
 
-    /// A record was appended; its changes are noted through [`Barrier::changes_mut`].
+    /// Registers an appended record. The caller reports the changed keys through [`Barrier::changes_mut`].
     pub fn append(&mut self, end: Lsn, time: UnixMs) {
         let start = self.marks.appended();
         self.marks.append(end);
         self.times.append(start, end, time);
     }
 
-    /// For noting what a record changed.
+    /// The change tracker, for reporting the keys that a record changed.
     pub fn changes_mut(&mut self) -> &mut RecentChanges {
         &mut self.changes
     }
 
-    /// The log thread reports its positions.
+    /// Updates the positions from a report of the wal thread.
     pub fn progress(&mut self, written: Lsn, synced: Lsn) {
         self.marks.progress(written, synced);
         self.changes.advance(self.stable());
-        // In `no` nobody may ever sync; in `everysec` the age of the oldest unsynced record is asked for.
+        // `everysec` needs the times of unsynced records. `no` may never sync, so keeping them would leak memory.
         self.times.forget(match self.policy {
             Durability::Always | Durability::Everysec => synced,
             Durability::No => written,
         });
     }
 
-    /// What the policy promises for, and whatever an earlier one did. Never goes back.
+    /// The highest lsn that the current or an earlier policy guaranteed. Never decreases.
     pub fn stable(&self) -> Lsn {
         self.guaranteed().max(self.stable_before)
     }
 
-    /// What the policy promises for.
+    /// The lsn that the current policy guarantees.
     const fn guaranteed(&self) -> Lsn {
         match self.policy {
             Durability::Always => self.marks.synced(),
@@ -134,12 +132,12 @@ impl Barrier {
         }
     }
 
-    /// Replies that depend on this position or an earlier one may go out at `now`.
+    /// The barrier position at `now`. Replies that depend on this lsn or a lower one may be sent.
     pub fn position(&self, now: UnixMs) -> Lsn {
         self.position_at(|| now)
     }
 
-    /// As [`Barrier::position`]; the clock is only looked at where time matters.
+    /// Like [`Barrier::position`], but reads the clock only if necessary.
     pub fn position_at(&self, now: impl FnOnce() -> UnixMs) -> Lsn {
         let synced = self.marks.synced();
         let too_old = || {
@@ -154,25 +152,24 @@ impl Barrier {
         }
     }
 
-    /// About how much memory is kept for what is not settled, in bytes.
+    /// The approximate memory used to track unstable changes, in bytes.
     pub fn memory_bytes(&self) -> u64 {
         let bytes = self.changes.memory_bytes() + self.times.memory_bytes();
-        u64::try_from(bytes).expect("what is in memory can be counted in 64 bits")
+        u64::try_from(bytes).expect("usize fits 64 bits")
     }
 
-    /// What a look at a key depends on: the end of its last change, and no less than the settled position.
+    /// The lsn that a read of a key depends on: the end of its last change, and at least the stable position.
     pub fn of_key(&self, db: u8, hash: u64) -> Lsn {
         self.changes.of_key(db, hash)
     }
 
-    /// What finding something ended depends on: the record that brought the log to `time`. The caller has checked that
-    /// the log's time is there.
+    /// The lsn that an expiry at `time` depends on. Panics if the log's time has not reached `time`.
     pub fn of_time(&self, time: u64) -> Lsn {
         self.times.reached_at(time)
     }
 
-    /// The newest time that a restart is sure to know: what had ended by then may be reclaimed, since no start, under
-    /// whatever wall clock, can show it again.
+    /// The log's time at the stable position. Entries that had expired by then can be removed: no restart revives them,
+    /// even with an earlier wall clock.
     pub fn stable_time(&self) -> UnixMs {
         self.times.at(self.stable())
     }
@@ -190,7 +187,7 @@ mod tests {
         UnixMs::new(value)
     }
 
-    /// Appended to 300 in three records at 1000, 1000 and 1400 ms, then progress.
+    /// Appends three records at 1000, 1000 and 1400 ms, up to lsn 300. Then reports the given progress.
     fn check(policy: Durability, written: u64, synced: u64, now: u64, position: u64, stable_time: u64) {
         let mut barrier = Barrier::new(policy, lsn(0), ms(900));
         barrier.append(lsn(100), ms(1000));
@@ -225,20 +222,20 @@ mod tests {
         check(Everysec, 300, 0, 2000, 300, 1400);
         check(Everysec, 300, 0, 2001, 0, 1400);
         check(Everysec, 300, 100, 2001, 100, 1400);
-        // The record that ends at 200 is synced: the oldest unsynced one is of 1400.
+        // The log is synced to 200, so the oldest unsynced record has time 1400.
         check(Everysec, 300, 200, 2001, 300, 1400);
         check(Everysec, 300, 200, 2400, 300, 1400);
         check(Everysec, 300, 200, 2401, 200, 1400);
         check(Everysec, 300, 300, 99999, 300, 1400);
-        // A clock that is behind the log makes nothing old.
+        // No record is overdue when the clock is behind the log.
         check(Everysec, 300, 0, 0, 300, 1400);
     }
 
-    /// Goal: whatever policies follow each other, a reply that goes out reveals nothing that the policy of that moment does
-    /// not promise for. Method: every short history over records, progress and policies, with a read of every key after each
-    /// step; the reads are held like a connection's replies and looked at when they leave.
+    /// Goal: across policy changes, a reply reveals only data that the current policy guarantees.
+    /// Method: enumerate all short sequences of writes, syncs and policy changes. Read every key after each step, and
+    /// check each reply when the barrier releases it.
     #[test]
-    fn no_reply_leaves_under_a_policy_that_does_not_promise_for_it() {
+    fn replies_respect_the_current_policy_across_changes() {
         #[derive(Clone, Copy, Debug)]
         enum Step {
             Put(u64),
@@ -263,7 +260,7 @@ mod tests {
                 let mut barrier = Barrier::new(first, lsn(0), ms(1000));
                 let mut policy = first;
                 let mut changed = [lsn(0); 4];
-                // What waits to leave: what it depends on, and the change that it reveals.
+                // For each waiting reply: the lsn that it depends on, and the change that it reveals.
                 let mut waiting: Vec<(Lsn, Lsn)> = Vec::new();
                 let mut stable = lsn(0);
                 let mut rest = history;
@@ -278,7 +275,7 @@ mod tests {
                             barrier.changes_mut().note_key(0, key, end);
                             changed[usize::try_from(key).unwrap()] = end;
                         }
-                        // Under `always` nothing is told before its sync.
+                        // Under `always`, the wal thread reports progress only after a sync.
                         Step::Write if policy == Always => {
                             barrier.progress(marks.appended(), marks.appended())
                         }
@@ -289,7 +286,7 @@ mod tests {
                             barrier.set_policy(next);
                         }
                     }
-                    assert!(barrier.stable() >= stable, "the settled position went back");
+                    assert!(barrier.stable() >= stable, "the stable position moved backwards");
                     stable = barrier.stable();
                     for key in KEYS {
                         waiting.push((barrier.of_key(0, key), changed[usize::try_from(key).unwrap()]));
@@ -304,12 +301,12 @@ mod tests {
                         let is_sent = *depends_on <= position;
                         assert!(
                             !is_sent || *reveals <= guaranteed,
-                            "{first:?} then history {history}: {reveals} left at {position}, {guaranteed} is safe"
+                            "{first:?}, history {history}: revealed {reveals} at {position}, but only {guaranteed} is safe"
                         );
                         !is_sent
                     });
                 }
-                // And nobody waits for ever.
+                // A full sync releases every reply.
                 let end = barrier.marks().appended();
                 barrier.progress(end, end);
                 assert!(
@@ -321,9 +318,9 @@ mod tests {
         }
     }
 
-    /// From `no` to `everysec`: what nobody was to sync may be of any age.
+    /// Records written under `no` can have any age.
     #[test]
-    fn what_was_never_to_be_synced_is_synced_first() {
+    fn changing_from_no_to_everysec_waits_for_a_sync() {
         let mut barrier = Barrier::new(Durability::No, lsn(0), ms(0));
         barrier.append(lsn(100), ms(1000));
         barrier.progress(lsn(100), lsn(0));
@@ -336,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn settled_reads_wait_while_everysec_is_overdue() {
+    fn stable_reads_wait_while_everysec_is_overdue() {
         let mut barrier = Barrier::new(Durability::Everysec, lsn(0), ms(0));
         barrier.append(lsn(100), ms(1000));
         barrier.changes_mut().note_key(0, 7, lsn(100));

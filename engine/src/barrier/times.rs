@@ -1,18 +1,18 @@
-//! When the log's time moved, and by which record.
+//! Maps between lsns and the log's time.
 //!
-//! Expiry writes nothing, so "it has ended" is known to a restart only through the time of some record. This is the list
-//! of the records that brought a new time, from the position that matters on: at most one a millisecond.
+//! Expiry writes no record of its own, so recovery learns of it only from the time of a later record. This module lists
+//! the recent records that advanced the log's time, at most one per millisecond.
 
 use std::collections::VecDeque;
 
 use idem_protocol::{Lsn, UnixMs};
 
-/// The steps of the log's time above a position.
+/// The recent advances of the log's time.
 #[derive(Clone, Debug)]
 pub struct LogTimes {
-    /// The log's time at the position up to which steps were forgotten.
+    /// The log's time before the first step.
     base: UnixMs,
-    /// Records that brought a later time than any before: strictly rising in all three fields.
+    /// The records that advanced the time. All three fields increase strictly.
     steps: VecDeque<Step>,
 }
 
@@ -24,7 +24,7 @@ struct Step {
 }
 
 impl LogTimes {
-    /// A log whose newest record is of `time` and settled.
+    /// Starts from a stable log whose newest record has `time`.
     pub const fn new(time: UnixMs) -> Self {
         LogTimes {
             base: time,
@@ -46,7 +46,7 @@ impl LogTimes {
         }
     }
 
-    /// Nothing at or below `position` will be asked for again, except as "at or below".
+    /// Drops the steps at or below `position`. Later queries must not use a lower position.
     pub fn forget(&mut self, position: Lsn) {
         while let Some(step) = self.steps.front().filter(|step| step.end <= position) {
             self.base = step.time;
@@ -68,14 +68,14 @@ impl LogTimes {
             .map_or(self.base, |step| step.time)
     }
 
-    /// The end of the record that brought the log's time to `time` or beyond, zero when that was forgotten.
+    /// The end of the first record with `time` or a later time. Returns zero if that step was dropped.
     ///
     /// # Panics
-    /// When the log's time has not come to `time`: nothing brought it.
+    /// If the log's time has not reached `time`.
     pub fn reached_at(&self, time: u64) -> Lsn {
         assert!(
             time <= self.newest().get(),
-            "the log's time has not come to {time}"
+            "the log's time has not reached {time}"
         );
         if self.base.get() >= time {
             return Lsn::ZERO;
@@ -91,7 +91,7 @@ impl LogTimes {
         }
         let next = self.steps.partition_point(|step| step.end <= position);
         match self.steps.get(next) {
-            // The record right above the position is the one that brought the time.
+            // The first record above the position advanced the time itself.
             Some(step) if step.start <= position => Some(step.time),
             _ => Some(self.at(position)),
         }
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Against the plain list of all records, asked at every record boundary from the forgotten position on.
+        /// Compares with a list of all records, at every record boundary that was not dropped.
         #[test]
         fn agrees_with_the_list_of_records(
             gaps in proptest::collection::vec((0..3_u64, 1..3_u64), 0..40),

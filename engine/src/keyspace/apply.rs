@@ -1,18 +1,16 @@
-//! Applying records: total, physical, idempotent.
+//! Applies log records to the keyspace.
 //!
-//! Whatever the state is (older, newer, another type under the key), a record gives what it says, so that replaying a
-//! range again always ends in the same state. The one thing a record does not say but finds is whether something had
-//! ended: what had ended at the *record's own* time counts as absent. No clock and no reclaiming has a part in it.
+//! A record applies to any state: older, newer, or with another type under the key. Replaying a range twice therefore
+//! gives the same state. An entry that had expired at the *record's own* time counts as absent. Neither the wall clock
+//! nor the removal of expired entries affects the result.
 //!
-//! What a record says about something that is not there:
-//!
-//! | record | absent or ended | another type |
+//! | record | key absent or expired | key of another type |
 //! |---|---|---|
 //! | StringPut, IdempotencyPut (pending, completed) | stored | replaced |
-//! | IdempotencyPut (aborted), Delete | nothing left | removed |
-//! | DeadlinePut | nothing | the deadline of any type |
-//! | HashPut | a new hash | replaced by a new hash |
-//! | HashDelete | nothing | nothing |
+//! | IdempotencyPut (aborted), Delete | stays absent | removed |
+//! | DeadlinePut | no change | deadline set |
+//! | HashPut | new hash | replaced by a new hash |
+//! | HashDelete | no change | no change |
 
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::{Pairs, Record, Strings};
@@ -25,7 +23,7 @@ use super::hash_value::HashValue;
 use super::lazy_free::FREED_PER_RECORD;
 
 impl Keyspace {
-    /// Makes the state what the record says. `time` is the record's own; it may be older than the state (a replay).
+    /// Applies one record. `time` is the record's time; during a replay it can be older than the state.
     pub fn apply(&mut self, time: UnixMs, db: u8, record: &Record<'_>) {
         self.lazy_free.free(FREED_PER_RECORD);
         match *record {

@@ -1,7 +1,6 @@
-//! A growing array of handles in chunks: one slot of a wheel.
+//! A vector of handles, stored in chunks. Each slot of the expiry wheel is one such vector.
 //!
-//! A plain vector of a million handles copies four megabytes when it doubles. Here only the list of chunks is copied, one
-//! pointer for 128 handles.
+//! A `Vec` of a million handles copies four megabytes when it grows. This type copies only one pointer per 128 handles.
 
 use std::mem::size_of;
 
@@ -10,7 +9,7 @@ use super::memory::allocated_size;
 
 const CHUNK: usize = 128;
 
-/// Handles in no order, each known by its index.
+/// An unordered list of handles, addressed by index.
 #[derive(Debug, Default)]
 pub(super) struct ChunkedVec {
     #[expect(clippy::vec_box, reason = "a doubling of the list must not copy the chunks")]
@@ -23,7 +22,7 @@ impl ChunkedVec {
         self.len == 0
     }
 
-    /// Adds a handle and says its index.
+    /// Appends a handle and returns its index.
     pub(super) fn push(&mut self, handle: Handle) -> u32 {
         let index = self.len;
         if index.is_multiple_of(CHUNK) {
@@ -36,27 +35,26 @@ impl ChunkedVec {
 
     pub(super) fn get(&self, index: u32) -> Handle {
         let index = index as usize;
-        assert!(index < self.len, "index {index} of a bag of {}", self.len);
+        assert!(index < self.len, "index {index} out of bounds for length {}", self.len);
         Handle::from_bits(self.chunks[index / CHUNK][index % CHUNK])
     }
 
-    /// Puts another handle in the place of one.
     pub(super) fn set(&mut self, index: u32, handle: Handle) {
         let index = index as usize;
-        assert!(index < self.len, "index {index} of a bag of {}", self.len);
+        assert!(index < self.len, "index {index} out of bounds for length {}", self.len);
         self.chunks[index / CHUNK][index % CHUNK] = handle.to_bits();
     }
 
-    /// Index and handle of the last one.
+    /// The last index and its handle.
     pub(super) fn last(&self) -> Option<(u32, Handle)> {
-        let index = u32::try_from(self.len.checked_sub(1)?).expect("push counted it in 32 bits");
+        let index = u32::try_from(self.len.checked_sub(1)?).expect("push checked that indices fit 32 bits");
         Some((index, self.get(index)))
     }
 
-    /// Takes one out; the last one moves into its place. Returns the handle that moved and the index that it had.
+    /// Removes a handle and moves the last one into the gap. Returns the moved handle and its old index.
     pub(super) fn swap_remove(&mut self, index: u32) -> Option<(Handle, u32)> {
-        let (last_index, last) = self.last().expect("one is taken from a bag that holds it");
-        assert!(index <= last_index, "index {index} of a bag of {}", self.len);
+        let (last_index, last) = self.last().expect("the vector holds the handle to remove");
+        assert!(index <= last_index, "index {index} out of bounds for length {}", self.len);
         self.len -= 1;
         if index != last_index {
             self.chunks[index as usize / CHUNK][index as usize % CHUNK] = last.to_bits();
@@ -68,7 +66,7 @@ impl ChunkedVec {
         (index != last_index).then_some((last, last_index))
     }
 
-    /// Frees up to `budget` handles without looking at them; true when nothing is left.
+    /// Frees about `budget` handles, in whole chunks. Returns true when the vector is empty.
     pub(super) fn discard(&mut self, budget: &mut usize) -> bool {
         while *budget > 0 && self.chunks.pop().is_some() {
             *budget = budget.saturating_sub(CHUNK);
@@ -88,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_index_stays_exact() {
+    fn swap_remove_keeps_other_indices_valid() {
         for len in [1_u32, 2, 127, 128, 129, 257, 1000] {
             for removed in [0, len / 2, len - 1] {
                 let mut handles = ChunkedVec::default();
@@ -109,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_comes_back() {
+    fn an_emptied_vector_frees_its_memory() {
         let mut handles = ChunkedVec::default();
         (0..10_000).for_each(|n| _ = handles.push(Handle::from_bits(n)));
         while let Some((index, _)) = handles.last() {

@@ -1,9 +1,10 @@
-//! Entries: a key with its value and its deadline, in one cell of the arena.
+//! Stores a key, its value and its deadline in one arena cell.
 //!
-//! A cell is `deadline 8 | location in the wheel 4 | last access 4 | key length 4 | value length 4 | flags 1 | key | value`.
-//! Where the value is a hash, the value's length is the number under which the database keeps it. A record of IDEM with a
-//! key of 20 bytes, a fingerprint of 64 and an owner of 32 is a cell of 152 bytes; beside it a pending operation costs 8
-//! bytes and a tag in the table and 4 in the wheel.
+//! Layout: `deadline 8 | wheel index 4 | last access 4 | key length 4 | value length 4 | flags 1 | key | value`. For a
+//! hash, the value length holds the hash's slab index instead.
+//!
+//! A pending IDEM record with a 20-byte key, a 64-byte fingerprint and a 32-byte owner takes a 152-byte cell. It also
+//! takes 9 bytes in the table and 4 bytes in the wheel.
 
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemRecord;
@@ -25,42 +26,42 @@ const HEADER_BYTES: usize = 25;
 const FLAG_IDEM: u8 = 1;
 /// Flag: the value is a hash.
 const FLAG_HASH: u8 = 2;
-/// Flag: the cell holds an entry. Whoever moves the cells of a page finds out by it which are in use.
+/// Flag: the cell is in use. Defragmentation skips cells without it.
 const FLAG_ENTRY: u8 = 4;
-/// The wheel's level stands in the flags' upper half.
+/// The upper four bits of the flags hold the wheel level.
 const LEVEL_SHIFT: u32 = 4;
 
-/// What is to be stored under a key.
+/// A value to store under a key.
 pub(super) enum Content<'a> {
-    /// A string; whether it is an IDEM record is found out.
+    /// A string. [`Entries::add`] checks whether it is an IDEM record.
     String(&'a [u8]),
-    /// An IDEM record, packed as the string that it is.
+    /// An IDEM record, which is encoded directly into the cell.
     Idem(&'a IdemRecord<'a>),
     Hash(HashValue),
 }
 
-/// All entries of a database, each known by its handle.
+/// All entries of a database, addressed by handle.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     arena: Arena,
     hashes: Slab<HashValue>,
-    /// Bytes behind the hashes, without their places in the slab.
+    /// Heap bytes of the hashes, excluding their slab slots.
     hash_bytes: usize,
     /// The page that is being emptied.
     defrag: Option<Defrag>,
 }
 
-/// What a step of moving entries together did.
+/// The result of one defragmentation step.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum DefragStep {
     /// No entry moved; there may be more to do.
     Nothing,
-    /// An entry has another handle.
+    /// An entry moved to a new cell.
     Entry { from: Handle, to: Handle },
 }
 
 impl Entries {
-    /// Stores an entry that stands in no wheel yet.
+    /// Stores an entry. The caller adds it to the wheel.
     pub(super) fn add(&mut self, key: &[u8], deadline: u64, content: Content<'_>) -> Handle {
         let (flags, value_bytes, stored_bytes) = match &content {
             Content::String(value) if IdemRecord::decode_stored(value).is_ok() => {
@@ -96,7 +97,7 @@ impl Entries {
         handle
     }
 
-    /// Frees an entry that stands in no wheel any more; answers its hash, which may be large.
+    /// Frees an entry that has left the wheel. Returns its hash value, if any, so that the caller can free it lazily.
     pub(super) fn remove(&mut self, handle: Handle) -> Option<HashValue> {
         let cell = self.arena.get(handle);
         let value = if cell[FLAGS_AT] & FLAG_HASH == 0 {
@@ -115,8 +116,9 @@ impl Entries {
         self.arena.remove(handle);
     }
 
-    /// The next entry that has to move so that a page can go back, with what it is in now and what it has become; none when
-    /// no page is worth it. Whoever calls puts the new handle where the old one was.
+    /// Moves at most one entry out of a sparse page. Returns `None` if no page is worth emptying.
+    ///
+    /// The caller must update the moved handle in the table and the wheel.
     pub(super) fn defrag_step(&mut self) -> Option<DefragStep> {
         let Some(defrag) = &mut self.defrag else {
             if self.arena.release_spare() {
@@ -160,7 +162,7 @@ impl Entries {
         put_u32(self.arena.get_mut(handle), LAST_ACCESS_AT, clock);
     }
 
-    /// Changes the fields of a hash and keeps count of its memory; `None` when the entry is none.
+    /// Modifies a hash and updates the memory accounting. Returns `None` if the entry is not a hash.
     pub(super) fn change_hash<R>(
         &mut self,
         handle: Handle,
@@ -187,12 +189,12 @@ impl Entries {
         self.arena.used_bytes() + self.hashes.memory_bytes() + self.hash_bytes
     }
 
-    /// The same with what is kept free for later entries.
+    /// Bytes allocated, including free cells.
     pub(super) fn held_bytes(&self) -> usize {
         self.arena.held_bytes() + self.hashes.memory_bytes() + self.hash_bytes
     }
 
-    /// Every entry's memory is counted, and nothing else's.
+    /// Asserts that the memory accounting covers exactly `handles`.
     #[cfg(test)]
     pub(super) fn check(&self, handles: &std::collections::HashSet<Handle>) {
         self.arena.check(handles);
@@ -230,7 +232,7 @@ fn put_u32(cell: &mut [u8], at: usize, value: u32) {
     cell[at..at + 4].copy_from_slice(&value.to_ne_bytes());
 }
 
-/// An entry as readers see it. It may have ended: compare [`EntryRef::deadline`] with your `now`.
+/// A borrowed entry. It may have expired: the caller must check [`EntryRef::deadline`].
 #[derive(Clone, Copy, Debug)]
 pub struct EntryRef<'a> {
     cell: &'a [u8],
@@ -267,12 +269,12 @@ impl<'a> EntryRef<'a> {
         ValueRef::String(&self.cell[at..at + number as usize])
     }
 
-    /// Is it a string that is a well-formed stored IDEM record? Costs nothing: it was found out when it was written.
+    /// Whether the value is a well-formed stored IDEM record. Reads a flag and does not parse the value.
     pub fn is_idem(&self) -> bool {
         self.cell[FLAGS_AT] & FLAG_IDEM != 0
     }
 
-    /// The clock that [`super::Keyspace::touch`] was given last; 0 before the first time. No record carries it.
+    /// The clock of the last [`super::Keyspace::touch`], or 0. The log does not store it.
     pub fn last_access(&self) -> u32 {
         read_u32(self.cell, LAST_ACCESS_AT)
     }
@@ -282,7 +284,7 @@ impl<'a> EntryRef<'a> {
         read_u64(self.cell, DEADLINE_AT)
     }
 
-    /// Where the entry stands in its database's wheel; means nothing without a deadline.
+    /// The entry's location in the wheel. Valid only if the entry has a deadline.
     pub(super) fn location(&self) -> Location {
         Location {
             level: self.cell[FLAGS_AT] >> LEVEL_SHIFT,
@@ -303,7 +305,7 @@ impl<'a> EntryRef<'a> {
 mod tests {
     use super::*;
 
-    /// What the memory of a large keyspace is made of.
+    /// Pending records dominate the memory of a large keyspace.
     #[test]
     fn a_pending_record_is_compact() {
         let mut entries = Entries::default();
@@ -322,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_packed_is_read_back() {
+    fn cell_fields_round_trip() {
         for (key, value) in [
             (&b""[..], &b""[..]),
             (b"k", b""),
@@ -346,7 +348,7 @@ mod tests {
             assert_eq!(entry.key(), key);
             assert!(!entry.is_idem() && !entry.is_hash());
             let ValueRef::String(read) = entry.value() else {
-                panic!("a string")
+                panic!("expected a string")
             };
             assert_eq!(read, value);
             assert!(entries.remove(handle).is_none());

@@ -1,8 +1,7 @@
-//! The value of a hash: packed while it is small, a partitioned table when it is not.
+//! The value of a hash: a packed list while it is small, a partitioned table when it is large.
 //!
-//! Small: `field length u32 | field | value length u32 | value` one after the other in one allocation, searched from the
-//! front. Large: the same table as a keyspace's, so that a hash of any size grows in bounded steps. A hash that has
-//! become large stays so until it is gone.
+//! A small hash is one allocation of `field length u32 | field | value length u32 | value` pairs, searched linearly. A
+//! large hash uses the keyspace's table type, so it grows in bounded steps. A large hash never becomes small again.
 
 use std::mem::size_of;
 
@@ -10,9 +9,9 @@ use super::hasher::KeyHasher;
 use super::memory::allocated_size;
 use super::table::{Hashed, Table};
 
-/// A hash with more fields than this is a table …
+/// The maximum number of fields in a small hash.
 const SMALL_FIELDS_MAX: usize = 64;
-/// … and one with more bytes, lengths included, too.
+/// The maximum size of a small hash, including the lengths.
 const SMALL_BYTES_MAX: usize = 2048;
 const LENGTH_BYTES: usize = 4;
 
@@ -39,9 +38,9 @@ pub(super) struct Field(Box<[u8]>);
 
 const FIELD_HEADER_BYTES: usize = 12;
 
-/// A part of a hash, for writing it piece by piece.
+/// A batch of fields, for incremental iteration.
 pub(crate) struct HashPart<'a> {
-    /// Fields and values; may be none.
+    /// Fields and values; may be empty.
     pub(crate) fields: Vec<(&'a [u8], &'a [u8])>,
     /// Where the next part begins; `None` when this was the last.
     pub(crate) next: Option<u64>,
@@ -63,7 +62,7 @@ impl HashValue {
         }
     }
 
-    /// True only inside of a change: a hash in a keyspace has at least one field.
+    /// Always false for a stored hash: the keyspace removes a hash with its last field.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -84,7 +83,7 @@ impl HashValue {
         }
     }
 
-    /// All fields and values; in the order of arrival while the hash is small, in no order when it is large.
+    /// All fields and values. A small hash keeps insertion order; a large hash is unordered.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let (small, large) = match &self.0 {
             Fields::Small { bytes, .. } => (Some(SmallIter::new(bytes)), None),
@@ -96,7 +95,7 @@ impl HashValue {
         small.into_iter().flatten().chain(large.into_iter().flatten())
     }
 
-    /// Sets a field; large hashes use `hasher` from their beginning on.
+    /// Sets a field. If the hash becomes large, it keeps a copy of `hasher`.
     pub(super) fn set(&mut self, field: &[u8], value: &[u8], hasher: &KeyHasher) {
         match &mut self.0 {
             Fields::Small { bytes, count } => {
@@ -123,7 +122,7 @@ impl HashValue {
         }
     }
 
-    /// Removes a field; true when it was there.
+    /// Removes a field and returns whether it existed.
     pub(super) fn remove(&mut self, field: &[u8]) -> bool {
         match &mut self.0 {
             Fields::Small { bytes, count } => {
@@ -146,18 +145,19 @@ impl HashValue {
         }
     }
 
-    /// Is it a table, which has to be walked and freed piece by piece?
+    /// Whether the hash is a table, which callers must iterate and free incrementally.
     pub(crate) fn is_large(&self) -> bool {
         matches!(self.0, Fields::Large(_))
     }
 
-    /// Fields from a position in their hash order on (0 = the beginning): about `max_bytes` of them, at least one if there
-    /// is one in reach, and all of those with equal hashes. A small hash is one part.
+    /// Returns about `max_bytes` of fields in hash order, starting at position `from` (0 is the beginning).
+    ///
+    /// A part never spans partitions and never splits fields with equal hashes. A small hash is one part.
     pub(crate) fn part(&self, from: u64, max_bytes: usize) -> HashPart<'_> {
         self.part_of(from, usize::MAX, max_bytes)
     }
 
-    /// The same with a bound on the number of fields, too.
+    /// Like [`HashValue::part`], but also limits the number of fields.
     pub(crate) fn part_of(&self, from: u64, max_fields: usize, max_bytes: usize) -> HashPart<'_> {
         let Fields::Large(large) = &self.0 else {
             return HashPart {
@@ -193,7 +193,7 @@ impl HashValue {
         }
     }
 
-    /// Bytes allocated behind this value.
+    /// Bytes that this value owns on the heap.
     pub(super) fn heap_bytes(&self) -> usize {
         match &self.0 {
             Fields::Small { bytes, .. } => allocated_size(bytes.capacity()),
@@ -263,7 +263,7 @@ fn push_string(out: &mut Vec<u8>, string: &[u8]) {
     out.extend_from_slice(string);
 }
 
-/// Where a field with its value stands in a small hash.
+/// The byte range of a field and its value in a small hash.
 fn small_range(bytes: &[u8], field: &[u8]) -> Option<std::ops::Range<usize>> {
     let mut start = 0;
     for (name, value) in SmallIter::new(bytes) {
@@ -305,7 +305,7 @@ mod tests {
 
     use super::*;
 
-    /// A small hash, one that grows large by fields, and one by bytes behave as a map does.
+    /// Covers a small hash, and hashes that become large by field count and by size.
     #[test]
     fn behaves_as_a_map() {
         for (fields, value_bytes) in [(3_u32, 5_usize), (200, 5), (20, 400), (3000, 1)] {

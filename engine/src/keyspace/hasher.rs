@@ -2,11 +2,11 @@
 
 use ahash::RandomState;
 
-/// A hash that clients cannot steer: they do not know the seed.
+/// A hash function with a secret seed, so that clients cannot force collisions.
 #[derive(Clone, Debug)]
 pub(super) enum KeyHasher {
     Seeded(RandomState),
-    /// Chosen hashes, to build collisions and crowded partitions.
+    /// Lets tests force collisions and overfull partitions.
     #[cfg(test)]
     Chosen(fn(&[u8]) -> u64),
 }

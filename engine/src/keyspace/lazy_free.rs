@@ -1,7 +1,7 @@
-//! What a flush or a removed large hash left, freed a little at a time.
+//! Frees flushed databases and removed large hashes incrementally.
 //!
-//! Giving back the memory of ten million entries takes long. A flush only sets the database aside; each later record frees
-//! a few pieces of it, more than it can add, and [`super::Keyspace::maintain`] frees the rest when there is time.
+//! Freeing ten million entries at once would block all clients, so a flush only queues the database. Each later record
+//! frees a small part of the queue, and [`super::Keyspace::maintain`] frees the rest.
 
 use hashbrown::hash_table;
 
@@ -9,16 +9,16 @@ use super::database::{Database, FlushedDatabase};
 use super::hash_value::{Field, HashValue};
 use super::table::Table;
 
-/// Pieces freed by each record that is applied.
+/// The budget that each applied record spends on freeing.
 pub(super) const FREED_PER_RECORD: usize = 16;
-/// What a page, or a partition's table, counts for: giving 256 KiB back takes some microseconds.
+/// The budget cost of one page or partition. Freeing 256 KiB takes a few microseconds.
 const COST_PER_PAGE: usize = 16;
 
 #[derive(Debug, Default)]
 pub(super) struct LazyFree {
     databases: Vec<FlushedDatabase>,
     fields: FieldQueue,
-    /// What the condemned took when it was condemned; back to 0 when all of it is freed.
+    /// The total size of everything queued. Resets to 0 only when the queue is empty.
     bytes: u64,
 }
 
@@ -55,29 +55,28 @@ impl LazyFree {
         self.databases.is_empty() && self.fields.is_empty()
     }
 
-    /// An upper bound of what waits to be freed.
+    /// An upper bound of the bytes still to be freed.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// A whole database.
     pub(super) fn push_database(&mut self, database: Database) {
         self.bytes += database.held_bytes();
         self.databases.push(database.into_flushed());
     }
 
-    /// The hash of an entry that was freed: freed at once unless it is large.
+    /// Drops a small hash immediately and queues a large one.
     pub(super) fn discard(&mut self, value: Option<HashValue>) {
         if let Some(value) = value
             && value.is_large()
         {
             self.bytes +=
-                u64::try_from(value.heap_bytes()).expect("what is in memory can be counted in 64 bits");
+                u64::try_from(value.heap_bytes()).expect("usize fits 64 bits");
             self.fields.tables.extend(value.into_large());
         }
     }
 
-    /// Frees `budget` pieces: fields, hashes, pages.
+    /// Frees queued memory. A field or hash costs 1 of the `budget`, a page [`COST_PER_PAGE`].
     pub(super) fn free(&mut self, mut budget: usize) {
         if self.is_empty() {
             return;
@@ -100,7 +99,7 @@ impl LazyFree {
 }
 
 impl FlushedDatabase {
-    /// Frees within the budget; true when nothing is left. The fields of large hashes go to the pile.
+    /// Frees memory within the budget and returns true when done. Large hashes move to `fields`.
     fn free(&mut self, budget: &mut usize, fields: &mut FieldQueue) -> bool {
         while *budget > 0 {
             let pages = &mut 1;

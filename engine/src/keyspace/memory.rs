@@ -1,7 +1,8 @@
-//! What an allocation takes.
+//! Estimates the real size of an allocation.
 
-/// Bytes that an allocator by size classes holds for an allocation of so many: multiples of 16 up to 128, then four
-/// classes in each doubling, as mimalloc and jemalloc have them; whole pages of 4 KiB from 64 KiB on.
+/// Rounds `bytes` up to the size classes of mimalloc and jemalloc.
+///
+/// The classes are multiples of 16 up to 128 bytes, four per doubling up to 64 KiB, then multiples of 4 KiB.
 pub(super) fn allocated_size(bytes: usize) -> usize {
     match bytes {
         0 => 0,
@@ -19,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_of_classes() {
+    fn rounds_up_to_size_classes() {
         for (bytes, expected) in [
             (0, 0),
             (1, 16),

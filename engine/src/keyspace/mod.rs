@@ -1,31 +1,29 @@
-//! The state in memory: databases of entries, found by key, by deadline and by position in hash order.
+//! The in-memory state: databases of entries, indexed by key, by deadline and by hash order.
 //!
 //! # Vocabulary
 //!
-//! * **entry**: a key with its value and its deadline, in one cell of its database's arena.
-//! * **IDEM record**: a string entry whose bytes are a well-formed stored IDEM record. Nothing else tells it from a
-//!   string: no field, no second map.
-//! * **partition**: a small hash table that holds the entries whose hashes begin with the same bits.
-//! * **wheel**: the index by deadline (one per database).
-//! * **ended**: an entry whose deadline has come. It stays here until [`Keyspace::remove_expired`] frees it; readers have to look
-//!   at [`EntryRef::deadline`] themselves, because only they know what `now` is.
-//! * **condemned**: what a flush or the removal of a large hash left to be freed piece by piece.
+//! * **entry**: a key with its value and deadline, in one cell of the database's arena.
+//! * **IDEM record**: a string entry whose bytes are a well-formed stored IDEM record. It has no separate index.
+//! * **partition**: a small hash table for the entries whose hashes share a prefix.
+//! * **wheel**: a database's index by deadline.
+//! * **expired**: an entry whose deadline has been reached. It stays in memory until [`Keyspace::remove_expired`] frees
+//!   it, so readers must check [`EntryRef::deadline`].
+//! * **lazy free**: the incremental freeing of flushed databases and large hashes.
 //!
 //! # Invariants
 //!
-//! 1. [`Keyspace::apply`] is the only way in which content changes. `remove_expired` takes away only what had ended.
-//! 2. The content is a function of the records applied. The hash seed and the moments of reclaiming change the order of
-//!    iteration and the memory in use, nothing else.
-//! 3. No single call stops the world because the keyspace is large: a growth step moves one partition (about a thousand
-//!    entries), a flush condemns, the wheel cascades within the caller's budget.
-//! 4. Every entry with a deadline stands in its database's wheel exactly once, and knows where. No reference in a wheel
-//!    is ever stale.
-//! 5. Looking up allocates nothing and copies nothing.
+//! 1. Only [`Keyspace::apply`] changes live data.
+//! 2. The data is a function of the applied records. The hash seed and the timing of `remove_expired` affect only
+//!    iteration order and memory use.
+//! 3. Applying a record takes bounded time in a keyspace of any size. Growth moves one partition (about a thousand
+//!    entries), a flush frees lazily, and the wheel cascades within the caller's budget.
+//! 4. Every entry with a deadline is in the wheel exactly once and stores its location. The wheel has no stale handles.
+//! 5. A lookup does not allocate or copy.
 //!
 //! # Deliberately absent
 //!
-//! A clock (time enters with the record or the call), lsns (the node knows them), and eviction ([`Keyspace::sample`] and
-//! [`Keyspace::touch`] are what it needs of this).
+//! A clock (callers pass the time), lsns, and eviction. The node builds eviction on [`Keyspace::sample`] and
+//! [`Keyspace::touch`].
 
 mod apply;
 mod arena;
@@ -55,20 +53,19 @@ use self::database::Database;
 use self::hasher::KeyHasher;
 use self::lazy_free::LazyFree;
 
-/// What one call of [`Keyspace::remove_expired`] did.
+/// The result of [`Keyspace::remove_expired`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Removed {
     /// Entries freed.
     pub count: usize,
-    /// The budget ran out before everything that had ended was freed: call again.
+    /// The budget ran out and expired entries may remain.
     pub more: bool,
 }
 
 /// All databases of one shard.
 #[derive(Debug)]
 pub struct Keyspace {
-    /// Up to the highest that was used. A record can name any of 256; the number configured only says which of them
-    /// clients may select.
+    /// Indexed by database number and grown on demand. A record can name any of the 256 databases.
     databases: Vec<Option<Box<Database>>>,
     databases_configured: u16,
     hasher: KeyHasher,
@@ -76,9 +73,10 @@ pub struct Keyspace {
 }
 
 impl Keyspace {
-    /// An empty keyspace. `databases` is what [`Keyspace::databases`] answers; records of any database are accepted all
-    /// the same (recovery refuses such logs before it comes to that). `seed` keys the hash, so that clients cannot choose
-    /// keys that collide; it changes nothing but the order of iteration.
+    /// Creates an empty keyspace.
+    ///
+    /// `databases` limits only what clients may select; `apply` accepts every database number. `seed` keys the hash
+    /// function against collision attacks and affects only iteration order.
     pub fn new(databases: u16, seed: [u64; 4]) -> Self {
         Self::with_hasher(databases, KeyHasher::seeded(seed))
     }
@@ -92,17 +90,17 @@ impl Keyspace {
         }
     }
 
-    /// The entry under `key`, also when its deadline has ended and it only waits to be reclaimed.
+    /// The entry under `key`, even if it has expired.
     pub fn get(&self, db: u8, key: &[u8]) -> Option<EntryRef<'_>> {
         let hash = self.hasher.hash(key);
         self.database(db)?.find(hash, key)
     }
 
-    /// Frees entries whose deadline is at or below `up_to`, the earlier before the later (to a quarter of a second).
+    /// Removes entries whose deadline is at or below `up_to`, earliest wheel slot first.
     ///
-    /// The wheel's finest slots span 256 ms and are freed whole, once `up_to` has passed their end: an entry goes at most
-    /// 255 ms after its deadline, and never before it. `budget` is the number of entries to touch at most (freed, or
-    /// moved to a finer slot), a few hundred nanoseconds each.
+    /// A slot spans 256 ms and is freed once `up_to` reaches its end. An entry therefore becomes removable up to 255 ms
+    /// after its deadline, and never before. `budget` limits the entries freed or cascaded; each takes a few hundred
+    /// nanoseconds.
     pub fn remove_expired(&mut self, up_to: UnixMs, budget: usize) -> Removed {
         let mut total = Removed::default();
         let mut left = budget;
@@ -115,10 +113,10 @@ impl Keyspace {
         total
     }
 
-    /// May [`Keyspace::remove_expired`] have something to free at `up_to = at`? A few bitmap words per database.
+    /// Whether [`Keyspace::remove_expired`] has work at time `at`. Reads a few bitmap words per database.
     ///
-    /// No entry is missed for longer than its slot of 256 ms. The answer is exact as long as [`Keyspace::maintain`] is
-    /// called now and then; without it a `true` may turn out to be no more than entries moved to finer slots.
+    /// The result is exact if [`Keyspace::maintain`] runs regularly. Otherwise the work may only cascade entries to
+    /// finer slots.
     pub fn due(&self, at: UnixMs) -> bool {
         self.databases
             .iter()
@@ -126,9 +124,8 @@ impl Keyspace {
             .any(|database| database.due(at.get()))
     }
 
-    /// Work ahead of time, `budget` entries at most: moves entries of coarse slots of the wheels to finer ones before
-    /// their time comes, moves entries together where much memory stands empty between them, and frees what is condemned.
-    /// True means that there is more to do.
+    /// Runs background work on at most `budget` entries: cascades wheel slots early, defragments, and frees lazily.
+    /// Returns true if work remains.
     pub fn maintain(&mut self, now: UnixMs, budget: usize) -> bool {
         let mut left = budget;
         let mut more = false;
@@ -144,7 +141,7 @@ impl Keyspace {
         more || !self.lazy_free.is_empty()
     }
 
-    /// Entries of a database, those included that have ended and are not reclaimed.
+    /// The number of entries in a database, including expired entries that are still in memory.
     pub fn len(&self, db: u8) -> u64 {
         self.database(db).map_or(0, Database::len)
     }
@@ -168,43 +165,40 @@ impl Keyspace {
         self.databases_configured
     }
 
-    /// Forgets everything at once, and gives the memory back before it returns (recovery starting over; a flush by
-    /// record condemns instead).
+    /// Drops all data and frees the memory immediately. Recovery calls this when it starts over.
     pub fn clear(&mut self) {
         self.databases.clear();
         self.lazy_free = LazyFree::default();
     }
 
-    /// Bytes in use for entries, tables and wheels, rounded up as they are allocated, and of what is condemned.
+    /// Bytes used by entries, tables, wheels and the lazy-free queue, rounded up to allocation sizes.
     ///
-    /// It falls with each entry that goes. What then stands empty in pages that hold other entries, too, is used for later
-    /// ones and is part of [`Keyspace::held_bytes`], which [`Keyspace::maintain`] keeps within a quarter and a mebibyte of
-    /// this for each database; while a keyspace only grows the two are within a few percent.
+    /// Free cells in partly used pages count only in [`Keyspace::held_bytes`]. [`Keyspace::maintain`] keeps the
+    /// difference within 25 % plus 1 MiB per database. In a keyspace that only grows, the difference is a few percent.
     pub fn memory_bytes(&self) -> u64 {
         let databases = self.databases.iter().flatten();
         databases.map(|database| database.used_bytes()).sum::<u64>() + self.lazy_free.bytes()
     }
 
-    /// What of [`Keyspace::memory_bytes`] is condemned: on its way back.
+    /// The part of [`Keyspace::memory_bytes`] that is queued for lazy freeing.
     pub fn lazy_free_bytes(&self) -> u64 {
         self.lazy_free.bytes()
     }
 
-    /// Whether a database has as much as handles of 32 bits can name: about 250 GB of small entries, or a million values
-    /// above 64 KiB. Nothing should be added then; what is there can be changed and removed.
+    /// Whether a database is running out of 32-bit handles, at about 250 GB of small entries or a million values above
+    /// 64 KiB. The caller must then reject commands that add data.
     pub fn is_at_capacity(&self) -> bool {
         let mut databases = self.databases.iter().flatten();
         databases.any(|database| database.is_at_capacity())
     }
 
-    /// Bytes that the allocator was asked for and has not got back.
+    /// Bytes currently obtained from the allocator, including free cells.
     pub fn held_bytes(&self) -> u64 {
         let databases = self.databases.iter().flatten();
         databases.map(|database| database.held_bytes()).sum::<u64>() + self.lazy_free.bytes()
     }
 
-    /// Notes that a key was used at `clock`, which [`EntryRef::last_access`] then answers. It belongs to no record and to no
-    /// state: it is lost with the process, and when the key is written again it starts at 0.
+    /// Sets the key's [`EntryRef::last_access`]. The value is not persisted, and overwriting the key resets it to 0.
     pub fn touch(&mut self, db: u8, key: &[u8], clock: u32) {
         let hash = self.hasher.hash(key);
         if let Some(Some(database)) = self.databases.get_mut(usize::from(db)) {
@@ -236,7 +230,7 @@ impl Keyspace {
             .filter_map(|(db, slot)| Some((db, slot.as_deref()?)))
     }
 
-    /// All entries, in no particular order, ended ones included.
+    /// All entries, including expired ones, in no particular order.
     pub fn iter(&self) -> impl Iterator<Item = (u8, EntryRef<'_>)> {
         self.existing()
             .flat_map(|(db, database)| database.iter().map(move |entry| (db, entry)))

@@ -1,7 +1,7 @@
-//! The slots of one level of the wheel: a ring of bags, with a bit for each that holds something.
+//! One level of the expiry wheel: a ring of slots and a bitmap of the non-empty ones.
 //!
-//! Ticks of a level are mapped to the ring by their low 9 bits. That is unambiguous because a level never holds more than
-//! 512 consecutive ticks (see [`super::wheel`]).
+//! The low 9 bits of a tick select its slot. Ticks cannot collide, because a level holds at most 512 consecutive ticks
+//! (see [`super::wheel`]).
 
 use std::mem::size_of;
 
@@ -18,7 +18,6 @@ pub(super) struct Ring {
     occupied: [u64; RING / 64],
 }
 
-/// Where a tick stands in its level's ring.
 pub(super) fn ring_index(tick: u64) -> usize {
     usize::try_from(tick % RING_TICKS).expect("below 512")
 }
@@ -45,7 +44,7 @@ impl Ring {
         &self.slots
     }
 
-    /// Changes a slot and sets its bit.
+    /// Modifies a slot and updates the bitmap.
     pub(super) fn change<R>(&mut self, ring: usize, change: impl FnOnce(&mut ChunkedVec) -> R) -> R {
         let handles = &mut self.slots[ring];
         let result = change(handles);
@@ -58,7 +57,7 @@ impl Ring {
         result
     }
 
-    /// Frees up to `budget` handles of a ring that is no longer used; true when nothing is left.
+    /// Frees about `budget` handles of a ring that is being dropped. Returns true when done.
     pub(super) fn discard(&mut self, budget: &mut usize) -> bool {
         self.slots.iter_mut().all(|handles| handles.discard(budget))
     }
@@ -67,8 +66,7 @@ impl Ring {
     pub(super) fn first_from(&self, from: u64) -> Option<u64> {
         let start = ring_index(from);
         let words = self.occupied.len();
-        // The first word once from `start` on, and once more at the end for its bits before `start`: had it others, they
-        // would have been found the first time.
+        // The first word is visited twice: first for its bits from `start` on, and after the wrap-around for the rest.
         for step in 0..=words {
             let at = (start / 64 + step) % words;
             let mut word = self.occupied[at];
@@ -90,9 +88,8 @@ mod tests {
     use super::*;
     use crate::keyspace::arena::Handle;
 
-    /// From every position, with one slot taken or two, the nearest one ahead is found.
     #[test]
-    fn the_next_slot_is_found_from_everywhere() {
+    fn finds_the_nearest_occupied_slot_from_every_position() {
         for taken in [0, 1, 63, 64, 200, 511] {
             let mut ring = Ring::new();
             assert_eq!(ring.first_from(taken), None);

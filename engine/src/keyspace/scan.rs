@@ -1,36 +1,33 @@
-//! Walks in hash order: SCAN, and the snapshot's.
+//! Iteration in hash order, for SCAN and snapshots.
 //!
-//! A position is the hash at which the next call goes on; everything below it has been visited. Splits, growth and
-//! removals do not move an entry in hash order, so what stays during a whole scan is visited exactly once, and any number
-//! that a client makes up is a valid position. Entries of one equal hash are visited together.
+//! A position is the hash at which the next call resumes. Splits and removals do not change the hash order. An entry
+//! that exists during the whole scan is therefore visited exactly once, and every number is a valid position.
 //!
-//! Clients see the upper half of a position, which is all that positions differ in ([`cursor_of`]): JavaScript's clients
-//! keep a cursor as a number of 53 bits, and one that is rounded skips entries silently.
+//! A client's cursor is the upper 32 bits of the position ([`cursor_of`]); the lower bits are always zero. JavaScript
+//! clients would round a cursor above 2^53 and silently skip entries.
 
 use super::Keyspace;
 use super::entry::EntryRef;
 use super::table::Hashed;
 
-/// Partitions looked at in one call even when `count` is small: enough to get past holes that a mass deletion left.
+/// One call may visit this many partitions even when `count` is small, to skip those that a mass deletion emptied.
 const PARTITIONS_MIN: usize = 16;
 
-/// The cursor that a client is told for a position: below 2^32.
+/// Converts a position to a client's cursor, which is below 2^32.
 pub(crate) fn cursor_of(position: u64) -> u64 {
     position >> 32
 }
 
-/// The position that a client's cursor means; none where nothing is left.
+/// Converts a client's cursor to a position. Returns `None` if the cursor is past the end.
 pub(crate) fn position_of(cursor: u64) -> Option<u64> {
     (cursor >> 32 == 0).then_some(cursor << 32)
 }
 
 impl Keyspace {
-    /// Visits about `count` entries from `cursor` on (0 = the beginning) and returns the next cursor, 0 when done; cursors
-    /// are below 2^32.
+    /// Visits about `count` entries from `cursor` (0 is the beginning). Returns the next cursor, or 0 when done.
     ///
-    /// Entries that have ended are visited like others; the caller looks at the deadline. Fewer than `count` (also none)
-    /// do not mean that the scan is over, more than `count` only that hashes were equal. One call costs the sorting of a
-    /// partition (tens of microseconds), even when `count` is small.
+    /// Expired entries are included. A call can visit fewer than `count` entries before the end, or more if hashes
+    /// collide. Each call sorts at least one partition, which takes tens of microseconds.
     pub fn scan<'k>(&'k self, db: u8, cursor: u64, count: usize, visit: &mut dyn FnMut(EntryRef<'k>)) -> u64 {
         let mut left = count.max(1);
         let Some(mut position) = position_of(cursor) else {
@@ -53,18 +50,17 @@ impl Keyspace {
         cursor_of(position)
     }
 
-    /// Visits entries from a place that `at`, a random number, chooses, until `visit` answers false or every entry was seen
-    /// once. Entries that have ended are visited like others. About as likely for each entry; costs a microsecond and what
-    /// `visit` does.
+    /// Visits entries from the random position `at`, until `visit` returns false or has seen every entry.
+    ///
+    /// Expired entries are included. The distribution is roughly uniform. The overhead is about a microsecond.
     pub fn sample<'k>(&'k self, db: u8, at: u64, visit: &mut dyn FnMut(EntryRef<'k>) -> bool) {
         if let Some(database) = self.database(db) {
             database.sample(at, visit);
         }
     }
 
-    /// Visits entries of the partition that `from` falls into, from there on in hash order, until its end or until `visit`
-    /// says that it is enough; entries whose hash equals the last one's are visited all the same. Returns the position to
-    /// go on from, `None` at the end of the database.
+    /// Visits one partition in hash order from `from`, until it ends or `visit` returns false. Entries with equal
+    /// hashes are always visited together. Returns the next position, or `None` at the end of the database.
     pub(crate) fn walk<'k>(
         &'k self,
         db: u8,

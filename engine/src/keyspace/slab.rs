@@ -1,4 +1,4 @@
-//! Values under small numbers that are used again, in chunks: adding one never moves the others.
+//! A slab: values addressed by small, reusable indices. Storage is chunked, so growth copies at most one chunk.
 
 use std::mem::size_of;
 
@@ -6,8 +6,8 @@ const CHUNK: usize = 256;
 
 #[derive(Debug)]
 enum Slot<T> {
-    Taken(T),
-    /// The next free number, if there is one.
+    Occupied(T),
+    /// Links to the next free slot.
     Free(Option<u32>),
 }
 
@@ -26,55 +26,54 @@ impl<T> Default for Slab<T> {
     }
 }
 
-/// Why a number that a cell holds is always good.
-const NUMBER_IS_TAKEN: &str = "a number is asked for while its value is there";
+const SLOT_IS_OCCUPIED: &str = "the slab index refers to an occupied slot";
 
 impl<T> Slab<T> {
     pub(super) fn add(&mut self, value: T) -> u32 {
-        if let Some(number) = self.free {
-            let slot = &mut self.chunks[number as usize / CHUNK][number as usize % CHUNK];
+        if let Some(index) = self.free {
+            let slot = &mut self.chunks[index as usize / CHUNK][index as usize % CHUNK];
             if let Slot::Free(next) = slot {
                 self.free = *next;
             }
-            *slot = Slot::Taken(value);
-            return number;
+            *slot = Slot::Occupied(value);
+            return index;
         }
         if self.chunks.last().is_none_or(|chunk| chunk.len() == CHUNK) {
             self.chunks.push(Vec::new());
         }
         let before = (self.chunks.len() - 1) * CHUNK;
-        let last = self.chunks.last_mut().expect("one was added when there was none");
-        last.push(Slot::Taken(value));
+        let last = self.chunks.last_mut().expect("a chunk was just added if needed");
+        last.push(Slot::Occupied(value));
         u32::try_from(before + last.len() - 1).expect("2^32 hashes would take more than 400 GB")
     }
 
-    pub(super) fn get(&self, number: u32) -> &T {
-        match &self.chunks[number as usize / CHUNK][number as usize % CHUNK] {
-            Slot::Taken(value) => value,
-            Slot::Free(_) => panic!("{NUMBER_IS_TAKEN}"),
+    pub(super) fn get(&self, index: u32) -> &T {
+        match &self.chunks[index as usize / CHUNK][index as usize % CHUNK] {
+            Slot::Occupied(value) => value,
+            Slot::Free(_) => panic!("{SLOT_IS_OCCUPIED}"),
         }
     }
 
-    pub(super) fn get_mut(&mut self, number: u32) -> &mut T {
-        match &mut self.chunks[number as usize / CHUNK][number as usize % CHUNK] {
-            Slot::Taken(value) => value,
-            Slot::Free(_) => panic!("{NUMBER_IS_TAKEN}"),
+    pub(super) fn get_mut(&mut self, index: u32) -> &mut T {
+        match &mut self.chunks[index as usize / CHUNK][index as usize % CHUNK] {
+            Slot::Occupied(value) => value,
+            Slot::Free(_) => panic!("{SLOT_IS_OCCUPIED}"),
         }
     }
 
-    pub(super) fn remove(&mut self, number: u32) -> T {
-        let slot = &mut self.chunks[number as usize / CHUNK][number as usize % CHUNK];
-        match std::mem::replace(slot, Slot::Free(self.free.replace(number))) {
-            Slot::Taken(value) => value,
-            Slot::Free(_) => panic!("{NUMBER_IS_TAKEN}"),
+    pub(super) fn remove(&mut self, index: u32) -> T {
+        let slot = &mut self.chunks[index as usize / CHUNK][index as usize % CHUNK];
+        match std::mem::replace(slot, Slot::Free(self.free.replace(index))) {
+            Slot::Occupied(value) => value,
+            Slot::Free(_) => panic!("{SLOT_IS_OCCUPIED}"),
         }
     }
 
-    /// Takes out one value after the other of a slab that is no longer used, whatever their numbers.
+    /// Removes any value. Breaks the free list, so use it only on a slab that is being dropped.
     pub(super) fn pop(&mut self) -> Option<T> {
         loop {
             match self.chunks.last_mut()?.pop() {
-                Some(Slot::Taken(value)) => return Some(value),
+                Some(Slot::Occupied(value)) => return Some(value),
                 Some(Slot::Free(_)) => {}
                 None => _ = self.chunks.pop(),
             }
@@ -96,18 +95,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_used_again() {
+    fn indices_are_reused() {
         let mut slab = Slab::default();
-        let numbers: Vec<u32> = (0..1000).map(|value| slab.add(value)).collect();
-        assert_eq!(numbers, (0..1000).collect::<Vec<_>>());
-        for number in (0..1000).step_by(3) {
-            assert_eq!(slab.remove(number), number);
+        let indices: Vec<u32> = (0..1000).map(|value| slab.add(value)).collect();
+        assert_eq!(indices, (0..1000).collect::<Vec<_>>());
+        for index in (0..1000).step_by(3) {
+            assert_eq!(slab.remove(index), index);
         }
         let memory = slab.memory_bytes();
         for value in 0..334 {
-            let number = slab.add(5000 + value);
-            assert!(number.is_multiple_of(3) && number < 1000);
-            assert_eq!(*slab.get(number), 5000 + value);
+            let index = slab.add(5000 + value);
+            assert!(index.is_multiple_of(3) && index < 1000);
+            assert_eq!(*slab.get(index), 5000 + value);
         }
         assert_eq!(slab.add(7), 1000);
         assert!(slab.memory_bytes() == memory);

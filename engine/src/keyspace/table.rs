@@ -1,18 +1,17 @@
-//! An extendible hash: a directory of partitions, indexed by the top bits of the hash.
+//! Extendible hashing: a directory of partitions, indexed by the top bits of the hash.
 //!
-//! Each partition is a small open-addressing table. A full one splits in two by its next bit, so that the work of one
-//! insertion is bounded by one partition, whatever the size of the whole. The directory doubles when the partition that
-//! splits is as deep as the directory; that copies four bytes per directory entry and no values.
+//! Each partition is a small open-addressing table. A full partition splits on its next bit, so an insertion moves at
+//! most one partition. The directory doubles when the splitting partition is as deep as the directory. Doubling copies
+//! four bytes per directory entry and no values.
 //!
-//! Partitions in directory order are intervals of the hash in increasing order: a position in hash order ("everything
-//! below this hash has been seen") stays meaningful while partitions split. SCAN and snapshots stand on that.
+//! The partitions cover ascending intervals of the hash. A position in hash order therefore stays valid across splits.
+//! SCAN and snapshots rely on this.
 //!
 //! # Limits
 //!
-//! A directory far larger than its partitions means that hashes agree in many leading bits, which a keyed hash does not
-//! do by chance. Then partitions grow past their size instead of doubling the directory again; entries of one equal hash
-//! always stay together. Emptied partitions give back their memory but are not merged; a table that becomes empty starts
-//! over with one.
+//! If many hashes share a long prefix, the directory stops doubling and partitions grow instead. A keyed hash makes
+//! this very unlikely. Empty partitions free their memory but are not merged. A large table that becomes empty resets
+//! to one partition.
 
 use std::mem::size_of;
 
@@ -21,18 +20,18 @@ use hashbrown::hash_table;
 
 use super::memory::allocated_size;
 
-/// What a table holds knows its hash. The lower half is zero: nothing more than the upper one is used of a hash.
+/// A value that stores its own hash. The table uses only the upper 32 bits; the lower bits must be zero.
 pub(super) trait Hashed {
     fn hash(&self) -> u64;
 }
 
-/// Entries at which a partition splits: what 1024 buckets hold at hashbrown's load factor of 7/8.
+/// A partition splits at this size: 1024 buckets at hashbrown's load factor of 7/8.
 pub(super) const PARTITION_ENTRIES_MAX: usize = 896;
-/// Hash bits that tell partitions apart at most.
+/// The maximum length of a partition's hash prefix, in bits.
 const DEPTH_MAX: u32 = 32;
-/// Directory entries per partition from which on the directory is not doubled any more.
+/// The directory stops doubling at this many directory entries per partition.
 const DIRECTORY_SPREAD_MAX: usize = 16;
-/// Partitions stand in chunks of this many, so that adding one does not copy the others.
+/// Partitions per chunk. Adding a partition copies at most one chunk.
 const CHUNK: usize = 256;
 
 #[derive(Debug)]
@@ -50,7 +49,7 @@ pub(super) struct Table<T> {
     chunks: Vec<Vec<Partition<T>>>,
     partitions: usize,
     len: usize,
-    /// Bytes that are held for all partitions' slots.
+    /// Bytes allocated for the buckets of all partitions.
     slot_bytes: usize,
     /// Entries that growth has moved so far.
     #[cfg(test)]
@@ -83,9 +82,10 @@ impl<T> Default for Table<T> {
     }
 }
 
-/// The hash that a partition's table sees. hashbrown picks buckets by the low bits and tags slots with the top 7. Of the
-/// upper 32 bits of a hash the topmost choose the partition, the lowest ten the
-/// bucket, the next seven the tag. They begin to overlap beyond 32 768 partitions, where tags get weaker bit by bit.
+/// Rearranges a hash for hashbrown, which selects buckets by the low bits and tags them with the top 7.
+///
+/// Of the 32 usable bits, the highest select the partition, the lowest ten the bucket, and the next seven the tag.
+/// Above 32,768 partitions these ranges overlap and the tags become weaker.
 fn inner(hash: u64) -> u64 {
     let upper = hash >> 32;
     upper | (upper >> 10) << 57
@@ -123,11 +123,11 @@ impl<T: Hashed> Table<T> {
         self.partition_mut(number).table.find_mut(inner(hash), equal)
     }
 
-    /// Adds what is not in the table yet.
+    /// Inserts a value that is not in the table yet.
     pub(super) fn insert(&mut self, value: T) {
         let hash = value.hash();
         let mut number = self.number(hash);
-        // One split at most: it may leave all entries on one side, and a bound per insertion matters more.
+        // Split only once, even if all entries land in one half: the work per insertion must stay bounded.
         if self.partition(number).table.len() >= PARTITION_ENTRIES_MAX && self.can_split(number) {
             self.split(number, hash);
             number = self.number(hash);
@@ -152,7 +152,7 @@ impl<T: Hashed> Table<T> {
             return Some(value);
         }
         let table = &self.partition(number).table;
-        // A quarter full: half of the memory goes back, and as many removals as are left pay for the move.
+        // Shrinking at a quarter full amortizes the rehash over the preceding removals.
         if table.is_empty() || (table.len() < table.capacity() / 4 && table.capacity() > 16) {
             self.resized(number, |table| {
                 let room = table.len() * 2;
@@ -162,7 +162,7 @@ impl<T: Hashed> Table<T> {
         Some(value)
     }
 
-    /// Everything, in no particular order.
+    /// All entries, in no particular order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
         self.chunks
             .iter()
@@ -179,7 +179,7 @@ impl<T: Hashed> Table<T> {
             .filter(|entry| entry.hash() >= from)
             .collect();
         entries.sort_unstable_by_key(|entry| entry.hash());
-        // The last hash of the partition: its leading bits, then ones. One more is the next partition's first.
+        // The partition's last hash is its prefix followed by ones.
         let last = from | u64::MAX.checked_shr(partition.depth).unwrap_or(0);
         Ordered {
             entries,
@@ -187,16 +187,17 @@ impl<T: Hashed> Table<T> {
         }
     }
 
-    /// Entries from a place chosen by `at` on, in table order, until `visit` says that it is enough or each was seen once.
-    /// The top bits of `at` choose the partition, the others the place inside it. Not uniform where partitions differ in
-    /// size, which is within a factor of two.
+    /// Visits entries in table order, until `visit` returns false or has seen every entry.
+    ///
+    /// `at` selects the first partition and the offset in it. Partition sizes differ by up to a factor of two, so the
+    /// distribution is only roughly uniform.
     pub(super) fn sample<'t>(&'t self, at: u64, visit: &mut dyn FnMut(&'t T) -> bool) {
         let first = self.number(at);
         for step in 0..self.partitions {
             let table = &self.partition((first + step) % self.partitions).table;
             let skipped = match table.len() {
                 0 => continue,
-                // The first partition's entries before the place come last, in the second half of the chain below.
+                // The skipped entries are visited after the rest of their partition.
                 len if step == 0 => index(at % u64::try_from(len).expect("a partition is small")),
                 _ => 0,
             };
@@ -229,7 +230,7 @@ impl<T: Hashed> Table<T> {
         &mut self.chunks[number / CHUNK][number % CHUNK]
     }
 
-    /// Changes a partition's table and counts what that did to its memory.
+    /// Modifies a partition and updates the memory accounting.
     fn resized(&mut self, number: usize, change: impl FnOnce(&mut HashTable<T>)) {
         let table = &mut self.partition_mut(number).table;
         let before = allocated_size(table.allocation_size());
@@ -258,7 +259,7 @@ impl<T: Hashed> Table<T> {
         }
         let upper = |entry: &T| leading(entry.hash(), depth + 1) & 1 == 1;
 
-        // Both halves get tables of their size at once, instead of growing there step by step.
+        // Allocate both halves at their final size to avoid repeated rehashing.
         let old = std::mem::take(&mut self.partition_mut(number).table);
         let upper_len = old.iter().filter(|entry| upper(entry)).count();
         let mut halves = [
@@ -289,7 +290,7 @@ impl<T: Hashed> Table<T> {
             table: upper,
         });
 
-        // The directory entries of the old partition stand side by side; the upper half of them is the new one's.
+        // The old partition's directory entries are adjacent. Their upper half now points to the new partition.
         let entries = 1_usize << (self.depth - depth);
         let first = index(leading(hash, depth)) * entries;
         self.directory[first + entries / 2..first + entries].fill(added);
@@ -305,7 +306,7 @@ impl<T: Hashed> Table<T> {
             .expect("a table has at least one chunk")
             .push(partition);
         self.partitions += 1;
-        u32::try_from(number).expect("2^32 partitions would take more than 200 GB for themselves")
+        u32::try_from(number).expect("2^32 partitions would take more than 200 GB")
     }
 
     #[cfg(test)]
@@ -313,7 +314,7 @@ impl<T: Hashed> Table<T> {
         self.partitions
     }
 
-    /// Every partition holds what its directory entries say, and counts and memory agree.
+    /// Asserts that the partitions match the directory, the entry count and the memory accounting.
     #[cfg(test)]
     pub(super) fn check(&self) {
         assert_eq!(self.directory.len(), 1 << self.depth);

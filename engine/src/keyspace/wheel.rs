@@ -1,40 +1,37 @@
-//! The index by deadline: a hierarchical timing wheel of handles.
+//! The expiry index: a hierarchical timing wheel of handles.
 //!
-//! Level 0 has slots of 256 ms, each level above slots 256 times as wide: 65.5 s, 4.7 h, 50 days, 35 years … Seven levels
-//! span all of a u64, so that no deadline needs a special case; only what lies before the wheel's position when it is
-//! inserted goes to a list of its own (the *past*).
+//! Level 0 has slots of 256 ms. Each higher level is 256 times coarser: 65.5 s, 4.7 h, 50 days, 35 years … Seven levels
+//! cover every `u64`. An entry inserted with a deadline before the wheel's position goes to a separate *past list*.
 //!
 //! # Position
 //!
-//! `position` is a tick of level 0 (deadline / 256); slots before it are empty. On each level, the slot that contains the
-//! position and the one after it are *open*: nothing is inserted into them, what comes goes to finer slots. So
+//! `position` is a level-0 tick (deadline / 256). All earlier slots are empty. On each coarse level, the slot with the
+//! position and the next slot are *open*: new entries go to their finer child slots.
 //!
-//! * an entry goes to the lowest level whose parent slot (one level up) is open;
-//! * when the position enters a slot, the one after it opens, and what it holds can be moved to finer slots ahead of its
-//!   time ([`Wheel::ahead`]); the position does not move past it before that is done ([`Wheel::step`]);
-//! * a level holds at most the children of two open slots: 512 consecutive slots. A ring of 512 is enough, and a slot's
-//!   ring index (its tick's low 9 bits) is unambiguous.
+//! * An entry goes to the lowest level whose parent slot is open.
+//! * When the position enters a slot, the next slot opens, and its entries can cascade early ([`Wheel::ahead`]). The
+//!   position never passes a slot that has not cascaded ([`Wheel::step`]).
+//! * A level holds at most the children of two open slots, so a ring of 512 slots is enough.
 //!
-//! # Exactness
+//! # No stale handles
 //!
-//! An entry knows its level and its index inside its slot ([`Location`]); the slot follows from its deadline. Removing takes
-//! the last handle of the slot into the gap, and the caller tells the entry that moved ([`Moved`]). Nothing stale is ever
-//! left behind, so nothing has to be checked, counted or swept later.
+//! Each entry stores its level and its index in the slot ([`Location`]); the deadline determines the slot. A removal
+//! moves the slot's last handle into the gap, and the caller updates that entry ([`Moved`]).
 //!
-//! The wheel knows handles only. Whoever owns the entries ([`super::database`]) carries out what it says.
+//! The wheel holds only handles. [`super::database`] owns the entries and executes each [`Step`].
 
 use super::arena::Handle;
 use super::chunked_vec::ChunkedVec;
 use super::ring::{Ring, ring_index};
 
-/// Levels of slots; the shift of the last one leaves 8 bits of a deadline.
+/// The number of levels. The highest level is indexed by the top 8 bits of a deadline.
 const LEVELS: u8 = 7;
-/// The level number of the list of what was past when it came.
+/// The level number that marks the past list.
 const PAST: u8 = LEVELS;
 const TICK_SHIFT: u32 = 8;
 const LEVEL_BITS: u32 = 8;
 
-/// Where an entry stands: level, and index inside the slot that its deadline gives.
+/// An entry's level and its index within the slot. The deadline determines the slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Location {
     pub(super) level: u8,
@@ -42,7 +39,7 @@ pub(super) struct Location {
 }
 
 impl Location {
-    /// Of an entry that is in no wheel.
+    /// The location of an entry that is not in the wheel.
     pub(super) const NONE: Self = Self {
         level: 0,
         index: u32::MAX,
@@ -64,15 +61,15 @@ pub(super) struct Moved {
     pub(super) to: u32,
 }
 
-/// What stands between the wheel's position and a limit.
+/// The work that the caller must do before the wheel can advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Nothing; the position is the limit.
+    /// No work: the position has reached the limit.
     Done,
-    /// All entries of this slot have ended: take them out and free them.
+    /// All entries of this slot have expired. The caller removes and frees them.
     Free(SlotId),
-    /// A coarse slot whose time has come: take its entries out and insert them again.
-    Open(SlotId),
+    /// This coarse slot is due. The caller cascades it: removes its entries and inserts them again.
+    Cascade(SlotId),
 }
 
 /// Handles of all entries of a database that have a deadline.
@@ -82,10 +79,10 @@ pub(super) struct Wheel {
     past: ChunkedVec,
     /// No deadline in `past` is below this.
     past_earliest: u64,
-    /// A pass over `past` goes from its end to its beginning, over several calls if need be: what is left of it is below
-    /// this index. What comes meanwhile comes at the end, and what moves moves from the end: nothing is skipped.
+    /// A scan of `past` runs backwards, possibly over several calls. Indices below this one are still to be scanned.
+    /// Insertions append and removals move the last handle, so the scan skips no entry.
     past_left: u32,
-    /// The earliest deadline that the pass has kept, or that has come since it began.
+    /// The earliest deadline that the current scan kept, or that was inserted during the scan.
     past_kept: u64,
     position: u64,
     len: u64,
@@ -105,7 +102,7 @@ fn coarse(base: u64, level: u8) -> u64 {
 }
 
 impl SlotId {
-    /// The slot of an entry that stands on `level`.
+    /// The slot for `deadline` on `level`.
     pub(super) fn of(deadline: u64, level: u8) -> Self {
         Self {
             level,
@@ -124,7 +121,7 @@ impl SlotId {
         }
     }
 
-    /// Does an entry with this deadline and place stand in this slot at `index`?
+    /// Whether this deadline and location refer to `index` in this slot.
     #[cfg(test)]
     pub(super) fn holds(self, index: u32, deadline: u64, location: Location) -> bool {
         deadline != 0 && location == self.location(index) && Self::of(deadline, location.level) == self
@@ -140,7 +137,7 @@ impl Wheel {
         self.heap_bytes
     }
 
-    /// Adds the handle of an entry with this deadline (not 0). `time` is any recent time: an empty wheel begins there.
+    /// Inserts a handle with a non-zero deadline. An empty wheel restarts at `time`, which can be any recent time.
     pub(super) fn insert(&mut self, handle: Handle, deadline: u64, time: u64) -> Location {
         if self.len == 0 {
             self.position = tick(time.min(deadline), 0);
@@ -160,7 +157,7 @@ impl Wheel {
         slot.location(index)
     }
 
-    /// Takes out the entry with this deadline at this place.
+    /// Removes a handle. The caller must update the location of the entry that moved into the gap.
     pub(super) fn remove(&mut self, deadline: u64, location: Location) -> Option<Moved> {
         let slot = SlotId::of(deadline, location.level);
         let moved = self.change(slot, |handles| handles.swap_remove(location.index));
@@ -172,7 +169,7 @@ impl Wheel {
         })
     }
 
-    /// An entry with this deadline at this place has another handle from now on.
+    /// Replaces the handle at `location`.
     pub(super) fn replace(&mut self, deadline: u64, location: Location, handle: Handle) {
         self.change(SlotId::of(deadline, location.level), |handles| {
             handles.set(location.index, handle)
@@ -184,12 +181,12 @@ impl Wheel {
         self.handles(slot)?.last().map(|(_, handle)| handle)
     }
 
-    /// Is something in the past list whose deadline may be at or below `at`?
+    /// Whether the past list may hold a deadline at or below `at`.
     pub(super) fn past_due(&self, at: u64) -> bool {
         !self.past.is_empty() && self.past_earliest <= at
     }
 
-    /// The next of the past list to be looked at in this pass or a new one.
+    /// The next handle in the scan of the past list. Starts a new scan if necessary.
     pub(super) fn past_next(&mut self) -> Option<Handle> {
         let end = self.past.last().map_or(0, |(index, _)| index + 1);
         if self.past_left == 0 {
@@ -200,7 +197,8 @@ impl Wheel {
         Some(self.past.get(self.past_left))
     }
 
-    /// What [`Wheel::past_next`] named is freed, or else kept with this deadline. True while the pass goes on.
+    /// Finishes the handle from [`Wheel::past_next`]. `kept` is its deadline, or `None` if the caller removed it.
+    /// Returns true while the scan has more entries.
     pub(super) fn past_seen(&mut self, kept: Option<u64>) -> bool {
         self.past_kept = self.past_kept.min(kept.unwrap_or(u64::MAX));
         if self.past_left == 0 {
@@ -209,7 +207,7 @@ impl Wheel {
         self.past_left > 0
     }
 
-    /// Moves the position towards the tick `limit`, up to the first thing that has to be done on the way. Never backwards.
+    /// Advances the position towards the tick `limit` and stops at the first slot that needs work.
     pub(super) fn step(&mut self, limit: u64) -> Step {
         let near = self.first(0);
         let mut far: Option<(u64, u8, u64)> = None;
@@ -225,7 +223,7 @@ impl Wheel {
             && near.is_none_or(|near| start <= near)
         {
             self.move_to(start.max(self.position));
-            return Step::Open(SlotId {
+            return Step::Cascade(SlotId {
                 level,
                 ring: ring_index(slot),
             });
@@ -245,7 +243,7 @@ impl Wheel {
         }
     }
 
-    /// The limit for [`Wheel::step`] that frees everything whose slot has passed whole at `up_to`.
+    /// The limit for [`Wheel::step`] that covers all slots that have fully expired at `up_to`.
     pub(super) fn limit(up_to: u64) -> u64 {
         tick(up_to.saturating_add(1), 0)
     }
@@ -255,7 +253,7 @@ impl Wheel {
         self.position << TICK_SHIFT
     }
 
-    /// A slot that is open and still holds entries, fine levels first.
+    /// An open slot that still has to cascade, finest level first.
     pub(super) fn ahead(&self) -> Option<SlotId> {
         (1..LEVELS).find_map(|level| {
             let slot = SlotId {
@@ -268,14 +266,14 @@ impl Wheel {
         })
     }
 
-    /// Is there something to free or to open at `at`?
+    /// Whether a slot must be freed or cascaded at time `at`.
     pub(super) fn due(&self, at: u64) -> bool {
         self.past_due(at)
             || self.first(0).is_some_and(|near| near < Self::limit(at))
             || (1..LEVELS).any(|level| self.first(level).is_some_and(|slot| slot <= tick(at, level)))
     }
 
-    /// Frees up to `budget` handles of a wheel that is no longer used; true when nothing is left.
+    /// Frees about `budget` handles of a wheel that is being dropped. Returns true when done.
     pub(super) fn discard(&mut self, budget: &mut usize) -> bool {
         if !self.past.discard(budget) {
             return false;
@@ -300,7 +298,7 @@ impl Wheel {
     }
 
     fn move_to(&mut self, position: u64) {
-        assert!(position >= self.position, "the wheel turns one way");
+        assert!(position >= self.position, "the wheel position moved backwards");
         self.position = position;
     }
 
@@ -318,7 +316,7 @@ impl Wheel {
         Some(self.rings[usize::from(slot.level)].as_ref()?.handles(slot.ring))
     }
 
-    /// Changes a slot and keeps count of its memory.
+    /// Modifies a slot and updates the memory accounting.
     fn change<R>(&mut self, slot: SlotId, change: impl FnOnce(&mut ChunkedVec) -> R) -> R {
         let heap_bytes = &mut self.heap_bytes;
         let counted = |handles: &mut ChunkedVec| {
@@ -338,7 +336,7 @@ impl Wheel {
         result
     }
 
-    /// All places, with the handle at each: for the walk that checks the index.
+    /// Every handle with its slot and index, for consistency checks.
     #[cfg(test)]
     pub(super) fn walk(&self) -> Vec<(SlotId, u32, Handle)> {
         let mut all = Vec::new();

@@ -1,11 +1,11 @@
-//! Emptying pages that are partly in use: which one, and what is left to do there. Moving the cells is their owner's part.
+//! Selects sparse pages for defragmentation and tracks the progress. `Entries` moves the cells.
 
 use super::{Arena, Class, Handle};
 
-/// Pages of one size that are looked at for one to evacuate.
-const OPEN_PAGES_SEEN: usize = 16;
+/// The number of pages per size class that one search examines.
+const PAGES_SAMPLED: usize = 16;
 
-/// How far the evacuation of a page has come.
+/// The progress of emptying one page.
 #[derive(Debug)]
 pub(in crate::keyspace) struct Defrag {
     page: usize,
@@ -14,17 +14,18 @@ pub(in crate::keyspace) struct Defrag {
 }
 
 impl Arena {
-    /// The page whose evacuation gains most. A gain it must be, or the work would never end: what is left in it has to fit
-    /// the free cells of its size elsewhere, or new pages of half its length. Looks at a few pages of each size, at others
-    /// each time.
+    /// The page with the most free bytes among a rotating sample of each size class.
+    ///
+    /// The page's entries must fit into existing free cells, or into new pages of half its size. Otherwise
+    /// defragmentation would gain nothing and never finish.
     fn sparsest(&mut self) -> Option<usize> {
-        self.search_offset = self.search_offset.wrapping_add(OPEN_PAGES_SEEN);
+        self.search_offset = self.search_offset.wrapping_add(PAGES_SAMPLED);
         let mut best = None;
         for (number, class) in self.classes.iter().enumerate() {
             let Class {
                 open, cells, live, ..
             } = class;
-            for step in 0..open.len().min(OPEN_PAGES_SEEN) {
+            for step in 0..open.len().min(PAGES_SAMPLED) {
                 let candidate = open[(self.search_offset.wrapping_add(step)) % open.len()] as usize;
                 let page = &self.pages[candidate];
                 let page_live = usize::from(page.live);
@@ -42,8 +43,7 @@ impl Arena {
         best.map(|(_, number)| number)
     }
 
-    /// Chooses a page to be evacuated and gives none of its cells away any more: how many of its cells, from the first on,
-    /// may be in use. When the last one has been freed the page goes back by itself.
+    /// Selects a sparse page and stops allocating from it. The arena releases the page when its last cell is freed.
     pub(in crate::keyspace) fn begin_defrag(&mut self) -> Option<Defrag> {
         let number = self.sparsest()?;
         self.close(number);
@@ -56,9 +56,9 @@ impl Arena {
         })
     }
 
-    /// The next cell of a page that is being evacuated, in use or not; none when there is nothing left to do.
+    /// The next cell of the page, used or free. Returns `None` when the page is done.
     pub(in crate::keyspace) fn next_to_move(&self, defrag: &mut Defrag) -> Option<Handle> {
-        // The page may have gone, and its number to another one, because its entries were removed meanwhile.
+        // Deletions may have released the page meanwhile, and a new page may have reused its number.
         if defrag.next == defrag.end || !self.pages[defrag.page].draining {
             return None;
         }
@@ -66,7 +66,7 @@ impl Arena {
         Some(Handle::new(defrag.page, defrag.next - 1))
     }
 
-    /// Gives an empty page that was kept for the next entry back; false when there is none.
+    /// Releases one spare page. Returns false if no class has one.
     pub(in crate::keyspace) fn release_spare(&mut self) -> bool {
         let spare = self.classes.iter_mut().find_map(|class| class.spare.take());
         if let Some(number) = spare {

@@ -1,31 +1,26 @@
-//! Where the bytes of entries stand: pages of equal cells.
+//! A size-class allocator for entries: pages of equally sized cells.
 //!
 //! # Vocabulary
 //!
-//! * **cell**: room for one entry. Sizes up to 512 bytes go in steps of 8, larger ones in sixteenths of a power of two.
-//! * **page**: cells of one size side by side in one allocation, at most 256 KiB. What is larger than
-//!   [`CELL_BYTES_MAX`] has a page of its own, exactly as long as needed.
-//! * **handle**: 32 bits that name a cell. A table slot or an index holds four bytes instead of a pointer of eight or
-//!   sixteen, and a cell has no header of an allocator: of a million entries, both together are a fifth of their memory.
-//! * **open page**: one with a cell to give away.
-//! * **to evacuate** a page: to move what is left in it elsewhere, so that it goes back to the allocator.
+//! * **cell**: space for one entry. Sizes grow in steps of 8 up to 512 bytes, then in 16 steps per doubling.
+//! * **page**: one allocation of at most 256 KiB with cells of one size. An entry above [`CELL_BYTES_MAX`] gets a page
+//!   of its own.
+//! * **handle**: a 32-bit reference to a cell. Short references and the lack of allocator headers save a fifth of the
+//!   memory of a million entries.
+//! * **open page**: a page with a free cell.
 //!
 //! # Invariants
 //!
-//! 1. A handle that was given out names its cell until it is freed; the arena moves nothing by itself.
-//! 2. Memory of a page that was never used is never touched: what is resident grows with what is stored.
-//! 3. A page whose cells are all free goes back to the allocator, save for one of each size while others of that size are
-//!    in use (so that one entry that comes and goes does not cost a page each time).
-//! 4. The first pages of a size are small and later ones larger: a page that is not full wastes a sixteenth of what its size
-//!    has in use, at most.
+//! 1. A handle is valid until it is freed. The arena never moves a cell by itself.
+//! 2. The arena does not touch cells that were never used, so resident memory grows with the stored data.
+//! 3. The arena releases empty pages, but keeps one spare per size class in use. Adding and removing one entry
+//!    therefore does not allocate a page each time.
+//! 4. Pages start small and grow with their size class. A new page adds at most about a sixteenth to a large class.
 //!
-//! # Pages that are partly in use
+//! # Fragmentation
 //!
-//! A change of sizes leaves pages of which little is in use, as with any allocator by size classes. Whoever owns the cells
-//! can move them: [`Arena::begin_defrag`] names a page that is worth it and gives none of its cells away any more.
-//! [`Arena::held_bytes`] says what pages take, [`Arena::used_bytes`] what is stored.
-//!
-//! Deliberately absent: what a cell contains.
+//! A shift in entry sizes leaves sparse pages. [`Arena::begin_defrag`] selects one, and the caller moves its cells.
+//! Fragmentation is the difference between [`Arena::held_bytes`] and [`Arena::used_bytes`].
 
 mod defrag;
 
@@ -40,29 +35,30 @@ pub(super) const CELL_BYTES_MAX: usize = 64 << 10;
 /// Sizes up to this go in steps of [`STEP`].
 const FINE_BYTES_MAX: usize = 512;
 const STEP: usize = 8;
-/// Steps in each doubling above.
+/// Size classes per doubling above [`FINE_BYTES_MAX`].
 const STEPS_PER_DOUBLING: usize = 16;
 const PAGE_BYTES_MAX: usize = 256 << 10;
 const PAGE_BYTES_MIN: usize = 1 << 10;
-/// Pages come in few sizes, as the allocator keeps room for each size that it is asked for: 1, 4, 16, 64 and 256 KiB.
+/// Pages have only five sizes (1, 4, 16, 64 and 256 KiB), because the system allocator caches memory for each size.
 const PAGE_GROWTH: usize = 4;
-/// Of a handle's 32 bits, those that name the cell in its page.
+/// The bits of a handle that index the cell within its page.
 const CELL_BITS: u32 = 12;
 const CELLS_MAX: usize = 1 << CELL_BITS;
-/// With so many pages in use nothing more should be stored. What one command stores beyond it still has numbers.
+/// The arena reports that it is at capacity at this many pages. The remaining page numbers let the current command
+/// finish.
 const PAGES_MAX: usize = if cfg!(test) {
     1000
 } else {
     (1 << (u32::BITS - CELL_BITS)) - (1 << 15)
 };
-/// Fewer cells than this do not pay for a page.
+/// The minimum number of cells in a page of the largest size.
 const CELLS_MIN: usize = 4;
 const NO_CELL: u16 = u16::MAX;
 const NOT_OPEN: u32 = u32::MAX;
 /// The class of pages with one entry of any size.
 const SINGLE: usize = usize::MAX;
 
-/// Names a cell. Ordered by nothing.
+/// A reference to a cell: page number and cell index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Handle(u32);
 
@@ -72,7 +68,7 @@ impl Handle {
             .ok()
             .filter(|page| *page < 1 << (u32::BITS - CELL_BITS))
             .expect(
-                "a million pages of 256 KiB, or of larger entries, are more memory than one shard can have",
+                "the node rejects writes before the page numbers run out",
             );
         let cell = u32::try_from(cell).expect("a page has at most 4096 cells");
         Self(page << CELL_BITS | cell)
@@ -86,7 +82,6 @@ impl Handle {
         self.0 as usize % CELLS_MAX
     }
 
-    /// As the number that an index keeps.
     pub(super) fn to_bits(self) -> u32 {
         self.0
     }
@@ -105,11 +100,11 @@ struct Page {
     live: u16,
     /// Cells from here on were never used.
     fresh: u16,
-    /// The first of the cells that were freed; each holds the number of the next in its first two bytes.
+    /// The head of the free list. Each free cell stores the index of the next in its first two bytes.
     free: u16,
-    /// Where the page stands in its class's list of open ones.
+    /// The page's index in `Class::open`.
     open_at: u32,
-    /// It is being evacuated: nothing comes in.
+    /// The page is being defragmented and accepts no new entries.
     draining: bool,
 }
 
@@ -128,7 +123,7 @@ impl Page {
         &mut self.cells[at..at + self.cell_bytes]
     }
 
-    /// Gives a cell away; there is one.
+    /// Allocates a cell. The page must not be full.
     fn take(&mut self) -> usize {
         self.live += 1;
         if self.free == NO_CELL {
@@ -156,7 +151,7 @@ impl Page {
 /// Cells of one size.
 #[derive(Clone, Debug, Default)]
 struct Class {
-    /// Numbers of the pages with a free cell and one in use.
+    /// The numbers of the partly used pages.
     open: Vec<u32>,
     /// An empty page that is kept for the next entry.
     spare: Option<u32>,
@@ -170,10 +165,10 @@ struct Class {
 #[derive(Debug, Default)]
 pub(super) struct Arena {
     pages: Vec<Page>,
-    /// Numbers of pages that were given back.
+    /// The numbers of released pages, for reuse.
     vacant: Vec<u32>,
     classes: Vec<Class>,
-    /// Where the search for a sparse page goes on.
+    /// The offset at which the next search for a sparse page starts.
     search_offset: usize,
     used_bytes: usize,
     held_bytes: usize,
@@ -198,7 +193,7 @@ fn class_of(bytes: usize) -> (usize, usize) {
 }
 
 impl Arena {
-    /// A cell of at least `bytes` bytes, whose content is arbitrary, and how long it is.
+    /// Allocates a cell of at least `bytes` bytes, with arbitrary contents.
     pub(super) fn add(&mut self, bytes: usize) -> Handle {
         if bytes > CELL_BYTES_MAX {
             let page = self.add_page(SINGLE, bytes, 1);
@@ -269,7 +264,7 @@ impl Arena {
         self.pages[handle.page()].cell_mut(handle.cell())
     }
 
-    /// Whether the numbers of pages come to their end, at about a million pages.
+    /// Whether the page numbers are nearly exhausted, at about a million pages.
     pub(super) fn is_at_capacity(&self) -> bool {
         self.pages.len() - self.vacant.len() >= PAGES_MAX
     }
@@ -284,7 +279,7 @@ impl Arena {
         self.held_bytes + self.metadata_bytes()
     }
 
-    /// Gives back up to `budget` pages of an arena that is no longer used; true when nothing is left.
+    /// Frees up to `budget` pages of an arena that is being dropped. Returns true when done.
     pub(super) fn discard(&mut self, budget: &mut usize) -> bool {
         while *budget > 0 && self.pages.pop().is_some() {
             *budget -= 1;
@@ -298,7 +293,7 @@ impl Arena {
             + self.classes.capacity() * size_of::<Class>()
     }
 
-    /// An empty page is kept for the next entry of its size, or goes back when there is one already, or none in use.
+    /// Keeps an empty page as the spare of its class. Releases the page if the class has a spare or is unused.
     fn retire(&mut self, number: usize) {
         let Class { spare, live, .. } = &mut self.classes[self.pages[number].class];
         if *live > 0 && spare.is_none() {
@@ -333,7 +328,7 @@ impl Arena {
     }
 
     fn add_page(&mut self, class: usize, cell_bytes: usize, cells: usize) -> usize {
-        // Zeroed memory comes untouched from the system, where it can.
+        // The system can provide zeroed memory without making it resident.
         let page = Page {
             cells: vec![0; cell_bytes * cells].into_boxed_slice(),
             cell_bytes,
@@ -370,7 +365,7 @@ impl Arena {
         self.vacant.push(page_number(number));
     }
 
-    /// Puts a page on the list of open ones.
+    /// Adds a page to its class's open list.
     fn open(&mut self, number: usize) {
         let page = &mut self.pages[number];
         let open = &mut self.classes[page.class].open;
@@ -378,7 +373,7 @@ impl Arena {
         open.push(page_number(number));
     }
 
-    /// Takes a page from the list of open ones.
+    /// Removes a page from its class's open list.
     fn close(&mut self, number: usize) {
         let page = &mut self.pages[number];
         let at = std::mem::replace(&mut page.open_at, NOT_OPEN);

@@ -1,10 +1,10 @@
-//! Cells, pages, and what they take.
+//! Tests of size classes, cell contents and memory accounting.
 
 use std::collections::HashMap;
 
 use super::*;
 
-/// Classes are ordered as sizes are, each size fits, and little is wasted.
+/// Classes ascend with the size, and each cell fits its size with little waste.
 #[test]
 fn classes_fit_closely() {
     let mut before = (0, 0);
@@ -25,9 +25,8 @@ fn classes_fit_closely() {
     assert!(before.0 < 200, "{} classes", before.0);
 }
 
-/// Cells do not overlap, keep their content, and their memory comes back.
 #[test]
-fn cells_keep_what_is_in_them() {
+fn cells_keep_their_contents_and_free_their_memory() {
     let mut arena = Arena::default();
     let mut kept: HashMap<u32, (Handle, usize)> = HashMap::new();
     let mut state = 1_u64;
@@ -68,9 +67,8 @@ fn cells_keep_what_is_in_them() {
     assert_eq!(arena.vacant.len(), arena.pages.len());
 }
 
-/// A full arena holds little more than what is in it.
 #[test]
-fn pages_are_full() {
+fn a_growing_arena_has_little_overhead() {
     for (bytes, count) in [(152, 200_000), (40, 50_000), (3000, 20_000), (60_000, 500)] {
         let mut arena = Arena::default();
         (0..count).for_each(|_| _ = arena.add(bytes));
@@ -81,9 +79,8 @@ fn pages_are_full() {
     }
 }
 
-/// One entry that comes and goes at the edge of a page does not cost a page each time.
 #[test]
-fn no_page_comes_and_goes_with_one_entry() {
+fn an_entry_at_a_page_boundary_reuses_the_spare_page() {
     let mut arena = Arena::default();
     while arena.pages.len() < 20 || !arena.classes.last().is_some_and(|class| class.open.is_empty()) {
         arena.add(100);
@@ -96,9 +93,8 @@ fn no_page_comes_and_goes_with_one_entry() {
     assert_eq!((again, arena.held_bytes()), (first, held));
 }
 
-/// The end of the numbers is announced, and is none any more when a page goes.
 #[test]
-fn capacity_is_known() {
+fn is_at_capacity_follows_the_page_count() {
     let mut arena = Arena::default();
     let large = CELL_BYTES_MAX + 1;
     let mut handles: Vec<Handle> = (1..PAGES_MAX).map(|_| arena.add(large)).collect();
@@ -110,7 +106,7 @@ fn capacity_is_known() {
 }
 
 impl Arena {
-    /// These handles, and no others, are in use, and the counts say so.
+    /// Asserts that exactly these handles are in use and that the counters match.
     pub(in crate::keyspace) fn check(&self, handles: &std::collections::HashSet<Handle>) {
         let of_class = |class: usize| move |page: &&Page| !page.cells.is_empty() && page.class == class;
         for (class, counted) in self.classes.iter().enumerate() {

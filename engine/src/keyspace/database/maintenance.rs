@@ -1,5 +1,4 @@
-//! What a database does beside commands, in small steps: freeing what has ended, keeping its wheel in shape, moving entries
-//! together.
+//! Budgeted background work of a database: removing expired entries, cascading the wheel, and defragmenting.
 
 use super::Database;
 use crate::keyspace::arena::Handle;
@@ -8,20 +7,19 @@ use crate::keyspace::hasher::KeyHasher;
 use crate::keyspace::lazy_free::LazyFree;
 use crate::keyspace::wheel::{SlotId, Step, Wheel};
 
-/// Why an entry that the wheel names is always found.
 const INDEX_IS_EXACT: &str = "each handle in a wheel belongs to one entry, which is in the table";
 
-/// Free memory up to this is not worth moving anything.
+/// Defragmentation ignores this much free memory.
 const SPARSE_BYTES_MIN: usize = 1 << 20;
 
-/// What a budgeted call did.
+/// The work done by one call.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::keyspace) struct Work {
-    /// Entries looked at, at most the budget.
+    /// Entries visited, at most the budget.
     pub(in crate::keyspace) visited: usize,
     /// Entries freed.
     pub(in crate::keyspace) freed: usize,
-    /// The budget ran out first.
+    /// The budget ran out before the work was done.
     pub(in crate::keyspace) more: bool,
 }
 
@@ -46,7 +44,7 @@ impl Database {
         while work.visited < budget {
             match self.wheel.step(limit) {
                 Step::Done => break,
-                Step::Open(slot) => self.open(slot, budget, &mut work),
+                Step::Cascade(slot) => self.cascade(slot, budget, &mut work),
                 Step::Free(slot) => {
                     while work.visited < budget
                         && let Some(handle) = self.wheel.last(slot)
@@ -62,13 +60,14 @@ impl Database {
         work
     }
 
-    /// See [`crate::keyspace::Keyspace::maintain`]. The position follows `now` over empty slots, and what is opened ahead lies
-    /// beyond the position, not beyond `now`: while nothing can be reclaimed, nothing is prepared in vain either.
+    /// Advances the wheel over empty slots towards `now`, then cascades the slots just ahead of its position.
+    ///
+    /// The position stops at the first expired slot. While removal is blocked, later slots therefore do not cascade.
     pub(in crate::keyspace) fn maintain(&mut self, now: u64, budget: usize) -> Work {
         let mut work = Work::default();
         while work.visited < budget {
             match self.wheel.step(Wheel::limit(now)) {
-                Step::Open(slot) => self.open(slot, budget, &mut work),
+                Step::Cascade(slot) => self.cascade(slot, budget, &mut work),
                 Step::Done | Step::Free(_) => break,
             }
         }
@@ -76,13 +75,13 @@ impl Database {
             let Some(slot) = self.wheel.ahead() else {
                 return work;
             };
-            self.open(slot, budget, &mut work);
+            self.cascade(slot, budget, &mut work);
         }
         work.more = true;
         work
     }
 
-    /// Moves entries together while more than a fifth of what is held is free, so that pages go back.
+    /// Defragments while more than a fifth of the allocated memory is free.
     pub(in crate::keyspace) fn compact(&mut self, budget: usize, hasher: &KeyHasher) -> Work {
         let mut work = Work::default();
         while self.is_sparse() {
@@ -105,7 +104,7 @@ impl Database {
         held - used > used / 4 + SPARSE_BYTES_MIN
     }
 
-    /// Puts the new handle where the old one was.
+    /// Points the table and the wheel to a moved entry.
     fn update_handle(&mut self, from: Handle, to: Handle, hasher: &KeyHasher) {
         let entry = self.entries.get(to);
         let (deadline, location) = (entry.deadline_ms(), entry.location());
@@ -117,7 +116,8 @@ impl Database {
         }
     }
 
-    /// What was past when it came is looked at one by one: it is in no order, and rarely more than a handful.
+    /// Entries that had already expired when they were inserted are scanned linearly. The list is unordered and usually
+    /// short.
     fn remove_expired_past(
         &mut self,
         up_to: u64,
@@ -149,18 +149,18 @@ impl Database {
         lazy_free.discard(self.release(handle));
     }
 
-    /// Moves entries of an opened slot to finer ones.
-    fn open(&mut self, slot: SlotId, budget: usize, work: &mut Work) {
+    /// Moves the entries of an open slot to finer slots.
+    fn cascade(&mut self, slot: SlotId, budget: usize, work: &mut Work) {
         while work.visited < budget
             && let Some(handle) = self.wheel.last(slot)
         {
             work.visited += 1;
             let entry = self.entries.get(handle);
             let (deadline, location) = (entry.deadline_ms(), entry.location());
-            // An entry that is alone in its wheel leaves it empty for a moment; the wheel goes on where it stood.
+            // Removing the only entry empties the wheel. Pass the current position, so that the wheel restarts there.
             let time = self.wheel.position_ms();
             let moved = self.wheel.remove(deadline, location);
-            debug_assert!(moved.is_none(), "the last one leaves no gap");
+            debug_assert!(moved.is_none(), "removing the last handle moves no other");
             self.link(handle, deadline, time);
         }
     }

@@ -1,4 +1,4 @@
-//! One database: the table of its entries and the wheel of their deadlines, kept in step.
+//! One database. Keeps the key table, the entries and the expiry wheel consistent with each other.
 
 mod maintenance;
 
@@ -9,7 +9,7 @@ use super::slab::Slab;
 use super::table::{Hashed, Ordered, Table};
 use super::wheel::{Moved, Wheel};
 
-/// What a table slot holds: where the entry is, and the upper half of its key's hash.
+/// A table slot: an entry's handle and the upper 32 bits of its key's hash.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
     hash: u32,
@@ -26,7 +26,7 @@ impl Slot {
 }
 
 impl Hashed for Slot {
-    /// Two keys whose hashes differ in the lower half only have one position in hash order.
+    /// Keys whose hashes differ only in the lower 32 bits share a position in hash order.
     fn hash(&self) -> u64 {
         u64::from(self.hash) << 32
     }
@@ -44,7 +44,7 @@ pub(super) struct Database {
     idem_records: u64,
 }
 
-/// What is left of a database that was condemned.
+/// The parts of a flushed database, queued for lazy freeing.
 #[derive(Debug)]
 pub(super) struct FlushedDatabase {
     pub(super) table: Table<Slot>,
@@ -71,12 +71,12 @@ impl Database {
         self.entries.is_at_capacity()
     }
 
-    /// Bytes of what is stored, and of the tables and the index.
+    /// Bytes used by the entries, the table and the wheel.
     pub(super) fn used_bytes(&self) -> u64 {
         count(self.entries.used_bytes() + self.table.memory_bytes() + self.wheel.memory_bytes())
     }
 
-    /// The same with what is kept free for later entries.
+    /// Bytes allocated, including free cells.
     pub(super) fn held_bytes(&self) -> u64 {
         count(self.entries.held_bytes() + self.table.memory_bytes() + self.wheel.memory_bytes())
     }
@@ -111,7 +111,7 @@ impl Database {
         }
     }
 
-    /// Stores an entry and returns the hash that it replaces, if it replaces one. `time` is the record's.
+    /// Stores an entry and returns the hash value that it replaced, if any. `time` is the record's time.
     pub(super) fn put(
         &mut self,
         hash: u64,
@@ -132,7 +132,7 @@ impl Database {
         let old = entries.get(old_handle);
         let (old_deadline, old_location) = (old.deadline_ms(), old.location());
         self.idem_records -= u64::from(old.is_idem());
-        // The usual case, a completion: same deadline, so the same place.
+        // The common case is a completion, which keeps its deadline and therefore its location in the wheel.
         if old_deadline == deadline {
             if deadline != 0 {
                 self.wheel.replace(deadline, old_location, handle);
@@ -148,13 +148,13 @@ impl Database {
         self.entries.remove(old_handle)
     }
 
-    /// Removes an entry; the hash that it held, if it held one.
+    /// Removes an entry and returns its hash value, if any.
     pub(super) fn remove(&mut self, hash: u64, key: &[u8]) -> Option<HashValue> {
         let slot = self.table.remove(hash, holds_key(&self.entries, hash, key))?;
         self.release(slot.handle)
     }
 
-    /// Gives an entry that exists another deadline (0 = none).
+    /// Changes the deadline of an existing entry (0 = none).
     pub(super) fn set_deadline(&mut self, hash: u64, key: &[u8], deadline: u64, time: u64) {
         let Some(handle) = self.locate(hash, key) else {
             return;
@@ -172,7 +172,7 @@ impl Database {
         self.link(handle, deadline, time);
     }
 
-    /// Changes the fields of a hash that exists, and keeps count of its memory.
+    /// Modifies an existing hash and updates the memory accounting.
     pub(super) fn change_hash<R>(
         &mut self,
         hash: u64,
@@ -183,7 +183,7 @@ impl Database {
         self.entries.change_hash(handle, change)
     }
 
-    /// Notes a moment of use; nothing else changes.
+    /// Sets the entry's last access time.
     pub(super) fn touch(&mut self, hash: u64, key: &[u8], clock: u32) {
         if let Some(handle) = self.locate(hash, key) {
             self.entries.set_last_access(handle, clock);
@@ -214,14 +214,14 @@ impl Database {
         }
     }
 
-    /// Tells an entry that it has moved inside its slot.
+    /// Stores the new location of an entry that the wheel moved within its slot.
     fn update_location(&mut self, moved: Option<Moved>) {
         if let Some(Moved { handle, slot, to }) = moved {
             self.entries.set_location(handle, slot.location(to));
         }
     }
 
-    /// Walks everything: each wheel place has its entry and each entry with a deadline its place.
+    /// Asserts that the wheel's handles correspond one to one to the entries with a deadline.
     #[cfg(test)]
     pub(super) fn check(&self) {
         use std::collections::HashSet;
@@ -235,7 +235,7 @@ impl Database {
             let entry = self.entries.get(*handle);
             assert!(
                 slot.holds(*index, entry.deadline_ms(), entry.location()),
-                "{slot:?} {index} is another's"
+                "{slot:?} {index} does not match the entry's location"
             );
         }
         let with_deadline = self.iter().filter(|entry| entry.deadline_ms() != 0).count();
@@ -259,11 +259,11 @@ impl Database {
     }
 }
 
-/// Is it the slot of this key? Looks into the entry only when the hashes agree.
+/// A predicate that matches the slot of `key`. It reads the entry only if the hashes match.
 fn holds_key<'a>(entries: &'a Entries, hash: u64, key: &'a [u8]) -> impl Fn(&Slot) -> bool + 'a {
     move |slot| slot.hash == upper(hash) && entries.get(slot.handle).key() == key
 }
 
 fn count(n: usize) -> u64 {
-    u64::try_from(n).expect("what is in memory can be counted in 64 bits")
+    u64::try_from(n).expect("usize fits 64 bits")
 }
