@@ -1,7 +1,4 @@
-//! A bounded reader over bytes that somebody else wrote.
-//!
-//! Every decoder of this crate reads through it, so that a length is compared with what is left before anything is
-//! sliced, and an error can say at which offset it arose.
+//! A bounds-checked reader for untrusted bytes. Its errors carry the offset of the failed read.
 
 use crate::{Epoch, Lsn, NodeId, UnixMs};
 
@@ -9,11 +6,11 @@ use crate::{Epoch, Lsn, NodeId, UnixMs};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{needed} bytes needed at offset {offset}, {left} left")]
 pub struct Short {
-    /// Where the read began.
+    /// The offset of the read.
     pub offset: usize,
-    /// How many bytes it wanted.
+    /// The bytes requested.
     pub needed: u64,
-    /// How many there were.
+    /// The bytes available.
     pub left: usize,
 }
 
@@ -45,7 +42,7 @@ impl<'a> Cursor<'a> {
         self.left() == 0
     }
 
-    /// Everything that is left, consumed.
+    /// Consumes the remaining bytes.
     pub fn rest(&mut self) -> &'a [u8] {
         let rest = &self.bytes[self.offset..];
         self.offset = self.bytes.len();
@@ -89,12 +86,12 @@ impl<'a> Cursor<'a> {
         Ok(u64::from_le_bytes(self.array()?))
     }
 
-    /// A position.
+    /// An lsn in eight bytes.
     pub fn lsn(&mut self) -> Result<Lsn, Short> {
         Ok(Lsn::new(self.u64()?))
     }
 
-    /// A time in eight bytes; the inner error is one that lies past [`UnixMs::MAX`], which no writer has.
+    /// A time in eight bytes. The inner error holds a value above [`UnixMs::MAX`].
     pub fn time(&mut self) -> Result<Result<UnixMs, u64>, Short> {
         let ms = self.u64()?;
         Ok(if ms > UnixMs::MAX.get() {
@@ -117,7 +114,7 @@ impl<'a> Cursor<'a> {
         Ok(NodeId(self.array()?))
     }
 
-    /// A string as bodies have it: u32 length, bytes.
+    /// A length-prefixed string: u32 length, bytes.
     pub fn string(&mut self) -> Result<&'a [u8], Short> {
         let length = self.u32()?;
         self.take(u64::from(length))
@@ -142,10 +139,10 @@ pub(crate) fn u64_at(bytes: &[u8], offset: usize) -> u64 {
     )
 }
 
-/// Appends a string as bodies have it: u32 length, bytes.
+/// Appends a length-prefixed string: u32 length, bytes.
 ///
 /// # Panics
-/// For a string of 4 GiB and more: no caller may hold one (records end at 512 MiB).
+/// If the string has 4 GiB or more. Records are limited to 512 MiB.
 pub(crate) fn put_string(out: &mut Vec<u8>, bytes: &[u8]) {
     let length = u32::try_from(bytes.len()).expect("strings of records are bounded by the record limit");
     out.extend_from_slice(&length.to_le_bytes());

@@ -1,14 +1,13 @@
-//! Binary bytes in JSON strings, messages and on the command line, and back.
+//! Reversible escaping of binary data for JSON strings, messages and command lines.
 //!
-//! Printable UTF-8 stays as it is, a backslash is doubled, control characters (00–1f, 7f) and bytes that are no UTF-8
-//! become `\xNN` in lower case. The text is unique for the bytes, so a key copied from any tool's output finds the key.
+//! Printable UTF-8 is unchanged and a backslash is doubled. Control characters and invalid UTF-8 become lower-case
+//! `\xNN`. An operator can therefore copy a key from one tool's output into another's arguments.
 //!
-//! U+0080 to U+009F are control characters too, which some terminals obey: they become their two bytes, `\xc2\x80` to
-//! `\xc2\x9f`. Printed text is in the order of its bytes; what a terminal makes of marks for right-to-left text is its own.
+//! U+0080 to U+009F are escaped too, because some terminals interpret them. Bidirectional marks are not escaped.
 
 use std::fmt::Write;
 
-/// The text for `bytes`.
+/// Escapes `bytes` as printable text.
 pub fn escape(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -34,7 +33,7 @@ fn push_hex(out: &mut String, byte: u8) {
     write!(out, "\\x{byte:02x}").expect("writing to a string does not fail");
 }
 
-/// Why a text is not an escaped one.
+/// An invalid escape sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the backslash at byte {at} is followed by neither a backslash nor xNN")]
 pub struct UnescapeError {
@@ -42,7 +41,7 @@ pub struct UnescapeError {
     pub at: usize,
 }
 
-/// The bytes for a text. Hex digits of either case are taken; any other text stands for itself.
+/// Reverses [`escape`]. Accepts hex digits in either case.
 pub fn unescape(text: &str) -> Result<Vec<u8>, UnescapeError> {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());

@@ -1,31 +1,31 @@
-//! Names of nodes, clusters and epochs.
+//! Identifiers of nodes, clusters and epochs.
 
 use std::fmt;
 
-/// Names one data directory: 16 random bytes, made with it and never changed.
+/// Identifies a data directory: 16 random bytes that never change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub [u8; 16]);
 
-/// Names one history of records: 16 random bytes, shared by a primary and everything that copies it.
+/// Identifies a log: 16 random bytes, shared by a primary and its replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub [u8; 16]);
 
-/// The reign of one primary. Numbers say which is newer; the random nonce tells two reigns apart that took the same
-/// number without knowing of each other. `(0, 0)` stands for "none yet".
+/// The term of one primary. A higher number is newer. The nonce distinguishes two primaries that independently chose
+/// the same number. `(0, 0)` means no epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch {
     /// Counts up from 1.
     pub number: u64,
-    /// Random, made when the epoch opens.
+    /// Chosen at random when the epoch starts.
     pub nonce: u64,
 }
 
-/// One line of the history of epochs: who opened it, and the position of its EpochStart record.
+/// One entry of the epoch history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HistoryEntry {
     /// The epoch.
     pub epoch: Epoch,
-    /// The node that opened it.
+    /// The primary that started the epoch.
     pub node: NodeId,
     /// The lsn of its EpochStart record.
     pub first_lsn: crate::Lsn,

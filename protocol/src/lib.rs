@@ -1,27 +1,23 @@
-//! Every format of idemd, bytes ⇄ values, and nothing else.
+//! Codecs for every wire and disk format of idemd, the command table, and the IDEM and LIMIT rules.
 //!
 //! # Vocabulary
 //!
-//! * **lsn** — a position in the stream of records: the number of record bytes before it since the log began. The same
-//!   on every node, because the record bytes are ([`Lsn`]).
-//! * **record** — one physical change of state with its checksum ([`wal::Record`]).
-//! * **frame** — one group commit on disk: a header and whole records ([`wal::FrameHeader`]).
-//! * **segment** — one file of the log; its header says what comes before it ([`wal::SegmentHeader`]).
-//! * **IDEM record** — the packed string that an idempotency key holds ([`idem::IdemRecord`]).
-//! * **epoch** — the reign of one primary, `(number, nonce)` ([`Epoch`]).
+//! * **lsn**: a position in the log, counted in record bytes. It is the same on every node ([`Lsn`]).
+//! * **record**: one state change with its checksum ([`wal::Record`]).
+//! * **frame**: one group commit on disk, a header followed by whole records ([`wal::FrameHeader`]).
+//! * **segment**: one log file. Its header identifies the previous segment ([`wal::SegmentHeader`]).
+//! * **IDEM record**: the packed string stored under an idempotency key ([`idem::IdemRecord`]).
+//! * **epoch**: the term of one primary, `(number, nonce)` ([`Epoch`]).
 //!
 //! # Invariants
 //!
-//! * No function panics on any input bytes, and none allocates by a length that the input only claims: buffers grow
-//!   with bytes that are there.
-//! * One codec per format. Golden bytes in `testdata/` pin each of them; nothing else in the workspace reads or writes
-//!   these bytes.
-//! * Decoders are strict: what an encoder would not write is refused, with the offset at which it went wrong.
+//! * No input makes a decoder panic. Buffers grow with the bytes received, never with a declared length.
+//! * Each format has one codec in the workspace. Golden bytes in `testdata/` pin it.
+//! * Binary decoders are strict: they reject any bytes that the encoder would not write.
 //!
 //! # Deliberately absent
 //!
-//! Sockets, files, clocks, threads, async. What a command *means* is the engine's, what a damaged log means is the wal
-//! crate's; here is only what bytes say.
+//! Sockets, files, clocks, threads and async. The engine executes commands, and the wal crate diagnoses damaged logs.
 
 #![forbid(unsafe_code)]
 

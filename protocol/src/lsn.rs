@@ -2,11 +2,10 @@
 
 use std::fmt;
 
-/// A log sequence number: how many bytes of records come before this position since the log began.
+/// A log sequence number: the number of record bytes before this position.
 ///
-/// Frames and segment headers are local to a node and do not count, so one lsn names the same byte of the same record
-/// on the primary, on each replica and in every tool. Unit: bytes. Range: 0 to 2^64 − 1; 2^64 − 1 itself is "none" in
-/// the control file and never a real position.
+/// Frame and segment headers do not count, so an lsn identifies the same byte on every node and in every tool. The
+/// control file reserves 2^64 − 1 for "none".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Lsn(u64);
 
@@ -26,11 +25,10 @@ impl Lsn {
         self.0
     }
 
-    /// The position `bytes` further on.
+    /// Advances the position by `bytes`.
     ///
     /// # Panics
-    /// When the sum passes 2^64: at a gigabyte a second that takes five centuries, so it is a bug and not an input.
-    /// Positions that come from input go through [`Lsn::checked_plus`].
+    /// On overflow, which takes five centuries at 1 GB/s. Use [`Lsn::checked_plus`] for positions read from input.
     #[must_use]
     pub const fn plus(self, bytes: u64) -> Self {
         Lsn(self
@@ -39,7 +37,7 @@ impl Lsn {
             .expect("an lsn of a log that we write does not overflow"))
     }
 
-    /// The position `bytes` further on, or `None` past 2^64: for positions read from input.
+    /// Advances the position by `bytes`, or returns `None` on overflow.
     #[must_use]
     pub const fn checked_plus(self, bytes: u64) -> Option<Self> {
         match self.0.checked_add(bytes) {
@@ -48,15 +46,15 @@ impl Lsn {
         }
     }
 
-    /// How many record bytes lie between `earlier` and this position.
+    /// The number of record bytes between `earlier` and this position.
     ///
     /// # Panics
-    /// When `earlier` is later than `self`: the two were mixed up.
+    /// If `earlier` is greater than `self`.
     #[must_use]
     pub const fn bytes_since(self, earlier: Lsn) -> u64 {
         assert!(
             earlier.0 <= self.0,
-            "an earlier position lies after the later one"
+            "lsn subtraction underflows"
         );
         self.0 - earlier.0
     }

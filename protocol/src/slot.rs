@@ -1,11 +1,11 @@
-//! Hash slots, as Redis Cluster counts them: CRC-16 (XMODEM) of the key, or of its `{tag}`, modulo 16384.
+//! Redis Cluster hash slots: CRC-16 (XMODEM) of the key, or of its `{tag}`, modulo 16384.
 
 /// How many slots there are.
 pub const SLOT_COUNT: u16 = 16384;
 
 const fn table() -> [u16; 256] {
     let mut table = [0u16; 256];
-    // Counted in u16, so that no index has to be cut to the width of the remainder.
+    // A u16 counter avoids a truncating cast.
     let mut byte: u16 = 0;
     while byte < 256 {
         let mut crc = byte << 8;
@@ -32,7 +32,7 @@ fn crc16(bytes: &[u8]) -> u16 {
     })
 }
 
-/// The slot of a key: 0–16383. Of a key with a non-empty `{…}` only what stands between the first pair of braces counts.
+/// The slot of a key, 0–16383. If the first `{…}` in the key is not empty, only its contents are hashed.
 pub fn slot(key: &[u8]) -> u16 {
     let tag = key.iter().position(|byte| *byte == b'{').and_then(|open| {
         let after = &key[open + 1..];
@@ -50,10 +50,10 @@ mod tests {
         assert_eq!(slot(key), expected, "{}", key.escape_ascii());
     }
 
-    /// The first three stand in the specification of Redis Cluster, the others were computed with another
-    /// implementation of CRC-16/XMODEM.
+    /// The first three values come from the Redis Cluster specification, the rest from another CRC-16/XMODEM
+    /// implementation.
     #[test]
-    fn slots_are_those_of_redis_cluster() {
+    fn slots_match_redis_cluster() {
         check(b"123456789", 12739);
         check(b"foo", 12182);
         check(b"foo{{bar}}zap", 4015);
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_stands_for_the_key() {
+    fn only_the_tag_is_hashed() {
         for key in [
             &b"user1000"[..],
             b"{user1000}.following",
@@ -78,14 +78,14 @@ mod tests {
             check(key, 3443);
         }
         check(b"foo{bar}{zap}", 5061);
-        // The first brace opens and the next closing one closes, also with another opening one between them.
+        // The tag runs from the first `{` to the next `}`, and can contain another `{`.
         check(b"{bar", 4015);
         check(b"a}b{c}d", 7365);
         check(b"c", 7365);
     }
 
     #[test]
-    fn an_empty_or_open_tag_is_none() {
+    fn an_empty_or_unclosed_tag_is_ignored() {
         check(b"{}foo", 9500);
         check(b"{}{foo}", 2263);
         check(b"foo{}{bar}", 8363);

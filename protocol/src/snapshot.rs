@@ -1,11 +1,12 @@
-//! A snapshot file: header, items, trailer.
+//! The snapshot file format: header, items, trailer.
 //!
-//! Header: `0 "IDEMSNP1"; 8 format u32; 12 zero u32; 16 cluster id; 32 start lsn u64; 40 CRC-32 of 0–39`. Items have the
-//! framing of log records (StringPut and HashPut), with the lsn and time at which their partition was written. The
-//! trailer begins with an item length that no record can have.
+//! Header: `0 "IDEMSNP1"; 8 format u32; 12 zero u32; 16 cluster id; 32 start lsn u64; 40 CRC-32 of 0–39`.
 //!
-//! The file is *fuzzy*: partitions are written one by one between commands, and replaying the log from the start lsn
-//! gives the exact state. The trailer names the end lsn, which must be on disk in the log before the file gets its name.
+//! Items are StringPut and HashPut records, with the lsn and time at which the server wrote them. The trailer starts
+//! with a length that no record can have.
+//!
+//! A snapshot is *fuzzy*: the server runs commands while it writes the items. Replaying the log from the start lsn
+//! gives the exact state. The server publishes the file only after the log is synced to the trailer's end lsn.
 
 use crate::cursor::{Cursor, put_epoch, u32_at};
 use crate::wal::{BodyError, FORMAT_VERSION, HeaderError};
@@ -15,22 +16,22 @@ use crate::{ClusterId, Epoch, HistoryEntry, Lsn, UnixMs};
 pub const MAGIC: [u8; 8] = *b"IDEMSNP1";
 /// Bytes before the first item.
 pub const SNAPSHOT_HEADER_BYTES: usize = 44;
-/// Stands where an item has its length.
+/// Marks the trailer, in place of an item's length.
 pub const TRAILER_MARK: u32 = u32::MAX;
-/// Bytes of the mark and the length before the trailer's rest.
+/// The size of the trailer's mark and length.
 pub const TRAILER_PREFIX_BYTES: usize = 8;
 
-/// What a snapshot says about itself at its front.
+/// The header of a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotHeader {
-    /// The history that it belongs to.
+    /// The cluster id of the snapshot's log.
     pub cluster: ClusterId,
-    /// Where replaying begins; also the file's name.
+    /// The lsn at which replay starts. The file is named after it.
     pub start_lsn: Lsn,
 }
 
 impl SnapshotHeader {
-    /// The bytes.
+    /// Encodes the header with its checksum.
     pub fn encode(&self) -> [u8; SNAPSHOT_HEADER_BYTES] {
         let mut out = [0; SNAPSHOT_HEADER_BYTES];
         out[..8].copy_from_slice(&MAGIC);
@@ -66,26 +67,25 @@ impl SnapshotHeader {
     }
 }
 
-/// What a snapshot says at its end: which history it was taken from, and what a reader must find.
+/// The trailer of a snapshot file. Recovery uses it to check that the snapshot matches the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotTrailer {
     /// The log's end when the last item was written.
     pub end_lsn: Lsn,
-    /// The epoch then.
+    /// The epoch at `end_lsn`.
     pub epoch: Epoch,
     /// CRC of the record that ends at `end_lsn`, 0 at lsn 0.
     pub end_crc: u32,
-    /// The log's time then.
+    /// The log's time at `end_lsn`.
     pub log_time: UnixMs,
-    /// The history of epochs then.
+    /// The epoch history at `end_lsn`.
     pub history: Vec<HistoryEntry>,
-    /// Items' keys per database, for the databases that have any.
+    /// The number and key count of each non-empty database.
     pub databases: Vec<(u8, u64)>,
 }
 
 impl SnapshotTrailer {
-    /// Appends mark, length and fields. The checksum of the whole file, which is the last four bytes, is the caller's:
-    /// it has seen all bytes before.
+    /// Appends the mark, the length and the fields. The caller then appends the checksum of the whole file.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let mut rest = Vec::new();
         rest.extend_from_slice(&self.end_lsn.get().to_le_bytes());
@@ -99,14 +99,14 @@ impl SnapshotTrailer {
             rest.push(*db);
             rest.extend_from_slice(&keys.to_le_bytes());
         }
-        // "Length of the rest" counts everything after the length, the checksum included.
+        // The length includes the checksum.
         let length = u32::try_from(rest.len() + 4).expect("a trailer is far smaller than 4 GiB");
         out.extend_from_slice(&TRAILER_MARK.to_le_bytes());
         out.extend_from_slice(&length.to_le_bytes());
         out.extend_from_slice(&rest);
     }
 
-    /// Reads the fields: `bytes` are what follows mark and length, without the checksum.
+    /// Decodes the bytes between the trailer's length and the checksum.
     pub fn decode(bytes: &[u8]) -> Result<Self, BodyError> {
         let mut cursor = Cursor::new(bytes);
         let end_lsn = cursor.lsn()?;
@@ -143,7 +143,7 @@ pub(crate) fn put_history(out: &mut Vec<u8>, history: &[HistoryEntry]) {
     }
 }
 
-/// Reads a history; grows with what is there, not with the count.
+/// Reads a history. The count is untrusted, so the vector is not preallocated.
 pub(crate) fn read_history(cursor: &mut Cursor<'_>) -> Result<Vec<HistoryEntry>, BodyError> {
     let count = cursor.u32()?;
     let mut history = Vec::new();

@@ -7,12 +7,12 @@ use std::fmt;
 pub struct UnixMs(u64);
 
 impl UnixMs {
-    /// The first instant that exists here.
+    /// The Unix epoch.
     pub const ZERO: UnixMs = UnixMs(0);
-    /// The last instant that six bytes of a record can carry.
+    /// The latest time that fits the six-byte field of a record.
     pub const MAX: UnixMs = UnixMs((1 << 48) - 1);
 
-    /// The instant `ms` milliseconds after the epoch, at most [`UnixMs::MAX`].
+    /// Creates a time from Unix milliseconds, clamped to [`UnixMs::MAX`].
     pub const fn new(ms: u64) -> Self {
         if ms > Self::MAX.0 { Self::MAX } else { UnixMs(ms) }
     }
@@ -29,18 +29,17 @@ impl fmt::Display for UnixMs {
     }
 }
 
-/// When a key ends, in absolute Unix milliseconds; 0 on disk means that it has no end.
+/// The time at which a key expires, in Unix milliseconds. 0 means never.
 ///
-/// A deadline is computed once, by the primary that takes the command, and never again: recovery, replicas and
-/// snapshots carry the number on.
+/// The primary computes a deadline once. Recovery, replicas and snapshots never recompute it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Deadline(u64);
 
 impl Deadline {
-    /// The key does not end.
+    /// The key never expires.
     pub const NONE: Deadline = Deadline(0);
 
-    /// Ends at `ms` Unix milliseconds; 0 is [`Deadline::NONE`].
+    /// Expires at `ms` Unix milliseconds; 0 is [`Deadline::NONE`].
     pub const fn at(ms: u64) -> Self {
         Deadline(ms)
     }
@@ -50,17 +49,17 @@ impl Deadline {
         self.0
     }
 
-    /// True for a key that does not end.
+    /// Whether the key never expires.
     pub const fn is_none(self) -> bool {
         self.0 == 0
     }
 
-    /// True for a key that ends at some time.
+    /// Whether the key has a deadline.
     pub const fn is_some(self) -> bool {
         self.0 != 0
     }
 
-    /// True once `now` has reached the deadline: a key lives while `now < deadline`.
+    /// Whether `now` has reached the deadline. A key is live while `now < deadline`.
     pub const fn has_expired(self, now: UnixMs) -> bool {
         self.0 != 0 && now.get() >= self.0
     }

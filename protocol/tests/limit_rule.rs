@@ -116,7 +116,7 @@ fn play(model: &mut Model, stored: &mut Stored, mode: Mode, call: Call, now: u64
         } => {
             assert_eq!(expected, Some(left), "{call:?} at {now} on {stored:?}");
             assert_eq!(LimitRecord::decode(&record.encode()), Some(record));
-            assert_eq!(deadline.get(), record.ends_at());
+            assert_eq!(deadline.get(), record.expires_at());
             model.count(mode, call, now);
             *stored = Some((record, deadline));
             // Over when the model says so: not a millisecond before, not one after.
@@ -265,7 +265,7 @@ fn single_calls() {
             window_ms: 5,
             cost,
         };
-        let stored = Some((stored, Deadline::at(stored.ends_at())));
+        let stored = Some((stored, Deadline::at(stored.expires_at())));
         let found = match ask(stored, call, START + after) {
             Verdict::Fits { record, left, .. } => {
                 assert_eq!(record.window_ms, 1000, "the window is the record's until it ends");
@@ -405,7 +405,7 @@ proptest! {
         let max = if mode == Mode::Tokens { max.min(BUCKET_MAX) } else { max };
         let cost = if mode == Mode::Tokens { 1 + cost % max } else { 1 };
         let asked = Call { mode, max, window_ms: 7, cost };
-        let stored = Some((record, Deadline::at(record.ends_at())));
+        let stored = Some((record, Deadline::at(record.expires_at())));
         let now = UnixMs::new(record.start_ms.saturating_add(after)).get();
         match ask(stored, asked, now) {
             Verdict::Fits { record, deadline, left } => {

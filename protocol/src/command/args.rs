@@ -1,11 +1,11 @@
-//! Reading single arguments: the helpers that every command's parser uses.
+//! Helpers for parsing single command arguments.
 
 use std::ops::RangeInclusive;
 
 pub use super::glob::{Glob, glob_matches};
 pub use crate::resp::number::{parse_i64, parse_u64};
 
-/// Whether `argument` is the keyword `word`, in any case.
+/// Whether `argument` is the keyword `word`, ignoring case.
 pub fn is(argument: &[u8], word: &str) -> bool {
     argument.eq_ignore_ascii_case(word.as_bytes())
 }

@@ -1,7 +1,6 @@
 //! The replies of `COMMAND` and its subcommands, generated from the table in the layout of Redis 7.2.
 //!
-//! They are built anew for each call: a client asks once when it connects. Lists come in the order of the table, where
-//! Redis has none.
+//! The replies are not cached, because a client asks only once per connection. Lists are in table order.
 
 use super::args;
 use super::errors::{self, Text};
@@ -19,8 +18,8 @@ pub fn command_reply(specs: Option<&[&'static CommandSpec]>) -> Reply<'static> {
     })
 }
 
-/// `COMMAND INFO [name …]`: an entry for each name, null for one that is no command; all commands without a name.
-/// `container|subcommand` names a subcommand.
+/// `COMMAND INFO [name …]`: one entry per name, or null for an unknown name. Without names, lists all commands.
+/// `container|subcommand` selects a subcommand.
 pub fn command_info_reply(names: Args<'_>) -> Reply<'static> {
     if names.is_empty() {
         return command_reply(None);
@@ -43,7 +42,7 @@ pub fn command_info_reply(names: Args<'_>) -> Reply<'static> {
     )
 }
 
-/// `COMMAND DOCS [name …]`: a map from names to descriptions; a name that is no command is left out.
+/// `COMMAND DOCS [name …]`: a map from names to descriptions. Unknown names are omitted.
 pub fn command_docs_reply(names: Args<'_>) -> Reply<'static> {
     if names.is_empty() {
         return Reply::Map(
@@ -68,8 +67,9 @@ pub fn command_count() -> Reply<'static> {
     Reply::Int(i64::try_from(all().len()).unwrap_or(i64::MAX))
 }
 
-/// `COMMAND LIST [FILTERBY MODULE name | ACLCAT category | PATTERN pattern]`: names, subcommands included. `options` is
-/// what stands behind `LIST`. An unknown category gives an empty list, as every module does: there are none here.
+/// `COMMAND LIST [FILTERBY MODULE name | ACLCAT category | PATTERN pattern]`: command and subcommand names.
+///
+/// `options` holds the arguments after `LIST`. An unknown category or any module gives an empty list.
 pub fn command_list(options: Args<'_>) -> Reply<'static> {
     enum Filter {
         Everything,
@@ -111,8 +111,9 @@ pub fn command_list(options: Args<'_>) -> Reply<'static> {
     )
 }
 
-/// `COMMAND GETKEYS command [arg …]`; `call` is what stands behind `GETKEYS`. Held as one list of slices: a call may have
-/// half a million keys, and a tree of replies would be many times as large.
+/// `COMMAND GETKEYS command [arg …]`. `call` holds the arguments after `GETKEYS`.
+///
+/// The reply is a flat list of slices to save memory: a call can have half a million keys.
 pub fn command_getkeys(call: Args<'_>) -> Reply<'_> {
     match call_keys(call) {
         Ok(keys) => Reply::Bulks(keys.collect()),
@@ -120,12 +121,12 @@ pub fn command_getkeys(call: Args<'_>) -> Reply<'_> {
     }
 }
 
-/// Keys that one `COMMAND GETKEYSANDFLAGS` answers at most: each is a small tree of replies.
+/// Bounds the memory of `COMMAND GETKEYSANDFLAGS`, which builds a nested reply for each key.
 const KEYS_WITH_FLAGS_MAX: usize = 16_384;
 
-/// `COMMAND GETKEYSANDFLAGS command [arg …]`: as [`command_getkeys`], and with each key what the command does to it.
+/// `COMMAND GETKEYSANDFLAGS command [arg …]`: like [`command_getkeys`], with the access flags of each key.
 pub fn command_getkeysandflags(call: Args<'_>) -> Reply<'_> {
-    let (spec, sub) = match called(call) {
+    let (spec, sub) = match resolve_for_getkeys(call) {
         Ok(route) => route,
         Err(text) => return Reply::Error(text),
     };
@@ -144,13 +145,13 @@ pub fn command_getkeysandflags(call: Args<'_>) -> Reply<'_> {
     )
 }
 
-/// What a call does to its keys.
+/// The access flags of a call's keys.
 fn access_of_call<'r>(
     spec: &'static CommandSpec,
     sub: Option<&'static SubcommandSpec>,
     call: Args<'_>,
 ) -> Vec<Reply<'r>> {
-    // The one row whose access depends on the arguments behind key and value.
+    // Only SET has flags that depend on its options.
     if spec.id == CommandId::Set {
         let gets = call.tail(3).iter().any(|option| args::is(option, "get"));
         let first = if gets { &["RW", "access"][..] } else { &["OW"] };
@@ -164,15 +165,15 @@ fn access_of_call<'r>(
 }
 
 fn call_keys(call: Args<'_>) -> Result<keys::Keys<'_>, Text> {
-    called(call).map(|(spec, _)| keys::keys(spec, call))
+    resolve_for_getkeys(call).map(|(spec, _)| keys::keys(spec, call))
 }
 
-/// The rows of a call whose keys are asked for.
-fn called(call: Args<'_>) -> Result<(&'static CommandSpec, Option<&'static SubcommandSpec>), Text> {
+/// Resolves a call with the error texts of `COMMAND GETKEYS`.
+fn resolve_for_getkeys(call: Args<'_>) -> Result<(&'static CommandSpec, Option<&'static SubcommandSpec>), Text> {
     let spec = lookup(call.name()).ok_or_else(errors::getkeys_unknown)?;
     let sub = match spec.subcommand_word(call) {
         Some(word) => match spec.subcommand(word) {
-            // IDEM's keys are there whatever its action is.
+            // IDEM's key position does not depend on the action.
             None if spec.subcommand_at == 1 => return Err(errors::getkeys_unknown()),
             sub => sub,
         },
@@ -188,7 +189,7 @@ fn called(call: Args<'_>) -> Result<(&'static CommandSpec, Option<&'static Subco
     Ok((spec, sub))
 }
 
-/// `CONTAINER HELP`: the subcommands, one line each and one for what they do.
+/// `CONTAINER HELP`: a syntax line and a summary line for each subcommand.
 pub fn help_reply(spec: &'static CommandSpec) -> Reply<'static> {
     let name = spec.name.to_ascii_uppercase();
     let intro = format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
@@ -201,7 +202,7 @@ pub fn help_reply(spec: &'static CommandSpec) -> Reply<'static> {
     Reply::Array(lines)
 }
 
-/// The row that `get` or `client|setname` names, in any case.
+/// Looks up a name such as `get` or `client|setname`, ignoring case.
 fn by_full_name(name: &[u8]) -> Option<Route> {
     let Some(bar) = name.iter().position(|&byte| byte == b'|') else {
         return lookup(name).map(|spec| Route {
@@ -218,13 +219,13 @@ fn by_full_name(name: &[u8]) -> Option<Route> {
 }
 
 fn entry(spec: &CommandSpec) -> Reply<'static> {
-    // Only what clients look for at argument 1; the module's page of `command` has the reason.
+    // Clients expect subcommands in argument 1, so IDEM's actions are hidden.
     let shown = if spec.subcommand_at == 1 {
         spec.subcommands
     } else {
         &[]
     };
-    ten(
+    entry_array(
         (spec.name, spec.arity, spec.flags, spec.categories),
         spec.tips,
         &spec.keys,
@@ -233,7 +234,7 @@ fn entry(spec: &CommandSpec) -> Reply<'static> {
 }
 
 fn sub_entry(spec: &CommandSpec, sub: &'static SubcommandSpec) -> Reply<'static> {
-    ten(
+    entry_array(
         (sub.full_name, sub.arity, sub.flags, sub.categories),
         sub.tips,
         spec.keys_of(Some(sub)),
@@ -243,7 +244,7 @@ fn sub_entry(spec: &CommandSpec, sub: &'static SubcommandSpec) -> Reply<'static>
 
 /// The ten elements of an entry: name, arity, flags, first key, last key, step, categories, tips, key specifications,
 /// subcommands.
-fn ten(
+fn entry_array(
     (name, arity, flags, categories): (&'static str, i16, Flags, Categories),
     tips: &'static [&'static str],
     keys: &KeySpec,
@@ -263,7 +264,7 @@ fn ten(
     ])
 }
 
-/// The newer description of keys: where to begin, then how to go on from there, `lastkey` counted from the first key.
+/// The key specifications of Redis 7. `lastkey` is relative to the first key.
 fn key_specifications(keys: &KeySpec) -> Vec<Reply<'static>> {
     if keys.first == 0 {
         return Vec::new();

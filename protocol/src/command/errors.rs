@@ -1,8 +1,7 @@
-//! The error texts that commands share, in Redis's words: clients compare them.
+//! Error texts shared by several commands. They match Redis, because clients compare them.
 //!
-//! Each is a whole error, its code first, ready for [`Reply::Error`](crate::resp::encode::Reply::Error). Bytes of a
-//! client inside a text are cut at 128, made valid UTF-8, and hold no control characters: an error also ends in log
-//! files and on terminals.
+//! Each text starts with its error code and is ready for [`Reply::Error`](crate::resp::encode::Reply::Error). Errors
+//! also reach logs and terminals, so quoted client input is truncated and has no control characters.
 
 use std::borrow::Cow;
 
@@ -12,15 +11,15 @@ use crate::resp::{Args, ProtocolError};
 /// The text of one error.
 pub type Text = Cow<'static, str>;
 
-/// How many bytes of a client an error repeats of a name, and of all its arguments together.
+/// The maximum bytes that an error quotes of a command name, and of all its arguments together.
 const QUOTED_BYTES: usize = 128;
 
-/// A count of arguments that the command does not take. `full_name` is a command's or `container|subcommand`.
+/// A wrong argument count. `full_name` is `command` or `container|subcommand`.
 pub fn wrong_arguments(full_name: &str) -> Text {
     format!("ERR wrong number of arguments for '{full_name}' command").into()
 }
 
-/// A name that is no command, with the beginning of its arguments.
+/// An unknown command, quoted with its first arguments.
 pub fn unknown_command(args: Args<'_>) -> Text {
     let mut text = format!(
         "ERR unknown command '{}', with args beginning with: ",
@@ -40,7 +39,7 @@ pub fn unknown_command(args: Args<'_>) -> Text {
     text.into()
 }
 
-/// A word that is no subcommand of `container`.
+/// An unknown subcommand of `container`.
 pub fn unknown_subcommand(container: &CommandSpec, word: &[u8]) -> Text {
     let name = container.name.to_ascii_uppercase();
     format!(
@@ -50,27 +49,27 @@ pub fn unknown_subcommand(container: &CommandSpec, word: &[u8]) -> Text {
     .into()
 }
 
-/// Arguments in an order or combination that means nothing.
+/// An invalid order or combination of arguments.
 pub const fn syntax() -> Text {
     Cow::Borrowed("ERR syntax error")
 }
 
-/// An argument that is no integer, or none of the range.
+/// An argument that is not an integer or is out of range.
 pub const fn not_an_integer() -> Text {
     Cow::Borrowed("ERR value is not an integer or out of range")
 }
 
-/// An argument, named, that is no integer or not one of 1 to `most`: Redis's text, and behind it what would be right.
-pub fn out_of_range(argument: &str, most: u64) -> Text {
-    format!("{}: {argument} is 1 to {most}", not_an_integer()).into()
+/// Like [`not_an_integer`], followed by the argument's name and its range of 1 to `max`.
+pub fn out_of_range(argument: &str, max: u64) -> Text {
+    format!("{}: {argument} is 1 to {max}", not_an_integer()).into()
 }
 
-/// A key that holds another type than the command works on.
+/// The key holds a type that the command does not support.
 pub const fn wrong_type() -> Text {
     Cow::Borrowed("WRONGTYPE Operation against a key holding the wrong kind of value")
 }
 
-/// A time to live that is not positive, or that ends outside the range of times.
+/// A time to live that is not positive or overflows the deadline.
 pub fn invalid_expire_time(command: &str) -> Text {
     format!("ERR invalid expire time in '{command}' command").into()
 }
@@ -80,7 +79,7 @@ pub const fn database_out_of_range() -> Text {
     Cow::Borrowed("ERR DB index is out of range")
 }
 
-/// A scan position that no scan has answered.
+/// A scan cursor that cannot be parsed.
 pub const fn invalid_cursor() -> Text {
     Cow::Borrowed("ERR invalid cursor")
 }
@@ -90,7 +89,7 @@ pub const fn unsupported_protocol() -> Text {
     Cow::Borrowed("NOPROTO unsupported protocol version")
 }
 
-/// `COMMAND GETKEYS` of a name that is no command.
+/// `COMMAND GETKEYS` of an unknown command.
 pub const fn getkeys_unknown() -> Text {
     Cow::Borrowed("ERR Invalid command specified")
 }
@@ -105,13 +104,13 @@ pub const fn getkeys_arity() -> Text {
     Cow::Borrowed("ERR Invalid number of arguments specified for command")
 }
 
-/// Bytes that are no RESP; the connection is closed after it.
+/// Invalid RESP. The server closes the connection after this error.
 pub fn protocol(error: ProtocolError) -> Text {
     format!("ERR {error}").into()
 }
 
-/// At most `limit` bytes of a client as text: line ends become blanks, as in Redis, other control characters and what is
-/// no UTF-8 a replacement character.
+/// Sanitizes at most `limit` bytes of client input. Line ends become spaces, as in Redis. Other control characters and
+/// invalid UTF-8 become U+FFFD.
 fn quoted(bytes: &[u8], limit: usize) -> String {
     let cut = bytes.get(..limit).unwrap_or(bytes);
     let clean = |character: char| match character {

@@ -1,6 +1,4 @@
-//! The two small sets of a command: flags, which the server acts on, and categories, which ACL rules name.
-//!
-//! Both print their members as Redis prints them and in its order, so that listings can be compared line by line.
+//! Command flags and ACL categories. Their names and print order match Redis.
 
 /// Defines a set of named bits: constants, union, membership, iteration over names, `Display` as a list.
 macro_rules! bit_set {
@@ -17,7 +15,7 @@ macro_rules! bit_set {
             /// Every member with its name, in the order of printing.
             pub const ALL: &'static [($name, &'static str)] = &[$(($name::$constant, $text)),*];
 
-            /// Both sets together.
+            /// The union of both sets.
             #[must_use]
             pub const fn with(self, other: $name) -> $name {
                 $name(self.0 | other.0)
@@ -33,7 +31,7 @@ macro_rules! bit_set {
                 self.0 & other.0 != 0
             }
 
-            /// Whether nothing is in this set.
+            /// Whether the set is empty.
             pub const fn is_empty(self) -> bool {
                 self.0 == 0
             }
@@ -57,27 +55,27 @@ macro_rules! bit_set {
 }
 
 bit_set! {
-    /// What a command is and when it may run.
+    /// The properties of a command, and the server states in which it may run.
     Flags(u32) {
         /// May change data.
         WRITE = 0, "write";
         /// Only reads data.
         READONLY = 1, "readonly";
-        /// May need memory: refused at the limit.
+        /// Can increase memory use, so the server rejects it at the memory limit.
         DENYOOM = 2, "denyoom";
         /// For operators.
         ADMIN = 3, "admin";
         /// Publishes or subscribes.
         PUBSUB = 4, "pubsub";
-        /// Not inside scripts.
+        /// Not allowed in scripts.
         NOSCRIPT = 5, "noscript";
         /// May wait for other clients.
         BLOCKING = 6, "blocking";
-        /// Allowed before the data is there.
+        /// Allowed while the server loads its data.
         LOADING = 7, "loading";
-        /// Allowed on a follower that has lost its primary.
+        /// Allowed on a replica that has lost its primary.
         STALE = 8, "stale";
-        /// Redis puts what it carries out into the slow log instead; here a slow `EXEC` is one entry.
+        /// Reported for compatibility. Unlike Redis, this server logs a slow `EXEC` as one entry.
         SKIP_SLOWLOG = 16, "skip_slowlog";
         /// Constant or logarithmic time.
         FAST = 9, "fast";
@@ -85,9 +83,9 @@ bit_set! {
         NO_AUTH = 10, "no_auth";
         /// May be called without any key.
         NO_MANDATORY_KEYS = 11, "no_mandatory_keys";
-        /// Not while data is being replaced.
+        /// Not allowed while a replica replaces its data.
         NO_ASYNC_LOADING = 12, "no_async_loading";
-        /// Not inside a transaction.
+        /// Not allowed in a transaction.
         NO_MULTI = 13, "no_multi";
         /// Key positions depend on the arguments.
         MOVABLE_KEYS = 14, "movablekeys";
@@ -97,8 +95,7 @@ bit_set! {
 }
 
 bit_set! {
-    /// The groups of commands that ACL rules name, with the `@` of their names. All of Redis's are known, also those
-    /// that no command here is in: a rule such as `-@geo` is right, and does nothing.
+    /// ACL categories. Includes Redis categories without any command here, so that a rule such as `-@geo` stays valid.
     Categories(u32) {
         /// Keys of any type.
         KEYSPACE = 0, "@keyspace";
@@ -120,7 +117,7 @@ bit_set! {
         BITMAP = 8, "@bitmap";
         /// Cardinality estimates.
         HYPERLOGLOG = 9, "@hyperloglog";
-        /// Places.
+        /// Geospatial indexes.
         GEO = 10, "@geo";
         /// Streams.
         STREAM = 11, "@stream";
@@ -130,11 +127,11 @@ bit_set! {
         ADMIN = 13, "@admin";
         /// Constant or logarithmic time.
         FAST = 14, "@fast";
-        /// Everything else.
+        /// All commands that are not fast.
         SLOW = 15, "@slow";
         /// May wait for other clients.
         BLOCKING = 16, "@blocking";
-        /// Can do harm or show too much.
+        /// Can destroy data or reveal sensitive information.
         DANGEROUS = 17, "@dangerous";
         /// The connection itself.
         CONNECTION = 18, "@connection";
@@ -146,7 +143,7 @@ bit_set! {
 }
 
 impl Categories {
-    /// The category of a name with or without `@`, in any case.
+    /// Looks up a category by name, with or without `@`, ignoring case.
     pub fn by_name(name: &[u8]) -> Option<Categories> {
         let name = name.strip_prefix(b"@").unwrap_or(name);
         let same = |text: &str| {

@@ -1,78 +1,75 @@
-//! Patterns of `SCAN`, `KEYS`, `CONFIG GET` and `COMMAND LIST`: `*`, `?`, `[abc]`, `[a-z]`, `[^a]`, and `\` for the next
-//! byte as it is. A class that is not closed ends with the pattern.
+//! Redis glob patterns: `*`, `?`, `[abc]`, `[a-z]`, `[^a]`, and `\` to escape a byte. An unclosed class extends to the
+//! end of the pattern. Matching is byte-wise.
 //!
-//! A pattern is read once, into *units* that each take one byte, and stars between them. What it is held against may be a
-//! million keys: a class of a thousand bytes that were read again for each byte of each of them would stop everybody for
-//! half a minute. So a unit is decided in constant time.
+//! A pattern is compiled once, so each token matches a byte in constant time. Reparsing a 1,000-byte class for each
+//! byte of a million keys would block the server for half a minute.
 //!
-//! Matching is iterative, with one place to go back to: a text costs at most its length times the smaller of its length
-//! and the pattern's, where a recursive matcher can be made to take exponential time with a row of stars.
-//!
-//! Deliberately absent: a bound on a pattern's length (the caller's), and anything but bytes: `?` is one byte.
+//! The matcher backtracks only to the last star. It takes O(n · min(n, m)) for a text of n bytes and a pattern of m
+//! bytes. A recursive matcher could take exponential time. The caller must limit the pattern's length.
 
-/// A pattern that has been read. Holds up to 40 bytes for each of its own.
+/// A compiled pattern. Uses up to 40 bytes per pattern byte.
 #[derive(Debug, Clone)]
 pub struct Glob {
-    units: Vec<Unit>,
+    tokens: Vec<Token>,
     ignore_case: bool,
 }
 
 #[derive(Debug, Clone)]
-enum Unit {
-    /// Any bytes, also none.
+enum Token {
+    /// Zero or more bytes.
     Star,
-    /// One byte, whatever it is.
+    /// Any one byte.
     Any,
-    /// This byte, folded.
+    /// This byte, after case folding.
     Byte(u8),
-    /// A byte of this set, looked up folded.
+    /// A byte of this set, after case folding.
     Class(ByteSet),
 }
 
 impl Glob {
-    /// Reads `pattern`; every one means something.
+    /// Compiles `pattern`. Every byte string is a valid pattern.
     pub fn new(pattern: &[u8], ignore_case: bool) -> Glob {
         let fold = |byte| folded(byte, ignore_case);
-        // Never more units than bytes; growing by doubling would keep room for twice as many.
-        let mut units = Vec::with_capacity(pattern.len());
+        // A pattern has at most one token per byte. Growth by doubling could allocate twice that.
+        let mut tokens = Vec::with_capacity(pattern.len());
         let mut rest = pattern;
         loop {
-            let (unit, after) = match rest {
+            let (token, after) = match rest {
                 [] => break,
-                [b'*', after @ ..] => (Unit::Star, after),
-                [b'?', after @ ..] => (Unit::Any, after),
+                [b'*', after @ ..] => (Token::Star, after),
+                [b'?', after @ ..] => (Token::Any, after),
                 [b'[', class @ ..] => {
                     let (set, after) = read_class(class, fold);
-                    (Unit::Class(set), after)
+                    (Token::Class(set), after)
                 }
-                [b'\\', literal, after @ ..] | [literal, after @ ..] => (Unit::Byte(fold(*literal)), after),
+                [b'\\', literal, after @ ..] | [literal, after @ ..] => (Token::Byte(fold(*literal)), after),
             };
-            // A second star beside one changes nothing.
-            if !matches!((units.last(), &unit), (Some(Unit::Star), Unit::Star)) {
-                units.push(unit);
+            // Consecutive stars are equivalent to one.
+            if !matches!((tokens.last(), &token), (Some(Token::Star), Token::Star)) {
+                tokens.push(token);
             }
             rest = after;
         }
-        Glob { units, ignore_case }
+        Glob { tokens, ignore_case }
     }
 
     /// Whether the whole of `text` matches.
     pub fn matches(&self, text: &[u8]) -> bool {
         let (mut at, mut seen) = (0, 0);
-        // After the last star: where the pattern goes on, and how much of the text the star has taken.
+        // The backtrack point: the token after the last star, and the text offset at which that star's match ends.
         let mut retry: Option<(usize, usize)> = None;
         loop {
-            let unit = self.units.get(at);
-            if let Some(Unit::Star) = unit {
+            let token = self.tokens.get(at);
+            if let Some(Token::Star) = token {
                 at += 1;
                 retry = Some((at, seen));
                 continue;
             }
             let Some(byte) = text.get(seen) else {
-                // With units left, a longer star could not help: the text is over.
-                return unit.is_none();
+                // The text is exhausted, so extending a star cannot satisfy the remaining tokens.
+                return token.is_none();
             };
-            if unit.is_some_and(|unit| unit.takes(folded(*byte, self.ignore_case))) {
+            if token.is_some_and(|token| token.accepts(folded(*byte, self.ignore_case))) {
                 at += 1;
                 seen += 1;
             } else if let Some((after_star, taken)) = retry {
@@ -86,20 +83,20 @@ impl Glob {
     }
 }
 
-/// Whether `text` matches `pattern`, for a pattern that is needed once.
+/// Compiles `pattern` and matches it once.
 pub fn glob_matches(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
     Glob::new(pattern, ignore_case).matches(text)
 }
 
-impl Unit {
-    /// Whether this takes one byte, which is folded.
-    fn takes(&self, byte: u8) -> bool {
+impl Token {
+    /// Whether the token matches a case-folded byte.
+    fn accepts(&self, byte: u8) -> bool {
         match self {
-            // Takes any number of them and is asked for none.
-            Unit::Star => false,
-            Unit::Any => true,
-            Unit::Byte(own) => *own == byte,
-            Unit::Class(set) => set.contains(byte),
+            // `Glob::matches` handles stars before it calls this.
+            Token::Star => false,
+            Token::Any => true,
+            Token::Byte(own) => *own == byte,
+            Token::Class(set) => set.contains(byte),
         }
     }
 }
@@ -112,7 +109,7 @@ fn folded(byte: u8, ignore_case: bool) -> u8 {
     }
 }
 
-/// Reads what stands behind `[`; answers the set and what stands behind its `]`.
+/// Parses the class after `[`. Returns its byte set and the pattern after `]`.
 fn read_class(class: &[u8], fold: impl Fn(u8) -> u8) -> (ByteSet, &[u8]) {
     let (inverted, mut rest) = match class {
         [b'^', rest @ ..] => (true, rest),

@@ -3,20 +3,19 @@
 use super::spec::{CommandSpec, KeySpec};
 use crate::resp::Args;
 
-/// The key arguments of `args`, by the command's row and its subcommand's. Nothing is checked: of arguments that are too few, what is there.
-/// Allocates nothing.
+/// Iterates the key arguments of a call without allocating. Does not check the arity; missing keys are skipped.
 pub fn keys<'a>(spec: &CommandSpec, args: Args<'a>) -> Keys<'a> {
     let sub = spec.subcommand_word(args).and_then(|word| spec.subcommand(word));
     let KeySpec {
         first, last, step, ..
     } = *spec.keys_of(sub);
     let first = usize::from(first);
-    // One behind the last key.
+    // One past the last key.
     let end = match usize::try_from(last) {
         Ok(last) => args.len().min(last + 1),
         Err(_) => (args.len() + 1).saturating_sub(usize::from(last.unsigned_abs())),
     };
-    // Argument 0 is the name: a first key there means that there are none.
+    // `first == 0` means that the command has no keys.
     let next = if first == 0 { end } else { first };
     Keys {
         args,

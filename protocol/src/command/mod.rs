@@ -1,20 +1,19 @@
-//! The command table: the one source of everything that can be said of a command without knowing what it means.
+//! The command table: the single source of command metadata.
 //!
-//! From a row come the dispatcher's arity check, `COMMAND` and its subcommands, help texts, the categories of ACL rules,
-//! and the key positions for slots and key patterns. A new command is a row here and a file in the engine.
+//! The table drives arity checks, `COMMAND`, help texts, ACL categories and key positions. A new command needs a row
+//! here and an implementation in the engine or the server.
 //!
-//! Vocabulary
-//! * *Row*: a [`CommandSpec`]. Rows are `'static`; [`lookup`] and [`spec`] give references to them.
-//! * *Container*: a command whose subcommands have rows of their own (`CLIENT`, `COMMAND`, `IDEM`).
-//! * *Route*: the row, and the subcommand's row, that a concrete call has; [`resolve`] finds it or says why there is none.
+//! # Vocabulary
 //!
-//! `IDEM key ACTION …` is a container of a shape that Redis does not have: its action is argument 2, so that the key is
-//! argument 1 and every client and proxy that routes by key finds it without knowing the command. Clients take the
-//! subcommands in a `COMMAND` entry to be argument 1; shown there, IDEM's actions would be looked for in the key's place.
-//! So `COMMAND` shows IDEM as one plain command with one key, while `COMMAND DOCS`, which is for people, lists the actions
-//! the way it lists subcommands. Error texts and ACL rules name them `idem|begin`, as for any container.
+//! * **row**: a static [`CommandSpec`], found with [`lookup`] or [`spec`].
+//! * **container**: a command whose subcommands have their own rows (`CLIENT`, `COMMAND`, `IDEM`).
+//! * **route**: the command and subcommand rows of one call, found with [`resolve`].
 //!
-//! Deliberately absent: what a command does, users, and any state.
+//! # IDEM
+//!
+//! `IDEM key ACTION …` has its key in argument 1, so that clients and proxies can route it without knowing the command.
+//! Clients assume that subcommands are in argument 1, so `COMMAND` shows IDEM as a plain single-key command. `COMMAND
+//! DOCS` lists the actions as subcommands. Errors and ACL rules use names such as `idem|begin`.
 
 pub mod args;
 pub mod docs;
@@ -40,27 +39,24 @@ pub fn all() -> &'static [CommandSpec] {
 
 /// The row of a command.
 pub fn spec(id: CommandId) -> &'static CommandSpec {
-    // The variants are the table's indices; `table` checks that when it is compiled.
+    // A compile-time assertion checks that each variant equals its table index.
     &TABLE[id as usize]
 }
 
-/// The row of the command with that name, in any case. Allocates nothing: one hash of three bytes and, as a rule, one
-/// comparison.
+/// Looks up a command by name, ignoring case. Hashes three bytes, usually compares once, and does not allocate.
 pub fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
     table::lookup(name)
 }
 
-/// Whether a command's name is how an HTTP request looks from here: `POST` and `Host:`, in any case, as in Redis.
+/// Whether the name indicates an HTTP request: `POST` or `Host:`, ignoring case, as in Redis.
 ///
-/// A browser can be made to send a request to any port, with a body that somebody else chose. Its first lines would be
-/// unknown commands, and a line of the body a real one. No command will ever have these names; whoever reads from a
-/// client closes the connection at the first of them, answers nothing and carries out nothing that follows. Requests by
-/// other methods are caught at their `Host:` line, which comes before any body.
+/// An attacker can make a browser send a request whose body contains commands. The server therefore closes the
+/// connection at these names without a reply. The `Host:` header catches other methods before their body.
 pub fn is_http(name: &[u8]) -> bool {
     name.eq_ignore_ascii_case(b"post") || name.eq_ignore_ascii_case(b"host:")
 }
 
-/// Where a concrete call leads.
+/// The table rows of one call.
 #[derive(Debug, Clone, Copy)]
 pub struct Route {
     /// The command.
@@ -75,19 +71,19 @@ impl Route {
         self.subcommand.map_or(self.spec.name, |sub| sub.full_name)
     }
 
-    /// The flags that hold for this call.
+    /// The subcommand's flags, or else the command's.
     pub fn flags(&self) -> Flags {
         self.subcommand.map_or(self.spec.flags, |sub| sub.flags)
     }
 
-    /// The categories that hold for this call.
+    /// The subcommand's categories, or else the command's.
     pub fn categories(&self) -> Categories {
         self.subcommand.map_or(self.spec.categories, |sub| sub.categories)
     }
 }
 
-/// Finds the row of a call and checks its number of arguments; the error is ready to be sent. In Redis's order: is there
-/// such a command, then such a subcommand, then the count. Allocates nothing when there is no error.
+/// Finds the rows of a call. Checks the command, the subcommand and the arity, in that order, as Redis does. Allocates
+/// only for the error text.
 pub fn resolve(args: Args<'_>) -> Result<Route, errors::Text> {
     let Some(spec) = lookup(args.name()) else {
         return Err(errors::unknown_command(args));
@@ -102,7 +98,7 @@ pub fn resolve(args: Args<'_>) -> Result<Route, errors::Text> {
                 spec,
                 subcommand: Some(sub),
             },
-            // "Try IDEM HELP" would name a command that takes HELP for a key.
+            // "Try IDEM HELP" would be wrong advice: HELP would be the key.
             None if spec.subcommand_at > 1 => return Err(errors::syntax()),
             None => return Err(errors::unknown_subcommand(spec, word)),
         },

@@ -1,15 +1,14 @@
-//! The shape of a row of the command table.
+//! The types of the command table's rows.
 
 use super::flags::{Categories, Flags};
 use crate::resp::Args;
 
-/// One command. The order of the variants is the order of the table, which is alphabetical within a group; it is no
-/// format and may change.
+/// Identifies a command. The variants are in table order. Their values are not persisted and may change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 #[expect(
     missing_docs,
-    reason = "each is the command of its name; the table says what it does"
+    reason = "the table documents each command"
 )]
 pub enum CommandId {
     Idem,
@@ -108,7 +107,7 @@ pub enum CommandId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[expect(
     missing_docs,
-    reason = "each is the subcommand of its name; the table says what it does"
+    reason = "the table documents each subcommand"
 )]
 pub enum SubcommandId {
     IdemBegin,
@@ -167,7 +166,7 @@ pub enum SubcommandId {
     SlowlogReset,
 }
 
-/// Where the keys of a command are.
+/// The positions of a command's keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeySpec {
     /// The argument with the first key (the name is argument 0); 0 when the command has none.
@@ -176,7 +175,7 @@ pub struct KeySpec {
     pub last: i16,
     /// Arguments from one key to the next.
     pub step: u16,
-    /// What the command does with its keys, in the words of `COMMAND`: `RO`, `RW`, `OW` or `RM`, then details.
+    /// The access flags that `COMMAND` reports: `RO`, `RW`, `OW` or `RM`, then details.
     pub access: &'static [&'static str],
 }
 
@@ -199,7 +198,7 @@ impl KeySpec {
         }
     }
 
-    /// Keys and values in turn.
+    /// Alternating keys and values.
     pub const fn pairs(access: &'static [&'static str]) -> KeySpec {
         KeySpec {
             first: 1,
@@ -220,14 +219,14 @@ impl KeySpec {
     }
 }
 
-/// One row: everything that can be said of a command without knowing what it means.
+/// The metadata of one command.
 #[derive(Debug)]
 pub struct CommandSpec {
-    /// Which command.
+    /// The command's id.
     pub id: CommandId,
     /// Lower case, as Redis prints names.
     pub name: &'static str,
-    /// How many arguments, the name counted; a negative number is a minimum.
+    /// The argument count including the name; a negative number is a minimum.
     pub arity: i16,
     /// See [`Flags`].
     pub flags: Flags,
@@ -235,9 +234,9 @@ pub struct CommandSpec {
     pub keys: KeySpec,
     /// See [`Categories`].
     pub categories: Categories,
-    /// One line for people.
+    /// A one-line description.
     pub summary: &'static str,
-    /// The version that brought the command: Redis's, and for commands that Redis has not, ours.
+    /// The Redis version that introduced the command, or the idemd version for its own commands.
     pub since: &'static str,
     /// The group in help texts.
     pub group: &'static str,
@@ -245,53 +244,57 @@ pub struct CommandSpec {
     pub complexity: &'static str,
     /// The arguments, in the notation of [`syntax`](super::syntax).
     pub syntax: &'static str,
-    /// Hints for clients and proxies, in Redis's words.
+    /// Redis command tips for clients and proxies.
     pub tips: &'static [&'static str],
-    /// Whether the command may run while a commit group is open. See the table.
+    /// Whether the command may join an open commit group. Every other command closes the group first.
+    ///
+    /// A command qualifies if it is frequent, touches one key, and does bounded work apart from copying its arguments
+    /// and reply. The write flag does not decide this. A `GET` that closed the group would cause extra syncs, and a
+    /// `FLUSHALL` that joined would delay the whole group.
     pub joins_group: bool,
-    /// The argument that names the subcommand; 0 when there are none. 1 for ordinary containers.
+    /// The index of the subcommand argument: 1 for ordinary containers, 2 for IDEM, 0 without subcommands.
     pub subcommand_at: u8,
     /// Subcommands or actions, by name.
     pub subcommands: &'static [SubcommandSpec],
 }
 
-/// A subcommand's row. What is not here is the container's.
+/// The metadata of one subcommand. Other properties come from the container.
 #[derive(Debug)]
 pub struct SubcommandSpec {
-    /// Which subcommand.
+    /// The subcommand's id.
     pub id: SubcommandId,
     /// Lower case.
     pub name: &'static str,
     /// `container|name`, as listings, error texts and ACL rules spell it.
     pub full_name: &'static str,
-    /// How many arguments the whole command has, its name counted; a negative number is a minimum.
+    /// The argument count of the whole command including its name; a negative number is a minimum.
     pub arity: i16,
     /// See [`Flags`].
     pub flags: Flags,
-    /// Where its keys are, when that differs from the container; [`KeySpec::NONE`] leaves it to the container.
+    /// The key positions. [`KeySpec::NONE`] inherits the container's positions.
     pub keys: KeySpec,
     /// See [`Categories`].
     pub categories: Categories,
-    /// One line for people.
+    /// A one-line description.
     pub summary: &'static str,
     /// As in [`CommandSpec`].
     pub since: &'static str,
     /// Time in O notation.
     pub complexity: &'static str,
-    /// The arguments behind the subcommand's name.
+    /// The arguments after the subcommand's name.
     pub syntax: &'static str,
     /// As in [`CommandSpec`].
     pub tips: &'static [&'static str],
 }
 
 impl CommandSpec {
-    /// Whether a call with `count` arguments, the name counted, can be this command.
+    /// Whether `count` arguments, including the name, satisfy the arity.
     pub fn arity_ok(&self, count: usize) -> bool {
         arity_ok(self.arity, count)
     }
 
-    /// Whether one call is answered by several replies, one for each channel or pattern that it names. Inside a transaction
-    /// they would break the array of EXEC's replies apart: these commands are refused while it is queued.
+    /// Whether the command sends one reply per channel or pattern. MULTI rejects such commands, because they would
+    /// corrupt EXEC's reply array.
     pub fn has_many_replies(&self) -> bool {
         matches!(
             self.id,
@@ -304,14 +307,14 @@ impl CommandSpec {
         !self.subcommands.is_empty()
     }
 
-    /// The subcommand of that name, in any case.
+    /// Looks up a subcommand by name, ignoring case.
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static SubcommandSpec> {
         self.subcommands
             .iter()
             .find(|sub| sub.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
-    /// Where the keys of a call of this command, or of its subcommand `sub`, are.
+    /// The key positions of this command, or of its subcommand `sub`.
     pub fn keys_of(&self, sub: Option<&'static SubcommandSpec>) -> &KeySpec {
         match sub {
             Some(sub) if sub.keys.first != 0 => &sub.keys,
@@ -319,7 +322,7 @@ impl CommandSpec {
         }
     }
 
-    /// The word of `args` in the subcommand's place, when this is a container and the word is there.
+    /// The subcommand argument of `args`, if this is a container and the argument exists.
     pub fn subcommand_word<'a>(&self, args: Args<'a>) -> Option<&'a [u8]> {
         if self.is_container() {
             args.get(usize::from(self.subcommand_at))
@@ -330,7 +333,7 @@ impl CommandSpec {
 }
 
 impl SubcommandSpec {
-    /// Whether a call with `count` arguments, the command's name counted, can be this subcommand.
+    /// Whether `count` arguments, including the command's name, satisfy the arity.
     pub fn arity_ok(&self, count: usize) -> bool {
         arity_ok(self.arity, count)
     }

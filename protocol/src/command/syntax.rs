@@ -1,7 +1,4 @@
-//! The notation of a command's arguments, and its translation for `COMMAND DOCS`.
-//!
-//! One line a person can read is the only thing written down; the nested argument list that client libraries and
-//! `redis-cli` get is made from it.
+//! Parses a command's one-line syntax and converts it to the nested argument list of `COMMAND DOCS`.
 //!
 //! ```text
 //! name          an argument; its name also gives its type (`key`, `seconds`, `pattern` …)
@@ -16,7 +13,7 @@ use crate::resp::encode::Reply;
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Item {
     node: Node,
-    /// The fixed word in front of it.
+    /// The keyword before the argument.
     word: Option<&'static str>,
     optional: bool,
     multiple: bool,
@@ -51,7 +48,7 @@ pub fn arguments_reply(syntax: &'static str) -> Option<Reply<'static>> {
     }
 }
 
-/// Whether the text keeps to the notation: every bracket closed, no stray sign.
+/// Whether `syntax` is valid in this notation.
 pub fn is_well_formed(syntax: &'static str) -> bool {
     parse(syntax).is_some()
 }
@@ -82,7 +79,7 @@ impl Parser {
         Some(token)
     }
 
-    /// Items up to a closing bracket, a bar or the end; and whether `...` stood behind them.
+    /// Parses items up to a closing bracket, a bar or the end. Also returns whether `...` followed them.
     fn sequence(&mut self) -> Option<(Vec<Item>, bool)> {
         let mut items: Vec<Item> = Vec::new();
         loop {
@@ -109,7 +106,7 @@ impl Parser {
         }
     }
 
-    /// The inside of a bracket, joined to the `items` before it.
+    /// Parses the contents of a bracket and appends them to `items`.
     fn group(&mut self, open: &str, items: &mut Vec<Item>) -> Option<()> {
         let (first, repeated) = self.sequence()?;
         let mut alternatives = vec![join(first.clone())?];
@@ -131,7 +128,7 @@ impl Parser {
         };
         item.multiple |= repeated;
         if repeated && items.ends_with(&first) {
-            // `field value [field value ...]`: what stood before the bracket is the first time.
+            // In `field value [field value ...]`, the items before the bracket are the first repetition.
             items.truncate(items.len() - first.len());
         } else {
             item.optional |= open == "[";
@@ -141,7 +138,7 @@ impl Parser {
     }
 }
 
-/// Makes one item of a sequence; a fixed word in front becomes part of what follows it.
+/// Combines a sequence into one item. A leading keyword attaches to the rest.
 fn join(mut items: Vec<Item>) -> Option<Item> {
     let leading = match items.first() {
         Some(Item {
@@ -161,7 +158,7 @@ fn join(mut items: Vec<Item>) -> Option<Item> {
         1 => items.pop()?,
         _ => Item::new(Node::Block(items)),
     };
-    // `EX [seconds]` would lose where the brackets stood; no command has that.
+    // An `Item` cannot represent `EX [seconds]`, and no command needs it.
     if leading.is_some() && (item.optional || item.word.is_some()) {
         return None;
     }

@@ -1,4 +1,4 @@
-//! The IDEM record: what a key of `IDEM` holds, and which transitions are legal.
+//! The IDEM record: its encoding and its state transitions.
 
 mod record;
 pub mod transition;

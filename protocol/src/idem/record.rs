@@ -10,7 +10,7 @@
 //! | 7 | 4 | result length 0–4194304; 0 unless completed |
 //! | 11 | … | fingerprint, owner, result |
 //!
-//! It is an ordinary string under an ordinary key: no second map and no extra field goes with it.
+//! The keyspace stores the record as an ordinary string.
 
 use crate::cursor::u32_at;
 
@@ -27,14 +27,14 @@ pub const RESULT_BYTES_MAX: usize = 4_194_304;
 /// Longest time to live, in milliseconds: seven days; the shortest is 1.
 pub const TTL_MS_MAX: u64 = 604_800_000;
 
-/// Where an operation stands.
+/// The state of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum IdemState {
-    /// Somebody has begun it.
+    /// A client has acquired the operation and has not completed it.
     Pending,
-    /// It is done, and the result is here.
+    /// The owner has stored the result.
     Completed,
-    /// Its owner gave it up: only a log record says so, the key is gone.
+    /// The owner has released the operation. This state appears only in the log; applying it removes the key.
     Aborted,
 }
 
@@ -58,7 +58,7 @@ impl IdemState {
     }
 }
 
-/// Why bytes are no IDEM record.
+/// A malformed IDEM record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdemError {
     /// Shorter than a header, or without the magic.
@@ -67,7 +67,7 @@ pub enum IdemError {
     /// A version that this code does not know.
     #[error("IDEM record of unknown version {0}")]
     Version(u8),
-    /// A state that does not exist, or that may not stand here.
+    /// An unknown state, or an aborted record in a stored value.
     #[error("IDEM record with impossible state {0}")]
     State(u8),
     /// A length outside its bounds.
@@ -78,24 +78,24 @@ pub enum IdemError {
         /// The length in the header.
         length: u32,
     },
-    /// The lengths do not add up to the string's own.
+    /// The lengths do not add up to the size of the string.
     #[error("IDEM record of {found} bytes whose lengths add up to {expected}")]
     Size {
         /// Header plus lengths.
         expected: usize,
-        /// What there is.
+        /// The actual size.
         found: usize,
     },
 }
 
-/// An IDEM record, borrowed: from the bytes it was decoded from, or from the arguments it will be encoded from.
+/// An IDEM record that borrows from encoded bytes or from command arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IdemRecord<'a> {
-    /// Where the operation stands.
+    /// The state of the operation.
     pub state: IdemState,
-    /// What identifies the request: 1–128 bytes, compared and never interpreted.
+    /// Identifies the request: 1–128 opaque bytes.
     pub fingerprint: &'a [u8],
-    /// What identifies the attempt: 1–128 bytes, compared and never interpreted.
+    /// Identifies the attempt: 1–128 opaque bytes.
     pub owner: &'a [u8],
     /// The result, 0–4194304 bytes; empty unless completed.
     pub result: &'a [u8],
@@ -111,13 +111,13 @@ impl<'a> IdemRecord<'a> {
         let token = |bytes: &[u8]| {
             assert!(
                 (1..=TOKEN_BYTES_MAX).contains(&bytes.len()),
-                "tokens are checked before a record is made"
+                "fingerprint and owner must have 1 to 128 bytes"
             );
             u8::try_from(bytes.len()).expect("a token has at most 128 bytes")
         };
         assert!(
             self.result.len() <= RESULT_BYTES_MAX,
-            "a result is checked before a record is made"
+            "result exceeds the size limit"
         );
         assert!(
             self.result.is_empty() || self.state == IdemState::Completed,
@@ -147,7 +147,7 @@ impl<'a> IdemRecord<'a> {
     /// Appends the packed record.
     ///
     /// # Panics
-    /// When a field is outside its bounds: arguments are checked before a record is made.
+    /// If a field is out of bounds. Callers validate arguments first.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.reserve(self.encoded_len());
         out.extend_from_slice(&self.header());
@@ -161,7 +161,7 @@ impl<'a> IdemRecord<'a> {
     /// # Panics
     /// When `out` has another length, or a field is outside its bounds.
     pub fn encode_into(&self, out: &mut [u8]) {
-        assert_eq!(out.len(), self.encoded_len(), "the caller measured the record");
+        assert_eq!(out.len(), self.encoded_len(), "wrong buffer size");
         let (header, rest) = out.split_at_mut(HEADER_BYTES);
         header.copy_from_slice(&self.header());
         let (fingerprint, rest) = rest.split_at_mut(self.fingerprint.len());
@@ -171,7 +171,7 @@ impl<'a> IdemRecord<'a> {
         result.copy_from_slice(self.result);
     }
 
-    /// Unpacks a record of any of the three states, as opcode 53 carries it.
+    /// Decodes a record in any state, as found in opcode 53.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, IdemError> {
         if bytes.len() < HEADER_BYTES || bytes[..3] != MAGIC {
             return Err(IdemError::NotARecord);
@@ -223,7 +223,7 @@ impl<'a> IdemRecord<'a> {
         })
     }
 
-    /// Unpacks a record as a key holds it: an aborted one is malformed there.
+    /// Decodes a key's value. Rejects the aborted state.
     pub fn decode_stored(bytes: &'a [u8]) -> Result<Self, IdemError> {
         let record = Self::decode(bytes)?;
         match record.state {

@@ -1,31 +1,30 @@
-//! Which transitions of an IDEM record are legal.
+//! The state machine of an IDEM record: one pure function per writing action.
 //!
-//! Three total functions, one per action that may write. They are the only place in the workspace that answers the
-//! question; the server, in-memory doubles and the log checker call them. Time does not occur here: the caller looks up
-//! the *live* record, with `None` for a key that is missing or has ended.
+//! The server, the in-memory test doubles and the log checker share these functions. The caller handles time: it passes
+//! the *live* record, or `None` for a missing or expired key.
 //!
-//! There is no takeover, no renewal and no overwrite. The same owner that begins twice finds its own record pending: an
-//! owner names an attempt, and an attempt that does not know whether it has begun must not run.
+//! There is no takeover, renewal or overwrite. A second BEGIN gets `pending` even with the same owner, because the
+//! first one may already have started the work.
 
 use super::{IdemRecord, IdemState};
 
-/// What BEGIN does.
+/// The outcome of BEGIN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begin<'a> {
-    /// Nobody has begun: write a pending record.
+    /// No live record exists: write a pending record.
     Acquire,
-    /// The key was used for another request. Compared before the state: pending or completed makes no difference.
+    /// The record has another fingerprint, in any state.
     Conflict,
-    /// Somebody has begun and not finished.
+    /// A client has acquired the operation and has not completed it.
     Pending,
-    /// It is done.
+    /// The operation has completed.
     Completed {
         /// The stored result, possibly empty.
         result: &'a [u8],
     },
 }
 
-/// Decides BEGIN with `fingerprint` on what lives under the key.
+/// Decides BEGIN from the key's live record.
 pub fn begin<'a>(live: Option<IdemRecord<'a>>, fingerprint: &[u8]) -> Begin<'a> {
     match live {
         None => Begin::Acquire,
@@ -35,7 +34,7 @@ pub fn begin<'a>(live: Option<IdemRecord<'a>>, fingerprint: &[u8]) -> Begin<'a> 
             result,
             ..
         }) => Begin::Completed { result },
-        // An aborted record never lives under a key; taking it as pending can delay work but cannot repeat it.
+        // A key never holds an aborted record. Treating one as pending is safe: it cannot run the work twice.
         Some(IdemRecord {
             state: IdemState::Pending | IdemState::Aborted,
             ..
@@ -43,18 +42,18 @@ pub fn begin<'a>(live: Option<IdemRecord<'a>>, fingerprint: &[u8]) -> Begin<'a> 
     }
 }
 
-/// What COMPLETE does.
+/// The outcome of COMPLETE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Complete {
-    /// Write the completed record with the deadline that the pending one had.
+    /// Write the completed record with the pending record's deadline.
     Store,
-    /// Exactly this completion is stored already: answer `1`, write nothing.
+    /// An identical completion is already stored: reply `1` and write nothing.
     AlreadyStored,
-    /// Not the owner's record any more, or another result: answer `0`, write nothing.
+    /// The record is missing, or its fingerprint, owner or result differs: reply `0` and write nothing.
     Refused,
 }
 
-/// Decides COMPLETE on what lives under the key.
+/// Decides COMPLETE from the key's live record.
 pub fn complete(live: Option<IdemRecord<'_>>, fingerprint: &[u8], owner: &[u8], result: &[u8]) -> Complete {
     match live {
         Some(record) if record.fingerprint == fingerprint && record.owner == owner => match record.state {
@@ -66,16 +65,16 @@ pub fn complete(live: Option<IdemRecord<'_>>, fingerprint: &[u8], owner: &[u8], 
     }
 }
 
-/// What ABORT does.
+/// The outcome of ABORT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Abort {
     /// Remove the pending record.
     Remove,
-    /// Answer `0`, write nothing. A completed result is never removed.
+    /// Reply `0` and write nothing. ABORT never removes a completed result.
     Refused,
 }
 
-/// Decides ABORT on what lives under the key.
+/// Decides ABORT from the key's live record.
 pub fn abort(live: Option<IdemRecord<'_>>, fingerprint: &[u8], owner: &[u8]) -> Abort {
     match live {
         Some(record)

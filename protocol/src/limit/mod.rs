@@ -1,20 +1,20 @@
-//! Counting calls: what ONCE and LIMIT store, and what one call of LIMIT does with it.
+//! The stored values of ONCE and LIMIT, and LIMIT's rate-limiting rules.
 //!
-//! Vocabulary
-//! * *Call*: one LIMIT command, as numbers ([`Call`]); its cost is 1 except for a bucket.
-//! * *Mode*: how calls are counted, *fixed*, *sliding* or *tokens* ([`Mode`]).
-//! * *Window*: the milliseconds over which `max` calls fit. The record's window counts as long as the record lives; `max`
-//!   is always the call's own.
-//! * *End*: the moment from which a record says no more than no record would ([`LimitRecord::ends_at`]). It is the key's
-//!   deadline, too.
+//! # Vocabulary
 //!
-//! Invariants
-//! * What does not fit changes nothing: there is no record to write.
-//! * Time alone never makes a call fit less: the wait that a refusal names is the shortest, and is enough.
-//! * Integers only, in 128 bits where they are multiplied: nothing overflows, nothing is rounded but where the formulas
-//!   say `floor`.
+//! * **call**: the arguments of one LIMIT command ([`Call`]). A call *fits* when the limit allows it.
+//! * **mode**: fixed window, sliding window or token bucket ([`Mode`]).
+//! * **window**: the period that allows `max` calls. A record keeps its window until it expires, but each call uses its
+//!   own `max`.
 //!
-//! Deliberately absent: clocks and keys. The caller looks up the record and says what time it is.
+//! # Invariants
+//!
+//! * A refused call writes nothing.
+//! * A call that fits now also fits later, unless other calls intervene. A refusal reports the shortest sufficient
+//!   wait.
+//! * All arithmetic uses integers, with 128-bit products. Only the `floor` in the formulas rounds.
+//!
+//! The caller looks up the record and passes the time.
 
 mod record;
 mod rule;

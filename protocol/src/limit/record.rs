@@ -10,14 +10,14 @@
 //! | 13 | 8 | window start, Unix ms, below 2^48; a bucket's last withdrawal |
 //! | 21 | 8 | fixed and sliding: count u32, previous u32; tokens: level u64 in 1/2^20 token |
 //!
-//! Only a call that fits writes a record. So the count is 1 to max, a bucket's level at least one token below full; and a
-//! fixed window has no previous one. Other bytes are no record.
+//! Only a call that fits writes a record. The count is therefore 1 to max, and a bucket is at least one token below
+//! full. `previous` is 0 in a fixed window. The decoder rejects all other values.
 
 use super::rule::Mode;
 use crate::UnixMs;
 use crate::cursor::{u32_at, u64_at};
 
-/// What ONCE stores: the marker is there, or it is not.
+/// The value that ONCE stores.
 pub const ONCE_MARKER: &[u8] = b"1";
 /// The first three bytes of every counter record.
 pub const MAGIC: [u8; 3] = *b"LMT";
@@ -25,14 +25,14 @@ pub const MAGIC: [u8; 3] = *b"LMT";
 pub const FORMAT_VERSION: u8 = 1;
 /// The size of a counter record.
 pub const RECORD_BYTES: usize = 29;
-/// Most calls per window; the least is 1.
+/// The largest `max` of a fixed or sliding window.
 pub const CALLS_MAX: u32 = 2_147_483_647;
-/// The largest bucket; the smallest has one token.
+/// The largest `max` of a token bucket.
 pub const BUCKET_MAX: u32 = 1_000_000;
-/// Parts of one token in a bucket's level.
+/// A bucket's level counts this many units per token.
 pub const TOKEN_PARTS: u64 = 1 << 20;
 
-/// What has been used.
+/// The mode-specific counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
     /// A window that the first call opens.
@@ -42,7 +42,7 @@ pub enum Usage {
         /// Kept for the layout; 0 in a fixed window.
         previous: u32,
     },
-    /// The previous window counts by its overlap.
+    /// A sliding window: the previous window is weighted by its overlap.
     Sliding {
         /// Calls in this window.
         count: u32,
@@ -51,7 +51,7 @@ pub enum Usage {
     },
     /// A bucket that refills.
     Tokens {
-        /// What was in it at the start, in 1/2^20 token.
+        /// The level at `start_ms`, in 1/2^20 token.
         level: u64,
     },
 }
@@ -59,18 +59,18 @@ pub enum Usage {
 /// A counter record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LimitRecord {
-    /// Calls per window, or the size of the bucket, as the call that wrote the record had it.
+    /// The `max` of the call that wrote the record: calls per window, or the bucket size.
     pub max: u32,
     /// The window, in milliseconds.
     pub window_ms: u32,
     /// When the window (or the last refill) began, in Unix milliseconds.
     pub start_ms: u64,
-    /// What has been used.
+    /// The counters.
     pub usage: Usage,
 }
 
 impl LimitRecord {
-    /// How the record counts.
+    /// The record's mode.
     pub const fn mode(&self) -> Mode {
         match self.usage {
             Usage::Fixed { .. } => Mode::Fixed,
@@ -79,12 +79,12 @@ impl LimitRecord {
         }
     }
 
-    /// The bytes of the record.
+    /// Encodes the record.
     ///
     /// # Panics
-    /// When a field is outside its bounds: arguments are checked before a record is made.
+    /// If a field is out of bounds. Callers validate arguments first.
     pub fn encode(&self) -> [u8; RECORD_BYTES] {
-        assert!(self.within_bounds(), "what is stored has been checked: {self:?}");
+        assert!(self.within_bounds(), "LIMIT record out of bounds: {self:?}");
         let mut out = [0; RECORD_BYTES];
         let tail = match self.usage {
             Usage::Fixed { count, previous } | Usage::Sliding { count, previous } => {
@@ -125,7 +125,7 @@ impl LimitRecord {
         record.within_bounds().then_some(record)
     }
 
-    /// Whether some call could have written this.
+    /// Whether a valid LIMIT call could have written this record.
     fn within_bounds(&self) -> bool {
         let counted = |count: u32| (1..=self.max).contains(&count);
         let usage = match self.usage {

@@ -1,20 +1,18 @@
-//! What one call does: the formulas of the three modes.
+//! The formulas of the three LIMIT modes.
 //!
-//! | mode | used at `now` | fits when | the record ends |
+//! | mode | used at `now` | fits when | the record expires |
 //! |---|---|---|---|
-//! | fixed | count | used < max | when the window does |
-//! | sliding | count + floor(previous · (window − elapsed) / window) | used < max | when the next window would |
+//! | fixed | count | used < max | at the end of the window |
+//! | sliding | count + floor(previous · (window − elapsed) / window) | used < max | at the end of the next window |
 //! | tokens | full − level; the level rises by floor(elapsed · max · 2^20 / window), at most to full | level ≥ cost · 2^20 | when the bucket is full |
 //!
-//! A sliding window that is over becomes the previous one of a window that begins where it ended. A bucket's record is
-//! written at each withdrawal and starts to refill from there; what the floor takes away then is less than 2^-20 token a
-//! call.
+//! Sliding windows are adjacent: each starts where the previous one ended. A bucket refills from its last withdrawal,
+//! so rounding loses less than 2^-20 token per call.
 //!
-//! **What a record says is final, not the key's deadline.** The deadline is only when the memory may go. `PERSIST` and a
-//! later `EXPIRE` therefore change nothing about the counting. An earlier `EXPIRE` takes the record away sooner, unless a
-//! call that fits comes before that and writes the deadline anew; the wait that a refusal names knows of it.
+//! Counting uses the record's own times, so `PERSIST` or a later `EXPIRE` does not affect it. An earlier `EXPIRE`
+//! removes the record sooner, unless a call that fits rewrites the deadline first. The retry time accounts for this.
 //!
-//! Records can come from a client's `SET`, with a start in the future. They count as if nothing had elapsed.
+//! A client can `SET` a record that starts in the future. Its elapsed time counts as zero.
 
 use super::record::{LimitRecord, TOKEN_PARTS, Usage};
 use crate::{Deadline, UnixMs};
@@ -24,7 +22,7 @@ use crate::{Deadline, UnixMs};
 pub enum Mode {
     /// A window that the first call opens.
     Fixed,
-    /// The previous window counts by its overlap.
+    /// A sliding window: the previous window is weighted by its overlap.
     Sliding,
     /// A bucket that refills.
     Tokens,
@@ -41,45 +39,44 @@ impl Mode {
     }
 }
 
-/// One LIMIT command, its numbers within their bounds.
+/// The validated arguments of one LIMIT command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// How it wants to be counted.
+    /// The requested mode.
     pub mode: Mode,
     /// Calls per window, or the size of the bucket.
     pub max: u32,
-    /// The window in milliseconds, if this call begins one.
+    /// The window in milliseconds. Used only if this call creates the record.
     pub window_ms: u32,
-    /// Tokens that it takes: 1 to `max`, and 1 in the other modes.
+    /// The tokens to take, 1 to `max`. Always 1 in the window modes.
     pub cost: u32,
 }
 
-/// What becomes of a call.
+/// The outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It fits, once `record` is stored until `deadline`.
+    /// The call is allowed. The caller must store `record` with `deadline`.
     Fits {
-        /// What to store.
+        /// The updated record.
         record: LimitRecord,
         /// The key's deadline.
         deadline: Deadline,
         /// How many calls of cost 1 would still fit now.
         left: u32,
     },
-    /// It does not fit; nothing is stored.
+    /// The call exceeds the limit and is not counted.
     Refused {
-        /// The shortest wait in milliseconds after which this very call would fit if no other came in between; at
-        /// least 1.
+        /// The shortest wait after which the same call fits, if no other call intervenes. At least 1 ms.
         retry_ms: u64,
     },
-    /// The key counts in another mode.
+    /// The stored record has another mode.
     OtherMode,
 }
 
-/// Decides one call on what lives under the key: its record and its deadline, `None` when it is missing or has ended.
+/// Decides one call. `live` is the key's record and deadline, or `None` for a missing or expired key.
 pub fn call(live: Option<(LimitRecord, Deadline)>, call: Call, now: UnixMs) -> Verdict {
     let now_ms = now.get();
-    let Some((record, deadline)) = live.filter(|(record, _)| now_ms < record.ends_at()) else {
+    let Some((record, deadline)) = live.filter(|(record, _)| now_ms < record.expires_at()) else {
         return first(call, now_ms);
     };
     let fits_at = match (record.usage, call.mode) {
@@ -91,23 +88,23 @@ pub fn call(live: Option<(LimitRecord, Deadline)>, call: Call, now: UnixMs) -> V
         _ => return Verdict::OtherMode,
     };
     fits_at.unwrap_or_else(|fits_at| {
-        // Without the record everything fits, so its end is never too early.
-        let gone = if deadline.is_some() {
-            deadline.get().min(record.ends_at())
+        // Every call fits once the record has expired.
+        let expiry = if deadline.is_some() {
+            deadline.get().min(record.expires_at())
         } else {
-            record.ends_at()
+            record.expires_at()
         };
         Verdict::Refused {
-            // A key whose deadline has come is not live, and what fits now is not refused: both lie ahead.
-            retry_ms: fits_at.min(gone).saturating_sub(now_ms).max(1),
+            // Both times are in the future, because the key is live and the call was refused.
+            retry_ms: fits_at.min(expiry).saturating_sub(now_ms).max(1),
         }
     })
 }
 
-/// The verdict when the call fits, else the moment at which it would.
+/// The verdict if the call fits, or else the time at which it will fit.
 type Fit = Result<Verdict, u64>;
 
-/// A call that finds nothing: it fits, since `max` and `cost` are within their bounds.
+/// The first call always fits, because `cost` is at most `max`.
 fn first(call: Call, now_ms: u64) -> Verdict {
     let usage = match call.mode {
         Mode::Fixed => Usage::Fixed {
@@ -133,7 +130,7 @@ fn first(call: Call, now_ms: u64) -> Verdict {
 
 fn fixed(record: LimitRecord, count: u32, call: Call) -> Fit {
     if count >= call.max {
-        return Err(record.ends_at());
+        return Err(record.expires_at());
     }
     let usage = Usage::Fixed {
         count: count + 1,
@@ -147,7 +144,7 @@ fn fixed(record: LimitRecord, count: u32, call: Call) -> Fit {
     Ok(record.fits(call.max - count - 1))
 }
 
-/// A sliding record as it is in the window of `now`.
+/// A sliding record, advanced to the window that contains `now`.
 #[derive(Clone, Copy)]
 struct InWindow {
     record: LimitRecord,
@@ -177,18 +174,17 @@ fn sliding(window: InWindow, call: Call, now_ms: u64) -> Fit {
     }
     let window_ms = u64::from(record.window_ms);
     Err(if count < call.max {
-        record.start_ms + faded(previous, call.max - count, window_ms)
+        record.start_ms + decay_ms(previous, call.max - count, window_ms)
     } else {
-        // Not before the next window, in which today's count is the previous one.
-        record.start_ms + window_ms + faded(count, call.max, window_ms)
+        // This window is full. In the next one, its count becomes `previous`.
+        record.start_ms + window_ms + decay_ms(count, call.max, window_ms)
     })
 }
 
-/// The first moment of a window, in milliseconds from its start, at which `previous` weighs less than `room` (at least
-/// 1); the window's length when it is the end.
+/// The first offset in a window, in milliseconds, at which the weight of `previous` is below `room` (at least 1).
 ///
-/// floor(previous · rest / window) < room, rest being window − elapsed, means previous · rest ≤ room · window − 1.
-fn faded(previous: u32, room: u32, window_ms: u64) -> u64 {
+/// With rest = window − elapsed, floor(previous · rest / window) < room means previous · rest ≤ room · window − 1.
+fn decay_ms(previous: u32, room: u32, window_ms: u64) -> u64 {
     let most = u128::from(room) * u128::from(window_ms) - 1;
     let rest = most.checked_div(u128::from(previous)).unwrap_or(most);
     window_ms.saturating_sub(u64::try_from(rest).unwrap_or(u64::MAX))
@@ -198,11 +194,11 @@ fn tokens(record: LimitRecord, level: u64, call: Call, now_ms: u64) -> Fit {
     let full = u64::from(call.max) * TOKEN_PARTS;
     let cost = u64::from(call.cost) * TOKEN_PARTS;
     let elapsed = now_ms.saturating_sub(record.start_ms);
-    let risen = u128::from(elapsed) * u128::from(full) / u128::from(record.window_ms);
-    // A bucket that was larger once holds no more than fits now.
-    let level_now = u64::try_from((u128::from(level) + risen).min(u128::from(full))).expect("at most full");
+    let refilled = u128::from(elapsed) * u128::from(full) / u128::from(record.window_ms);
+    // The stored level can exceed this call's `max`.
+    let level_now = u64::try_from((u128::from(level) + refilled).min(u128::from(full))).expect("at most full");
     let Some(rest) = level_now.checked_sub(cost) else {
-        return Err(record.start_ms + rise_ms(cost - level.min(cost), full, record.window_ms));
+        return Err(record.start_ms + refill_ms(cost - level.min(cost), full, record.window_ms));
     };
     let record = LimitRecord {
         max: call.max,
@@ -215,15 +211,16 @@ fn tokens(record: LimitRecord, level: u64, call: Call, now_ms: u64) -> Fit {
 }
 
 /// Milliseconds in which a level rises by `parts`: the least t with floor(t · full / window) ≥ parts.
-fn rise_ms(parts: u64, full: u64, window_ms: u32) -> u64 {
+fn refill_ms(parts: u64, full: u64, window_ms: u32) -> u64 {
     let product = u128::from(parts) * u128::from(window_ms);
     u64::try_from(product.div_ceil(u128::from(full))).unwrap_or(u64::MAX)
 }
 
 impl LimitRecord {
-    /// From this moment on, in Unix milliseconds, the record says no more than no record would: the end of a fixed
-    /// window, the end of the window after a sliding one, the moment a bucket is full.
-    pub fn ends_at(&self) -> u64 {
+    /// The time, in Unix milliseconds, from which the record no longer affects any call.
+    ///
+    /// This is the end of a fixed window, the end of the next sliding window, or the time at which a bucket is full.
+    pub fn expires_at(&self) -> u64 {
         let window_ms = u64::from(self.window_ms);
         self.start_ms
             + match self.usage {
@@ -231,7 +228,7 @@ impl LimitRecord {
                 Usage::Sliding { .. } => 2 * window_ms,
                 Usage::Tokens { level } => {
                     let full = u64::from(self.max) * TOKEN_PARTS;
-                    rise_ms(full.saturating_sub(level), full, self.window_ms)
+                    refill_ms(full.saturating_sub(level), full, self.window_ms)
                 }
             }
     }
@@ -239,12 +236,12 @@ impl LimitRecord {
     fn fits(self, left: u32) -> Verdict {
         Verdict::Fits {
             record: self,
-            deadline: Deadline::at(self.ends_at()),
+            deadline: Deadline::at(self.expires_at()),
             left,
         }
     }
 
-    /// A sliding record that has not ended, in the window of `now`: its own, or the one after it.
+    /// Advances a live sliding record to the window that contains `now_ms`.
     fn in_window(self, count: u32, previous: u32, now_ms: u64) -> InWindow {
         let next_ms = self.start_ms + u64::from(self.window_ms);
         if now_ms < next_ms {
@@ -264,11 +261,11 @@ impl LimitRecord {
         }
     }
 
-    /// What the previous window weighs at `now`.
+    /// The weighted count of the previous window at `now_ms`.
     fn overlap(&self, previous: u32, now_ms: u64) -> u64 {
         let window_ms = u64::from(self.window_ms);
         let rest_ms = window_ms.saturating_sub(now_ms.saturating_sub(self.start_ms));
-        let weighed = u128::from(previous) * u128::from(rest_ms) / u128::from(window_ms);
-        u64::try_from(weighed).expect("at most previous")
+        let weighted = u128::from(previous) * u128::from(rest_ms) / u128::from(window_ms);
+        u64::try_from(weighted).expect("at most previous")
     }
 }

@@ -2,18 +2,16 @@
 
 use std::ops::Index;
 
-/// Where one argument lies in its buffer. 32 bits each: a million arguments cost 8 MB, not 16; a request that reaches
-/// 4 GiB is refused before such a position can arise.
+/// The byte range of one argument. 32-bit offsets halve the memory; the decoder rejects requests of 4 GiB or more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Range {
     pub(super) start: u32,
     pub(super) end: u32,
 }
 
-/// The arguments of one command, the name included as argument 0. A pair of pointers: copy it freely.
+/// The arguments of one command, with the name as argument 0. Cheap to copy.
 ///
-/// It borrows either from a connection's read buffer with the positions that a
-/// [`Decoder`](super::decode::Decoder) found, or from a list of slices, for tests and callers inside the process.
+/// Borrows from a connection's query buffer through a [`Decoder`](super::decode::Decoder), or from a list of slices.
 #[derive(Clone, Copy)]
 pub struct Args<'a> {
     source: Source<'a>,
@@ -32,7 +30,7 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// How many arguments there are, the name counted.
+    /// The number of arguments, including the name.
     pub fn len(&self) -> usize {
         match self.source {
             Source::Positions { ranges, .. } => ranges.len(),
@@ -40,12 +38,12 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// Whether there is not even a name.
+    /// Whether the list is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Argument `index`, or `None` behind the last one.
+    /// Argument `index`, or `None` if it is out of bounds.
     pub fn get(&self, index: usize) -> Option<&'a [u8]> {
         match self.source {
             Source::Positions { buffer, ranges } => {
@@ -56,7 +54,7 @@ impl<'a> Args<'a> {
         }
     }
 
-    /// The command's name as the client spelled it; empty when there is none.
+    /// The command name as the client sent it; empty for an empty list.
     pub fn name(&self) -> &'a [u8] {
         self.get(0).unwrap_or_default()
     }
@@ -67,7 +65,7 @@ impl<'a> Args<'a> {
         (0..args.len()).map(move |index| args.get(index).unwrap_or_default())
     }
 
-    /// The arguments from `first` on, as a list of its own; empty when there are not so many.
+    /// The arguments from `first` on; empty if `first` is out of bounds.
     pub fn tail(&self, first: usize) -> Args<'a> {
         let source = match self.source {
             Source::Positions { buffer, ranges } => Source::Positions {
@@ -97,7 +95,7 @@ impl<'a, const N: usize> From<&'a [&'a [u8]; N]> for Args<'a> {
 impl Index<usize> for Args<'_> {
     type Output = [u8];
 
-    /// For positions that the arity check has covered. Panics behind the last argument, as a slice does.
+    /// Panics if `index` is out of bounds. Use it only for indices that the arity check covers.
     fn index(&self, index: usize) -> &[u8] {
         match self.get(index) {
             Some(argument) => argument,
@@ -109,7 +107,7 @@ impl Index<usize> for Args<'_> {
     }
 }
 
-/// Equal when the arguments are, wherever they lie.
+/// Compares the argument bytes, regardless of their source.
 impl PartialEq for Args<'_> {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
@@ -118,7 +116,7 @@ impl PartialEq for Args<'_> {
 
 impl Eq for Args<'_> {}
 
-/// Shows arguments as escaped text, for test failures. Never for logs: values are the clients' business.
+/// For test failures only. Do not log arguments: they contain client data.
 impl std::fmt::Debug for Args<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list()

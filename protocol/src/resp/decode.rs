@@ -1,25 +1,22 @@
-//! The push decoder of requests.
+//! An incremental request decoder.
 //!
 //! ```text
 //! Start ─ '*' ─▶ Count ─ "*n\r\n" ─▶ BulkLine ─ "$len\r\n" ─▶ BulkBody ─ bytes "\r\n" ─▶ … n times ─▶ Done
 //!   └─── else ─▶ Inline ─ line ─▶ Done                     any of them ─ error ─▶ Failed
 //! ```
 //!
-//! The caller keeps the bytes, the decoder keeps where it stands in them. [`Decoder::step`] is called with everything
-//! received since the first byte of the current command; what an earlier call has looked at is not looked at again, so
-//! that a command that arrives in a thousand pieces costs no more than one that arrives whole. In the steady state
-//! nothing is allocated: the list of argument positions is kept from command to command, up to a bound.
+//! The caller owns the bytes, and the decoder stores its position in them. Each [`Decoder::step`] receives all bytes of
+//! the current command so far and resumes at that position. A fragmented command is therefore scanned only once.
 //!
-//! A count or a length only *limits* what is read. The list of positions grows when an argument has arrived whole,
-//! never because a client said how many there will be.
+//! The decoder reuses its list of argument ranges, so it normally does not allocate. The list grows when a complete
+//! argument arrives, never from a declared count.
 
 use super::args::{Args, Range};
 use super::error::ProtocolError;
 use super::inline;
 use super::number::parse_i64;
 
-/// How many positions, and bytes of unescaped inline text, a decoder keeps between commands. One command with a million
-/// arguments must not cost its connection eight megabytes for the rest of its life.
+/// The capacity that a decoder keeps between commands. One command with a million arguments must not pin 8 MB.
 const KEPT_RANGES: usize = 1024;
 const KEPT_TEXT_BYTES: usize = 4096;
 
@@ -28,7 +25,7 @@ const KEPT_TEXT_BYTES: usize = 4096;
 pub struct Limits {
     /// The longest argument, in bytes (`proto-max-bulk-len`).
     pub bulk_bytes: usize,
-    /// The most arguments of one command, the name counted.
+    /// The maximum number of arguments, including the name.
     pub array_count: usize,
     /// The longest inline command, and the longest line with a count or length, in bytes without the line end.
     pub inline_bytes: usize,
@@ -50,38 +47,37 @@ impl Limits {
     }
 }
 
-/// What [`Decoder::step`] found.
+/// The result of [`Decoder::step`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// A whole command, `consumed` bytes long; [`Decoder::args`] has it until the next step.
+    /// A complete command. [`Decoder::args`] returns its arguments until the next step.
     Command {
         /// Bytes of the command, from the first byte of the input.
         consumed: usize,
     },
-    /// Bytes that ask for nothing and get no reply: a blank line, `*0`, `*-1`.
+    /// An empty request, which gets no reply: a blank line, `*0` or `*-1`.
     Empty {
         /// Bytes to drop from the front of the input.
         consumed: usize,
     },
     /// The command is not complete.
     NeedMore {
-        /// At least so many bytes are missing, 1 or more. A client chose this number (within the limits): use it to
-        /// postpone the next call, reserve no memory by it.
+        /// A lower bound of the missing bytes, at least 1. The client controls this number, so do not allocate by it.
         at_least: usize,
     },
-    /// The input is no command. Final: every later step answers the same.
+    /// The input is invalid. Every later step returns the same error.
     Error(ProtocolError),
 }
 
-/// Finds commands in a connection's input. One per connection; see the module's page.
+/// Splits one connection's input into commands.
 #[derive(Debug, Default)]
 pub struct Decoder {
     state: State,
-    /// Every byte before this place has been looked at; in a line: and is no line end.
+    /// The offset at which the search for a line end resumes.
     position: usize,
     /// Arguments still to come.
     missing: usize,
-    /// Where the arguments found so far lie: in the input, or in `text` for an inline command.
+    /// The arguments found so far, as ranges of the input, or of `text` for an inline command.
     ranges: Vec<Range>,
     /// The unescaped words of an inline command.
     text: Vec<u8>,
@@ -106,7 +102,7 @@ enum State {
 }
 
 impl Decoder {
-    /// A decoder before its first command. Allocates nothing.
+    /// Creates a decoder without allocating.
     pub const fn new() -> Decoder {
         Decoder {
             state: State::Start,
@@ -118,9 +114,9 @@ impl Decoder {
         }
     }
 
-    /// Goes on with the current command. `input` begins with its first byte and holds what the previous call was given
-    /// and anything received since. After `Command` and `Empty` a new command begins: the caller drops (or steps over)
-    /// `consumed` bytes.
+    /// Continues decoding. `input` must hold all bytes received since the start of the current command.
+    ///
+    /// After `Command` or `Empty`, the caller must advance the input by `consumed` bytes.
     pub fn step(&mut self, input: &[u8], limits: &Limits) -> Step {
         match self.advance(input, limits) {
             Ok(step) => step,
@@ -133,15 +129,14 @@ impl Decoder {
         }
     }
 
-    /// The arguments of the command that the last step found; `input` as it was given to that step. Empty when the last
-    /// step found none.
+    /// The arguments of the command that the last step returned, or an empty list. `input` must be that step's input.
     pub fn args<'a>(&'a self, input: &'a [u8]) -> Args<'a> {
         let complete = matches!(self.state, State::Done);
         let ranges = if complete { self.ranges.as_slice() } else { &[] };
         Args::positions(if self.inline { &self.text } else { input }, ranges)
     }
 
-    /// Whether a command has begun and is not complete: for closing connections that stop in the middle of one.
+    /// Whether a command is partly received. The server closes connections that stall in this state.
     pub fn in_command(&self) -> bool {
         !matches!(self.state, State::Start | State::Done | State::Failed(_))
     }
@@ -181,7 +176,7 @@ impl Decoder {
                     };
                     let count = input.get(1..end).and_then(parse_i64).ok_or(invalid)?;
                     if count <= 0 {
-                        // Redis takes every negative count for an empty command, not only -1.
+                        // Redis treats every negative count as an empty command, not only -1.
                         self.state = State::Done;
                         self.ranges.clear();
                         return Ok(Step::Empty { consumed: end + 2 });
@@ -211,7 +206,7 @@ impl Decoder {
                     }
                     let start = end + 2;
                     let end = start.checked_add(length).ok_or(ProtocolError::RequestTooLong)?;
-                    // With room for the line end behind it, so that no later sum overflows.
+                    // Include the trailing CRLF, so that no later sum overflows.
                     if u32::try_from(end).is_err() || end.checked_add(2).is_none() {
                         return Err(ProtocolError::RequestTooLong);
                     }
@@ -242,7 +237,7 @@ impl Decoder {
         }
     }
 
-    /// Forgets the previous command, and most of the memory when it was a large one.
+    /// Resets the state for the next command and releases excess capacity.
     fn begin(&mut self) {
         self.state = State::Start;
         self.position = 0;
@@ -276,7 +271,7 @@ impl Decoder {
         })
     }
 
-    /// The place of the CR of the CR LF that ends the line beginning at `start`.
+    /// The offset of the CRLF that ends the line at `start`.
     fn line_end(
         &mut self,
         start: usize,
@@ -295,8 +290,8 @@ impl Decoder {
         }
     }
 
-    /// The place of the next `byte`, not more than the limit behind `start`. Bytes that were searched before are not
-    /// searched again. Whether a line is too long depends on the line alone, never on how it was cut in pieces.
+    /// Finds the next `byte` within the line limit from `start`, resuming the previous search. The result does not
+    /// depend on how the input was fragmented.
     fn find(
         &mut self,
         byte: u8,
@@ -321,7 +316,7 @@ impl Decoder {
     }
 }
 
-/// `memchr` for what is nearly always within a few bytes: a count line has four or five.
+/// `memchr` with a fast path for short distances: a count line has four or five bytes.
 fn find_near(byte: u8, window: &[u8]) -> Option<usize> {
     let (near, far) = window.split_at(window.len().min(8));
     if let Some(at) = near.iter().position(|&candidate| candidate == byte) {

@@ -1,14 +1,13 @@
-//! Replies to bytes.
+//! Encodes replies.
 //!
-//! A command builds a [`Reply`] without knowing which version its client speaks; [`encode`] writes it for either. What
-//! RESP2 has no type for becomes what Redis makes of it: maps and sets are flat arrays, booleans 1 and 0, doubles and
-//! verbatim strings bulk strings, both nulls keep their two spellings.
+//! A command builds a [`Reply`] independently of the client's protocol version. For RESP2, [`encode`] converts the
+//! RESP3 types as Redis does.
 //!
-//! A reply is always one well-formed value, whatever bytes a command puts in: line ends inside simple strings and errors
-//! (which may quote a client's own bytes) become blanks, since they would otherwise start a second reply.
+//! Simple strings and errors can quote client input. The encoder replaces their line ends with spaces, so that a client
+//! cannot inject a second reply.
 //!
-//! `Ok`, `Pong`, `Simple`, `Int`, `Bulk`, `Null` and `Bulks` of up to two allocate nothing, apart from the growth of the
-//! output buffer.
+//! `Ok`, `Pong`, `Simple`, `Int`, `Bulk`, `Null` and `Bulks` with up to two elements allocate only to grow the output
+//! buffer.
 
 use std::borrow::Cow;
 
@@ -33,11 +32,11 @@ pub enum Reply<'a> {
     Bulk(&'a [u8]),
     /// A binary string made for this reply.
     Owned(Vec<u8>),
-    /// No value, where a string would be.
+    /// A null bulk string.
     Null,
-    /// No value, where an array would be.
+    /// A null array.
     NullArray,
-    /// An array of binary strings; up to two are held without the heap.
+    /// An array of binary strings; up to two are stored inline.
     Bulks(SmallVec<[&'a [u8]; 2]>),
     /// An array of anything.
     Array(Vec<Reply<'a>>),
@@ -45,16 +44,15 @@ pub enum Reply<'a> {
     Map(Vec<(Reply<'a>, Reply<'a>)>),
     /// Distinct values without order; in RESP2 an array.
     Set(Vec<Reply<'a>>),
-    /// A message that answers no command; in RESP2 an array.
+    /// An out-of-band message; in RESP2 an array.
     Push(Vec<Reply<'a>>),
-    /// Several replies, one after the other, where a command has more than one: SUBSCRIBE answers each of its channels.
-    /// Never inside another reply.
+    /// Several consecutive replies to one command, such as one per channel for SUBSCRIBE. Must not be nested.
     Frames(Vec<Reply<'a>>),
     /// A floating-point number; in RESP2 a bulk string.
     Double(f64),
     /// True or false; in RESP2 the integer 1 or 0.
     Bool(bool),
-    /// Text for people with its format of exactly three bytes (`txt`, `mkd`); in RESP2 a bulk string without the format.
+    /// A three-byte format (`txt`, `mkd`) and a text; in RESP2 a bulk string without the format.
     Verbatim(&'a str, Cow<'a, str>),
 }
 
@@ -70,7 +68,7 @@ impl<'a> Reply<'a> {
     }
 }
 
-/// Appends `reply` to `out` as `protocol` writes it.
+/// Appends `reply` to `out` in the given protocol version.
 pub fn encode(reply: &Reply<'_>, protocol: Protocol, out: &mut Vec<u8>) {
     let resp3 = protocol == Protocol::Resp3;
     match reply {
@@ -122,7 +120,7 @@ pub fn encode(reply: &Reply<'_>, protocol: Protocol, out: &mut Vec<u8>) {
             (false, false) => b":0\r\n",
         }),
         Reply::Verbatim(format, text) if resp3 => {
-            // A format of another length would shift the text: the reader takes three bytes unseen.
+            // Clients skip exactly three format bytes, so another length would corrupt the text.
             let format = if format.len() == 3 {
                 format.as_bytes()
             } else {
@@ -152,7 +150,7 @@ fn header(kind: u8, count: usize, out: &mut Vec<u8>) {
 }
 
 fn bulk(bytes: &[u8], out: &mut Vec<u8>) {
-    // One growth instead of up to five when the output is nearly full.
+    // Reserve once, to avoid several reallocations.
     out.reserve(bytes.len() + 16);
     header(b'$', bytes.len(), out);
     out.extend_from_slice(bytes);

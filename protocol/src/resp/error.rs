@@ -1,21 +1,21 @@
-//! What can be wrong with received bytes, in the words that Redis uses, since clients and people search for them.
+//! Protocol errors. The texts match Redis, because clients and operators search for them.
 
-/// A protocol error. `Display` is the text after `-ERR `; it never holds a line end.
+/// A protocol error. `Display` gives the single-line text after `-ERR `.
 ///
-/// After one of these the position in the stream is lost: answer it and close the connection.
+/// The stream cannot be resynchronized afterwards. The server sends the error and closes the connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
-    /// `*` is not followed by a whole number, or by one above the limit.
+    /// The count after `*` is not an integer or exceeds the limit.
     #[error("Protocol error: invalid multibulk length")]
     InvalidMultibulkLength,
     /// `$` is not followed by a whole number from 0 to the limit.
     #[error("Protocol error: invalid bulk length")]
     InvalidBulkLength,
     /// An argument of an array does not begin with `$`.
-    #[error("Protocol error: expected '$', got '{}'", Shown(*.0))]
+    #[error("Protocol error: expected '$', got '{}'", Escaped(*.0))]
     ExpectedBulk(u8),
-    /// A bulk string is not followed by CR LF. Redis skips these two bytes unread; a length that is wrong by one would
-    /// then shift every later command, so that this is an error of ours.
+    /// A bulk string is not followed by CRLF. Redis does not check this, but a wrong length would corrupt all later
+    /// commands.
     #[error("Protocol error: expected CRLF after bulk string")]
     ExpectedLineEnd,
     /// An inline command is longer than the limit.
@@ -27,19 +27,19 @@ pub enum ProtocolError {
     /// The line with a bulk string's length is longer than the limit.
     #[error("Protocol error: too big bulk count string")]
     BulkLineTooLong,
-    /// An inline command with an open quote, or with text right behind a closing one.
+    /// An inline command has an unclosed quote, or text directly after a closing quote.
     #[error("Protocol error: unbalanced quotes in request")]
     UnbalancedQuotes,
     /// One request of 4 GiB or more.
     #[error("Protocol error: too big request")]
     RequestTooLong,
-    /// A reply begins with a byte that is no RESP type, or with a streamed type.
-    #[error("Protocol error: unexpected reply type '{}'", Shown(*.0))]
+    /// A reply starts with an unknown type byte.
+    #[error("Protocol error: unexpected reply type '{}'", Escaped(*.0))]
     UnknownReplyType(u8),
-    /// The line of a reply is not what its type allows.
+    /// A reply line is invalid for its type.
     #[error("Protocol error: malformed reply line")]
     MalformedReply,
-    /// A reply is nested deeper, or has longer lines, strings, aggregates or more bytes, than the limits allow.
+    /// A reply exceeds one of the decoder's limits.
     #[error("Protocol error: reply exceeds the limit on its {0}")]
     ReplyTooLarge(ReplyBound),
 }
@@ -47,7 +47,7 @@ pub enum ProtocolError {
 /// Which limit of a reply decoder was exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplyBound {
-    /// Aggregates inside aggregates.
+    /// Nesting depth.
     Depth,
     /// Elements of one aggregate.
     Elements,
@@ -71,11 +71,10 @@ impl std::fmt::Display for ReplyBound {
     }
 }
 
-/// A peer's byte inside a message: printable ASCII as it is, everything else escaped, so that a binary stream sent to
-/// the wrong port can break neither the reply nor a log line.
-struct Shown(u8);
+/// Escapes a non-printable byte, so that binary input cannot corrupt a reply or a log line.
+struct Escaped(u8);
 
-impl std::fmt::Display for Shown {
+impl std::fmt::Display for Escaped {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0 {
             b' '..=b'~' => write!(f, "{}", char::from(self.0)),

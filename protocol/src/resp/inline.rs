@@ -7,8 +7,8 @@
 use super::args::Range;
 use super::error::ProtocolError;
 
-/// Splits `line` (without its line end) into unescaped words, appended to `text`, with their places in `ranges`.
-/// Both are cleared first and never grow beyond the line's own length.
+/// Splits `line` (without its line end) into unescaped words. Replaces `text` with their bytes and `ranges` with their
+/// offsets.
 pub(super) fn split(line: &[u8], text: &mut Vec<u8>, ranges: &mut Vec<Range>) -> Result<(), ProtocolError> {
     text.clear();
     ranges.clear();
@@ -32,11 +32,11 @@ pub(super) fn split(line: &[u8], text: &mut Vec<u8>, ranges: &mut Vec<Range>) ->
     }
 }
 
-/// Takes one word from the front of `rest`, which is not blank; answers what follows it.
+/// Reads one word from the start of `rest` and returns the remaining input.
 fn word<'l>(mut rest: &'l [u8], text: &mut Vec<u8>) -> Result<&'l [u8], ProtocolError> {
     loop {
         match rest {
-            // Vertical tab and form feed separate words only in front of one: so does Redis.
+            // As in Redis, vertical tab and form feed are skipped before a word but do not end one.
             [] | [b' ' | b'\n' | b'\r' | b'\t', ..] => return Ok(rest),
             [b'"', tail @ ..] => return double_quoted(tail, text),
             [b'\'', tail @ ..] => return single_quoted(tail, text),
@@ -66,7 +66,7 @@ fn double_quoted<'l>(mut rest: &'l [u8], text: &mut Vec<u8>) -> Result<&'l [u8],
                 });
                 tail
             }
-            [b'"', tail @ ..] => return closed(tail),
+            [b'"', tail @ ..] => return after_closing_quote(tail),
             [byte, tail @ ..] => {
                 text.push(*byte);
                 tail
@@ -83,7 +83,7 @@ fn single_quoted<'l>(mut rest: &'l [u8], text: &mut Vec<u8>) -> Result<&'l [u8],
                 text.push(b'\'');
                 tail
             }
-            [b'\'', tail @ ..] => return closed(tail),
+            [b'\'', tail @ ..] => return after_closing_quote(tail),
             [byte, tail @ ..] => {
                 text.push(*byte);
                 tail
@@ -93,8 +93,8 @@ fn single_quoted<'l>(mut rest: &'l [u8], text: &mut Vec<u8>) -> Result<&'l [u8],
     }
 }
 
-/// Behind a closing quote: the word is over, and something must separate it from the next.
-fn closed(rest: &[u8]) -> Result<&[u8], ProtocolError> {
+/// Checks that whitespace or the end of the line follows a closing quote.
+fn after_closing_quote(rest: &[u8]) -> Result<&[u8], ProtocolError> {
     match rest.first() {
         Some(byte) if !is_blank(*byte) => Err(ProtocolError::UnbalancedQuotes),
         _ => Ok(rest),

@@ -1,11 +1,11 @@
-//! The one reader of decimal integers: counts and lengths on the wire, and integer arguments of commands.
+//! Parses decimal integers: counts and lengths on the wire, and command arguments.
 
-/// Reads an integer exactly as Redis does: digits with an optional minus, nothing else.
+/// Parses an integer as Redis does: digits with an optional minus sign.
 ///
-/// `None` for an empty input, a plus, blanks, leading zeros, `-0`, any other byte, and everything outside
-/// `i64::MIN..=i64::MAX`. An integer has one spelling only, so that equal arguments are equal bytes.
+/// Rejects empty input, a plus sign, spaces, leading zeros, `-0` and overflow. Each integer thus has exactly one
+/// spelling.
 pub fn parse_i64(bytes: &[u8]) -> Option<i64> {
-    // Of 10^18 - 1 at most: cannot overflow. The usual case, kept short.
+    // Fast path: up to 18 digits cannot overflow.
     if let [first @ b'1'..=b'9', rest @ ..] = bytes
         && rest.len() < 18
     {

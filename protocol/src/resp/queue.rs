@@ -1,52 +1,52 @@
-//! Commands kept for later, as their arguments: what a transaction queues.
+//! Stores the arguments of the commands that a transaction queues.
 
 use super::Args;
 use super::args::Range;
 
-/// Any number of commands in one buffer. Each costs the bytes of its arguments and 8 for each argument.
+/// A list of commands in one buffer. The overhead is 8 bytes per argument and 4 per command.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct ArgsQueue {
     buffer: Vec<u8>,
     ranges: Vec<Range>,
-    /// For each command, where its ranges end.
+    /// For each command, its end index in `ranges`.
     ends: Vec<u32>,
 }
 
-/// The commands have more bytes or arguments than positions of 32 bits can name.
+/// The queue's bytes or arguments would overflow a 32-bit offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueFull;
 
 impl ArgsQueue {
-    /// Keeps a copy of a command behind the others.
+    /// Appends a copy of a command.
     ///
     /// # Errors
-    /// All commands together would have 4 GiB or more; nothing was kept.
+    /// The queue would reach 4 GiB. It is left unchanged.
     pub fn push(&mut self, args: Args<'_>) -> Result<(), QueueFull> {
         let bytes = args.iter().map(<[u8]>::len).sum::<usize>();
-        let place = |bytes: usize| u32::try_from(bytes).map_err(|_| QueueFull);
-        place(self.buffer.len().saturating_add(bytes))?;
-        let end = place(self.ranges.len().saturating_add(args.len()))?;
+        let offset = |bytes: usize| u32::try_from(bytes).map_err(|_| QueueFull);
+        offset(self.buffer.len().saturating_add(bytes))?;
+        let end = offset(self.ranges.len().saturating_add(args.len()))?;
         for argument in args.iter() {
-            let start = place(self.buffer.len())?;
+            let start = offset(self.buffer.len())?;
             self.buffer.extend_from_slice(argument);
-            let end = place(self.buffer.len())?;
+            let end = offset(self.buffer.len())?;
             self.ranges.push(Range { start, end });
         }
         self.ends.push(end);
         Ok(())
     }
 
-    /// How many commands are kept.
+    /// The number of commands.
     pub fn len(&self) -> usize {
         self.ends.len()
     }
 
-    /// Whether there is none.
+    /// Whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
 
-    /// A command's arguments; `None` behind the last command.
+    /// The arguments of command `index`, or `None` if it is out of bounds.
     pub fn get(&self, index: usize) -> Option<Args<'_>> {
         let end = *self.ends.get(index)?;
         let start = match index.checked_sub(1) {
@@ -59,7 +59,7 @@ impl ArgsQueue {
         Some(Args::positions(&self.buffer, ranges))
     }
 
-    /// All commands, in the order in which they were kept.
+    /// All commands in insertion order.
     pub fn iter(&self) -> impl Iterator<Item = Args<'_>> {
         (0..self.len()).filter_map(|index| self.get(index))
     }
@@ -77,15 +77,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gives_back_what_was_kept() {
+    fn returns_the_queued_commands() {
         let mut queue = ArgsQueue::default();
         let commands: [&[&[u8]]; 4] = [&[b"SET", b"k", b""], &[b"PING"], &[], &[b"\x00\xff\r\n", b"x"]];
         for command in commands {
             queue.push(Args::from(command)).expect("there is room");
         }
         assert_eq!(queue.len(), commands.len());
-        let kept: Vec<Vec<&[u8]>> = queue.iter().map(|args| args.iter().collect()).collect();
-        assert_eq!(kept, commands);
+        let queued: Vec<Vec<&[u8]>> = queue.iter().map(|args| args.iter().collect()).collect();
+        assert_eq!(queued, commands);
         assert!(queue.get(4).is_none());
         assert!(queue.held_bytes() >= 13);
     }

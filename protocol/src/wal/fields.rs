@@ -1,7 +1,6 @@
-//! The repeated parts of record bodies: borrowed from a command's arguments on the way in, from the log's bytes on the
-//! way out, with one iterator for both.
+//! Lists in record bodies. Each list borrows either from a command's arguments or from encoded bytes.
 //!
-//! The encoded form is walked once when a body is decoded; iterating later cannot fail.
+//! Decoding validates an encoded list once, so iterating it cannot fail.
 
 use crate::cursor::{Cursor, put_string};
 use crate::wal::RECORD_BYTES_MAX;
@@ -13,11 +12,11 @@ pub type Pair<'a> = (&'a [u8], &'a [u8]);
 /// Fields and values of a hash.
 #[derive(Clone, Copy, Debug)]
 pub enum Pairs<'a> {
-    /// From a command.
+    /// Borrowed from a command.
     Slice(&'a [Pair<'a>]),
-    /// From a body: `count` pairs of strings, checked.
+    /// Borrowed from a validated record body.
     Encoded {
-        /// How many pairs.
+        /// The number of pairs.
         count: u32,
         /// The bytes after the count.
         bytes: &'a [u8],
@@ -27,18 +26,18 @@ pub enum Pairs<'a> {
 /// Fields of a hash.
 #[derive(Clone, Copy, Debug)]
 pub enum Strings<'a> {
-    /// From a command.
+    /// Borrowed from a command.
     Slice(&'a [&'a [u8]]),
-    /// From a body: `count` strings, checked.
+    /// Borrowed from a validated record body.
     Encoded {
-        /// How many strings.
+        /// The number of strings.
         count: u32,
         /// The bytes after the count.
         bytes: &'a [u8],
     },
 }
 
-pub(super) const CHECKED: &str = "the body was walked when it was decoded";
+pub(super) const CHECKED: &str = "decoding validated the body";
 
 fn string_len(bytes: &[u8]) -> u64 {
     4 + bytes.len() as u64
@@ -54,7 +53,7 @@ fn strings(bytes: &[u8], count: u32) -> impl Iterator<Item = &[u8]> {
 }
 
 impl<'a> Pairs<'a> {
-    /// How many pairs.
+    /// The number of pairs.
     pub const fn len(&self) -> usize {
         match self {
             Pairs::Slice(pairs) => pairs.len(),
@@ -62,7 +61,7 @@ impl<'a> Pairs<'a> {
         }
     }
 
-    /// True for none, which no valid record has.
+    /// Always false in a valid record.
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -97,11 +96,11 @@ impl<'a> Pairs<'a> {
         }
     }
 
-    /// Takes everything that is left in `cursor`.
+    /// Consumes the rest of `cursor`.
     pub(crate) fn read(cursor: &mut Cursor<'a>) -> Result<Self, BodyError> {
         let count = nonzero_count(cursor)?;
         let bytes = cursor.rest();
-        walk(bytes, u64::from(count) * 2)?;
+        validate_strings(bytes, u64::from(count) * 2)?;
         Ok(Pairs::Encoded { count, bytes })
     }
 }
@@ -113,7 +112,7 @@ impl<'a> From<&'a [Pair<'a>]> for Pairs<'a> {
 }
 
 impl<'a> Strings<'a> {
-    /// How many strings.
+    /// The number of strings.
     pub const fn len(&self) -> usize {
         match self {
             Strings::Slice(strings) => strings.len(),
@@ -121,7 +120,7 @@ impl<'a> Strings<'a> {
         }
     }
 
-    /// True for none, which no valid record has.
+    /// Always false in a valid record.
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -150,7 +149,7 @@ impl<'a> Strings<'a> {
     pub(crate) fn read(cursor: &mut Cursor<'a>) -> Result<Self, BodyError> {
         let count = nonzero_count(cursor)?;
         let bytes = cursor.rest();
-        walk(bytes, u64::from(count))?;
+        validate_strings(bytes, u64::from(count))?;
         Ok(Strings::Encoded { count, bytes })
     }
 }
@@ -168,8 +167,8 @@ pub(super) fn nonzero_count(cursor: &mut Cursor<'_>) -> Result<u32, BodyError> {
     }
 }
 
-/// Checks that `bytes` are exactly `count` strings. Ends with the bytes, whatever count is claimed.
-fn walk(bytes: &[u8], count: u64) -> Result<(), BodyError> {
+/// Checks that `bytes` holds exactly `count` strings. The input size bounds the work, even for a huge count.
+fn validate_strings(bytes: &[u8], count: u64) -> Result<(), BodyError> {
     debug_assert!(bytes.len() as u64 <= RECORD_BYTES_MAX);
     let mut cursor = Cursor::new(bytes);
     for _ in 0..count {

@@ -10,8 +10,7 @@
 //! | 28 | 4 | CRC-32 over the segment's 8 salt bytes, then bytes 0–27 |
 //! | 32 | … | records; frames start at multiples of 8, padding is zero |
 //!
-//! The salt is random per segment. It keeps bytes that a client stored in a value, or that an older use of a file left
-//! behind, from passing as a frame.
+//! Each segment has a random salt. Client values and stale file contents therefore cannot pass as a frame.
 
 use crate::Lsn;
 use crate::cursor::{u32_at, u64_at};
@@ -25,26 +24,26 @@ pub const MAGIC: [u8; 4] = *b"IFRM";
 
 const SEAL: u32 = 1 << 31;
 
-/// Random bytes of one segment.
+/// A segment's random input to its frame header checksums.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Salt(pub [u8; 8]);
 
-/// What precedes a group of records.
+/// The header of a group of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHeader {
     /// Bytes of whole records that follow.
     pub payload_bytes: u32,
-    /// Position of the first of them.
+    /// The lsn of the first record.
     pub lsn: Lsn,
-    /// What had been written on this node when its last successful sync was called.
+    /// This node's written position when its last successful sync was called.
     pub synced: Lsn,
     /// How many records follow, below 2^31.
     pub count: u32,
-    /// An empty frame that ends a quiet log, so that the last real group has a witness too.
+    /// A seal is an empty frame at the end of an idle log. Its `synced` is durability evidence for the last group.
     pub seal: bool,
 }
 
-/// `bytes` up to the next multiple of 8; what passes 2^64 stays there.
+/// Rounds `bytes` up to a multiple of 8, saturating on overflow.
 pub const fn padded(bytes: u64) -> u64 {
     bytes.saturating_add(FRAME_ALIGN - 1) / FRAME_ALIGN * FRAME_ALIGN
 }
@@ -61,10 +60,10 @@ impl FrameHeader {
         }
     }
 
-    /// The 32 bytes of the header, for a segment with this salt.
+    /// Encodes the header for a segment with this salt.
     ///
     /// # Panics
-    /// When `count` takes the seal's bit.
+    /// If `count` is 2^31 or more.
     pub fn encode(&self, salt: Salt) -> [u8; FRAME_HEADER_BYTES] {
         assert!(self.count < SEAL, "a group has fewer than 2^31 records");
         let mut out = [0; FRAME_HEADER_BYTES];
@@ -79,7 +78,8 @@ impl FrameHeader {
         out
     }
 
-    /// The header at the front of `bytes`, or `None` when there is none for a segment with this salt.
+    /// Decodes the header at the start of `bytes`. Returns `None` if it is incomplete, or its magic or checksum is
+    /// wrong.
     pub fn decode(bytes: &[u8], salt: Salt) -> Option<Self> {
         let bytes = bytes.get(..FRAME_HEADER_BYTES)?;
         if bytes[..4] != MAGIC || u32_at(bytes, 28) != header_crc(salt, &bytes[..28]) {
@@ -95,7 +95,7 @@ impl FrameHeader {
         })
     }
 
-    /// The position after the last record; `None` when it passes 2^64.
+    /// The lsn after the last record, or `None` on overflow.
     pub fn end(&self) -> Option<Lsn> {
         self.lsn.checked_plus(u64::from(self.payload_bytes))
     }

@@ -1,35 +1,36 @@
-//! The kinds of records. Never renumbered; an unknown one stops a reader with "newer format" and is never skipped.
+//! Record types. Opcodes are never renumbered. A reader stops at an unknown opcode with "newer format" and never skips
+//! it.
 
-/// What a record does.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Opcode {
-    /// A string under a key, with its deadline.
+    /// Stores a string with its deadline.
     StringPut = 1,
-    /// A key goes, whatever it holds.
+    /// Deletes a key of any type.
     Delete = 2,
-    /// A key's deadline, nothing else.
+    /// Sets a key's deadline.
     DeadlinePut = 3,
-    /// Fields of a hash, and the key's deadline.
+    /// Sets hash fields and the key's deadline.
     HashPut = 4,
-    /// Fields of a hash go; the key goes with its last field.
+    /// Deletes hash fields, and the key with its last field.
     HashDelete = 5,
-    /// All keys of one database go.
+    /// Deletes all keys of one database.
     FlushDb = 6,
-    /// All keys of all databases go.
+    /// Deletes all keys of all databases.
     FlushAll = 7,
-    /// Several of the above and 53, all or nothing.
+    /// Applies several changes (opcodes 1–7 and 53) atomically.
     Transaction = 32,
-    /// A primary begins its reign.
+    /// Starts a primary's epoch.
     EpochStart = 48,
-    /// The time, and nothing else.
+    /// Advances the log's time.
     Clock = 50,
-    /// A transition of an IDEM record: the value and its deadline, together.
+    /// Stores an IDEM transition together with its deadline.
     IdempotencyPut = 53,
 }
 
 impl Opcode {
-    /// Every kind, in the order of the bytes.
+    /// All opcodes in ascending order.
     pub const ALL: [Opcode; 11] = [
         Opcode::StringPut,
         Opcode::Delete,
@@ -49,7 +50,7 @@ impl Opcode {
         self as u8
     }
 
-    /// The kind of a byte, `None` for one that this version does not know.
+    /// Returns `None` for an unknown opcode.
     pub fn from_byte(byte: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|opcode| opcode.to_byte() == byte)
     }
@@ -71,7 +72,7 @@ impl Opcode {
         }
     }
 
-    /// True for what may stand inside a Transaction.
+    /// Whether a Transaction may contain this opcode.
     pub const fn is_transactional(self) -> bool {
         matches!(
             self,
@@ -90,9 +91,9 @@ impl Opcode {
 /// Why a key was removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DeleteReason {
-    /// A command said so.
+    /// A command deleted the key.
     Command,
-    /// Memory was short.
+    /// The server evicted the key at the memory limit.
     Evicted,
 }
 
@@ -105,7 +106,7 @@ impl DeleteReason {
         }
     }
 
-    /// The reason of a byte.
+    /// Returns `None` for an unknown reason.
     pub const fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             0 => Some(DeleteReason::Command),
@@ -120,7 +121,7 @@ impl DeleteReason {
 pub enum EpochReason {
     /// A primary started.
     Start,
-    /// A follower was promoted.
+    /// A replica was promoted.
     Promotion,
     /// A log was restored into a new directory.
     Restore,
@@ -136,7 +137,7 @@ impl EpochReason {
         }
     }
 
-    /// The reason of a byte.
+    /// Returns `None` for an unknown reason.
     pub const fn from_byte(byte: u8) -> Option<Self> {
         match byte {
             0 => Some(EpochReason::Start),

@@ -1,22 +1,22 @@
-//! Records in bytes: where one begins and ends, and whether it is whole. What a body says is [`Record`]'s.
+//! Finds the boundaries of a record and verifies its checksum. [`Record`] decodes the body.
 
 use crate::cursor::{u32_at, u64_at};
 use crate::wal::Opcode;
 use crate::wal::record::{BodyError, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record};
 use crate::{Lsn, UnixMs};
 
-/// Why the bytes at a place are no whole record.
+/// An incomplete or corrupt record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// Fewer bytes than the header, or than the length in it.
+    /// The input is shorter than the header or the declared length.
     #[error("{needed} bytes needed, {found} there")]
     Short {
-        /// What a whole record would take.
+        /// The bytes required.
         needed: u64,
-        /// What is there.
+        /// The bytes available.
         found: usize,
     },
-    /// A length over the limit: no writer makes one.
+    /// The declared length exceeds [`RECORD_BYTES_MAX`].
     #[error("record of {0} bytes, the limit is 536870912")]
     TooLong(u64),
     /// The checksum does not match.
@@ -24,7 +24,7 @@ pub enum RecordError {
     Crc {
         /// The checksum in the header.
         expected: u32,
-        /// That of the bytes.
+        /// The checksum computed from the bytes.
         found: u32,
     },
 }
@@ -36,37 +36,37 @@ pub(super) fn record_crc(length: &[u8], after_crc: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// A record whose checksum was found good; its body is not looked at yet.
+/// A record with a verified checksum and an undecoded body.
 #[derive(Clone, Copy, Debug)]
 pub struct RawRecord<'a> {
-    /// Its position.
+    /// The position of the record's first byte.
     pub lsn: Lsn,
-    /// Its time.
+    /// The server's time when it created the record.
     pub time: UnixMs,
-    /// Its kind, known to this version or not.
+    /// The opcode, which this version may not know.
     pub opcode: u8,
-    /// Its database.
+    /// The database number.
     pub db: u8,
-    /// Its checksum.
+    /// The verified checksum.
     pub crc: u32,
-    /// Its body.
+    /// The bytes after the header.
     pub body: &'a [u8],
-    /// All of its bytes.
+    /// Header and body.
     pub bytes: &'a [u8],
 }
 
 impl<'a> RawRecord<'a> {
-    /// How long the record is whose first bytes are here: `None` while the length is not there.
+    /// The unverified size of the record at the start of `bytes`, including its header. Needs four bytes.
     pub fn declared_len(bytes: &[u8]) -> Option<u64> {
         (bytes.len() >= 4).then(|| RECORD_HEADER_BYTES as u64 + u64::from(u32_at(bytes, 0)))
     }
 
-    /// The lsn of the record whose first bytes are here, whether or not it is a good one: `None` without a whole header.
+    /// The unverified lsn of the record at the start of `bytes`. Needs a whole header.
     pub fn declared_lsn(bytes: &[u8]) -> Option<Lsn> {
         (bytes.len() >= RECORD_HEADER_BYTES).then(|| Lsn::new(u64_at(bytes, 8)))
     }
 
-    /// Takes the first record of `bytes`, checking length and checksum.
+    /// Parses the first record of `bytes` and verifies its length and checksum.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, RecordError> {
         let record = Self::split(bytes)?;
         let found = record_crc(&record.bytes[..4], &record.bytes[8..]);
@@ -80,7 +80,7 @@ impl<'a> RawRecord<'a> {
         }
     }
 
-    /// As [`RawRecord::parse`] for bytes whose checksum was found good a moment ago.
+    /// Like [`RawRecord::parse`], for a record whose checksum is already verified.
     pub(crate) fn split(bytes: &'a [u8]) -> Result<Self, RecordError> {
         if bytes.len() < RECORD_HEADER_BYTES {
             return Err(RecordError::Short {
@@ -111,20 +111,20 @@ impl<'a> RawRecord<'a> {
         })
     }
 
-    /// The position after this record; `None` for one that claims to lie at the end of all positions.
+    /// The lsn after this record, or `None` on overflow.
     pub fn checked_end(&self) -> Option<Lsn> {
         self.lsn.checked_plus(self.bytes.len() as u64)
     }
 
-    /// The position after this record.
+    /// The lsn after this record.
     ///
     /// # Panics
-    /// Past 2^64: a reader compares the lsn with the expected one first.
+    /// On overflow. Readers must validate the record's lsn first.
     pub fn end(&self) -> Lsn {
         self.lsn.plus(self.bytes.len() as u64)
     }
 
-    /// What the record says.
+    /// Decodes the body.
     pub fn decode(&self) -> Result<Record<'a>, BodyError> {
         let opcode = Opcode::from_byte(self.opcode).ok_or(BodyError::UnknownOpcode(self.opcode))?;
         Record::decode_body(opcode, self.body)

@@ -10,9 +10,9 @@
 //! | 23 | 1 | database |
 //! | 24 | … | body |
 //!
-//! A record is *physical*: it says the resulting state and not the request, so applying a range of records again always
-//! converges. Opcode 53 holds value and deadline under one checksum; a completion without its deadline is no record at
-//! all, which is why none can be recovered.
+//! A record is *physical*: it holds the resulting state, not the request. Replaying a range twice therefore gives the
+//! same state. Opcode 53 holds value and deadline under one checksum, so recovery never finds a completion without its
+//! deadline.
 
 use crate::cursor::{Cursor, Short, put_epoch, put_string};
 use crate::idem::{IdemError, IdemRecord};
@@ -24,88 +24,88 @@ use crate::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 pub const RECORD_HEADER_BYTES: usize = 24;
 /// The largest record with its header, on every node: 512 MiB.
 pub const RECORD_BYTES_MAX: u64 = 512 << 20;
-/// Bytes before the body of a part of a transaction: opcode, database, length.
+/// The header size of a sub-record in a transaction: opcode, database, length.
 pub(crate) const SUB_HEADER_BYTES: u64 = 6;
 
-/// The same type for what will be written and for what was read; it only borrows.
+/// A record body, for both encoding and decoding. It borrows all its data.
 #[derive(Clone, Copy, Debug)]
 pub enum Record<'a> {
-    /// A string under a key.
+    /// Stores a string.
     StringPut {
         /// The key.
         key: &'a [u8],
-        /// When it ends.
+        /// When the key expires.
         deadline: Deadline,
         /// The value.
         value: &'a [u8],
     },
-    /// A key goes.
+    /// Deletes a key.
     Delete {
-        /// Why.
+        /// The cause of the deletion.
         reason: DeleteReason,
         /// The key.
         key: &'a [u8],
     },
-    /// A key's deadline.
+    /// Sets a key's deadline.
     DeadlinePut {
         /// The key.
         key: &'a [u8],
-        /// When it ends from now on.
+        /// The new deadline.
         deadline: Deadline,
     },
-    /// These fields are set.
+    /// Sets hash fields and keeps the other fields.
     HashPut {
         /// The key.
         key: &'a [u8],
-        /// When the key ends.
+        /// When the key expires.
         deadline: Deadline,
         /// At least one field with its value.
         fields: Pairs<'a>,
     },
-    /// These fields go, and the key with its last one.
+    /// Deletes hash fields, and the key with its last field.
     HashDelete {
         /// The key.
         key: &'a [u8],
         /// At least one field.
         fields: Strings<'a>,
     },
-    /// The record's database is emptied.
+    /// Empties the record's database.
     FlushDb,
-    /// All databases are emptied.
+    /// Empties all databases.
     FlushAll,
-    /// Several changes, all or nothing.
+    /// Applies several changes atomically.
     Transaction {
-        /// At least one part.
+        /// At least one sub-record.
         records: SubRecords<'a>,
     },
-    /// A primary begins its reign here.
+    /// Starts a primary's epoch.
     EpochStart {
-        /// The epoch that begins.
+        /// The new epoch.
         epoch: Epoch,
-        /// Whose it is.
+        /// The primary's node id.
         node: NodeId,
-        /// The epoch before, `(0, 0)` for the first.
+        /// The previous epoch, or `(0, 0)`.
         previous: Epoch,
-        /// Why it begins.
+        /// The cause of the new epoch.
         reason: EpochReason,
     },
-    /// The time of the record, and nothing else.
+    /// Advances the log's time.
     Clock,
-    /// A transition of an IDEM record. Value and deadline are one record.
+    /// Stores an IDEM transition together with its deadline.
     IdempotencyPut {
         /// The key.
         key: &'a [u8],
-        /// When the key ends; never none.
+        /// When the key expires; never [`Deadline::NONE`].
         deadline: Deadline,
-        /// The state that results; aborted removes the key.
+        /// The resulting state. An aborted record removes the key.
         record: IdemRecord<'a>,
     },
 }
 
-/// Why a body with a good checksum is none that its opcode's layout allows.
+/// A body that has a valid checksum but violates its layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
-    /// A kind of record that this version does not know: a newer format.
+    /// The opcode belongs to a newer format.
     #[error("unknown opcode {0}")]
     UnknownOpcode(u8),
     /// A length points past the end of the body.
@@ -114,10 +114,10 @@ pub enum BodyError {
     /// Bytes are left after the last field.
     #[error("bytes are left after the last field")]
     TrailingBytes,
-    /// A list that must not be empty is.
+    /// A list has a count of 0.
     #[error("a list of the body is empty")]
     EmptyList,
-    /// A reason byte that does not exist.
+    /// The reason byte is unknown.
     #[error("unknown reason {0}")]
     Reason(u8),
     /// Opcode 53 without a deadline: half a completion.
@@ -126,19 +126,19 @@ pub enum BodyError {
     /// Opcode 53 whose IDEM record is malformed.
     #[error(transparent)]
     Idem(#[from] IdemError),
-    /// A kind that must not stand inside a transaction.
+    /// A transaction contains an opcode that it may not contain.
     #[error("{} inside a transaction", .0.name())]
     NotTransactional(Opcode),
-    /// An address that is no UTF-8.
-    #[error("a member's address is no UTF-8")]
+    /// An address is not valid UTF-8.
+    #[error("address is not valid UTF-8")]
     AddressNotUtf8,
-    /// A time that the six bytes of a record could not carry.
-    #[error("time {0} lies after the last one that a record can have")]
+    /// A time does not fit in six bytes.
+    #[error("time {0} exceeds the maximum of 2^48 - 1")]
     Time(u64),
 }
 
 impl<'a> Record<'a> {
-    /// The kind.
+    /// The record's type.
     pub const fn opcode(&self) -> Opcode {
         match self {
             Record::StringPut { .. } => Opcode::StringPut,
@@ -179,13 +179,12 @@ impl<'a> Record<'a> {
     /// Appends the record and returns its checksum.
     ///
     /// # Panics
-    /// When it is larger than [`RECORD_BYTES_MAX`], or an IDEM transition has no deadline: both are checked where
-    /// commands are decided.
+    /// If the record exceeds [`RECORD_BYTES_MAX`], or an IDEM transition has no deadline. The engine checks both first.
     pub fn encode(&self, lsn: Lsn, time: UnixMs, db: u8, out: &mut Vec<u8>) -> u32 {
         let body_len = self.body_len();
         assert!(
             self.encoded_len() <= RECORD_BYTES_MAX,
-            "a record over the limit is refused before it is made"
+            "record exceeds the size limit"
         );
         let length = u32::try_from(body_len)
             .expect("512 MiB fit 32 bits")
@@ -201,7 +200,7 @@ impl<'a> Record<'a> {
         assert_eq!(
             (out.len() - start) as u64,
             RECORD_HEADER_BYTES as u64 + body_len,
-            "the body was measured before it was written"
+            "body_len disagrees with the encoded body"
         );
         let crc = record_crc(&length, &out[start + 8..]);
         out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());

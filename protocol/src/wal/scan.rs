@@ -1,7 +1,6 @@
-//! Walking the records of one frame's payload.
+//! Validates and iterates the records of a frame's payload.
 //!
-//! A frame is valid only whole: [`check_payload`] says so, or says what is wrong with which record. [`records`] then
-//! walks a payload that was found good.
+//! A frame is valid only as a whole. Call [`check_payload`] first, then iterate with [`records`].
 
 use crc32fast::Hasher;
 
@@ -9,29 +8,29 @@ use crate::Lsn;
 use crate::cursor::{u32_at, u64_at};
 use crate::wal::{FrameHeader, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RawRecord, RecordError};
 
-/// Why a payload is not exactly the records that its header announces.
+/// A payload that does not match its frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadError {
-    /// A record is not whole.
+    /// A record is incomplete or corrupt.
     #[error("record {index} at payload offset {offset}: {error}")]
     Record {
-        /// Which record, from 0.
+        /// The record's index, from 0.
         index: u32,
-        /// Where it begins in the payload.
+        /// The record's offset in the payload.
         offset: usize,
-        /// What is wrong with it.
+        /// The cause.
         error: RecordError,
     },
-    /// A record has another lsn than its place.
+    /// A record's lsn does not match its position.
     #[error("record {index} at payload offset {offset} has lsn {found} instead of {expected}")]
     Lsn {
-        /// Which record, from 0.
+        /// The record's index, from 0.
         index: u32,
-        /// Where it begins in the payload.
+        /// The record's offset in the payload.
         offset: usize,
-        /// The lsn of its place.
+        /// The lsn that follows from the frame header and the offset.
         expected: Lsn,
-        /// The lsn in its header.
+        /// The lsn in the record header.
         found: Lsn,
     },
     /// The records end before the payload does.
@@ -46,79 +45,77 @@ pub fn check_payload(header: &FrameHeader, payload: &[u8]) -> Result<(), Payload
     check.finish()
 }
 
-/// [`check_payload`] for a payload that comes in pieces, and of which nothing is held: a length that only a header claims
-/// costs no memory.
+/// A streaming [`check_payload`]. It buffers only one record header, so a huge declared length costs no memory.
 #[derive(Clone, Debug)]
 pub struct PayloadCheck {
-    /// Records that the header announces.
+    /// The record count from the frame header.
     count: u32,
-    /// Length of the payload.
-    whole: usize,
-    /// The record that is being looked at: which one, where it begins, and the lsn of its place.
+    payload_bytes: usize,
+    /// The index, payload offset and expected lsn of the current record.
     index: u32,
     offset: usize,
     expected: Lsn,
-    /// Its header, as far as it has come.
+    /// The current record's header. The first `head_len` bytes are filled.
     head: [u8; RECORD_HEADER_BYTES],
-    taken: usize,
-    /// What is still to come of it behind the header.
+    head_len: usize,
+    /// The body bytes still missing from the current record.
     left: usize,
     crc: Hasher,
 }
 
 impl PayloadCheck {
-    /// Nothing was looked at yet of a payload of `whole` bytes.
-    pub fn new(header: &FrameHeader, whole: usize) -> PayloadCheck {
+    /// Starts checking a payload of `payload_bytes` bytes.
+    pub fn new(header: &FrameHeader, payload_bytes: usize) -> PayloadCheck {
         PayloadCheck {
             count: header.count,
-            whole,
+            payload_bytes,
             index: 0,
             offset: 0,
             expected: header.lsn,
             head: [0; RECORD_HEADER_BYTES],
-            taken: 0,
+            head_len: 0,
             left: 0,
             crc: Hasher::new(),
         }
     }
 
-    /// Takes the next bytes. After an error the check is over.
-    pub fn feed(&mut self, mut piece: &[u8]) -> Result<(), PayloadError> {
+    /// Checks the next chunk. Do not continue after an error.
+    pub fn feed(&mut self, mut chunk: &[u8]) -> Result<(), PayloadError> {
         while self.index < self.count {
-            let there = self.whole - self.offset;
-            if there < RECORD_HEADER_BYTES {
+            let remaining = self.payload_bytes - self.offset;
+            if remaining < RECORD_HEADER_BYTES {
                 return Err(self.record(RecordError::Short {
                     needed: RECORD_HEADER_BYTES as u64,
-                    found: there,
+                    found: remaining,
                 }));
             }
-            if self.taken == 0 {
-                // Most records come whole.
-                match RawRecord::parse(piece) {
+            if self.head_len == 0 {
+                // Fast path: the chunk contains the whole record.
+                match RawRecord::parse(chunk) {
                     Ok(record) => {
-                        self.pass(record.lsn, record.bytes.len())?;
-                        piece = &piece[record.bytes.len()..];
+                        self.accept(record.lsn, record.bytes.len())?;
+                        chunk = &chunk[record.bytes.len()..];
                         continue;
                     }
                     Err(RecordError::Short { .. }) => {}
                     Err(error) => return Err(self.record(error)),
                 }
             }
-            if self.taken < RECORD_HEADER_BYTES {
-                let count = piece.len().min(RECORD_HEADER_BYTES - self.taken);
-                let (head, rest) = piece.split_at(count);
-                self.head[self.taken..self.taken + count].copy_from_slice(head);
-                self.taken += count;
-                piece = rest;
-                if self.taken < RECORD_HEADER_BYTES {
+            if self.head_len < RECORD_HEADER_BYTES {
+                let count = chunk.len().min(RECORD_HEADER_BYTES - self.head_len);
+                let (head, rest) = chunk.split_at(count);
+                self.head[self.head_len..self.head_len + count].copy_from_slice(head);
+                self.head_len += count;
+                chunk = rest;
+                if self.head_len < RECORD_HEADER_BYTES {
                     return Ok(());
                 }
                 self.begin()?;
             }
-            let (body, rest) = piece.split_at(piece.len().min(self.left));
+            let (body, rest) = chunk.split_at(chunk.len().min(self.left));
             self.crc.update(body);
             self.left -= body.len();
-            piece = rest;
+            chunk = rest;
             if self.left > 0 {
                 return Ok(());
             }
@@ -127,37 +124,37 @@ impl PayloadCheck {
         Ok(())
     }
 
-    /// What is wrong with the payload when nothing more comes.
+    /// Ends the check. Fails if records are missing or bytes are left over.
     pub fn finish(mut self) -> Result<(), PayloadError> {
-        // A payload without room for the next record's header is short whether or not a piece comes.
+        // Detect a payload that is too short for a record header, even if the caller fed no chunk.
         self.feed(&[])?;
         if self.index < self.count {
-            // Fewer bytes came than were announced.
+            // The caller fed fewer than `payload_bytes` bytes.
             let needed = self.needed().unwrap_or(RECORD_HEADER_BYTES);
-            let found = self.needed().map_or(self.taken, |needed| needed - self.left);
+            let found = self.needed().map_or(self.head_len, |needed| needed - self.left);
             return Err(self.record(RecordError::Short {
                 needed: needed as u64,
                 found,
             }));
         }
-        match self.whole - self.offset {
+        match self.payload_bytes - self.offset {
             0 => Ok(()),
             left => Err(PayloadError::Left(left)),
         }
     }
 
-    /// The header is there.
+    /// Validates the declared length once the record header is complete.
     fn begin(&mut self) -> Result<(), PayloadError> {
-        let there = self.whole - self.offset;
-        let claimed = RECORD_HEADER_BYTES as u64 + u64::from(u32_at(&self.head, 0));
-        if claimed > RECORD_BYTES_MAX {
-            return Err(self.record(RecordError::TooLong(claimed)));
+        let remaining = self.payload_bytes - self.offset;
+        let declared = RECORD_HEADER_BYTES as u64 + u64::from(u32_at(&self.head, 0));
+        if declared > RECORD_BYTES_MAX {
+            return Err(self.record(RecordError::TooLong(declared)));
         }
-        let left = usize::try_from(claimed).ok().filter(|needed| *needed <= there);
+        let left = usize::try_from(declared).ok().filter(|needed| *needed <= remaining);
         let Some(needed) = left else {
             return Err(self.record(RecordError::Short {
-                needed: claimed,
-                found: there,
+                needed: declared,
+                found: remaining,
             }));
         };
         self.left = needed - RECORD_HEADER_BYTES;
@@ -167,18 +164,18 @@ impl PayloadCheck {
         Ok(())
     }
 
-    /// All of a record has come in parts.
+    /// Verifies the checksum of a record that spanned several chunks.
     fn end(&mut self) -> Result<(), PayloadError> {
         let (expected, found) = (u32_at(&self.head, 4), self.crc.clone().finalize());
         if expected != found {
             return Err(self.record(RecordError::Crc { expected, found }));
         }
-        let bytes = self.needed().expect("its header has come");
-        self.pass(Lsn::new(u64_at(&self.head, 8)), bytes)
+        let bytes = self.needed().expect("the record header is complete");
+        self.accept(Lsn::new(u64_at(&self.head, 8)), bytes)
     }
 
-    /// A record of so many bytes is good; is it in its place?
-    fn pass(&mut self, lsn: Lsn, bytes: usize) -> Result<(), PayloadError> {
+    /// Checks the lsn of a record with a valid checksum, and advances to the next record.
+    fn accept(&mut self, lsn: Lsn, bytes: usize) -> Result<(), PayloadError> {
         if lsn != self.expected {
             return Err(PayloadError::Lsn {
                 index: self.index,
@@ -187,26 +184,26 @@ impl PayloadCheck {
                 found: lsn,
             });
         }
-        let there = self.whole - self.offset;
+        let remaining = self.payload_bytes - self.offset;
         let short = RecordError::Short {
             needed: bytes as u64,
-            found: there,
+            found: remaining,
         };
-        // More than was announced has come, or it claims to lie at the end of all positions.
-        let end = lsn.checked_plus(bytes as u64).filter(|_| bytes <= there);
+        // Fails if the lsn overflows or the record extends past the payload.
+        let end = lsn.checked_plus(bytes as u64).filter(|_| bytes <= remaining);
         self.expected = end.ok_or_else(|| self.record(short))?;
         self.offset += bytes;
         self.index += 1;
-        self.taken = 0;
+        self.head_len = 0;
         Ok(())
     }
 
-    /// The record's length, once its header is there.
+    /// The current record's size, once its header is complete.
     fn needed(&self) -> Option<usize> {
-        let claimed = RECORD_HEADER_BYTES as u64 + u64::from(u32_at(&self.head, 0));
-        usize::try_from(claimed)
+        let declared = RECORD_HEADER_BYTES as u64 + u64::from(u32_at(&self.head, 0));
+        usize::try_from(declared)
             .ok()
-            .filter(|_| self.taken == RECORD_HEADER_BYTES)
+            .filter(|_| self.head_len == RECORD_HEADER_BYTES)
     }
 
     fn record(&self, error: RecordError) -> PayloadError {
@@ -218,8 +215,7 @@ impl PayloadCheck {
     }
 }
 
-/// The records of a payload that [`check_payload`] found good, with their offsets in it. Checksums are not computed a
-/// second time.
+/// Iterates the offsets and records of a payload that passed [`check_payload`]. Does not verify checksums again.
 pub fn records(payload: &[u8]) -> impl Iterator<Item = (usize, RawRecord<'_>)> {
     let mut offset = 0;
     std::iter::from_fn(move || {

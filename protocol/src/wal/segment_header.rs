@@ -4,18 +4,18 @@
 //! of the last EpochStart below the first lsn); 80 predecessor's first lsn; 88 its end lsn; 96 CRC-32 of all its record
 //! bytes (80–99 zero when there is none); 100 CRC-32 of 0–99.`
 //!
-//! The predecessor is synced to its end before this header is written, under every policy: a segment that has a
-//! successor is complete, and the successor vouches for its bytes.
+//! Under every policy, the server syncs the predecessor before it writes this header. A segment with a successor is
+//! therefore complete, and the successor's header holds its checksum.
 
 use crate::cursor::{Cursor, u32_at};
 use crate::wal::Salt;
 use crate::{ClusterId, Epoch, Lsn, NodeId};
 
-/// The version of all formats of this page that this code writes; it reads this one and the one before (there is none).
+/// The version of the disk formats that this build reads and writes.
 pub const FORMAT_VERSION: u32 = 1;
 /// Bytes before the first frame.
 pub const SEGMENT_HEADER_BYTES: usize = 4096;
-/// Where the second copy stands.
+/// The offset of the second header copy.
 pub const SECOND_COPY_OFFSET: usize = 2048;
 /// The first eight bytes of a segment.
 pub const MAGIC: [u8; 8] = *b"IDEMWAL1";
@@ -25,32 +25,32 @@ pub const HEADER_COPY_BYTES: usize = 104;
 /// The segment before this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Predecessor {
-    /// Its first lsn, which is its name.
+    /// The first lsn, which is also the file name.
     pub first_lsn: Lsn,
     /// The position after its last record.
     pub end_lsn: Lsn,
-    /// CRC-32 of all its record bytes, one after the other.
+    /// The CRC-32 of its concatenated records.
     pub crc: u32,
 }
 
-/// What a segment says about itself.
+/// The header of a segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentHeader {
-    /// The node that wrote it.
+    /// The node that wrote the segment.
     pub node: NodeId,
-    /// The history that it belongs to.
+    /// The cluster id of the log.
     pub cluster: ClusterId,
-    /// The position of its first record, which is its name.
+    /// The lsn of the first record, which is also the file name.
     pub first_lsn: Lsn,
-    /// Goes into the checksum of every frame header of the segment.
+    /// An input to the checksum of every frame header in the segment.
     pub salt: Salt,
-    /// The epoch in force at its first record, `(0, 0)` when there is none.
+    /// The epoch of the last EpochStart below `first_lsn`, or `(0, 0)`.
     pub epoch: Epoch,
-    /// The segment before, none for that of lsn 0.
+    /// The previous segment, if any.
     pub predecessor: Option<Predecessor>,
 }
 
-/// Why bytes are no header that this version can use.
+/// A file header that this version cannot use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// Wrong magic, checksum or layout.
@@ -62,10 +62,10 @@ pub enum HeaderError {
 }
 
 impl SegmentHeader {
-    /// One copy of the header.
+    /// Encodes one copy of the header.
     ///
     /// # Panics
-    /// When the predecessor holds no record: such a segment has no successor.
+    /// If the predecessor is empty. An empty segment never has a successor.
     pub fn encode(&self) -> [u8; HEADER_COPY_BYTES] {
         let mut out = [0; HEADER_COPY_BYTES];
         out[..8].copy_from_slice(&MAGIC);
@@ -99,8 +99,8 @@ impl SegmentHeader {
         page
     }
 
-    /// The checksum that a copy at the front of `bytes` has written, and that of its bytes: what to show of one that is
-    /// damaged. Nothing when the bytes end before the copy does.
+    /// The stored and the computed checksum of the copy at the start of `bytes`, for damage reports. Returns `None` if
+    /// the copy is incomplete.
     pub fn crcs(bytes: &[u8]) -> Option<(u32, u32)> {
         let bytes = bytes.get(..HEADER_COPY_BYTES)?;
         Some((u32_at(bytes, 100), crc32fast::hash(&bytes[..100])))
@@ -112,7 +112,8 @@ impl SegmentHeader {
         if bytes[..8] != MAGIC || u32_at(bytes, 100) != crc32fast::hash(&bytes[..100]) {
             return Err(HeaderError::Damaged);
         }
-        // A newer format keeps magic, version and checksum where they are, so that it can be named.
+        // Every format keeps magic, version and checksum at these offsets, so that older readers can report the
+        // version.
         match u32_at(bytes, 8) {
             FORMAT_VERSION => {}
             0 => return Err(HeaderError::Damaged),

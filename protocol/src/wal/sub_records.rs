@@ -1,18 +1,18 @@
-//! The parts of a Transaction record.
+//! The sub-records of a Transaction record.
 
 use crate::cursor::Cursor;
 use crate::wal::Opcode;
 use crate::wal::fields::{CHECKED, count_u32, nonzero_count};
 use crate::wal::record::{BodyError, Record, SUB_HEADER_BYTES};
 
-/// The parts of a Transaction.
+/// A borrowed list of sub-records.
 #[derive(Clone, Copy, Debug)]
 pub enum SubRecords<'a> {
-    /// From commands: database and record.
+    /// Pairs of database and record.
     Slice(&'a [(u8, Record<'a>)]),
-    /// From a body: `count` parts, checked.
+    /// Borrowed from a validated record body.
     Encoded {
-        /// How many parts.
+        /// The number of sub-records.
         count: u32,
         /// The bytes after the count.
         bytes: &'a [u8],
@@ -20,7 +20,7 @@ pub enum SubRecords<'a> {
 }
 
 impl<'a> SubRecords<'a> {
-    /// How many parts.
+    /// The number of sub-records.
     pub const fn len(&self) -> usize {
         match self {
             SubRecords::Slice(records) => records.len(),
@@ -28,7 +28,7 @@ impl<'a> SubRecords<'a> {
         }
     }
 
-    /// True for none, which no valid record has.
+    /// Always false in a valid record.
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -77,7 +77,7 @@ impl<'a> SubRecords<'a> {
     }
 }
 
-/// The parts of a transaction as they come to be: encoded one by one, because what they were made of goes away.
+/// Collects sub-records. Encodes each one immediately, because the data that it borrows does not outlive its command.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct SubRecordsBuf {
     count: u32,
@@ -85,11 +85,10 @@ pub struct SubRecordsBuf {
 }
 
 impl SubRecordsBuf {
-    /// Adds a part; those of a transaction one by one, because transactions do not nest.
+    /// Appends a record. A Transaction is flattened, because transactions do not nest.
     ///
     /// # Panics
-    /// When the record is none that may stand inside a transaction, or the parts are more than 32 bits count: the caller
-    /// keeps the whole below the limit of one record, which is less.
+    /// If a transaction may not contain the opcode, or the count overflows 32 bits.
     pub fn push(&mut self, db: u8, record: &Record<'_>) {
         if let Record::Transaction { records } = record {
             records.iter().for_each(|(db, record)| self.push(db, &record));
@@ -99,20 +98,20 @@ impl SubRecordsBuf {
         self.count = self
             .count
             .checked_add(1)
-            .expect("a record limit below 4 GiB holds fewer");
+            .expect("the record size limit bounds the count");
     }
 
-    /// Whether there is no part.
+    /// Whether the buffer holds no sub-record.
     pub const fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Bytes of all parts.
+    /// The encoded size of all sub-records.
     pub const fn len_bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// The parts, for a record.
+    /// Borrows the list for a [`Record::Transaction`].
     pub fn records(&self) -> SubRecords<'_> {
         SubRecords::Encoded {
             count: self.count,
@@ -124,7 +123,7 @@ impl SubRecordsBuf {
 fn put_sub(db: u8, record: &Record<'_>, out: &mut Vec<u8>) {
     assert!(
         record.opcode().is_transactional(),
-        "only changes of keys stand inside a transaction"
+        "a transaction may contain only changes of keys"
     );
     out.push(record.opcode().to_byte());
     out.push(db);
@@ -139,7 +138,7 @@ fn read_sub<'a>(cursor: &mut Cursor<'a>) -> Result<(u8, Record<'a>), BodyError> 
     let length = cursor.u32()?;
     let body = cursor.take(u64::from(length))?;
     let opcode = Opcode::from_byte(opcode).ok_or(BodyError::UnknownOpcode(opcode))?;
-    // Also what keeps this from recursing: a transaction is not transactional.
+    // This also rejects nested transactions, which bounds the recursion.
     if !opcode.is_transactional() {
         return Err(BodyError::NotTransactional(opcode));
     }

@@ -40,7 +40,7 @@ pub(super) const CLIENT: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// What the subcommands have in common.
+/// Defaults for all subcommands.
 const COMMON: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ClientHelp,
     name: "help",
@@ -56,8 +56,8 @@ const COMMON: SubcommandSpec = SubcommandSpec {
     tips: &[],
 };
 
-/// What those that concern other connections have in common.
-const OPERATORS: SubcommandSpec = SubcommandSpec {
+/// Defaults for the administrative subcommands.
+const ADMIN_BASE: SubcommandSpec = SubcommandSpec {
     flags: COMMON.flags.with(Flags::ADMIN),
     categories: COMMON
         .categories
@@ -76,7 +76,7 @@ const CACHING: SubcommandSpec = SubcommandSpec {
     name: "caching",
     full_name: "client|caching",
     arity: 3,
-    summary: "Is an error: there is no client-side caching here.",
+    summary: "Returns an error: client-side caching is not supported.",
     since: "6.0.0",
     syntax: "<YES | NO>",
     ..COMMON
@@ -95,7 +95,7 @@ const GETREDIR: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ClientGetredir,
     name: "getredir",
     full_name: "client|getredir",
-    summary: "Returns -1: there is no client-side caching here.",
+    summary: "Returns -1: client-side caching is not supported.",
     since: "6.0.0",
     ..COMMON
 };
@@ -104,7 +104,7 @@ const ID: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ClientId,
     name: "id",
     full_name: "client|id",
-    summary: "Returns the number of the connection, which no other of this process has or had.",
+    summary: "Returns the connection's id, which is unique within the process.",
     ..COMMON
 };
 
@@ -112,7 +112,7 @@ const INFO: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ClientInfo,
     name: "info",
     full_name: "client|info",
-    summary: "Returns what CLIENT LIST shows of this connection.",
+    summary: "Returns the CLIENT LIST entry of this connection.",
     since: "6.2.0",
     tips: &["nondeterministic_output"],
     ..COMMON
@@ -123,11 +123,11 @@ const KILL: SubcommandSpec = SubcommandSpec {
     name: "kill",
     full_name: "client|kill",
     arity: -3,
-    summary: "Closes the connections that match all of the options; of the replies they wait for, none is sent.",
+    summary: "Closes the connections that match all filters and drops their unsent replies.",
     since: "2.4.0",
     complexity: "O(N) in the number of connections.",
     syntax: "<ip:port | [ID client-id] [TYPE <NORMAL | MASTER | REPLICA | SLAVE | PUBSUB>] [USER username] [ADDR ip:port] [LADDR ip:port] [SKIPME <YES | NO>] [MAXAGE maxage]>",
-    ..OPERATORS
+    ..ADMIN_BASE
 };
 
 const LIST: SubcommandSpec = SubcommandSpec {
@@ -135,12 +135,12 @@ const LIST: SubcommandSpec = SubcommandSpec {
     name: "list",
     full_name: "client|list",
     arity: -2,
-    summary: "Returns the connections, one a line.",
+    summary: "Lists the connections, one per line.",
     since: "2.4.0",
     complexity: "O(N) in the number of connections.",
     syntax: "[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]",
     tips: &["nondeterministic_output"],
-    ..OPERATORS
+    ..ADMIN_BASE
 };
 
 const NO_EVICT: SubcommandSpec = SubcommandSpec {
@@ -148,10 +148,10 @@ const NO_EVICT: SubcommandSpec = SubcommandSpec {
     name: "no-evict",
     full_name: "client|no-evict",
     arity: 3,
-    summary: "Lets the connection be the last to go when all buffers together are too large.",
+    summary: "Makes this connection the last to be closed when client-buffers-total is exceeded.",
     since: "7.0.0",
     syntax: "<ON | OFF>",
-    ..OPERATORS
+    ..ADMIN_BASE
 };
 
 const NO_TOUCH: SubcommandSpec = SubcommandSpec {
@@ -159,7 +159,7 @@ const NO_TOUCH: SubcommandSpec = SubcommandSpec {
     name: "no-touch",
     full_name: "client|no-touch",
     arity: 3,
-    summary: "Keeps the commands of the connection from counting as uses of their keys; TOUCH still does.",
+    summary: "Stops the connection's commands, except TOUCH, from updating last access times.",
     since: "7.2.0",
     syntax: "<ON | OFF>",
     ..COMMON
@@ -170,10 +170,10 @@ const PAUSE: SubcommandSpec = SubcommandSpec {
     name: "pause",
     full_name: "client|pause",
     arity: -3,
-    summary: "Holds back all commands, or those that may write, for some milliseconds.",
+    summary: "Pauses all commands, or only writes, for a number of milliseconds.",
     since: "3.0.0",
     syntax: "timeout [<WRITE | ALL>]",
-    ..OPERATORS
+    ..ADMIN_BASE
 };
 
 const REPLY: SubcommandSpec = SubcommandSpec {
@@ -192,7 +192,7 @@ const SETINFO: SubcommandSpec = SubcommandSpec {
     name: "setinfo",
     full_name: "client|setinfo",
     arity: 4,
-    summary: "Notes the name or version of the client's library.",
+    summary: "Sets the name or version of the client library.",
     since: "7.2.0",
     syntax: "<LIB-NAME libname | LIB-VER libver>",
     tips: EVERY_NODE,
@@ -216,7 +216,7 @@ const TRACKING: SubcommandSpec = SubcommandSpec {
     name: "tracking",
     full_name: "client|tracking",
     arity: -3,
-    summary: "Is an error, except OFF: there is no client-side caching here.",
+    summary: "Accepts only OFF: client-side caching is not supported.",
     since: "6.0.0",
     syntax: "<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
     ..COMMON
@@ -226,7 +226,7 @@ const TRACKINGINFO: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ClientTrackinginfo,
     name: "trackinginfo",
     full_name: "client|trackinginfo",
-    summary: "Returns that client-side caching is off.",
+    summary: "Reports that client-side caching is off.",
     since: "6.2.0",
     ..COMMON
 };
@@ -236,18 +236,18 @@ const UNBLOCK: SubcommandSpec = SubcommandSpec {
     name: "unblock",
     full_name: "client|unblock",
     arity: -3,
-    summary: "Returns 0: no command here waits for another client.",
+    summary: "Returns 0: this server has no blocking commands.",
     complexity: "O(log N) in the number of connections.",
     syntax: "client-id [<TIMEOUT | ERROR>]",
-    ..OPERATORS
+    ..ADMIN_BASE
 };
 
 const UNPAUSE: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ClientUnpause,
     name: "unpause",
     full_name: "client|unpause",
-    summary: "Ends what CLIENT PAUSE began.",
+    summary: "Resumes the commands that CLIENT PAUSE paused.",
     since: "6.2.0",
-    complexity: "O(N) in the number of commands held back.",
-    ..OPERATORS
+    complexity: "O(N) in the number of paused commands.",
+    ..ADMIN_BASE
 };

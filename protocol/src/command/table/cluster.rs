@@ -1,8 +1,6 @@
-//! `CLUSTER` and the three commands that cluster clients send beside it: all of them are answered as by a Redis that runs
-//! without cluster mode.
+//! `CLUSTER`, `ASKING`, `READONLY` and `READWRITE`. The server replies like Redis with cluster mode disabled.
 //!
-//! The rows are there because that answer has an order: a word that is no subcommand, and a wrong number of arguments, are
-//! told apart from what would be right in a cluster.
+//! The subcommands have rows because Redis reports an unknown subcommand or a wrong arity first.
 
 use super::BASE;
 use crate::command::flags::{Categories, Flags};
@@ -12,34 +10,34 @@ const STALE: Flags = Flags::STALE;
 const LOADING: Flags = Flags::LOADING.with(Flags::STALE);
 const ADMIN_STALE: Flags = Flags::ADMIN.with(Flags::STALE);
 const ADMIN_NO_ASYNC: Flags = ADMIN_STALE.with(Flags::NO_ASYNC_LOADING);
-const SAME: &[&str] = &[];
-const CHANGING: &[&str] = &["nondeterministic_output"];
+const NO_TIPS: &[&str] = &[];
+const VARIES: &[&str] = &["nondeterministic_output"];
 
 pub(super) const ASKING: CommandSpec = CommandSpec {
     id: CommandId::Asking,
     name: "asking",
     flags: Flags::FAST,
-    ..OF_A_CONNECTION
+    ..CONNECTION_BASE
 };
 
 pub(super) const READONLY: CommandSpec = CommandSpec {
     id: CommandId::Readonly,
     name: "readonly",
-    ..OF_A_CONNECTION
+    ..CONNECTION_BASE
 };
 
 pub(super) const READWRITE: CommandSpec = CommandSpec {
     id: CommandId::Readwrite,
     name: "readwrite",
-    ..OF_A_CONNECTION
+    ..CONNECTION_BASE
 };
 
-/// What those that are no subcommands have in common.
-const OF_A_CONNECTION: CommandSpec = CommandSpec {
+/// Defaults for ASKING, READONLY and READWRITE.
+const CONNECTION_BASE: CommandSpec = CommandSpec {
     arity: 1,
     flags: LOADING.with(Flags::FAST),
     categories: Categories::FAST.with(Categories::CONNECTION),
-    summary: "Is an error: this server is no member of a cluster.",
+    summary: "Returns an error: cluster mode is not supported.",
     since: "3.0.0",
     group: "cluster",
     ..BASE
@@ -50,7 +48,7 @@ pub(super) const CLUSTER: CommandSpec = CommandSpec {
     name: "cluster",
     arity: -2,
     categories: Categories::SLOW,
-    summary: "A container for commands about a cluster. This server is no member of one: each is an error.",
+    summary: "A container for Redis Cluster commands, which all return an error.",
     since: "3.0.0",
     group: "cluster",
     complexity: "Depends on the subcommand.",
@@ -67,7 +65,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "slot [slot ...]",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "addslotsrange",
@@ -76,7 +74,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "7.0.0",
         "start-slot end-slot [start-slot end-slot ...]",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "bumpepoch",
@@ -85,7 +83,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "",
-        CHANGING,
+        VARIES,
     ),
     sub(
         "count-failure-reports",
@@ -94,7 +92,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_STALE,
         "3.0.0",
         "node-id",
-        CHANGING,
+        VARIES,
     ),
     sub(
         "countkeysinslot",
@@ -103,7 +101,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         STALE,
         "3.0.0",
         "slot",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "delslots",
@@ -112,7 +110,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "slot [slot ...]",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "delslotsrange",
@@ -121,7 +119,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "7.0.0",
         "start-slot end-slot [start-slot end-slot ...]",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "failover",
@@ -130,7 +128,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "[FORCE | TAKEOVER]",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "flushslots",
@@ -139,7 +137,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "forget",
@@ -148,7 +146,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "node-id",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "getkeysinslot",
@@ -157,12 +155,12 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         STALE,
         "3.0.0",
         "slot count",
-        CHANGING,
+        VARIES,
     ),
-    sub("help", "cluster|help", 2, LOADING, "5.0.0", "", SAME),
-    sub("info", "cluster|info", 2, STALE, "3.0.0", "", CHANGING),
-    sub("keyslot", "cluster|keyslot", 3, STALE, "3.0.0", "key", SAME),
-    sub("links", "cluster|links", 2, STALE, "7.0.0", "", CHANGING),
+    sub("help", "cluster|help", 2, LOADING, "5.0.0", "", NO_TIPS),
+    sub("info", "cluster|info", 2, STALE, "3.0.0", "", VARIES),
+    sub("keyslot", "cluster|keyslot", 3, STALE, "3.0.0", "key", NO_TIPS),
+    sub("links", "cluster|links", 2, STALE, "7.0.0", "", VARIES),
     sub(
         "meet",
         "cluster|meet",
@@ -170,11 +168,11 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "ip port [cluster-bus-port]",
-        SAME,
+        NO_TIPS,
     ),
-    sub("myid", "cluster|myid", 2, STALE, "3.0.0", "", SAME),
-    sub("myshardid", "cluster|myshardid", 2, STALE, "7.2.0", "", CHANGING),
-    sub("nodes", "cluster|nodes", 2, STALE, "3.0.0", "", CHANGING),
+    sub("myid", "cluster|myid", 2, STALE, "3.0.0", "", NO_TIPS),
+    sub("myshardid", "cluster|myshardid", 2, STALE, "7.2.0", "", VARIES),
+    sub("nodes", "cluster|nodes", 2, STALE, "3.0.0", "", VARIES),
     sub(
         "replicas",
         "cluster|replicas",
@@ -182,7 +180,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_STALE,
         "5.0.0",
         "node-id",
-        CHANGING,
+        VARIES,
     ),
     sub(
         "replicate",
@@ -191,7 +189,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "node-id",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "reset",
@@ -200,7 +198,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_STALE.with(Flags::NOSCRIPT),
         "3.0.0",
         "[HARD | SOFT]",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "saveconfig",
@@ -209,7 +207,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "set-config-epoch",
@@ -218,7 +216,7 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "config-epoch",
-        SAME,
+        NO_TIPS,
     ),
     sub(
         "setslot",
@@ -227,9 +225,9 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_NO_ASYNC,
         "3.0.0",
         "slot <IMPORTING node-id | MIGRATING node-id | NODE node-id | STABLE>",
-        SAME,
+        NO_TIPS,
     ),
-    sub("shards", "cluster|shards", 2, LOADING, "7.0.0", "", CHANGING),
+    sub("shards", "cluster|shards", 2, LOADING, "7.0.0", "", VARIES),
     sub(
         "slaves",
         "cluster|slaves",
@@ -237,12 +235,12 @@ const SUBCOMMANDS: &[SubcommandSpec] = &[
         ADMIN_STALE,
         "3.0.0",
         "node-id",
-        CHANGING,
+        VARIES,
     ),
-    sub("slots", "cluster|slots", 2, LOADING, "3.0.0", "", CHANGING),
+    sub("slots", "cluster|slots", 2, LOADING, "3.0.0", "", VARIES),
 ];
 
-/// One subcommand. They share an id, as none has a meaning of its own here.
+/// Builds a subcommand's row. All share one id, because they return the same error.
 const fn sub(
     name: &'static str,
     full_name: &'static str,
@@ -266,7 +264,7 @@ const fn sub(
         } else {
             Categories::SLOW
         },
-        summary: "Is an error: this server is no member of a cluster.",
+        summary: "Returns an error: cluster mode is not supported.",
         since,
         complexity: "O(1)",
         syntax,

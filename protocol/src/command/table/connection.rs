@@ -7,7 +7,7 @@ use crate::command::spec::{CommandId, CommandSpec};
 const ANYTIME: Flags = Flags::LOADING.with(Flags::STALE);
 const FAST: Categories = Categories::FAST.with(Categories::CONNECTION);
 
-/// It is here so that it can be refused in Redis's words.
+/// The row lets the server reject AUTH with Redis's error text.
 pub(super) const AUTH: CommandSpec = CommandSpec {
     id: CommandId::Auth,
     name: "auth",
@@ -18,7 +18,7 @@ pub(super) const AUTH: CommandSpec = CommandSpec {
         .with(Flags::NO_AUTH)
         .with(Flags::ALLOW_BUSY),
     categories: FAST,
-    summary: "Authenticates the connection. There are no users yet: always an error.",
+    summary: "Returns an error: authentication is not supported yet.",
     group: "connection",
     syntax: "[username] password",
     ..BASE
@@ -76,7 +76,7 @@ pub(super) const QUIT: CommandSpec = CommandSpec {
         .with(Flags::NO_AUTH)
         .with(Flags::ALLOW_BUSY),
     categories: FAST,
-    summary: "Closes the connection behind the replies that are due.",
+    summary: "Closes the connection after sending all outstanding replies.",
     group: "connection",
     ..BASE
 };
@@ -91,7 +91,7 @@ pub(super) const RESET: CommandSpec = CommandSpec {
         .with(Flags::NO_AUTH)
         .with(Flags::ALLOW_BUSY),
     categories: FAST,
-    summary: "Makes the connection as it was when it was new: RESP2, database 0, no name.",
+    summary: "Resets the connection to RESP2, database 0 and no name.",
     since: "6.2.0",
     group: "connection",
     ..BASE

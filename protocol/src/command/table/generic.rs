@@ -9,8 +9,8 @@ const WRITE: Categories = Categories::KEYSPACE.with(Categories::WRITE);
 
 const SUM_OVER_SHARDS: &[&str] = &["request_policy:multi_shard", "response_policy:agg_sum"];
 
-/// A single-key question about a key.
-const QUESTION: CommandSpec = CommandSpec {
+/// Defaults for reads of one key's metadata.
+const LOOKUP: CommandSpec = CommandSpec {
     arity: 2,
     flags: Flags::READONLY.with(Flags::FAST),
     categories: READ.with(Categories::FAST),
@@ -20,7 +20,7 @@ const QUESTION: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// A single-key change of a deadline.
+/// Defaults for changes of one key's deadline.
 const DEADLINE: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::FAST),
     keys: KeySpec::one(access::UPDATE),
@@ -37,7 +37,7 @@ pub(super) const DEL: CommandSpec = CommandSpec {
     flags: Flags::WRITE,
     keys: KeySpec::all(access::REMOVE),
     categories: WRITE.with(Categories::SLOW),
-    summary: "Deletes keys and returns how many there were.",
+    summary: "Deletes keys and returns the number deleted.",
     group: "generic",
     complexity: "O(N) in the number of keys, and of fields in hashes among them.",
     syntax: "key [key ...]",
@@ -50,7 +50,7 @@ pub(super) const EXISTS: CommandSpec = CommandSpec {
     name: "exists",
     arity: -2,
     flags: Flags::READONLY.with(Flags::FAST),
-    keys: KeySpec::all(access::LOOK),
+    keys: KeySpec::all(access::METADATA),
     categories: READ.with(Categories::FAST),
     summary: "Returns how many of the keys exist; a key named twice counts twice.",
     group: "generic",
@@ -75,7 +75,7 @@ pub(super) const KEYS: CommandSpec = CommandSpec {
     arity: 2,
     flags: Flags::READONLY,
     categories: READ.with(Categories::SLOW).with(Categories::DANGEROUS),
-    summary: "Returns all keys that match a pattern; everybody waits meanwhile, SCAN does it piece by piece.",
+    summary: "Returns all keys that match a pattern. Blocks other clients; prefer SCAN.",
     group: "generic",
     complexity: "O(N) in the number of keys of the database.",
     syntax: "pattern",
@@ -88,7 +88,7 @@ pub(super) const OBJECT: CommandSpec = CommandSpec {
     name: "object",
     arity: -2,
     categories: Categories::SLOW,
-    summary: "A container for questions about how a value is held.",
+    summary: "A container for commands that inspect how a value is stored.",
     since: "2.2.3",
     group: "generic",
     complexity: "Depends on the subcommand.",
@@ -103,7 +103,7 @@ pub(super) const OBJECT: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// What the subcommands of OBJECT have in common.
+/// Defaults for the OBJECT subcommands.
 const OBJECT_BASE: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ObjectEncoding,
     name: "encoding",
@@ -114,10 +114,10 @@ const OBJECT_BASE: SubcommandSpec = SubcommandSpec {
         first: 2,
         last: 2,
         step: 1,
-        access: access::LOOK,
+        access: access::METADATA,
     },
     categories: READ.with(Categories::SLOW),
-    summary: "Returns how Redis would hold the value: int, embstr or raw, listpack or hashtable.",
+    summary: "Returns the encoding that Redis would use: int, embstr, raw, listpack or hashtable.",
     since: "2.2.3",
     complexity: "O(1)",
     syntax: "key",
@@ -130,7 +130,7 @@ const OBJECT_FREQ: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ObjectFreq,
     name: "freq",
     full_name: "object|freq",
-    summary: "Is an error: the frequency of accesses is not kept.",
+    summary: "Returns an error: access frequency is not tracked.",
     since: "4.0.0",
     ..OBJECT_BASE
 };
@@ -154,7 +154,7 @@ const OBJECT_IDLETIME: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ObjectIdletime,
     name: "idletime",
     full_name: "object|idletime",
-    summary: "Returns the seconds since the last access, when an LRU policy has them kept; an error otherwise.",
+    summary: "Returns the seconds since the last access. Requires an LRU policy.",
     ..OBJECT_BASE
 };
 
@@ -170,7 +170,7 @@ pub(super) const EXPIREAT: CommandSpec = CommandSpec {
     id: CommandId::Expireat,
     name: "expireat",
     arity: -3,
-    summary: "Sets the Unix time in seconds at which a key ends.",
+    summary: "Sets the Unix time in seconds at which a key expires.",
     since: "1.2.0",
     syntax: "key unix-time-seconds [NX | XX | GT | LT]",
     ..DEADLINE
@@ -180,16 +180,16 @@ pub(super) const EXPIRETIME: CommandSpec = CommandSpec {
     id: CommandId::Expiretime,
     name: "expiretime",
     keys: KeySpec::one(access::READ),
-    summary: "Returns the Unix time in seconds at which a key ends: -1 for never, -2 without a key.",
+    summary: "Returns the Unix time in seconds at which a key expires: -1 for never, -2 for a missing key.",
     since: "7.0.0",
-    ..QUESTION
+    ..LOOKUP
 };
 
 pub(super) const PERSIST: CommandSpec = CommandSpec {
     id: CommandId::Persist,
     name: "persist",
     arity: 2,
-    summary: "Takes away the time to live of a key: it stays until it is deleted.",
+    summary: "Removes the time to live of a key.",
     since: "2.2.0",
     syntax: "key",
     ..DEADLINE
@@ -209,7 +209,7 @@ pub(super) const PEXPIREAT: CommandSpec = CommandSpec {
     id: CommandId::Pexpireat,
     name: "pexpireat",
     arity: -3,
-    summary: "Sets the Unix time in milliseconds at which a key ends.",
+    summary: "Sets the Unix time in milliseconds at which a key expires.",
     since: "2.6.0",
     syntax: "key unix-time-milliseconds [NX | XX | GT | LT]",
     ..DEADLINE
@@ -219,9 +219,9 @@ pub(super) const PEXPIRETIME: CommandSpec = CommandSpec {
     id: CommandId::Pexpiretime,
     name: "pexpiretime",
     keys: KeySpec::one(access::READ),
-    summary: "Returns the Unix time in milliseconds at which a key ends: -1 for never, -2 without a key.",
+    summary: "Returns the Unix time in milliseconds at which a key expires: -1 for never, -2 for a missing key.",
     since: "7.0.0",
-    ..QUESTION
+    ..LOOKUP
 };
 
 pub(super) const PTTL: CommandSpec = CommandSpec {
@@ -231,7 +231,7 @@ pub(super) const PTTL: CommandSpec = CommandSpec {
     summary: "Returns the time to live of a key in milliseconds: -1 without one, -2 without a key.",
     since: "2.6.0",
     tips: &["nondeterministic_output"],
-    ..QUESTION
+    ..LOOKUP
 };
 
 pub(super) const RANDOMKEY: CommandSpec = CommandSpec {
@@ -256,10 +256,10 @@ pub(super) const SCAN: CommandSpec = CommandSpec {
     arity: -2,
     flags: Flags::READONLY,
     categories: READ.with(Categories::SLOW),
-    summary: "Returns the keys of the database piece by piece.",
+    summary: "Iterates over the keys of the database.",
     since: "2.8.0",
     group: "generic",
-    complexity: "O(1) for a call, O(N) in the number of keys for all calls until the cursor is 0 again.",
+    complexity: "O(1) per call, O(N) in the number of keys for a full iteration.",
     syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]",
     tips: &[
         "nondeterministic_output",
@@ -272,7 +272,7 @@ pub(super) const SCAN: CommandSpec = CommandSpec {
 pub(super) const TOUCH: CommandSpec = CommandSpec {
     id: CommandId::Touch,
     name: "touch",
-    summary: "Returns how many of the keys exist, and counts as an access to each.",
+    summary: "Updates the last access time of keys and returns how many exist.",
     since: "3.2.1",
     ..EXISTS
 };
@@ -283,18 +283,18 @@ pub(super) const TTL: CommandSpec = CommandSpec {
     keys: KeySpec::one(access::READ),
     summary: "Returns the time to live of a key in seconds: -1 without one, -2 without a key.",
     tips: &["nondeterministic_output"],
-    ..QUESTION
+    ..LOOKUP
 };
 
 pub(super) const TYPE: CommandSpec = CommandSpec {
     id: CommandId::Type,
     name: "type",
-    keys: KeySpec::one(access::LOOK),
-    summary: "Returns the type of what a key holds: string, hash, or none.",
-    ..QUESTION
+    keys: KeySpec::one(access::METADATA),
+    summary: "Returns the type of a key: string, hash, or none.",
+    ..LOOKUP
 };
 
-/// As `DEL`: the memory of large values always goes back in small steps.
+/// Equivalent to `DEL`, which also frees large values lazily.
 pub(super) const UNLINK: CommandSpec = CommandSpec {
     id: CommandId::Unlink,
     name: "unlink",

@@ -7,8 +7,8 @@ use crate::command::spec::{CommandId, CommandSpec, KeySpec};
 const READ: Categories = Categories::READ.with(Categories::HASH);
 const WRITE: Categories = Categories::WRITE.with(Categories::HASH);
 
-/// A single-key question whose answer is small.
-const QUESTION: CommandSpec = CommandSpec {
+/// Defaults for reads with a small reply.
+const LOOKUP: CommandSpec = CommandSpec {
     flags: Flags::READONLY.with(Flags::FAST),
     categories: READ.with(Categories::FAST),
     since: "2.0.0",
@@ -17,7 +17,7 @@ const QUESTION: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// A change of a bounded number of fields of one hash.
+/// Defaults for writes to a bounded number of fields.
 const CHANGE: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     categories: WRITE.with(Categories::FAST),
@@ -27,9 +27,8 @@ const CHANGE: CommandSpec = CommandSpec {
     ..BASE
 };
 
-// The replies of the whole hash, or of a part of it whose size others chose, have no bound but the hash's own: they do not
-// join.
-const WHOLE: CommandSpec = CommandSpec {
+// These replies can be as large as the hash, so the commands do not join a commit group.
+const READ_ALL: CommandSpec = CommandSpec {
     arity: 2,
     flags: Flags::READONLY,
     keys: KeySpec::one(access::READ),
@@ -46,7 +45,7 @@ pub(super) const HDEL: CommandSpec = CommandSpec {
     id: CommandId::Hdel,
     name: "hdel",
     arity: -3,
-    // Frees memory: never refused for the lack of it.
+    // No DENYOOM: the command frees memory.
     flags: Flags::WRITE.with(Flags::FAST),
     keys: KeySpec::one(access::DELETE),
     summary: "Deletes fields of a hash, and the key with the last of them.",
@@ -59,10 +58,10 @@ pub(super) const HEXISTS: CommandSpec = CommandSpec {
     id: CommandId::Hexists,
     name: "hexists",
     arity: 3,
-    keys: KeySpec::one(access::LOOK),
+    keys: KeySpec::one(access::METADATA),
     summary: "Returns whether a hash has a field.",
     syntax: "key field",
-    ..QUESTION
+    ..LOOKUP
 };
 
 pub(super) const HGET: CommandSpec = CommandSpec {
@@ -72,14 +71,14 @@ pub(super) const HGET: CommandSpec = CommandSpec {
     keys: KeySpec::one(access::READ),
     summary: "Returns the value of a field of a hash.",
     syntax: "key field",
-    ..QUESTION
+    ..LOOKUP
 };
 
 pub(super) const HGETALL: CommandSpec = CommandSpec {
     id: CommandId::Hgetall,
     name: "hgetall",
     summary: "Returns all fields and values of a hash.",
-    ..WHOLE
+    ..READ_ALL
 };
 
 pub(super) const HINCRBY: CommandSpec = CommandSpec {
@@ -87,7 +86,7 @@ pub(super) const HINCRBY: CommandSpec = CommandSpec {
     name: "hincrby",
     arity: 4,
     keys: KeySpec::one(access::READ_UPDATE),
-    summary: "Adds to the integer that a field of a hash holds; a field that is missing holds 0.",
+    summary: "Increments the integer in a hash field; a missing field counts as 0.",
     syntax: "key field increment",
     ..CHANGE
 };
@@ -96,17 +95,17 @@ pub(super) const HKEYS: CommandSpec = CommandSpec {
     id: CommandId::Hkeys,
     name: "hkeys",
     summary: "Returns all fields of a hash.",
-    ..WHOLE
+    ..READ_ALL
 };
 
 pub(super) const HLEN: CommandSpec = CommandSpec {
     id: CommandId::Hlen,
     name: "hlen",
     arity: 2,
-    keys: KeySpec::one(access::LOOK),
+    keys: KeySpec::one(access::METADATA),
     summary: "Returns the number of fields of a hash.",
     syntax: "key",
-    ..QUESTION
+    ..LOOKUP
 };
 
 pub(super) const HMGET: CommandSpec = CommandSpec {
@@ -117,7 +116,7 @@ pub(super) const HMGET: CommandSpec = CommandSpec {
     summary: "Returns the values of the fields named, null for each that is missing.",
     complexity: "O(N) in the number of fields named.",
     syntax: "key field [field ...]",
-    ..QUESTION
+    ..LOOKUP
 };
 
 pub(super) const HMSET: CommandSpec = CommandSpec {
@@ -135,12 +134,12 @@ pub(super) const HSCAN: CommandSpec = CommandSpec {
     id: CommandId::Hscan,
     name: "hscan",
     arity: -3,
-    summary: "Returns the fields and values of a hash piece by piece.",
+    summary: "Iterates over the fields and values of a hash.",
     since: "2.8.0",
-    complexity: "O(1) for a call, O(N) in the number of fields for all calls until the cursor is 0 again.",
+    complexity: "O(1) per call, O(N) in the number of fields for a full iteration.",
     syntax: "key cursor [MATCH pattern] [COUNT count]",
     tips: &["nondeterministic_output"],
-    ..WHOLE
+    ..READ_ALL
 };
 
 pub(super) const HSET: CommandSpec = CommandSpec {
@@ -159,7 +158,7 @@ pub(super) const HSETNX: CommandSpec = CommandSpec {
     name: "hsetnx",
     arity: 4,
     keys: KeySpec::one(access::INSERT),
-    summary: "Sets a field of a hash when it is missing, and returns whether it was.",
+    summary: "Sets a field of a hash only if the field does not exist.",
     syntax: "key field value",
     ..CHANGE
 };
@@ -168,16 +167,16 @@ pub(super) const HSTRLEN: CommandSpec = CommandSpec {
     id: CommandId::Hstrlen,
     name: "hstrlen",
     arity: 3,
-    keys: KeySpec::one(access::LOOK),
+    keys: KeySpec::one(access::METADATA),
     summary: "Returns the length of the value of a field, in bytes.",
     since: "3.2.0",
     syntax: "key field",
-    ..QUESTION
+    ..LOOKUP
 };
 
 pub(super) const HVALS: CommandSpec = CommandSpec {
     id: CommandId::Hvals,
     name: "hvals",
     summary: "Returns all values of a hash.",
-    ..WHOLE
+    ..READ_ALL
 };

@@ -1,17 +1,17 @@
-//! The commands that this server is for.
+//! IDEM, LIMIT and ONCE.
 
 use super::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 
-/// Its actions stand at argument 2; the module's page of `command` says why, and what follows from it.
+/// The action is argument 2; see [`crate::command`].
 pub(super) const IDEM: CommandSpec = CommandSpec {
     id: CommandId::Idem,
     name: "idem",
     arity: -3,
     flags: Flags::WRITE.with(Flags::DENYOOM),
     keys: KeySpec::one(&["RW", "access", "update"]),
-    // Neither @fast nor @slow: a rule about speed should not take the server's purpose away.
+    // Neither @fast nor @slow, so that an ACL rule about speed cannot disable IDEM.
     categories: Categories::WRITE,
     summary: "Runs an operation at most once: begins, completes, aborts or inspects its record.",
     since: "0.1.0",
@@ -32,7 +32,7 @@ const BEGIN: SubcommandSpec = SubcommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM),
     keys: KeySpec::NONE,
     categories: Categories::WRITE,
-    summary: "Acquires the key for one attempt, or answers what another attempt did with it.",
+    summary: "Acquires the operation, or reports that it is pending, completed or in conflict.",
     since: "0.1.0",
     complexity: "O(1), apart from copying a stored result.",
     syntax: "fingerprint owner ttl-ms",
@@ -47,7 +47,7 @@ const COMPLETE: SubcommandSpec = SubcommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM),
     keys: KeySpec::NONE,
     categories: Categories::WRITE,
-    summary: "Stores the result of the attempt that holds the key, until the deadline that BEGIN set.",
+    summary: "Stores the owner's result until the deadline that BEGIN set.",
     since: "0.1.0",
     complexity: "O(1), apart from copying the result.",
     syntax: "fingerprint owner result",
@@ -59,11 +59,11 @@ const ABORT: SubcommandSpec = SubcommandSpec {
     name: "abort",
     full_name: "idem|abort",
     arity: 5,
-    // Frees memory: never refused for the lack of it.
+    // No DENYOOM: the action frees memory.
     flags: Flags::WRITE,
     keys: KeySpec::NONE,
     categories: Categories::WRITE,
-    summary: "Gives the key back without a result, so that another attempt can acquire it.",
+    summary: "Removes the owner's pending record, so that another attempt can acquire the operation.",
     since: "0.1.0",
     complexity: "O(1)",
     syntax: "fingerprint owner",
@@ -77,7 +77,7 @@ const INSPECT: SubcommandSpec = SubcommandSpec {
     arity: 3,
     flags: Flags::READONLY,
     keys: KeySpec::NONE,
-    // Also for whoever may only read; whoever may write keeps it too.
+    // Both read-only and write-only users may inspect.
     categories: Categories::READ.with(Categories::WRITE),
     summary: "Shows the key's record without changing it: state, fingerprint, owner, deadline, size of the result.",
     since: "0.1.0",
@@ -86,7 +86,7 @@ const INSPECT: SubcommandSpec = SubcommandSpec {
     tips: &["nondeterministic_output"],
 };
 
-/// Joins the group for the reasons for which IDEM does: one key, and a record of a few bytes beside it.
+/// Joins a commit group: it writes one small record for one key.
 pub(super) const LIMIT: CommandSpec = CommandSpec {
     id: CommandId::Limit,
     name: "limit",
@@ -94,7 +94,7 @@ pub(super) const LIMIT: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     keys: KeySpec::one(&["RW", "access", "update"]),
     categories: Categories::WRITE.with(Categories::FAST),
-    summary: "Counts a call if it fits a limit: in a fixed or sliding window, or from a bucket of tokens.",
+    summary: "Applies a rate limit with a fixed window, a sliding window or a token bucket.",
     since: "0.1.0",
     group: "idempotency",
     syntax: "key max window-ms [SLIDING | TOKENS | TOKENS COST cost] [WITHRETRY]",
@@ -102,7 +102,7 @@ pub(super) const LIMIT: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// As LIMIT.
+/// Joins a commit group for the same reason as LIMIT.
 pub(super) const ONCE: CommandSpec = CommandSpec {
     id: CommandId::Once,
     name: "once",
@@ -110,7 +110,7 @@ pub(super) const ONCE: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     keys: KeySpec::one(&["RW", "access", "update"]),
     categories: Categories::WRITE.with(Categories::FAST),
-    summary: "Says to the first caller, and to no other until the time is over, that it is the first.",
+    summary: "Returns 1 to the first caller, and 0 to all later callers until the key expires.",
     since: "0.1.0",
     group: "idempotency",
     syntax: "key ttl-ms",

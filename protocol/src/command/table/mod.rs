@@ -1,6 +1,6 @@
-//! The rows, one file a group, and the index over their names.
+//! The rows, in one file per command group, and the name index.
 //!
-//! Arity, flags, keys and categories are those of Redis 7.2, since clients and ACL files depend on them.
+//! Arity, flags, keys and categories match Redis 7.2, because clients and ACL files depend on them.
 
 mod client;
 mod cluster;
@@ -114,14 +114,7 @@ pub(super) static TABLE: [CommandSpec; COUNT] = [
 
 const COUNT: usize = CommandId::Watch as usize + 1;
 
-/// What most rows have in common.
-///
-/// `joins_group` says whether a standalone call of the command may run while a commit group is open, its records and its
-/// reply joining that group; every other command closes the group first. It is reviewed row by row and derived from
-/// nothing. Least of all from the write flag: writing is neither needed (a `GET` that closed the group would cost every
-/// writer beside it a sync of its own) nor enough (`FLUSHALL` changes all keys at once, `DEL` and `EXISTS` take any number
-/// of keys, and a command with an unbounded reply or change would hold up everything that waits in the group). A row
-/// earns `true` by being hot, touching exactly one key, and doing bounded work beside the bytes it was sent or sends back.
+/// Defaults for all rows.
 const BASE: CommandSpec = CommandSpec {
     id: CommandId::Ping,
     name: "",
@@ -140,10 +133,10 @@ const BASE: CommandSpec = CommandSpec {
     subcommands: &[],
 };
 
-/// What a command does with its keys, as `COMMAND` words it.
+/// The key access flags that `COMMAND` reports.
 mod access {
     pub(super) const READ: &[&str] = &["RO", "access"];
-    pub(super) const LOOK: &[&str] = &["RO"];
+    pub(super) const METADATA: &[&str] = &["RO"];
     pub(super) const UPDATE: &[&str] = &["RW", "update"];
     pub(super) const READ_UPDATE: &[&str] = &["RW", "access", "update"];
     pub(super) const READ_DELETE: &[&str] = &["RW", "access", "delete"];
@@ -154,7 +147,7 @@ mod access {
     pub(super) const REMOVE: &[&str] = &["RM", "delete"];
 }
 
-/// Four slots a row keep the probes short; a power of two makes the remainder a mask.
+/// Four slots per row keep probe sequences short. A power of two turns the modulo into a mask.
 const SLOTS: usize = (COUNT * 4).next_power_of_two();
 const EMPTY: u8 = u8::MAX;
 
@@ -164,7 +157,7 @@ static INDEX: [u8; SLOTS] = index();
 const fn index() -> [u8; SLOTS] {
     assert!(
         COUNT < EMPTY as usize,
-        "row numbers are bytes, and one is taken for empty"
+        "row numbers must fit a byte and differ from EMPTY"
     );
     let mut slots = [EMPTY; SLOTS];
     let mut row = 0;
@@ -189,7 +182,7 @@ const fn index() -> [u8; SLOTS] {
     slots
 }
 
-/// Equal for names that differ in case only: letters lose the bit of their case, and other bytes may collide.
+/// A case-insensitive hash: the mask removes the case bit of letters.
 const fn slot_of(name: &[u8]) -> usize {
     if name.is_empty() {
         return 0;
@@ -202,7 +195,7 @@ const fn slot_of(name: &[u8]) -> usize {
 
 pub(super) fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
     let mut slot = slot_of(name);
-    // Ends: three slots of four are empty.
+    // The loop terminates because at least three quarters of the slots are empty.
     while let Some(spec) = TABLE.get(usize::from(INDEX[slot])) {
         if spec.name.as_bytes().eq_ignore_ascii_case(name) {
             return Some(spec);

@@ -1,4 +1,4 @@
-//! `LATENCY` and `SLOWLOG`: which commands and syncs were slow.
+//! `LATENCY` and `SLOWLOG`.
 
 use super::BASE;
 use crate::command::flags::{Categories, Flags};
@@ -16,7 +16,7 @@ pub(super) const LATENCY: CommandSpec = CommandSpec {
     name: "latency",
     arity: -2,
     categories: Categories::SLOW,
-    summary: "A container for commands about slow moments of the server.",
+    summary: "A container for latency monitoring commands.",
     since: "2.8.13",
     group: "server",
     complexity: "Depends on the subcommand.",
@@ -40,7 +40,7 @@ const LATENCY_HELP: SubcommandSpec = SubcommandSpec {
     tips: &[],
 };
 
-/// What the others of LATENCY have in common.
+/// Defaults for the other LATENCY subcommands.
 const LATENCY_BASE: SubcommandSpec = SubcommandSpec {
     flags: ANYTIME.with(Flags::ADMIN).with(Flags::NOSCRIPT),
     categories: Categories::ADMIN
@@ -55,7 +55,7 @@ const LATENCY_HISTORY: SubcommandSpec = SubcommandSpec {
     name: "history",
     full_name: "latency|history",
     arity: 3,
-    summary: "Returns the slow moments of one kind, each with its second and its milliseconds.",
+    summary: "Returns the timestamp and duration of each latency spike of an event.",
     syntax: "event",
     tips: SPECIAL,
     ..LATENCY_BASE
@@ -65,7 +65,7 @@ const LATENCY_LATEST: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::LatencyLatest,
     name: "latest",
     full_name: "latency|latest",
-    summary: "Returns the last slow moment of each kind, and the worst.",
+    summary: "Returns the latest and the largest latency spike of each event.",
     tips: SPECIAL,
     ..LATENCY_BASE
 };
@@ -75,7 +75,7 @@ const LATENCY_RESET: SubcommandSpec = SubcommandSpec {
     name: "reset",
     full_name: "latency|reset",
     arity: -2,
-    summary: "Forgets the slow moments, of the given kinds or all.",
+    summary: "Clears the latency history of the given events, or of all events.",
     syntax: "[event [event ...]]",
     tips: &["request_policy:all_nodes", "response_policy:agg_sum"],
     ..LATENCY_BASE
@@ -86,7 +86,7 @@ pub(super) const SLOWLOG: CommandSpec = CommandSpec {
     name: "slowlog",
     arity: -2,
     categories: Categories::SLOW,
-    summary: "A container for commands about slow commands.",
+    summary: "A container for slow log commands.",
     since: "2.2.12",
     group: "server",
     complexity: "Depends on the subcommand.",
@@ -110,7 +110,7 @@ const SLOWLOG_HELP: SubcommandSpec = SubcommandSpec {
     tips: &[],
 };
 
-/// What the others of SLOWLOG have in common.
+/// Defaults for the other SLOWLOG subcommands.
 const SLOWLOG_BASE: SubcommandSpec = SubcommandSpec {
     flags: ANYTIME.with(Flags::ADMIN),
     categories: Categories::ADMIN
@@ -136,7 +136,7 @@ const SLOWLOG_LEN: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::SlowlogLen,
     name: "len",
     full_name: "slowlog|len",
-    summary: "Returns the number of slow commands that are kept.",
+    summary: "Returns the number of entries in the slow log.",
     tips: &[
         "request_policy:all_nodes",
         "response_policy:agg_sum",
@@ -149,8 +149,8 @@ const SLOWLOG_RESET: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::SlowlogReset,
     name: "reset",
     full_name: "slowlog|reset",
-    summary: "Forgets the slow commands.",
-    complexity: "O(N) in the number of commands kept.",
+    summary: "Clears the slow log.",
+    complexity: "O(N) in the number of entries.",
     tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
     ..SLOWLOG_BASE
 };

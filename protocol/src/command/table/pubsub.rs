@@ -1,23 +1,23 @@
-//! Commands of publish and subscribe. Channels are no keys: they have no slot, no type and no deadline.
+//! Pub/Sub commands. Channels are not keys: they have no slot, type or deadline.
 //!
-//! Sharded channels (`SSUBSCRIBE`, `SPUBLISH`) are not here: they belong to a cluster, and there is none.
+//! Sharded channels (`SSUBSCRIBE`, `SPUBLISH`) belong to Redis Cluster and are not supported.
 
 use super::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 
-const LISTENS: Flags = Flags::PUBSUB
+const SUBSCRIPTION: Flags = Flags::PUBSUB
     .with(Flags::NOSCRIPT)
     .with(Flags::LOADING)
     .with(Flags::STALE);
-const ASKS: Flags = Flags::PUBSUB.with(Flags::LOADING).with(Flags::STALE);
+const COMMON: Flags = Flags::PUBSUB.with(Flags::LOADING).with(Flags::STALE);
 const SLOW: Categories = Categories::PUBSUB.with(Categories::SLOW);
 
 pub(super) const PSUBSCRIBE: CommandSpec = CommandSpec {
     id: CommandId::Psubscribe,
     name: "psubscribe",
     arity: -2,
-    flags: LISTENS,
+    flags: SUBSCRIPTION,
     categories: SLOW,
     summary: "Subscribes the connection to all channels whose names match a pattern.",
     since: "2.0.0",
@@ -31,12 +31,12 @@ pub(super) const PUBLISH: CommandSpec = CommandSpec {
     id: CommandId::Publish,
     name: "publish",
     arity: 3,
-    flags: ASKS.with(Flags::FAST),
+    flags: COMMON.with(Flags::FAST),
     categories: Categories::PUBSUB.with(Categories::FAST),
-    summary: "Sends a message to the subscribers of a channel and returns how many get it.",
+    summary: "Sends a message to a channel and returns the number of receivers.",
     since: "2.0.0",
     group: "pubsub",
-    complexity: "O(N+M): N subscribers get it, M different patterns are subscribed to.",
+    complexity: "O(N+M) for N receivers and M subscribed patterns.",
     syntax: "channel message",
     ..BASE
 };
@@ -46,7 +46,7 @@ pub(super) const PUBSUB: CommandSpec = CommandSpec {
     name: "pubsub",
     arity: -2,
     categories: Categories::SLOW,
-    summary: "A container for questions about subscriptions.",
+    summary: "A container for commands that inspect subscriptions.",
     since: "2.8.0",
     group: "pubsub",
     complexity: "Depends on the subcommand.",
@@ -55,13 +55,13 @@ pub(super) const PUBSUB: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// What the subcommands of PUBSUB have in common.
+/// Defaults for the PUBSUB subcommands.
 const PUBSUB_BASE: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::PubsubHelp,
     name: "help",
     full_name: "pubsub|help",
     arity: 2,
-    flags: ASKS,
+    flags: COMMON,
     keys: KeySpec::NONE,
     categories: SLOW,
     summary: "Lists the subcommands of PUBSUB.",
@@ -76,7 +76,7 @@ const PUBSUB_CHANNELS: SubcommandSpec = SubcommandSpec {
     name: "channels",
     full_name: "pubsub|channels",
     arity: -2,
-    summary: "Returns the channels that somebody is subscribed to by name, or those that match.",
+    summary: "Returns the channels with at least one subscriber, optionally filtered by a pattern.",
     since: "2.8.0",
     complexity: "O(N) in the number of such channels.",
     syntax: "[pattern]",
@@ -103,7 +103,7 @@ const PUBSUB_NUMSUB: SubcommandSpec = SubcommandSpec {
     name: "numsub",
     full_name: "pubsub|numsub",
     arity: -2,
-    summary: "Returns the channels given, each with the number of those subscribed to it by name.",
+    summary: "Returns the number of subscribers of each channel, excluding pattern subscribers.",
     since: "2.8.0",
     complexity: "O(N) in the number of channels given.",
     syntax: "[channel [channel ...]]",
@@ -114,9 +114,9 @@ pub(super) const PUNSUBSCRIBE: CommandSpec = CommandSpec {
     id: CommandId::Punsubscribe,
     name: "punsubscribe",
     arity: -1,
-    flags: LISTENS,
+    flags: SUBSCRIPTION,
     categories: SLOW,
-    summary: "Ends the connection's subscriptions to the patterns, or to all its patterns.",
+    summary: "Unsubscribes the connection from the given patterns, or from all patterns.",
     since: "2.0.0",
     group: "pubsub",
     complexity: "O(N) in the number of patterns given or subscribed to.",
@@ -128,7 +128,7 @@ pub(super) const SUBSCRIBE: CommandSpec = CommandSpec {
     id: CommandId::Subscribe,
     name: "subscribe",
     arity: -2,
-    flags: LISTENS,
+    flags: SUBSCRIPTION,
     categories: SLOW,
     summary: "Subscribes the connection to channels.",
     since: "2.0.0",
@@ -142,9 +142,9 @@ pub(super) const UNSUBSCRIBE: CommandSpec = CommandSpec {
     id: CommandId::Unsubscribe,
     name: "unsubscribe",
     arity: -1,
-    flags: LISTENS,
+    flags: SUBSCRIPTION,
     categories: SLOW,
-    summary: "Ends the connection's subscriptions to the channels, or to all its channels.",
+    summary: "Unsubscribes the connection from the given channels, or from all channels.",
     since: "2.0.0",
     group: "pubsub",
     complexity: "O(N) in the number of channels given or subscribed to.",

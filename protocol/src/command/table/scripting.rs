@@ -1,7 +1,6 @@
-//! `SCRIPT`, as far as a server without scripts can answer it.
+//! `SCRIPT KILL` and `SCRIPT HELP`.
 //!
-//! Failover tools kill a script that keeps a server busy before they judge it; they are told that none runs. Loading and
-//! running scripts are unknown commands, as everything that is not there.
+//! The server does not run scripts. Failover tools send `SCRIPT KILL` to a busy server and expect Redis's reply.
 
 use super::BASE;
 use crate::command::flags::{Categories, Flags};
@@ -12,7 +11,7 @@ pub(super) const SCRIPT: CommandSpec = CommandSpec {
     name: "script",
     arity: -2,
     categories: Categories::SLOW,
-    summary: "A container for commands about scripts, of which there are none.",
+    summary: "A container for script commands. Scripting is not supported.",
     since: "2.6.0",
     group: "scripting",
     complexity: "Depends on the subcommand.",
@@ -41,7 +40,7 @@ const KILL: SubcommandSpec = SubcommandSpec {
     name: "kill",
     full_name: "script|kill",
     flags: Flags::NOSCRIPT.with(Flags::ALLOW_BUSY),
-    summary: "Is an error: no script runs.",
+    summary: "Returns an error: no script is running.",
     since: "2.6.0",
     tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
     ..HELP

@@ -1,4 +1,4 @@
-//! Commands about the server: its state, its files, its commands.
+//! Server administration and introspection commands.
 
 use super::BASE;
 use crate::command::flags::{Categories, Flags};
@@ -7,15 +7,15 @@ use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, Subcom
 const ANYTIME: Flags = Flags::LOADING.with(Flags::STALE);
 const EVERY_SHARD: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 const EVERY_NODE: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
-const OPERATORS: Categories = Categories::ADMIN.with(Categories::DANGEROUS);
+const ADMIN_ONLY: Categories = Categories::ADMIN.with(Categories::DANGEROUS);
 
 pub(super) const BGSAVE: CommandSpec = CommandSpec {
     id: CommandId::Bgsave,
     name: "bgsave",
     arity: -1,
     flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING),
-    categories: OPERATORS.with(Categories::SLOW),
-    summary: "Starts a snapshot beside the running commands.",
+    categories: ADMIN_ONLY.with(Categories::SLOW),
+    summary: "Starts a snapshot in the background.",
     group: "server",
     syntax: "[SCHEDULE]",
     ..BASE
@@ -45,7 +45,7 @@ pub(super) const COMMAND: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// What the subcommands of COMMAND have in common.
+/// Defaults for the COMMAND subcommands.
 const COMMAND_BASE: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::CommandHelp,
     name: "help",
@@ -77,7 +77,7 @@ const COMMAND_DOCS: SubcommandSpec = SubcommandSpec {
     name: "docs",
     full_name: "command|docs",
     arity: -2,
-    summary: "Describes commands, or all of them, for people.",
+    summary: "Returns the documentation of the given commands, or of all commands.",
     since: "7.0.0",
     complexity: "O(N) in the number of commands.",
     syntax: "[command-name [command-name ...]]",
@@ -90,7 +90,7 @@ const COMMAND_GETKEYS: SubcommandSpec = SubcommandSpec {
     name: "getkeys",
     full_name: "command|getkeys",
     arity: -3,
-    summary: "Returns the keys of a command with its arguments.",
+    summary: "Extracts the keys from a full command.",
     since: "2.8.13",
     complexity: "O(N) in the number of arguments.",
     syntax: "command [arg [arg ...]]",
@@ -102,7 +102,7 @@ const COMMAND_GETKEYSANDFLAGS: SubcommandSpec = SubcommandSpec {
     name: "getkeysandflags",
     full_name: "command|getkeysandflags",
     arity: -3,
-    summary: "Returns the keys of a command with its arguments, each with what the command does to it.",
+    summary: "Extracts the keys and their access flags from a full command.",
     since: "7.0.0",
     complexity: "O(N) in the number of arguments.",
     syntax: "command [arg [arg ...]]",
@@ -114,7 +114,7 @@ const COMMAND_INFO: SubcommandSpec = SubcommandSpec {
     name: "info",
     full_name: "command|info",
     arity: -2,
-    summary: "Describes commands, or all of them, for clients and proxies.",
+    summary: "Returns the metadata of the given commands, or of all commands.",
     since: "2.8.13",
     complexity: "O(N) in the number of commands.",
     syntax: "[command-name [command-name ...]]",
@@ -155,7 +155,7 @@ pub(super) const CONFIG: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// What the subcommands of CONFIG have in common.
+/// Defaults for the CONFIG subcommands.
 const CONFIG_BASE: SubcommandSpec = SubcommandSpec {
     id: SubcommandId::ConfigGet,
     name: "get",
@@ -163,7 +163,7 @@ const CONFIG_BASE: SubcommandSpec = SubcommandSpec {
     arity: -3,
     flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(ANYTIME),
     keys: KeySpec::NONE,
-    categories: OPERATORS.with(Categories::SLOW),
+    categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Returns the options that match a pattern, with their values.",
     since: "2.0.0",
     complexity: "O(N) in the number of options and patterns.",
@@ -192,7 +192,7 @@ const CONFIG_RESETSTAT: SubcommandSpec = SubcommandSpec {
     name: "resetstat",
     full_name: "config|resetstat",
     arity: 2,
-    summary: "Lets the counters of INFO begin again.",
+    summary: "Resets the counters of INFO.",
     complexity: "O(1)",
     syntax: "",
     tips: EVERY_NODE,
@@ -217,7 +217,7 @@ const CONFIG_SET: SubcommandSpec = SubcommandSpec {
     name: "set",
     full_name: "config|set",
     arity: -4,
-    summary: "Changes options of the running server, all or none.",
+    summary: "Changes options of the running server atomically.",
     complexity: "O(1)",
     syntax: "parameter value [parameter value ...]",
     tips: EVERY_NODE,
@@ -241,8 +241,8 @@ pub(super) const DEBUG: CommandSpec = CommandSpec {
     name: "debug",
     arity: -2,
     flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(ANYTIME),
-    categories: OPERATORS.with(Categories::SLOW),
-    summary: "Makes everybody wait, for tests of what stands around the server; off by default.",
+    categories: ADMIN_ONLY.with(Categories::SLOW),
+    summary: "Blocks the server, for testing clients and monitors. Disabled by default.",
     group: "server",
     complexity: "Depends on the subcommand.",
     syntax: "<SLEEP seconds | HELP>",
@@ -299,7 +299,7 @@ pub(super) const LASTSAVE: CommandSpec = CommandSpec {
     name: "lastsave",
     arity: 1,
     flags: ANYTIME.with(Flags::FAST),
-    categories: OPERATORS.with(Categories::FAST),
+    categories: ADMIN_ONLY.with(Categories::FAST),
     summary: "Returns the time of the last snapshot, in Unix seconds.",
     group: "server",
     tips: &["nondeterministic_output"],
@@ -311,7 +311,7 @@ pub(super) const ROLE: CommandSpec = CommandSpec {
     name: "role",
     arity: 1,
     flags: ANYTIME.with(Flags::FAST).with(Flags::NOSCRIPT),
-    categories: OPERATORS.with(Categories::FAST),
+    categories: ADMIN_ONLY.with(Categories::FAST),
     summary: "Returns the role in replication, the offset and the replicas.",
     since: "2.8.12",
     group: "server",
@@ -326,8 +326,8 @@ pub(super) const SAVE: CommandSpec = CommandSpec {
         .with(Flags::NOSCRIPT)
         .with(Flags::NO_ASYNC_LOADING)
         .with(Flags::NO_MULTI),
-    categories: OPERATORS.with(Categories::SLOW),
-    summary: "Makes a snapshot and answers when it is on disk.",
+    categories: ADMIN_ONLY.with(Categories::SLOW),
+    summary: "Writes a snapshot and replies when it is on disk.",
     group: "server",
     complexity: "O(N) in the number of keys.",
     ..BASE

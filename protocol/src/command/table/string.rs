@@ -7,7 +7,7 @@ use crate::command::spec::{CommandId, CommandSpec, KeySpec};
 const READ_FAST: Categories = Categories::READ.with(Categories::STRING).with(Categories::FAST);
 const WRITE: Categories = Categories::WRITE.with(Categories::STRING);
 
-/// What a change of one string in constant time has in common.
+/// Defaults for constant-time changes of one string.
 const CHANGE: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     categories: WRITE.with(Categories::FAST),
@@ -17,7 +17,7 @@ const CHANGE: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// What storing a value together with its time to live has in common.
+/// Defaults for commands that store a value with a time to live.
 const STORE: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM),
     categories: WRITE.with(Categories::SLOW),
@@ -27,7 +27,7 @@ const STORE: CommandSpec = CommandSpec {
     ..BASE
 };
 
-/// What storing several strings has in common. It takes any number of keys: it joins no group.
+/// Defaults for commands that store several strings. The key count is unbounded, so they do not join a commit group.
 const STORE_SEVERAL: CommandSpec = CommandSpec {
     arity: -3,
     complexity: "O(N) in the number of keys.",
@@ -41,11 +41,11 @@ pub(super) const APPEND: CommandSpec = CommandSpec {
     name: "append",
     arity: 3,
     keys: KeySpec::one(access::INSERT),
-    summary: "Appends to the string that a key holds and returns its length; a missing key begins empty.",
+    summary: "Appends to a string and returns its new length. Creates a missing key.",
     since: "2.0.0",
-    complexity: "O(N) in the length of the whole string: the log gets all of it.",
+    complexity: "O(N) in the length of the whole string, which is written to the log.",
     syntax: "key value",
-    // A few bytes sent can mean megabytes written.
+    // A small request can write megabytes to the log.
     joins_group: false,
     ..CHANGE
 };
@@ -54,7 +54,7 @@ pub(super) const DECR: CommandSpec = CommandSpec {
     id: CommandId::Decr,
     name: "decr",
     arity: 2,
-    summary: "Lowers the integer that a key holds by one and returns it; a missing key counts as 0.",
+    summary: "Decrements an integer by one and returns it; a missing key counts as 0.",
     syntax: "key",
     ..CHANGE
 };
@@ -63,7 +63,7 @@ pub(super) const DECRBY: CommandSpec = CommandSpec {
     id: CommandId::Decrby,
     name: "decrby",
     arity: 3,
-    summary: "Lowers the integer that a key holds and returns it; a missing key counts as 0.",
+    summary: "Decrements an integer by a number and returns it; a missing key counts as 0.",
     syntax: "key decrement",
     ..CHANGE
 };
@@ -99,7 +99,7 @@ pub(super) const GETEX: CommandSpec = CommandSpec {
     name: "getex",
     arity: -2,
     flags: Flags::WRITE.with(Flags::FAST),
-    summary: "Returns the string that a key holds and changes or takes away its time to live.",
+    summary: "Returns the string of a key and sets or removes its time to live.",
     since: "6.2.0",
     syntax: "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]",
     ..CHANGE
@@ -109,7 +109,7 @@ pub(super) const GETSET: CommandSpec = CommandSpec {
     id: CommandId::Getset,
     name: "getset",
     arity: 3,
-    summary: "Sets the string that a key holds and returns the one before; the time to live goes.",
+    summary: "Sets a string, removes its time to live, and returns the previous value.",
     syntax: "key value",
     ..CHANGE
 };
@@ -118,7 +118,7 @@ pub(super) const INCR: CommandSpec = CommandSpec {
     id: CommandId::Incr,
     name: "incr",
     arity: 2,
-    summary: "Raises the integer that a key holds by one and returns it; a missing key counts as 0.",
+    summary: "Increments an integer by one and returns it; a missing key counts as 0.",
     syntax: "key",
     ..CHANGE
 };
@@ -127,7 +127,7 @@ pub(super) const INCRBY: CommandSpec = CommandSpec {
     id: CommandId::Incrby,
     name: "incrby",
     arity: 3,
-    summary: "Raises the integer that a key holds and returns it; a missing key counts as 0.",
+    summary: "Increments an integer by a number and returns it; a missing key counts as 0.",
     syntax: "key increment",
     ..CHANGE
 };
@@ -151,7 +151,7 @@ pub(super) const MSET: CommandSpec = CommandSpec {
     id: CommandId::Mset,
     name: "mset",
     keys: KeySpec::pairs(access::OVERWRITE),
-    summary: "Sets the strings that keys hold, all or none, whatever they held before.",
+    summary: "Sets several strings atomically, replacing values of any type.",
     since: "1.0.1",
     tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
     ..STORE_SEVERAL
@@ -161,7 +161,7 @@ pub(super) const MSETNX: CommandSpec = CommandSpec {
     id: CommandId::Msetnx,
     name: "msetnx",
     keys: KeySpec::pairs(access::OVERWRITE_INSERT),
-    summary: "Sets the strings that keys hold, if none of the keys exists.",
+    summary: "Sets several strings atomically, only if none of the keys exists.",
     since: "1.0.1",
     ..STORE_SEVERAL
 };
@@ -181,10 +181,10 @@ pub(super) const SET: CommandSpec = CommandSpec {
     name: "set",
     arity: -3,
     flags: Flags::WRITE.with(Flags::DENYOOM),
-    // Which of these hold depends on the option GET.
+    // The actual flags depend on the GET option.
     keys: KeySpec::one(&["RW", "access", "update", "variable_flags"]),
     categories: Categories::WRITE.with(Categories::STRING).with(Categories::SLOW),
-    summary: "Sets the string that a key holds, whatever it held before, and its time to live.",
+    summary: "Sets a string and its time to live, replacing a value of any type.",
     group: "string",
     syntax: "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
              PXAT unix-time-milliseconds | KEEPTTL]",
@@ -217,7 +217,7 @@ pub(super) const STRLEN: CommandSpec = CommandSpec {
     name: "strlen",
     arity: 2,
     flags: Flags::READONLY.with(Flags::FAST),
-    keys: KeySpec::one(access::LOOK),
+    keys: KeySpec::one(access::METADATA),
     categories: READ_FAST,
     summary: "Returns the length of the string that a key holds, in bytes.",
     since: "2.2.0",

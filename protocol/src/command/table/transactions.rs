@@ -17,10 +17,10 @@ pub(super) const DISCARD: CommandSpec = CommandSpec {
     arity: 1,
     flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
-    summary: "Forgets the commands that were queued, and what is watched.",
+    summary: "Discards the queued commands and unwatches all keys.",
     since: "2.0.0",
     group: "transactions",
-    complexity: "O(N), when N is the number of queued commands",
+    complexity: "O(N) in the number of queued commands.",
     ..BASE
 };
 
@@ -33,7 +33,7 @@ pub(super) const EXEC: CommandSpec = CommandSpec {
         .with(Flags::STALE)
         .with(Flags::SKIP_SLOWLOG),
     categories: Categories::SLOW.with(Categories::TRANSACTION),
-    summary: "Carries out the commands that were queued: all of them, in one record of the log, or none.",
+    summary: "Executes the queued commands and logs their changes as one atomic record.",
     since: "1.2.0",
     group: "transactions",
     complexity: "Depends on the commands that were queued.",
@@ -46,7 +46,7 @@ pub(super) const MULTI: CommandSpec = CommandSpec {
     arity: 1,
     flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
-    summary: "Begins a transaction: what follows is queued until EXEC.",
+    summary: "Starts a transaction. Later commands are queued until EXEC.",
     since: "1.2.0",
     group: "transactions",
     ..BASE
@@ -58,7 +58,7 @@ pub(super) const UNWATCH: CommandSpec = CommandSpec {
     arity: 1,
     flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
-    summary: "Forgets what is watched.",
+    summary: "Unwatches all keys.",
     since: "2.2.0",
     group: "transactions",
     ..BASE
@@ -71,7 +71,7 @@ pub(super) const WATCH: CommandSpec = CommandSpec {
     flags: ANYTIME.with(Flags::FAST),
     keys: KeySpec::all(&["RO"]),
     categories: FAST,
-    summary: "Lets the next EXEC do nothing if one of the keys changes before it.",
+    summary: "Aborts the next EXEC if one of the keys changes first.",
     since: "2.2.0",
     group: "transactions",
     complexity: "O(1) for every key.",

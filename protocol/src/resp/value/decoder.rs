@@ -1,8 +1,7 @@
-//! The push decoder of replies.
+//! An incremental reply decoder.
 //!
-//! It keeps the bytes it has not understood yet and a stack of the aggregates that are not complete; it recurses nowhere,
-//! looks at no byte of a finished element twice, and reserves nothing by a claimed count or length. [`ReplyLimits`] bound
-//! one reply; they protect a client from a server that is none.
+//! The decoder keeps the unparsed bytes and a stack of incomplete aggregates. It does not recurse, and it never
+//! allocates by a declared count or length. [`ReplyLimits`] protect a client from a faulty or hostile server.
 
 use super::Value;
 use crate::resp::error::{ProtocolError, ReplyBound};
@@ -11,7 +10,7 @@ use crate::resp::number::parse_i64;
 /// Bounds on one reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplyLimits {
-    /// Aggregates inside aggregates: 1 allows an array of strings.
+    /// Nesting depth: 1 allows an array of strings.
     pub depth: usize,
     /// Elements of one aggregate (a map's pairs count twice).
     pub elements: usize,
@@ -24,7 +23,7 @@ pub struct ReplyLimits {
 }
 
 impl Default for ReplyLimits {
-    /// Room for the largest values and listings a server of ours sends.
+    /// Large enough for every reply of idemd.
     fn default() -> Self {
         ReplyLimits {
             depth: 32,
@@ -36,12 +35,12 @@ impl Default for ReplyLimits {
     }
 }
 
-/// Makes [`Value`]s from received bytes.
+/// Decodes received bytes into [`Value`]s.
 #[derive(Debug, Default)]
 pub struct ReplyDecoder {
     limits: ReplyLimits,
     buffer: Vec<u8>,
-    /// The first byte of `buffer` that belongs to no finished element.
+    /// The offset of the first unparsed byte in `buffer`.
     position: usize,
     /// Bytes from `position` on that were searched and hold no CR.
     searched: usize,
@@ -65,13 +64,13 @@ enum Kind {
     Map,
     Set,
     Push,
-    /// Attributes describe the value that follows them; nobody here reads them.
+    /// Metadata for the next value. The decoder discards it.
     Attribute,
 }
 
-/// What one line, and the string behind it, turned out to be.
+/// A scalar value, or the header of an aggregate.
 enum Element {
-    Whole(Value),
+    Scalar(Value),
     Begin(Kind, usize),
 }
 
@@ -81,7 +80,7 @@ impl ReplyDecoder {
         ReplyDecoder::default()
     }
 
-    /// A decoder with limits of its own.
+    /// A decoder with custom limits.
     pub fn with_limits(limits: ReplyLimits) -> ReplyDecoder {
         ReplyDecoder {
             limits,
@@ -89,8 +88,8 @@ impl ReplyDecoder {
         }
     }
 
-    /// Takes received bytes. Call [`next`](Self::next) until it has nothing more before pushing again: bytes wait here
-    /// unexamined, and unlimited, until then.
+    /// Buffers received bytes without checking any limit. Call [`next`](Self::next) until it returns `None` before
+    /// pushing more.
     pub fn push(&mut self, bytes: &[u8]) {
         if self.position > 0 {
             self.buffer.drain(..self.position);
@@ -102,7 +101,7 @@ impl ReplyDecoder {
     /// The next whole reply, `None` when more bytes are needed. An error is final.
     #[expect(
         clippy::should_implement_trait,
-        reason = "None is no end: more bytes may follow"
+        reason = "unlike an iterator, the decoder can continue after None"
     )]
     pub fn next(&mut self) -> Result<Option<Value>, ProtocolError> {
         if let Some(error) = self.failed {
@@ -116,7 +115,7 @@ impl ReplyDecoder {
         })
     }
 
-    /// Whether the bytes taken so far end in the middle of a reply.
+    /// Whether the decoder holds bytes or elements that it has not returned yet.
     pub fn in_reply(&self) -> bool {
         self.position < self.buffer.len() || !self.open.is_empty()
     }
@@ -134,8 +133,8 @@ impl ReplyDecoder {
                         items: Vec::new(),
                     });
                 }
-                Element::Whole(value) => {
-                    if let Some(value) = self.place(value) {
+                Element::Scalar(value) => {
+                    if let Some(value) = self.add_value(value) {
                         return Ok(Some(self.finish(value)));
                     }
                 }
@@ -152,8 +151,8 @@ impl ReplyDecoder {
         value
     }
 
-    /// Puts a value into the innermost open aggregate, or hands it back when there is none.
-    fn place(&mut self, value: Value) -> Option<Value> {
+    /// Adds a value to the innermost open aggregate. Returns the value if it is at the top level.
+    fn add_value(&mut self, value: Value) -> Option<Value> {
         let Some(open) = self.open.last_mut() else {
             return Some(value);
         };
@@ -162,7 +161,7 @@ impl ReplyDecoder {
         None
     }
 
-    /// Closes aggregates that have all their elements; answers the outermost one when that is among them.
+    /// Closes all complete aggregates. Returns the outermost one if it is complete.
     fn close(&mut self) -> Option<Value> {
         while self.open.last().is_some_and(|open| open.missing == 0) {
             let Open { kind, items, .. } = self.open.pop()?;
@@ -180,18 +179,17 @@ impl ReplyDecoder {
                     Value::Map(pairs)
                 }
             };
-            if let Some(value) = self.place(value) {
+            if let Some(value) = self.add_value(value) {
                 return Some(value);
             }
         }
         None
     }
 
-    /// Takes the next element's line, and string, off the buffer.
+    /// Consumes the next element from the buffer.
     fn element(&mut self) -> Result<Option<Element>, ProtocolError> {
         let pending = self.buffer.get(self.position..).unwrap_or_default();
-        // Not beyond the first byte that is too many: which of two bounds is met first must not depend on how much of what
-        // follows has arrived.
+        // Search only one byte past the total limit, so that fragmentation cannot change which limit is reported.
         let left = self.limits.total_bytes.saturating_sub(self.reply_bytes);
         let allowed = pending.get(..left.saturating_add(1)).unwrap_or(pending);
         let Some(line_end) = find_line_end(allowed, &mut self.searched, self.limits.line_bytes)? else {
@@ -203,19 +201,19 @@ impl ReplyDecoder {
         };
         let mut used = line_end + 2;
         let element = match kind {
-            b'+' => Element::Whole(Value::Simple(text(line))),
-            b'-' => Element::Whole(Value::Error(text(line))),
-            b':' => Element::Whole(Value::Int(integer(line)?)),
-            b'_' if line.is_empty() => Element::Whole(Value::Null),
+            b'+' => Element::Scalar(Value::Simple(text(line))),
+            b'-' => Element::Scalar(Value::Error(text(line))),
+            b':' => Element::Scalar(Value::Int(integer(line)?)),
+            b'_' if line.is_empty() => Element::Scalar(Value::Null),
             b'_' => return Err(ProtocolError::MalformedReply),
-            b'#' => Element::Whole(Value::Bool(match line {
+            b'#' => Element::Scalar(Value::Bool(match line {
                 b"t" => true,
                 b"f" => false,
                 _ => return Err(ProtocolError::MalformedReply),
             })),
-            b',' => Element::Whole(Value::Double(double(line)?)),
-            b'(' => Element::Whole(Value::BigNumber(big_number(line)?)),
-            b'$' | b'*' if line == b"-1" => Element::Whole(Value::Null),
+            b',' => Element::Scalar(Value::Double(double(line)?)),
+            b'(' => Element::Scalar(Value::BigNumber(big_number(line)?)),
+            b'$' | b'*' if line == b"-1" => Element::Scalar(Value::Null),
             b'$' | b'!' | b'=' => {
                 let length = usize::try_from(integer(line)?).map_err(|_| ProtocolError::MalformedReply)?;
                 if length > self.limits.string_bytes {
@@ -232,7 +230,7 @@ impl ReplyDecoder {
                 }
                 let bytes = pending.get(used..end).unwrap_or_default();
                 used = whole;
-                Element::Whole(string(kind, bytes)?)
+                Element::Scalar(string(kind, bytes)?)
             }
             b'*' | b'~' | b'>' | b'%' | b'|' => {
                 let (kind, factor) = match kind {
@@ -268,7 +266,7 @@ impl ReplyDecoder {
     }
 }
 
-/// The place of the CR LF that ends the first line of `pending`, which begins with the type byte.
+/// The offset of the CRLF that ends the first line of `pending`.
 fn find_line_end(pending: &[u8], searched: &mut usize, limit: usize) -> Result<Option<usize>, ProtocolError> {
     let too_long = ProtocolError::ReplyTooLarge(ReplyBound::LineBytes);
     let window_end = pending.len().min(limit.saturating_add(1));
@@ -305,7 +303,6 @@ fn string(kind: u8, bytes: &[u8]) -> Result<Value, ProtocolError> {
     })
 }
 
-/// Lines are text; a byte that is no UTF-8 becomes the replacement character.
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

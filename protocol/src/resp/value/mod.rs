@@ -1,4 +1,4 @@
-//! Bytes to replies: the owned tree and the push decoder that clients and tests use.
+//! Decoded replies, for clients and tests.
 
 mod decoder;
 
@@ -29,19 +29,19 @@ pub enum Value {
     Double(f64),
     /// `#…`
     Bool(bool),
-    /// `(…`: the digits as they came.
+    /// `(…`: the digits as received.
     BigNumber(String),
     /// `=…`
     Verbatim {
         /// Three bytes, such as `txt`.
         format: String,
-        /// The text behind the colon.
+        /// The text after the colon.
         text: String,
     },
 }
 
 impl Value {
-    /// The bytes of any kind of string, an error's text excepted.
+    /// The bytes of a bulk, simple or verbatim string.
     pub fn as_bytes(&self) -> Option<&[u8]> {
         match self {
             Value::Bulk(bytes) => Some(bytes),
