@@ -1,6 +1,6 @@
-//! Looking up in the keyspace allocates nothing, counted by the allocator itself.
+//! Counts the keyspace's allocations with a counting allocator.
 
-// A global allocator cannot be written without `unsafe`; this one only counts and hands on to the system's.
+// A global allocator requires `unsafe`. This one counts and delegates to the system allocator.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -14,7 +14,7 @@ use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
 
 thread_local! {
-    // Const and without a destructor: reading it allocates nothing itself. Per thread, as tests run side by side.
+    // Thread-local because tests run in parallel. A const `Cell` does not allocate on first use.
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -23,7 +23,7 @@ struct Counting;
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: the caller's promises about `layout` are handed on unchanged.
+        // SAFETY: the caller guarantees that `layout` is valid.
         unsafe { System.alloc(layout) }
     }
 
@@ -93,7 +93,7 @@ fn lookups_allocate_nothing() {
             keyspace.apply(now, 0, &record);
         }
     }
-    // The counter counts at all.
+    // Check that the counter works.
     assert_eq!(allocations(|| _ = black_box(vec![1_u8])), 1);
 
     let probed = allocations(|| {
@@ -103,14 +103,14 @@ fn lookups_allocate_nothing() {
         }
         let large = keyspace.get(0, b"large").expect("it was stored");
         let ValueRef::String(value) = large.value() else {
-            panic!("a string")
+            panic!("expected a string")
         };
         assert!(
             large.is_idem() && IdemRecord::decode_stored(value).is_ok_and(|record| record.result == result)
         );
         for fields in [&b"10"[..], b"1000"] {
             let ValueRef::Hash(hash) = keyspace.get(0, fields).expect("it was stored").value() else {
-                panic!("a hash")
+                panic!("expected a hash")
             };
             assert!((0..10_u32).all(|field| hash.get(&field.to_be_bytes()) == Some(b"value")));
             assert!(hash.iter().count() == hash.len());
@@ -120,7 +120,7 @@ fn lookups_allocate_nothing() {
     assert_eq!(probed, 0);
 }
 
-/// Records stand in pages of many: of an operation's begin and completion, few allocate anything.
+/// Records share arena pages, so most BEGINs and COMPLETEs do not allocate.
 #[test]
 fn records_share_their_allocations() {
     let now = UnixMs::new(1_700_000_000_000);
@@ -152,7 +152,7 @@ fn records_share_their_allocations() {
         completed < 1_000,
         "{completed} allocations for 20 000 completions"
     );
-    // A completion of the size of what it replaces takes its place.
+    // A completion of the same size uses a cell of an existing page.
     put(&mut keyspace, 20_000, IdemState::Pending, b"");
     assert_eq!(
         allocations(|| put(&mut keyspace, 20_000, IdemState::Completed, b"")),

@@ -1,6 +1,6 @@
-//! `memory_bytes` and `held_bytes` against every allocation that is made: within 5 percent, whatever is stored.
+//! Checks that `memory_bytes` and `held_bytes` are within 5 percent of the real allocations.
 
-// A global allocator cannot be written without `unsafe`; this one only counts and hands on to the system's.
+// A global allocator requires `unsafe`. This one counts and delegates to the system allocator.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -13,13 +13,13 @@ use idem_protocol::wal::{DeleteReason, Record};
 use idem_protocol::{Deadline, UnixMs};
 
 thread_local! {
-    // Const and without a destructor: reading it allocates nothing itself. Per thread, as tests run side by side.
+    // Thread-local because tests run in parallel. A const `Cell` does not allocate on first use.
     static HELD: Cell<i64> = const { Cell::new(0) };
 }
 
 struct Counting;
 
-/// What an allocator with four size classes in each doubling holds for a request.
+/// Rounds a request up like an allocator with four size classes per doubling.
 fn held(bytes: usize) -> i64 {
     let bytes = match bytes {
         0..=128 => bytes.next_multiple_of(16),
@@ -32,7 +32,7 @@ fn held(bytes: usize) -> i64 {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         HELD.set(HELD.get() + held(layout.size()));
-        // SAFETY: the caller's promises about `layout` are handed on unchanged.
+        // SAFETY: the caller guarantees that `layout` is valid.
         unsafe { System.alloc(layout) }
     }
 
@@ -92,7 +92,7 @@ fn field(keyspace: &mut Keyspace, key: u32, field: u32, bytes: usize) {
     );
 }
 
-/// Ways of filling a keyspace, with a name for the message.
+/// A named workload that fills a keyspace.
 type Fill = (&'static str, fn(&mut Keyspace));
 
 const FILLS: &[Fill] = &[
@@ -142,7 +142,7 @@ fn all_memory_is_counted() {
         let allocated = u64::try_from(HELD.get() - before).expect("something was allocated");
         assert!(
             allocated > 4_000_000,
-            "{name}: {allocated} bytes are too few to say anything"
+            "{name}: {allocated} bytes are too few for a meaningful comparison"
         );
         let (used, held) = (keyspace.memory_bytes(), keyspace.held_bytes());
         for (what, counted) in [("used", used), ("held", held)] {
@@ -154,7 +154,7 @@ fn all_memory_is_counted() {
         }
         assert!(used <= held, "{name}: {used} used, {held} held");
 
-        // Half of it goes: what is held goes on to be what was allocated.
+        // `held_bytes` must stay accurate after half of the keys are deleted.
         let keys: Vec<Vec<u8>> = keyspace_keys(&keyspace);
         for key in keys.iter().step_by(2) {
             let reason = DeleteReason::Command;
@@ -172,7 +172,7 @@ fn all_memory_is_counted() {
             );
         }
         drop(keyspace);
-        assert_eq!(HELD.get(), before, "{name}: everything comes back");
+        assert_eq!(HELD.get(), before, "{name}: memory leaked");
     }
 }
 

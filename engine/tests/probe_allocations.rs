@@ -1,9 +1,8 @@
-//! Probes allocate nothing but what their replies take in the output buffer.
+//! Commands that write nothing must not allocate, apart from growing the output buffer.
 //!
-//! A file of its own, because a counting allocator is a property of the whole test binary; and one test, because another
-//! one on another thread would be counted too.
+//! The allocation counter is process-wide, so this binary has only one test.
 
-// The trait of allocators is unsafe to implement. Here every call is handed on unchanged to the system's allocator.
+// A global allocator requires `unsafe`. This one counts and delegates to the system allocator.
 #![allow(unsafe_code)]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -37,10 +36,10 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// A log that only counts.
-struct Endless(u64);
+/// A log with unlimited space that discards its records.
+struct NullLog(u64);
 
-impl Log for Endless {
+impl Log for NullLog {
     fn reserve(&mut self, _record_bytes: u64) -> Reservation {
         Reservation::Granted
     }
@@ -82,7 +81,7 @@ fn probes_allocate_nothing() {
         sabotage: idem_engine::Sabotage::None,
     });
     node.open(Lsn::ZERO, UnixMs::new(1000), Epoch::default());
-    let mut log = Endless(0);
+    let mut log = NullLog(0);
     let mut session = Session::new(1);
     // The output buffer has room, as a connection's has after its first replies.
     let mut out = Vec::with_capacity(1 << 20);

@@ -1,4 +1,4 @@
-//! The deliberately broken builds are broken in the way that the crash harness looks for. Empty without the feature.
+//! Checks that each sabotage mode has the defect that the crash tests must detect. Requires the `sabotage` feature.
 
 #![cfg(feature = "sabotage")]
 
@@ -7,9 +7,9 @@ use idem_protocol::resp::Args;
 use idem_protocol::wal::{Opcode, Record};
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
-struct Kinds(Vec<Opcode>, u64);
+struct OpcodeLog(Vec<Opcode>, u64);
 
-impl Log for Kinds {
+impl Log for OpcodeLog {
     fn reserve(&mut self, _record_bytes: u64) -> Reservation {
         Reservation::Granted
     }
@@ -41,7 +41,7 @@ impl Facts for NoFacts {
     }
 }
 
-fn begun(sabotage: Sabotage) -> (Node, Kinds) {
+fn run_begin(sabotage: Sabotage) -> (Node, OpcodeLog) {
     let mut node = Node::new(NodeConfig {
         databases: 16,
         hash_seed: [1, 2, 3, 4],
@@ -50,7 +50,7 @@ fn begun(sabotage: Sabotage) -> (Node, Kinds) {
         sabotage,
     });
     node.open(Lsn::ZERO, UnixMs::new(1000), Epoch::default());
-    let mut log = Kinds(Vec::new(), 0);
+    let mut log = OpcodeLog(Vec::new(), 0);
     let arguments: [&[u8]; 6] = [b"IDEM", b"k", b"BEGIN", b"f", b"a", b"1000"];
     let args = Args::from(&arguments);
     node.execute(
@@ -65,22 +65,22 @@ fn begun(sabotage: Sabotage) -> (Node, Kinds) {
 }
 
 #[test]
-fn whole() {
-    let (node, log) = begun(Sabotage::None);
+fn no_sabotage() {
+    let (node, log) = run_begin(Sabotage::None);
     assert_eq!(log.0, [Opcode::IdempotencyPut]);
     assert_eq!(node.barrier(UnixMs::new(1000)), Lsn::ZERO);
 }
 
 #[test]
 fn reply_before_sync() {
-    let (node, _) = begun(Sabotage::ReplyBeforeSync);
+    let (node, _) = run_begin(Sabotage::ReplyBeforeSync);
     assert_eq!(node.barrier(UnixMs::new(1000)), node.appended());
     assert!(node.synced() < node.appended());
 }
 
 #[test]
 fn deadline_in_second_record() {
-    let (mut node, mut log) = begun(Sabotage::DeadlineInSecondRecord);
+    let (mut node, mut log) = run_begin(Sabotage::DeadlineInSecondRecord);
     assert_eq!(log.0, [Opcode::StringPut]);
     assert!(node.keyspace().get(0, b"k").unwrap().deadline().is_none());
     node.tick(UnixMs::new(1001), &mut log);

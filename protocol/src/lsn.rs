@@ -52,10 +52,7 @@ impl Lsn {
     /// If `earlier` is greater than `self`.
     #[must_use]
     pub const fn bytes_since(self, earlier: Lsn) -> u64 {
-        assert!(
-            earlier.0 <= self.0,
-            "lsn subtraction underflows"
-        );
+        assert!(earlier.0 <= self.0, "lsn subtraction underflows");
         self.0 - earlier.0
     }
 }

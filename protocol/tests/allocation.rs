@@ -1,12 +1,11 @@
-//! A claimed count or length reserves no memory, and looking at a record takes none.
+//! Goal: decoders never allocate by a declared count or length, and reading a record does not allocate.
 //!
-//! Goal: a peer or a damaged file that claims 2^32 − 1 entries costs no more than the bytes that it sent. Method: an
-//! allocator that counts what this thread asks for; every count and length of every golden vector claims the most, with
-//! checksums put right, and the largest single request must stay near the size of the input.
+//! Method: write huge counts at every offset of every golden vector, and track the largest allocation. The counters are
+//! thread-local, so the other tests of this binary do not affect them.
 
 #![allow(
     unsafe_code,
-    reason = "a global allocator can only be written with it; this one adds counters to the system's"
+    reason = "a global allocator requires it; this one counts and delegates to the system allocator"
 )]
 
 mod support;
@@ -17,11 +16,11 @@ use idem_protocol::wal::{Pair, Pairs, RawRecord, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
-use support::formats::{FORMATS, reseal_record};
+use support::formats::{FORMATS, fix_record_crc};
 use support::golden;
 
 thread_local! {
-    /// How many requests this thread made, and the largest of them in bytes.
+    /// This thread's number of allocations, and the largest one in bytes.
     static REQUESTS: Cell<u64> = const { Cell::new(0) };
     static LARGEST: Cell<usize> = const { Cell::new(0) };
 }
@@ -29,13 +28,12 @@ thread_local! {
 struct Counting;
 
 fn count(size: usize) {
-    // At the end of a thread its counters may be gone; nothing is measured then.
+    // The counters can be unavailable while a thread exits.
     let _ = REQUESTS.try_with(|requests| requests.set(requests.get() + 1));
     let _ = LARGEST.try_with(|largest| largest.set(largest.get().max(size)));
 }
 
-// SAFETY: every call goes to the system's allocator with its arguments unchanged; counting allocates nothing (the counters
-// are plain cells without destructors).
+// SAFETY: every call delegates to the system allocator with unchanged arguments. The counters do not allocate.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
@@ -60,7 +58,7 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// Requests made by `work`, and the largest of them in bytes.
+/// The number of allocations by `work`, and the largest one in bytes.
 fn measure(work: impl FnOnce()) -> (u64, usize) {
     let before = REQUESTS.get();
     LARGEST.set(0);
@@ -69,26 +67,27 @@ fn measure(work: impl FnOnce()) -> (u64, usize) {
 }
 
 #[test]
-fn the_counter_counts() {
+fn the_allocator_counts() {
     let (requests, largest) = measure(|| drop(std::hint::black_box(vec![1u8; 4321])));
     assert_eq!((requests, largest), (1, 4321));
 }
 
 #[test]
-fn claims_reserve_nothing() {
+fn declared_lengths_cause_no_large_allocation() {
     for format in &FORMATS {
         for vector in format.vectors() {
-            // What is read is kept in structures of a few times its size, and grown by doubling.
+            // Decoded values are a few times larger than their encoding, and vectors grow by doubling.
             let bound = vector.bytes.len() * 16 + 256;
             for at in 0..vector.bytes.len().min(1024).saturating_sub(3) {
-                for claim in [u32::MAX, 1 << 31, 1 << 28] {
+                for declared in [u32::MAX, 1 << 31, 1 << 28] {
                     let mut changed = vector.bytes.clone();
-                    changed[at..at + 4].copy_from_slice(&claim.to_le_bytes());
-                    for reseal in [false, true] {
-                        if reseal {
-                            (format.reseal)(&mut changed);
+                    changed[at..at + 4].copy_from_slice(&declared.to_le_bytes());
+                    for fix_crcs in [false, true] {
+                        if fix_crcs {
+                            (format.fix_crcs)(&mut changed);
                         }
-                        let (_, largest) = measure(|| drop(std::hint::black_box((format.reread)(&changed))));
+                        let (_, largest) =
+                            measure(|| drop(std::hint::black_box((format.reencode)(&changed))));
                         assert!(
                             largest <= bound,
                             "{} [{}] at {at}: {largest} bytes",
@@ -103,17 +102,17 @@ fn claims_reserve_nothing() {
 }
 
 #[test]
-fn reading_and_walking_records_takes_no_memory() {
+fn decoding_records_does_not_allocate() {
     for vector in golden::load("record") {
         let (requests, _) = measure(|| {
             let raw = RawRecord::parse(&vector.bytes).unwrap();
             std::hint::black_box(walk(raw.decode().unwrap()));
         });
         assert_eq!(requests, 0, "[{}]", vector.name);
-        // Neither does refusing one.
+        // Rejecting a record does not allocate either.
         let mut changed = vector.bytes.clone();
         changed.push(0);
-        reseal_record(&mut changed);
+        fix_record_crc(&mut changed);
         let (requests, _) = measure(|| assert!(RawRecord::parse(&changed).unwrap().decode().is_err()));
         assert_eq!(requests, 0, "[{}] with a byte more", vector.name);
     }
@@ -134,7 +133,7 @@ fn walk(record: Record<'_>) -> usize {
 }
 
 #[test]
-fn probes_of_an_idem_record_take_no_memory() {
+fn idem_transitions_do_not_allocate() {
     for name in ["pending", "completed", "completed-empty"] {
         let stored = golden::bytes("idem-record", name);
         let (requests, _) = measure(|| {
@@ -158,9 +157,8 @@ fn probes_of_an_idem_record_take_no_memory() {
     }
 }
 
-/// A group buffer that was used before has room: appending a transition to it takes nothing.
 #[test]
-fn appending_to_a_used_buffer_takes_no_memory() {
+fn encoding_into_a_buffer_with_capacity_does_not_allocate() {
     let record = IdemRecord {
         state: IdemState::Completed,
         fingerprint: b"f",

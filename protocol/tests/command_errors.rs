@@ -1,4 +1,4 @@
-//! Routes, error texts, and the readers of single arguments.
+//! Command resolution, error texts and argument parsers.
 
 use idem_protocol::command::args::{glob_matches, is, parse_i64, parse_i64_in, parse_u64};
 use idem_protocol::command::{self, Flags, SubcommandId, errors};
@@ -6,7 +6,7 @@ use idem_protocol::resp::{Args, ProtocolError};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 
-/// Where a call leads, or its error.
+/// `expected` is the resolved command name or the error text.
 fn check(call: &[&str], expected: &str) {
     let bytes: Vec<&[u8]> = call.iter().map(|argument| argument.as_bytes()).collect();
     let found = match command::resolve(Args::from(bytes.as_slice())) {
@@ -17,7 +17,7 @@ fn check(call: &[&str], expected: &str) {
 }
 
 #[test]
-fn calls_find_their_row_or_redis_error() {
+fn resolves_commands_or_returns_the_redis_error() {
     check(&["get", "k"], "get");
     check(&["GET"], "ERR wrong number of arguments for 'get' command");
     check(
@@ -48,9 +48,9 @@ fn calls_find_their_row_or_redis_error() {
     );
 }
 
-/// The action is argument 2; a key may have the name of one.
+/// The action is argument 2, so a key can have the name of an action.
 #[test]
-fn calls_of_idem() {
+fn resolves_idem_actions() {
     check(&["IDEM", "k", "begin", "f", "o", "1000"], "idem|begin");
     check(&["idem", "begin", "COMPLETE", "f", "o", ""], "idem|complete");
     check(&["idem", "k", "Abort", "f", "o"], "idem|abort");
@@ -94,14 +94,14 @@ fn routes_carry_the_flags_of_the_action() {
 }
 
 #[test]
-fn unknown_commands_quote_a_bounded_beginning() {
+fn unknown_command_errors_truncate_their_arguments() {
     check(&["foo"], "ERR unknown command 'foo', with args beginning with: ");
     check(
         &["FOO", "a", "b c", ""],
         "ERR unknown command 'FOO', with args beginning with: 'a' 'b c' '' ",
     );
     check(&[], "ERR unknown command '', with args beginning with: ");
-    // 126 bytes and the signs around them leave no room for another argument.
+    // The first argument uses up the 128 bytes, so the second is omitted.
     let (long, cut) = ("x".repeat(1000), "x".repeat(128));
     check(
         &[&long, &long, "b"],
@@ -125,7 +125,7 @@ fn errors_of(call: &[&str]) -> String {
 
 /// Whatever a client sends, an error is one short line of valid text without control characters.
 #[test]
-fn quoted_bytes_are_made_harmless() {
+fn quoted_bytes_are_sanitized() {
     let call: &[&[u8]] = &[b"a\r\nb\x1b[31m\0", b"\xff\xfe\x80", b"\n"];
     assert_eq!(
         errors::unknown_command(Args::from(call)),
@@ -137,7 +137,7 @@ fn quoted_bytes_are_made_harmless() {
         text,
         format!("ERR unknown subcommand '{}'. Try CLIENT HELP.", " ".repeat(128))
     );
-    // A character cut in two.
+    // Truncation splits a multi-byte character.
     let word = [&[b'x'; 127][..], "é".as_bytes()].concat();
     assert!(errors::unknown_subcommand(client, &word).contains("x\u{fffd}'"));
 }
@@ -255,10 +255,10 @@ fn patterns() {
     check("idem:http:*{*}", &["idem:http:v1:{ab}"], &["idem:http:v1:"]);
     assert!(glob_matches(b"GeT*", b"gEtex", true) && !glob_matches(b"GeT*", b"gEtex", false));
     assert!(glob_matches(b"[A-C]", b"b", true) && glob_matches(b"\\A", b"a", true));
-    // A class is read once, however long, and not for each byte of the text: that would be a hundred times this test.
+    // This would time out if the matcher parsed the class again for each byte of the text.
     let class = [b"*[".as_slice(), &b"!".repeat(1 << 20)].concat();
     assert!(!glob_matches(&class, &b"a".repeat(1 << 20), false));
-    // A matcher that tries every split of the text between the stars would never end.
+    // This would take exponential time with a recursive matcher.
     assert!(!glob_matches(&b"*a".repeat(500), &b"a".repeat(499), false));
     assert!(!glob_matches(
         &[&b"*a".repeat(200)[..], b"b"].concat(),
@@ -267,7 +267,7 @@ fn patterns() {
     ));
 }
 
-/// The recursive definition, as slow as it is plain.
+/// A slow recursive reference implementation.
 fn plain_glob(pattern: &[u8], text: &[u8]) -> bool {
     match (pattern, text) {
         ([], text) => text.is_empty(),
@@ -284,7 +284,7 @@ proptest! {
     })]
 
     #[test]
-    fn integers_are_those_of_the_standard_library_in_its_own_spelling(value in any::<i64>(), text in "[-+ 0-9]{0,22}") {
+    fn parse_i64_accepts_exactly_the_canonical_integers(value in any::<i64>(), text in "[-+ 0-9]{0,22}") {
         prop_assert_eq!(parse_i64(value.to_string().as_bytes()), Some(value));
         let canonical = text.parse::<i64>().ok().filter(|value| value.to_string() == text);
         prop_assert_eq!(parse_i64(text.as_bytes()), canonical);
@@ -296,7 +296,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_break_patterns_or_errors(
+    fn arbitrary_bytes_cause_no_panic_and_give_short_clean_errors(
         pattern in prop::collection::vec(prop_oneof![prop::sample::select(b"[]^-\\*?a".as_slice()), any::<u8>()], 0..20),
         text in prop::collection::vec(any::<u8>(), 0..200),
     ) {

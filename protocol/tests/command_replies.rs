@@ -1,4 +1,4 @@
-//! `COMMAND` and its subcommands as clients read them, through the wire in both versions.
+//! The replies of `COMMAND` and its subcommands, encoded and decoded in both protocol versions.
 
 use idem_protocol::command::docs::{self, help_reply};
 use idem_protocol::command::{self, CommandId};
@@ -74,7 +74,7 @@ fn an_entry_has_ten_elements() {
     );
 }
 
-/// One command, one key, and no subcommands that a client would look for in the key's place.
+/// Clients would look for listed subcommands in argument 1, which is IDEM's key.
 #[test]
 fn idem_is_shown_as_a_plain_command() {
     let shown = info(&[b"IDEM"], Resp3);
@@ -86,7 +86,7 @@ fn idem_is_shown_as_a_plain_command() {
 }
 
 #[test]
-fn info_of_subcommands_and_strangers() {
+fn info_of_subcommands_and_unknown_names() {
     assert_eq!(
         info(
             &[
@@ -241,7 +241,7 @@ fn lists_can_be_filtered() {
 }
 
 #[test]
-fn keys_can_be_asked_for() {
+fn getkeys() {
     let check = |call: &[&str], expected: &str| {
         let bytes: Vec<&[u8]> = call.iter().map(|word| word.as_bytes()).collect();
         assert_eq!(
@@ -270,7 +270,7 @@ fn keys_can_be_asked_for() {
 }
 
 #[test]
-fn keys_can_be_asked_for_with_what_is_done_to_them() {
+fn getkeysandflags() {
     let check = |call: &[&str], expected: &str| {
         let bytes: Vec<&[u8]> = call.iter().map(|word| word.as_bytes()).collect();
         assert_eq!(
@@ -293,7 +293,7 @@ fn keys_can_be_asked_for_with_what_is_done_to_them() {
     check(&["ping", "k"], "-ERR The command has no key arguments");
     check(&["get"], "-ERR Invalid number of arguments specified for command");
     check(&["nothing", "k"], "-ERR Invalid command specified");
-    // A reply for each key is a small tree: their number is bounded.
+    // The number of keys is limited.
     let mut many = vec!["del"; 1 + 16_384];
     let bytes =
         |many: &[&'static str]| -> Vec<&'static [u8]> { many.iter().map(|word| word.as_bytes()).collect() };
@@ -320,7 +320,7 @@ fn help_lists_every_subcommand() {
 }
 
 #[test]
-fn notation_that_is_not_well_formed() {
+fn validates_the_syntax_notation() {
     for text in [
         "[",
         "]",

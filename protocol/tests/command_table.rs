@@ -1,11 +1,11 @@
-//! The command table: a golden dump of what clients and ACL files depend on, and the rules every row keeps.
+//! A golden dump of the command table, and the consistency rules of its rows.
 
 use std::fmt::Write;
 
 use idem_protocol::command::{self, Categories, CommandId, Flags, Keys, SubcommandId};
 use idem_protocol::resp::Args;
 
-/// One line a row: name, arity, flags, keys, categories; subcommands indented under their container.
+/// One line per row, with subcommands indented under their container.
 fn dump() -> String {
     let mut out =
         String::from("# name | arity | flags | first key, last key, step | categories | joins the group\n");
@@ -35,14 +35,14 @@ fn dump() -> String {
     out
 }
 
-/// A difference is a change that clients see: look at every line, then replace the file by what the test printed.
+/// Clients see every difference. Review each changed line, then replace the file with the test's output.
 #[test]
 fn golden_dump() {
     let golden = include_str!("../testdata/command_table.txt");
     let found = dump();
     assert!(
         found == golden,
-        "the table is not what testdata/command_table.txt says; it is now:\n{found}"
+        "the table differs from testdata/command_table.txt; it is now:\n{found}"
     );
 }
 
@@ -75,10 +75,10 @@ fn other_names_are_not_found() {
         others.push(name[..name.len() - 1].to_vec());
         others.push([name, b"x"].concat());
         others.push([name, b"\0"].concat());
-        for place in 0..name.len() {
+        for index in 0..name.len() {
             for bit in [0x01, 0x10, 0x40, 0x80] {
                 let mut changed = name.to_vec();
-                changed[place] ^= bit;
+                changed[index] ^= bit;
                 others.push(changed);
             }
         }
@@ -91,9 +91,8 @@ fn other_names_are_not_found() {
     }
 }
 
-/// What a row may not forget or contradict.
 #[test]
-fn names_of_http_are_nobody_elses() {
+fn no_command_name_looks_like_http() {
     for (name, expected) in [
         ("POST", true),
         ("post", true),
@@ -116,7 +115,7 @@ fn names_of_http_are_nobody_elses() {
 }
 
 #[test]
-fn rows_keep_the_rules() {
+fn rows_are_consistent() {
     for spec in command::all() {
         let name = spec.name;
         assert!(
@@ -138,7 +137,7 @@ fn rows_keep_the_rules() {
         assert_eq!(spec.is_container(), spec.subcommand_at != 0, "{name}");
         if spec.keys.first != 0 {
             assert!(spec.keys.step > 0 && !spec.keys.access.is_empty(), "{name}");
-            // WATCH looks at its keys, and is for Redis no command that reads data.
+            // In Redis, WATCH has read-only key access but no readonly flag.
             let reads_only = spec.keys.access[0] == "RO" && name != "watch";
             assert_eq!(
                 reads_only,
@@ -151,7 +150,7 @@ fn rows_keep_the_rules() {
                 "{name}: its key is a mandatory argument"
             );
         }
-        // The word of a subcommand is never where a key is.
+        // The subcommand and the key are different arguments.
         assert!(
             spec.keys.first == 0
                 || spec.subcommand_at == 0
@@ -164,7 +163,7 @@ fn rows_keep_the_rules() {
                     .map(|s| s.id),
                 Some(sub.id)
             );
-            // A subcommand's keys stand behind its name, and its arity covers them.
+            // A subcommand's keys follow its name, and its arity covers them.
             if sub.keys.first != 0 {
                 assert!(
                     sub.keys.first > u16::from(spec.subcommand_at),
@@ -213,7 +212,7 @@ fn check_texts(name: &str, texts: &[&str], summary: &str) {
     assert!(summary.ends_with('.') && summary.len() < 120, "{name}: {summary}");
 }
 
-/// Redis derives these from one another; the table spells them out.
+/// Redis derives categories from flags. The table lists both, so they must agree.
 fn check_sets(name: &str, flags: Flags, categories: Categories) {
     assert!(!flags.contains(Flags::WRITE.with(Flags::READONLY)), "{name}");
     assert!(
@@ -247,7 +246,7 @@ fn check_sets(name: &str, flags: Flags, categories: Categories) {
     }
 }
 
-/// The reviewed list: adding to it is a decision about every command that waits in the same group.
+/// Review every addition: a slow command delays all replies of its commit group.
 #[test]
 fn commands_that_join_the_open_group() {
     let joining: Vec<&str> = command::all()
@@ -322,7 +321,7 @@ fn idem_and_its_actions() {
     let abort = idem.subcommand(b"Abort").expect("an action");
     assert!(
         !abort.flags.contains(Flags::DENYOOM),
-        "freeing memory is never refused for the lack of it"
+        "ABORT must work at the memory limit"
     );
 }
 
@@ -372,7 +371,7 @@ fn keys_of_calls() {
     check(&["object", "help", "k"], &[]);
     check(&["OBJECT", "NOTHING", "k"], &[]);
     check(&["CONFIG", "GET", "k"], &[]);
-    // Too few arguments: what is there, and never a panic.
+    // Missing arguments must not cause a panic.
     check(&["GET"], &[]);
     check(&["DEL"], &[]);
     check(&["IDEM"], &[]);

@@ -1,4 +1,4 @@
-//! Bytes as text and back: every byte, every short text over an alphabet that hurts, and what is refused.
+//! Escaping: examples, exhaustive round trips of short inputs, and invalid sequences.
 
 use idem_protocol::escape::{UnescapeError, escape, unescape};
 use proptest::prelude::*;
@@ -18,16 +18,16 @@ fn texts() {
     check(b"\\x41", "\\\\x41");
     check(b"\x00\r\n\t\x1f\x7f", "\\x00\\x0d\\x0a\\x09\\x1f\\x7f");
     check("zurück — 返金".as_bytes(), "zurück — 返金");
-    // The second set of control characters: to some terminals U+009B is what ESC [ is to all.
+    // C1 control characters: some terminals treat U+009B like ESC [.
     check(b"\xc2\x9b31mred", "\\xc2\\x9b31mred");
     check(
         "\u{80}\u{85}\u{9f}\u{a0}".as_bytes(),
         "\\xc2\\x80\\xc2\\x85\\xc2\\x9f\u{a0}",
     );
     check("\\\u{90}ü".as_bytes(), "\\\\\\xc2\\x90ü");
-    // What only changes the direction of text is printable.
+    // Bidirectional marks are not escaped.
     check("\u{202e}\u{2066}".as_bytes(), "\u{202e}\u{2066}");
-    // No UTF-8: a lone continuation, a cut sequence, an overlong form, a surrogate, a byte that never occurs.
+    // Invalid UTF-8: a lone continuation byte, a truncated sequence, an overlong form, a surrogate, and 0xff.
     check(b"\x80", "\\x80");
     check(b"\xe2\x82", "\\xe2\\x82");
     check(b"\xe2\x82x", "\\xe2\\x82x");
@@ -45,7 +45,7 @@ fn every_byte_alone_and_every_pair() {
             let text = escape(&bytes);
             assert!(
                 !text.chars().any(char::is_control),
-                "a line of output stays one line"
+                "the output contains a control character"
             );
             assert_eq!(unescape(&text).as_deref(), Ok(&bytes[..]));
         }
@@ -53,7 +53,7 @@ fn every_byte_alone_and_every_pair() {
 }
 
 #[test]
-fn every_character_is_itself_or_its_bytes() {
+fn only_control_characters_and_backslashes_are_escaped() {
     for character in '\0'..=char::MAX {
         let bytes = character.to_string().into_bytes();
         let text = escape(&bytes);
@@ -68,13 +68,13 @@ fn every_character_is_itself_or_its_bytes() {
 }
 
 #[test]
-fn people_may_write_more_than_is_printed() {
+fn unescape_accepts_non_canonical_input() {
     assert_eq!(unescape("\\x41\\xFF\\xfF"), Ok(b"A\xff\xff".to_vec()));
     assert_eq!(unescape("tab\there"), Ok(b"tab\there".to_vec()));
 }
 
 #[test]
-fn refused() {
+fn rejects_invalid_escape_sequences() {
     let cases = [
         ("\\", 0),
         ("abc\\", 3),
@@ -102,19 +102,19 @@ proptest! {
     })]
 
     #[test]
-    fn bytes_come_back(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+    fn bytes_round_trip(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
         prop_assert_eq!(unescape(&escape(&bytes)), Ok(bytes));
     }
 
     #[test]
-    fn text_comes_back_and_is_unique(text in "\\PC{0,32}", other in "\\PC{0,32}") {
+    fn text_round_trips_and_stays_distinct(text in "\\PC{0,32}", other in "\\PC{0,32}") {
         prop_assert_eq!(unescape(&escape(text.as_bytes())), Ok(text.clone().into_bytes()));
         prop_assert_eq!(escape(text.as_bytes()) == escape(other.as_bytes()), text == other);
     }
 
     #[test]
-    fn no_text_makes_it_panic(text in any::<String>(), hurt in "[\\\\x0-9a-gü]{0,12}") {
-        for text in [text, hurt] {
+    fn unescape_never_panics(text in any::<String>(), escapes in "[\\\\x0-9a-gü]{0,12}") {
+        for text in [text, escapes] {
             if let Ok(bytes) = unescape(&text) {
                 prop_assert_eq!(unescape(&escape(&bytes)), Ok(bytes));
             }

@@ -1,5 +1,4 @@
-//! The bytes of every format against vectors that another program made (`testdata/vectors.py`), in both directions:
-//! value → exactly these bytes, these bytes → exactly this value. A change of a format shows here first.
+//! Checks every encoder and decoder against the vectors of an independent implementation, `testdata/vectors.py`.
 
 mod support;
 
@@ -20,7 +19,7 @@ use support::owned::{Owned, OwnedIdem};
 use support::snapshot::SnapshotFile;
 use support::values::{self, SALT, TIME};
 
-/// Compares the vectors of a file with the values of the same names, both ways; no vector may be left over.
+/// Encodes each value and decodes each vector of the same name. Every vector must have a value.
 fn check<T: PartialEq + std::fmt::Debug>(
     file: &str,
     values: Vec<(&str, T)>,
@@ -32,14 +31,14 @@ fn check<T: PartialEq + std::fmt::Debug>(
     assert_eq!(
         names,
         values.iter().map(|(name, _)| *name).collect::<Vec<_>>(),
-        "{file}.hex: other vectors"
+        "{file}.hex: vector names differ"
     );
     for (vector, (name, value)) in vectors.iter().zip(&values) {
-        assert_eq!(encode(value), vector.bytes, "{file}.hex [{name}]: other bytes");
+        assert_eq!(encode(value), vector.bytes, "{file}.hex [{name}]: encoding");
         assert_eq!(
             decode(&vector.bytes).as_ref(),
             Some(value),
-            "{file}.hex [{name}]: another value"
+            "{file}.hex [{name}]: decoding"
         );
     }
 }
@@ -242,7 +241,7 @@ fn link_messages() {
         );
         stream.extend(out);
     }
-    // One after the other on one connection: each says where the next begins.
+    // Decode the concatenated messages as one stream.
     let mut rest = &stream[..];
     for (name, message) in &messages {
         let (read, size) = repl::decode(rest).unwrap().unwrap();
@@ -252,9 +251,9 @@ fn link_messages() {
     assert_eq!(repl::decode(rest), Ok(None));
 }
 
-/// `try_read` of every format takes its own vectors: what the other tests mutate is good to begin with.
+/// The corruption tests are meaningful only if their unmodified inputs are valid.
 #[test]
-fn every_vector_is_taken() {
+fn every_vector_is_accepted() {
     for format in FORMATS {
         for vector in format.vectors() {
             let marker = format.file == "limit-record" && vector.name == "once";

@@ -1,9 +1,8 @@
-//! The formulas of LIMIT, exhaustively over a small space, and at the far ends of their ranges.
+//! Goal: `limit::call` follows the formulas in docs/protocol.md, and every refusal reports the shortest sufficient
+//! wait.
 //!
-//! Goal: `limit::call` is what docs/protocol.md says of the three modes, and the wait that a refusal names is exactly the
-//! shortest. Method: every sequence of calls over a small alphabet of waits, maxima, windows and costs is played against a
-//! model that keeps the calls themselves and not a record, and that finds moments by trying each millisecond. Where the
-//! space is too large for that, the properties are checked at random numbers.
+//! Method: compare all short call sequences with a model that lists every call and finds waits by brute force. Property
+//! tests cover large values.
 
 use idem_protocol::limit::{
     BUCKET_MAX, CALLS_MAX, Call, LimitRecord, Mode, TOKEN_PARTS, Usage, Verdict, call,
@@ -15,24 +14,24 @@ use proptest::test_runner::RngSeed;
 const MODES: [Mode; 3] = [Mode::Fixed, Mode::Sliding, Mode::Tokens];
 const START: u64 = 1_000;
 
-/// The calls that were counted, as a person with a list would keep them.
+/// A reference model that stores every counted call.
 #[derive(Clone, Debug, Default)]
 struct Model {
-    /// When the first window opened, and its length; `None` when nothing is known.
+    /// The start and length of the first window; `None` before the first call.
     opened: Option<(u64, u64)>,
-    /// When each counted call came.
+    /// The time of each counted call.
     counted: Vec<u64>,
-    /// A bucket's level in parts after its last withdrawal, when that was, and the largest it could be then.
+    /// A bucket's level after its last withdrawal, followed by that withdrawal's time and bucket size.
     level: u128,
-    drawn: u64,
+    withdrawn_at: u64,
     full: u128,
 }
 
 impl Model {
-    /// Whether a call fits at `now`, and how many of cost 1 would still fit behind it.
+    /// The number of calls of cost 1 left after this call, or `None` if this call does not fit.
     fn fits(&self, mode: Mode, ask: Call, now: u64) -> Option<u32> {
         let max = u128::from(ask.max);
-        let left = match (self.opened.filter(|_| !self.over(mode, now)), mode) {
+        let left = match (self.opened.filter(|_| !self.has_expired(mode, now)), mode) {
             (None, _) => max - u128::from(ask.cost),
             (Some(_), Mode::Fixed) => max.checked_sub(self.counted.len() as u128 + 1)?,
             (Some((opened, window)), Mode::Sliding) => {
@@ -42,11 +41,11 @@ impl Model {
                 let this = in_window(index(now));
                 let before = index(now).checked_sub(1).map_or(0, in_window);
                 let rest = u128::from(window - (now - opened) % window);
-                // The floor, by counting: the most whole calls that do not weigh more than the overlap.
-                let weighed = (0..=before)
+                // Compute the floor by search, independently of the division under test.
+                let weighted = (0..=before)
                     .rev()
                     .find(|whole| whole * u128::from(window) <= before * rest);
-                max.checked_sub(this + weighed.expect("nothing weighs nothing") + 1)?
+                max.checked_sub(this + weighted.expect("0 always qualifies") + 1)?
             }
             (Some((_, window)), Mode::Tokens) => {
                 let level = self.level_at(max * u128::from(TOKEN_PARTS), window, now);
@@ -57,12 +56,12 @@ impl Model {
     }
 
     fn level_at(&self, full: u128, window: u64, now: u64) -> u128 {
-        let risen = u128::from(now - self.drawn) * full / u128::from(window);
-        (self.level + risen).min(full)
+        let refilled = u128::from(now - self.withdrawn_at) * full / u128::from(window);
+        (self.level + refilled).min(full)
     }
 
-    /// Whether everything is as if no call had ever come.
-    fn over(&self, mode: Mode, now: u64) -> bool {
+    /// Whether the earlier calls no longer have any effect.
+    fn has_expired(&self, mode: Mode, now: u64) -> bool {
         let Some((opened, window)) = self.opened else {
             return true;
         };
@@ -76,25 +75,25 @@ impl Model {
 
     fn count(&mut self, mode: Mode, ask: Call, now: u64) {
         let full = u128::from(ask.max) * u128::from(TOKEN_PARTS);
-        if self.over(mode, now) {
+        if self.has_expired(mode, now) {
             *self = Model {
                 opened: Some((now, u64::from(ask.window_ms))),
                 level: full,
                 ..Model::default()
             };
         } else {
-            let (_, window) = self.opened.expect("what is not over was opened");
+            let (_, window) = self.opened.expect("a live model has a window");
             self.level = self.level_at(full, window, now);
         }
         self.level = self
             .level
             .saturating_sub(u128::from(ask.cost) * u128::from(TOKEN_PARTS));
         self.counted.push(now);
-        (self.drawn, self.full) = (now, full);
+        (self.withdrawn_at, self.full) = (now, full);
     }
 }
 
-/// What is stored under the key, as the server keeps it: gone at its deadline.
+/// The key's record and deadline.
 type Stored = Option<(LimitRecord, Deadline)>;
 
 fn live(stored: Stored, now: u64) -> Stored {
@@ -105,8 +104,8 @@ fn ask(stored: Stored, call_: Call, now: u64) -> Verdict {
     call(live(stored, now), call_, UnixMs::new(now))
 }
 
-/// Plays one call on both, and compares everything that can be compared.
-fn play(model: &mut Model, stored: &mut Stored, mode: Mode, call: Call, now: u64) {
+/// Applies one call to the model and the implementation, and compares the results.
+fn check_call(model: &mut Model, stored: &mut Stored, mode: Mode, call: Call, now: u64) {
     let expected = model.fits(mode, call, now);
     match ask(*stored, call, now) {
         Verdict::Fits {
@@ -119,10 +118,13 @@ fn play(model: &mut Model, stored: &mut Stored, mode: Mode, call: Call, now: u64
             assert_eq!(deadline.get(), record.expires_at());
             model.count(mode, call, now);
             *stored = Some((record, deadline));
-            // Over when the model says so: not a millisecond before, not one after.
-            assert!(model.over(mode, deadline.get()), "{call:?} at {now}: {record:?}");
+            // The deadline matches the model to the millisecond.
             assert!(
-                !model.over(mode, deadline.get() - 1),
+                model.has_expired(mode, deadline.get()),
+                "{call:?} at {now}: {record:?}"
+            );
+            assert!(
+                !model.has_expired(mode, deadline.get() - 1),
                 "{call:?} at {now}: {record:?}"
             );
         }
@@ -137,8 +139,7 @@ fn play(model: &mut Model, stored: &mut Stored, mode: Mode, call: Call, now: u64
     }
 }
 
-/// Every sequence of four calls, each after one of five waits, with one of three maxima, one of two windows, and for a
-/// bucket every cost: the mode that asks least of the alphabet still plays 800 000 of them.
+/// Every sequence of four calls over five waits, three maxima, two windows and all costs: at least 800,000 per mode.
 #[test]
 fn every_short_history() {
     for mode in MODES {
@@ -160,22 +161,22 @@ fn every_short_history() {
                 }
             }
         }
-        play_all(&alphabet, 4, mode, &Model::default(), None, START);
+        check_all(&alphabet, 4, mode, &Model::default(), None, START);
     }
 }
 
-fn play_all(alphabet: &[(u64, Call)], depth: usize, mode: Mode, model: &Model, stored: Stored, now: u64) {
+fn check_all(alphabet: &[(u64, Call)], depth: usize, mode: Mode, model: &Model, stored: Stored, now: u64) {
     if depth == 0 {
         return;
     }
     for (wait, call) in alphabet {
         let (mut model, mut stored) = (model.clone(), stored);
-        play(&mut model, &mut stored, mode, *call, now + wait);
-        play_all(alphabet, depth - 1, mode, &model, stored, now + wait);
+        check_call(&mut model, &mut stored, mode, *call, now + wait);
+        check_all(alphabet, depth - 1, mode, &model, stored, now + wait);
     }
 }
 
-/// Long histories with one maximum and one window, where fractions add up.
+/// Rounding errors would accumulate in a long history.
 #[test]
 fn long_histories() {
     for mode in MODES {
@@ -191,7 +192,7 @@ fn long_histories() {
                     } else {
                         1
                     };
-                    play(
+                    check_call(
                         &mut model,
                         &mut stored,
                         mode,
@@ -209,9 +210,8 @@ fn long_histories() {
     }
 }
 
-/// As many calls as `left` says fit behind a call, at the same moment, and no more.
 #[test]
-fn left_is_what_is_left() {
+fn left_counts_the_remaining_calls() {
     for mode in MODES {
         for max in 1..=6 {
             let call = Call {
@@ -238,7 +238,7 @@ fn left_is_what_is_left() {
     }
 }
 
-/// Tables of one call each, with numbers that a person can check.
+/// Worked examples.
 #[test]
 fn single_calls() {
     let record = |max, usage| LimitRecord {
@@ -257,7 +257,7 @@ fn single_calls() {
             },
         )
     };
-    // What is stored, the call's mode, max and cost, when; then the calls left, or the wait.
+    // `expected` is `Ok(calls left)` or `Err(wait in ms)`.
     let check = |stored: LimitRecord, mode, max, cost, after, expected: Result<u32, u64>| {
         let call = Call {
             mode,
@@ -268,11 +268,11 @@ fn single_calls() {
         let stored = Some((stored, Deadline::at(stored.expires_at())));
         let found = match ask(stored, call, START + after) {
             Verdict::Fits { record, left, .. } => {
-                assert_eq!(record.window_ms, 1000, "the window is the record's until it ends");
+                assert_eq!(record.window_ms, 1000, "a live record keeps its window");
                 Ok(left)
             }
             Verdict::Refused { retry_ms } => Err(retry_ms),
-            Verdict::OtherMode => panic!("the mode is the record's"),
+            Verdict::OtherMode => panic!("the modes are equal"),
         };
         assert_eq!(found, expected, "{call:?} after {after} on {stored:?}");
     };
@@ -286,7 +286,7 @@ fn single_calls() {
     check(sliding(5, 10), Mode::Sliding, 10, 1, 500, Err(1));
     check(sliding(5, 10), Mode::Sliding, 10, 1, 501, Ok(0));
     check(sliding(9, 10), Mode::Sliding, 10, 1, 500, Err(401));
-    // Full without the previous one: in the next window the ten have to fade to nine.
+    // The current window is full. Its weight must drop from ten to nine in the next window.
     check(sliding(10, 0), Mode::Sliding, 10, 1, 500, Err(501));
     check(sliding(10, 0), Mode::Sliding, 10, 1, 1001, Ok(0));
     check(sliding(10, 7), Mode::Sliding, 10, 1, 1500, Ok(4));
@@ -301,7 +301,7 @@ fn single_calls() {
 }
 
 #[test]
-fn another_mode_is_told_apart_and_what_is_over_has_no_mode() {
+fn another_mode_is_rejected_until_the_record_expires() {
     for before in MODES {
         for after in MODES {
             let first = Call {
@@ -362,7 +362,7 @@ fn near<T: Copy + std::fmt::Debug + 'static>(values: &'static [T]) -> impl Strat
 }
 
 prop_compose! {
-    /// A record that some call could have written, or that a client wrote; its numbers at either end or anywhere.
+    /// Any valid record, biased towards boundary values.
     fn any_record()(
         mode in 0..3,
         max in prop_oneof![1..=CALLS_MAX, near(&[1, 2, 1000, BUCKET_MAX, CALLS_MAX])],
@@ -391,7 +391,7 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// With any numbers: no panic, a record that can be stored, and a wait that is enough and not a millisecond too long.
+    /// A call never panics. It returns a valid record or the exact wait.
     #[test]
     fn the_wait_is_the_shortest(
         record in any_record(),
@@ -414,14 +414,14 @@ proptest! {
             }
             Verdict::Refused { retry_ms } => {
                 let fits = |at: u64| matches!(call(live(stored, at), asked, UnixMs::new(at)), Verdict::Fits { .. });
-                // The last instant that exists is no time to come back at.
+                // Times above the maximum cannot be tested.
                 if now + retry_ms <= UnixMs::MAX.get() {
                     prop_assert!(fits(now + retry_ms), "not enough");
                     prop_assert!(!fits(now + retry_ms - 1), "too long");
                     prop_assert!(!fits(now + share % retry_ms), "it would have fitted in between");
                 }
             }
-            Verdict::OtherMode => prop_assert!(false, "the mode is the record's"),
+            Verdict::OtherMode => prop_assert!(false, "the modes are equal"),
         }
     }
 }

@@ -1,9 +1,7 @@
-//! Hostile bytes for every decoder: none may panic, none may take two spellings of one value, and what a checksum covers
-//! may not change by a bit.
+//! Goal: no decoder panics, accepts a non-canonical encoding, or misses a bit flip under a checksum.
 //!
-//! Method: every golden vector is cut at every byte, has every bit flipped, and has every place overwritten with the
-//! lengths that broke others (0, 1, what is left and its neighbours, 2^31, 2^32 − 1), once with the checksums as they
-//! were and once with checksums put right, so that only the layout can object.
+//! Method: truncate each golden vector at every byte, flip every bit, and write boundary lengths at every offset.
+//! Decode each mutation with its original checksums, and again with recomputed ones to reach the layout checks.
 
 mod support;
 
@@ -11,15 +9,15 @@ use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{Opcode, RECORD_HEADER_BYTES};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use support::formats::{FORMATS, Format, reseal_record};
+use support::formats::{FORMATS, Format, fix_record_crc};
 
-/// Lets every format try the bytes as they are, and with checksums put right.
+/// Decodes the input as every format, with original and recomputed checksums.
 fn try_all(input: &[u8]) {
     for format in &FORMATS {
         try_both(format, input);
     }
     let _ = SnapshotTrailer::decode(input);
-    // A body by itself, under each opcode there is, and under some that there are not.
+    // Also decode the input as a record body, with every known opcode and some unknown ones.
     let mut record = vec![0; RECORD_HEADER_BYTES];
     record.extend_from_slice(input);
     for opcode in Opcode::ALL
@@ -28,32 +26,32 @@ fn try_all(input: &[u8]) {
         .chain([0, 8, 31, 33, 51, 52, 54, 255])
     {
         record[22] = opcode;
-        reseal_record(&mut record);
-        let taken = FORMATS[2].try_read(&record);
+        fix_record_crc(&mut record);
+        let accepted = FORMATS[2].try_read(&record);
         assert!(
-            !taken || Opcode::from_byte(opcode).is_some(),
-            "an unknown opcode is never taken"
+            !accepted || Opcode::from_byte(opcode).is_some(),
+            "accepted an unknown opcode"
         );
     }
 }
 
 fn try_both(format: &Format, input: &[u8]) {
     format.try_read(input);
-    let mut resealed = input.to_vec();
-    (format.reseal)(&mut resealed);
-    format.try_read(&resealed);
+    let mut fixed = input.to_vec();
+    (format.fix_crcs)(&mut fixed);
+    format.try_read(&fixed);
 }
 
 #[test]
-fn cut_at_every_byte() {
+fn truncated_at_every_byte() {
     for format in &FORMATS {
         for vector in format.vectors() {
-            // Of a segment's page only the first copy is read, and of a frame not the padding.
+            // The decoders ignore a segment's second header copy and a frame's padding.
             let needed = (format.covered)(&vector.bytes).end;
             for cut in 0..vector.bytes.len() {
-                let taken = format.try_read(&vector.bytes[..cut]);
+                let accepted = format.try_read(&vector.bytes[..cut]);
                 assert!(
-                    !taken || cut >= needed && needed > 0,
+                    !accepted || cut >= needed && needed > 0,
                     "{} [{}] cut at {cut}",
                     format.file,
                     vector.name
@@ -73,14 +71,14 @@ fn every_bit_flipped() {
                 for bit in 0..8 {
                     let mut flipped = vector.bytes.clone();
                     flipped[at] ^= 1 << bit;
-                    let taken = format.try_read(&flipped);
+                    let accepted = format.try_read(&flipped);
                     assert!(
-                        !(taken && covered.contains(&at)),
+                        !(accepted && covered.contains(&at)),
                         "{} [{}] byte {at} bit {bit}",
                         format.file,
                         vector.name
                     );
-                    // The second half of a segment's page is not read, so nothing is left to learn there.
+                    // Skip the second half of a segment's header page, which the decoder ignores.
                     if at < 2048 {
                         try_both(format, &flipped);
                     }
@@ -91,7 +89,7 @@ fn every_bit_flipped() {
 }
 
 #[test]
-fn hostile_lengths_at_every_place() {
+fn hostile_lengths_at_every_offset() {
     for format in &FORMATS {
         for vector in format.vectors() {
             let size = vector.bytes.len().min(1024);
@@ -136,15 +134,14 @@ proptest! {
         try_all(&input);
     }
 
-    /// Few different small bytes: lengths and counts that nearly fit are common among them.
+    /// Small byte values often form plausible lengths and counts.
     #[test]
     fn small_bytes(input in prop::collection::vec(prop_oneof![Just(0u8), 1..6u8, Just(255)], 0..120)) {
         try_all(&input);
     }
 
-    /// Good beginnings with random ends.
     #[test]
-    fn vectors_with_other_ends(
+    fn valid_prefixes_with_random_suffixes(
         which in any::<prop::sample::Index>(), cut in any::<prop::sample::Index>(),
         end in prop::collection::vec(any::<u8>(), 0..80)
     ) {

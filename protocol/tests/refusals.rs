@@ -1,4 +1,4 @@
-//! What a decoder refuses although every checksum is good, and with which words: half a completion above all.
+//! Inputs with valid checksums that the decoders must reject, above all a completion without its deadline.
 
 mod support;
 
@@ -7,16 +7,16 @@ use idem_protocol::limit::LimitRecord;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{BodyError, HeaderError, Opcode, RawRecord, Record, RecordError};
 use idem_protocol::{Lsn, UnixMs, repl};
-use support::formats::{FORMATS, reseal_record};
+use support::formats::{FORMATS, fix_record_crc};
 use support::golden::bytes;
 use support::owned::Owned;
 use support::values;
 
-/// The body of the only opcode that carries completions, with a checksum that is good.
+/// Modifies a completion record, recomputes its checksum and decodes it.
 fn transition(change: impl FnOnce(&mut Vec<u8>)) -> Result<Owned, BodyError> {
     let mut bytes = bytes("record", "idempotency-completed");
     change(&mut bytes);
-    reseal_record(&mut bytes);
+    fix_record_crc(&mut bytes);
     RawRecord::parse(&bytes)
         .expect("the checksum is good")
         .decode()
@@ -24,7 +24,7 @@ fn transition(change: impl FnOnce(&mut Vec<u8>)) -> Result<Owned, BodyError> {
 }
 
 #[test]
-fn half_a_completion_is_no_record() {
+fn rejects_a_completion_without_deadline_or_with_a_malformed_record() {
     // Key "order:1": its length at 24, the deadline at 35, the IDEM record at 43.
     let (deadline, record) = (35, 43);
     assert!(transition(|_| {}).is_ok());
@@ -86,7 +86,7 @@ fn half_a_completion_is_no_record() {
             "byte {at} = {byte}"
         );
     }
-    // A result with a state that has none; one byte too many; one too few; no IDEM record at all.
+    // A result in a state without one, an extra byte, a missing byte, and a missing IDEM record.
     let result = IdemError::Length {
         field: "result",
         length: 8,
@@ -107,14 +107,14 @@ fn half_a_completion_is_no_record() {
 }
 
 #[test]
-fn a_transition_inside_a_transaction_is_held_to_the_same() {
+fn validates_the_sub_records_of_a_transaction() {
     let vector = bytes("record", "transaction");
     // The last part ends with: deadline 8, IDEM header 11, fingerprint 1, owner 1.
     let deadline = vector.len() - 21;
     let read = |change: &dyn Fn(&mut [u8])| {
         let mut bytes = vector.clone();
         change(&mut bytes);
-        reseal_record(&mut bytes);
+        fix_record_crc(&mut bytes);
         RawRecord::parse(&bytes).unwrap().decode().map(Owned::of)
     };
     assert!(read(&|_| {}).is_ok());
@@ -127,7 +127,7 @@ fn a_transition_inside_a_transaction_is_held_to_the_same() {
         read(&|bytes| bytes[deadline + 12] = 9),
         Err(BodyError::Idem(state))
     );
-    // Its first part becomes what must not stand there: a transaction in a transaction, an epoch, an unknown kind.
+    // Give the first sub-record an opcode that a transaction may not contain.
     for opcode in [Opcode::Transaction, Opcode::EpochStart, Opcode::Clock] {
         assert_eq!(
             read(&|bytes| bytes[28] = opcode.to_byte()),
@@ -140,18 +140,18 @@ fn a_transition_inside_a_transaction_is_held_to_the_same() {
 }
 
 #[test]
-fn lists_hold_exactly_what_they_count() {
+fn rejects_wrong_list_counts() {
     for (name, count) in [("hash-put", 24 + 4 + 4 + 8), ("hash-delete", 24 + 4 + 4)] {
         let vector = bytes("record", name);
         assert_eq!(
             vector[count..count + 4],
             2u32.to_le_bytes(),
-            "{name}: the count is where this test thinks"
+            "{name}: wrong offset of the count"
         );
-        for (claim, error) in [(0, "empty"), (1, "left"), (3, "early"), (u32::MAX, "early")] {
+        for (declared, error) in [(0, "empty"), (1, "left"), (3, "early"), (u32::MAX, "early")] {
             let mut bytes = vector.clone();
-            bytes[count..count + 4].copy_from_slice(&claim.to_le_bytes());
-            reseal_record(&mut bytes);
+            bytes[count..count + 4].copy_from_slice(&declared.to_le_bytes());
+            fix_record_crc(&mut bytes);
             let found = RawRecord::parse(&bytes)
                 .unwrap()
                 .decode()
@@ -159,14 +159,14 @@ fn lists_hold_exactly_what_they_count() {
                 .unwrap_err();
             assert!(
                 found.to_string().contains(error),
-                "{name} with count {claim}: {found}"
+                "{name} with count {declared}: {found}"
             );
         }
     }
 }
 
 #[test]
-fn record_errors_say_what_is_there() {
+fn record_errors_report_the_sizes() {
     let vector = bytes("record", "string-put");
     let short = |needed, found| Err(RecordError::Short { needed, found });
     let parse = |bytes: &[u8]| RawRecord::parse(bytes).map(|raw| raw.lsn);
@@ -188,13 +188,13 @@ fn record_errors_say_what_is_there() {
         Err(RecordError::TooLong((1 << 32) + 23))
     );
     assert!(matches!(parse(&with_length(0)), Err(RecordError::Crc { .. })));
-    // A record that claims the end of all positions is parsed, and its end is none.
+    // A record at the maximum lsn parses, but its end overflows.
     let last = Owned::Clock.encode(Lsn::MAX, UnixMs::ZERO, 0);
     assert_eq!(RawRecord::parse(&last).unwrap().checked_end(), None);
 }
 
 #[test]
-fn a_newer_format_is_named_and_a_zero_one_is_damage() {
+fn reports_newer_formats_and_treats_version_0_as_damage() {
     for (file, name) in [
         ("segment-header", "successor"),
         ("snapshot", "full"),
@@ -216,16 +216,16 @@ fn a_newer_format_is_named_and_a_zero_one_is_damage() {
             assert_eq!(
                 read(&bytes),
                 Err(HeaderError::Damaged),
-                "{file}: with a bad checksum nothing is believed"
+                "{file}: the checksum is checked before the version"
             );
-            (format.reseal)(&mut bytes);
+            (format.fix_crcs)(&mut bytes);
             assert_eq!(read(&bytes), Err(expected), "{file} of version {version}");
         }
     }
 }
 
 #[test]
-fn a_time_that_no_record_can_have_is_refused() {
+fn rejects_times_above_48_bits() {
     let heartbeat = bytes("link", "heartbeat");
     let with = |ms: u64| [&heartbeat[..29], &ms.to_le_bytes(), &heartbeat[37..]].concat();
     assert!(repl::decode(&with(UnixMs::MAX.get())).is_ok());
@@ -244,7 +244,7 @@ fn a_time_that_no_record_can_have_is_refused() {
 }
 
 #[test]
-fn a_link_message_is_judged_by_its_first_bytes() {
+fn rejects_invalid_link_messages_after_five_bytes() {
     let decode =
         |length: u32, kind: u8| repl::decode(&[&length.to_le_bytes()[..], &[kind]].concat()).map(|_| ());
     assert_eq!(repl::decode(&[0; 4]), Err(repl::ReplError::Length(0)));
@@ -258,14 +258,13 @@ fn a_link_message_is_judged_by_its_first_bytes() {
     for vector in support::golden::load("link") {
         let (length, kind) = (u32::try_from(vector.bytes.len() - 4).unwrap(), vector.bytes[4]);
         assert_eq!(decode(length, kind), Ok(()), "[{}]", vector.name);
-        // An acknowledgement of a megabyte is no acknowledgement.
+        // Only variable-length types can have a megabyte.
         let variable = matches!(kind, 1 | 3 | 5 | 6 | 9);
         assert_eq!(decode(1 << 20, kind).is_ok(), variable, "[{}]", vector.name);
         assert_eq!(decode(1, kind).is_ok(), kind == 9, "[{}]", vector.name);
     }
 }
 
-/// What is there can be looked at through the borrowed types as well, without copying.
 #[test]
 fn a_decoded_record_borrows_its_bytes() {
     let bytes = bytes("record", "idempotency-completed");
@@ -279,9 +278,9 @@ fn a_decoded_record_borrows_its_bytes() {
     assert_eq!(IdemRecord::decode(&bytes[43..]), Ok(record));
 }
 
-/// What no call of LIMIT could have stored is no counter record: a client that writes it with SET gets WRONGTYPE.
+/// A client can write these values with SET. LIMIT then replies WRONGTYPE.
 #[test]
-fn counters_that_no_call_writes() {
+fn rejects_limit_records_that_no_call_can_write() {
     // Max at 5, window at 9, start at 13, count at 21, previous at 25; a bucket's level at 21.
     let cases: [(&str, usize, &[u8], bool); 25] = [
         ("fixed", 0, b"LMT", true),
@@ -310,12 +309,12 @@ fn counters_that_no_call_writes() {
         ("tokens", 21, &[0, 0, 0xf0, 0x23, 0xf4, 0, 0, 0], true),
         ("tokens", 21, &[1, 0, 0xf0, 0x23, 0xf4, 0, 0, 0], false),
     ];
-    for (name, at, change, taken) in cases {
+    for (name, at, change, accepted) in cases {
         let mut record = bytes("limit-record", name);
         record[at..at + change.len()].copy_from_slice(change);
         assert_eq!(
             LimitRecord::decode(&record).is_some(),
-            taken,
+            accepted,
             "{name} with {change:?} at {at}"
         );
         for cut in 0..record.len() {

@@ -1,5 +1,6 @@
-//! Requests: every example and every error through one `check`, then the promises that hold for all input: cut anywhere,
-//! the answer is the same; nothing panics; no claimed count or length reserves memory.
+//! Request decoding: examples, errors, and properties that hold for all input.
+//!
+//! Fragmentation never changes the result, no input panics, and declared lengths cause no allocation.
 
 use idem_protocol::resp::ProtocolError::{self, *};
 use idem_protocol::resp::decode::{Decoder, Limits, Step};
@@ -12,19 +13,19 @@ const LIMITS: Limits = Limits {
     inline_bytes: 64 * 1024,
 };
 
-/// What a stream of bytes says: commands, and how it ends.
+/// The result of decoding a stream.
 #[derive(Debug, PartialEq, Eq)]
-struct Said {
+struct Decoded {
     commands: Vec<Vec<Vec<u8>>>,
     empties: usize,
-    /// Bytes behind the last whole command; all of them before an error.
+    /// The bytes after the last complete command.
     left: usize,
     error: Option<ProtocolError>,
 }
 
-/// Decodes `input` as a connection does, receiving it in pieces that end at the given places.
-fn decode(input: &[u8], cuts: impl IntoIterator<Item = usize>, limits: &Limits) -> Said {
-    let mut said = Said {
+/// Decodes `input` like a connection that receives it in chunks ending at `cuts`.
+fn decode(input: &[u8], cuts: impl IntoIterator<Item = usize>, limits: &Limits) -> Decoded {
+    let mut decoded = Decoded {
         commands: Vec::new(),
         empties: 0,
         left: 0,
@@ -37,13 +38,14 @@ fn decode(input: &[u8], cuts: impl IntoIterator<Item = usize>, limits: &Limits) 
             let pending = &input[start..cut];
             let consumed = match decoder.step(pending, limits) {
                 Step::Command { consumed } => {
-                    said.commands
+                    decoded
+                        .commands
                         .push(decoder.args(pending).iter().map(<[u8]>::to_vec).collect());
                     consumed
                 }
                 Step::Empty { consumed } => {
                     assert!(decoder.args(pending).is_empty());
-                    said.empties += 1;
+                    decoded.empties += 1;
                     consumed
                 }
                 Step::NeedMore { at_least } => {
@@ -56,30 +58,35 @@ fn decode(input: &[u8], cuts: impl IntoIterator<Item = usize>, limits: &Limits) 
                         Step::Error(error),
                         "an error is final"
                     );
-                    said.left = input.len() - start;
-                    said.error = Some(error);
-                    return said;
+                    decoded.left = input.len() - start;
+                    decoded.error = Some(error);
+                    return decoded;
                 }
             };
             assert!((1..=pending.len()).contains(&consumed));
             start += consumed;
         }
     }
-    said.left = input.len() - start;
-    said
+    decoded.left = input.len() - start;
+    decoded
 }
 
 fn check(input: &[u8], commands: &[&[&[u8]]], left: usize) {
-    let said = decode(input, [], &LIMITS);
-    let found: Vec<Vec<&[u8]>> = said
+    let decoded = decode(input, [], &LIMITS);
+    let found: Vec<Vec<&[u8]>> = decoded
         .commands
         .iter()
         .map(|c| c.iter().map(Vec::as_slice).collect())
         .collect();
     assert_eq!(found, commands, "{}", input.escape_ascii());
-    assert_eq!((said.left, said.error), (left, None), "{}", input.escape_ascii());
     assert_eq!(
-        said,
+        (decoded.left, decoded.error),
+        (left, None),
+        "{}",
+        input.escape_ascii()
+    );
+    assert_eq!(
+        decoded,
         decode(input, 0..input.len(), &LIMITS),
         "byte by byte: {}",
         input.escape_ascii()
@@ -87,11 +94,11 @@ fn check(input: &[u8], commands: &[&[&[u8]]], left: usize) {
 }
 
 fn check_error(input: &[u8], error: ProtocolError) {
-    let said = decode(input, [], &LIMITS);
+    let decoded = decode(input, [], &LIMITS);
     let shown = || input[..input.len().min(60)].escape_ascii().to_string();
-    assert_eq!(said.error, Some(error), "{}", shown());
+    assert_eq!(decoded.error, Some(error), "{}", shown());
     assert_eq!(
-        said,
+        decoded,
         decode(input, 0..input.len(), &LIMITS),
         "byte by byte: {}",
         shown()
@@ -117,7 +124,7 @@ fn whole_commands() {
         &[&[b"ECHO", b"\0\xff*1\r\n"]],
         0,
     );
-    // What asks for nothing is stepped over, between commands too.
+    // Empty requests are skipped.
     check(
         b"*0\r\n*-1\r\n*-9223372036854775808\r\n\r\n\n*1\r\n$4\r\nPING\r\n",
         &[&[b"PING"]],
@@ -142,7 +149,7 @@ fn unfinished_commands_wait() {
 }
 
 #[test]
-fn what_is_missing_is_said() {
+fn reports_the_number_of_missing_bytes() {
     let mut decoder = Decoder::new();
     let mut step = |input: &[u8]| decoder.step(input, &LIMITS);
     assert_eq!(
@@ -189,19 +196,19 @@ fn lines_have_a_limit() {
     check_error(&long("", bytes + 1), InlineTooLong);
     check_error(&long("*", bytes + 1), CountLineTooLong);
     check_error(&long("*1\r\n$", bytes + 5), BulkLineTooLong);
-    // Of just the limit is fine, in one piece or many, and what follows it is not looked at.
+    // A line of exactly the limit is accepted, fragmented or not.
     let mut fits = long("", bytes);
     fits.push(b'\n');
-    let said = decode(&fits, [], &LIMITS);
-    assert_eq!((said.commands.len(), said.error), (1, None));
-    assert_eq!(said, decode(&fits, 0..fits.len(), &LIMITS));
+    let decoded = decode(&fits, [], &LIMITS);
+    assert_eq!((decoded.commands.len(), decoded.error), (1, None));
+    assert_eq!(decoded, decode(&fits, 0..fits.len(), &LIMITS));
     let mut one_more = long("", bytes + 1);
     one_more.push(b'\n');
     check_error(&one_more, InlineTooLong);
 }
 
 #[test]
-fn texts_are_those_of_redis() {
+fn error_texts_match_redis() {
     let texts = [
         (InvalidMultibulkLength, "Protocol error: invalid multibulk length"),
         (InvalidBulkLength, "Protocol error: invalid bulk length"),
@@ -218,7 +225,7 @@ fn texts_are_those_of_redis() {
     }
 }
 
-/// Counts and lengths of any size are refused, or, when the limits allow them, believed without reserving a byte.
+/// The decoder either rejects a huge count or length, or accepts it without allocating.
 #[test]
 fn hostile_lengths_reserve_nothing() {
     let ten_to_the_fortieth = format!("1{}", "0".repeat(40));
@@ -262,7 +269,7 @@ fn hostile_lengths_reserve_nothing() {
 }
 
 #[test]
-fn large_commands_give_their_memory_back() {
+fn releases_memory_after_a_large_command() {
     let mut large = b"*100000\r\n".to_vec();
     for _ in 0..100_000 {
         large.extend_from_slice(b"$1\r\nx\r\n");
@@ -287,7 +294,7 @@ fn large_commands_give_their_memory_back() {
         "holds {}",
         decoder.held_bytes()
     );
-    // From here on nothing is allocated, and nothing given back.
+    // The capacity is now stable.
     let held = decoder.held_bytes();
     for _ in 0..100 {
         assert_eq!(
@@ -298,9 +305,9 @@ fn large_commands_give_their_memory_back() {
     }
 }
 
-/// What was understood is not read again: the bytes before the place where the decoder stands may change under it.
+/// Overwrites parsed bytes between steps. The decoder would fail if it read them again.
 #[test]
-fn understood_bytes_are_not_read_again() {
+fn parsed_bytes_are_not_read_again() {
     let mut input = b"*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$5\r\nvalue\r\n".to_vec();
     let mut decoder = Decoder::new();
     for end in 0..input.len() - 1 {
@@ -309,7 +316,7 @@ fn understood_bytes_are_not_read_again() {
             Step::NeedMore { .. }
         ));
         if end == 13 {
-            // Behind `SET`: its header and the array's are gone, the argument's place is kept.
+            // The decoder is past `SET`. Destroy the array header and the first length line.
             input[..8].fill(b'!');
         }
     }
@@ -357,11 +364,11 @@ fn config(cases: u32) -> Config {
     }
 }
 
-/// Bytes in which the signs of the protocol are frequent.
+/// Random bytes, biased towards RESP syntax characters.
 fn noise() -> impl Strategy<Value = Vec<u8>> {
-    let sign = prop::sample::select(b"*$\r\n0123456789-+ '\"\\x".as_slice());
+    let symbol = prop::sample::select(b"*$\r\n0123456789-+ '\"\\x".as_slice());
     let piece = prop_oneof![
-        8 => sign.prop_map(|byte| vec![byte]),
+        8 => symbol.prop_map(|byte| vec![byte]),
         2 => any::<u8>().prop_map(|byte| vec![byte]),
         2 => Just(b"\r\n".to_vec()),
         1 => Just(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n".to_vec()),
@@ -394,7 +401,7 @@ proptest! {
     #![proptest_config(config(2000))]
 
     #[test]
-    fn noise_never_panics_and_cuts_never_matter(input in noise(), cuts in prop::collection::vec(0usize..400, 0..6)) {
+    fn noise_never_panics_and_fragmentation_has_no_effect(input in noise(), cuts in prop::collection::vec(0usize..400, 0..6)) {
         for limits in [LIMITS, SMALL] {
             let whole = decode(&input, [], &limits);
             prop_assert_eq!(&whole, &decode(&input, 0..input.len(), &limits));
@@ -405,7 +412,7 @@ proptest! {
     }
 
     #[test]
-    fn requests_come_back(requests in prop::collection::vec(request(), 0..5)) {
+    fn requests_round_trip(requests in prop::collection::vec(request(), 0..5)) {
         let input: Vec<u8> = requests.iter().flat_map(|request| encode(request)).collect();
         let whole = decode(&input, [], &LIMITS);
         prop_assert_eq!((&whole.commands, whole.left, whole.error), (&requests, 0, None));
@@ -418,15 +425,15 @@ proptest! {
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0..3u8), 1..4),
     ) {
         let mut input: Vec<u8> = requests.iter().flat_map(|request| encode(request)).collect();
-        for (place, byte, kind) in damage {
+        for (offset, byte, kind) in damage {
             if input.is_empty() {
                 break;
             }
-            let place = place.index(input.len());
+            let offset = offset.index(input.len());
             match kind {
-                0 => input[place] = byte,
-                1 => { input.remove(place); }
-                _ => input.insert(place, byte),
+                0 => input[offset] = byte,
+                1 => { input.remove(offset); }
+                _ => input.insert(offset, byte),
             }
         }
         for limits in [LIMITS, SMALL] {

@@ -1,4 +1,4 @@
-//! Inline commands: the quoting rules of Redis, one line each.
+//! Inline commands follow the quoting rules of Redis.
 
 use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::decode::{Decoder, Limits, Step};
@@ -41,17 +41,17 @@ fn words_are_separated_by_blanks() {
     check(b" \t ", &[]);
     check(b"PING", &[b"PING"]);
     check(b"  SET\tkey   value  ", &[b"SET", b"key", b"value"]);
-    // A CR before the line's own separates words; form feed and vertical tab only in front of one.
+    // A CR inside the line separates words. Form feed and vertical tab are skipped only before a word.
     check(b"a\rb\r", &[b"a", b"b"]);
     check(b"\x0b\x0ca\x0bb c", &[b"a\x0bb", b"c"]);
     check(b"a\0b \0", &[b"a\0b", b"\0"]);
     check(b"\xff\xfe \x80", &[b"\xff\xfe", b"\x80"]);
-    // Only a line that begins with it is an array.
+    // `*` starts an array only at the beginning of a line.
     check(b"a *1 $3", &[b"a", b"*1", b"$3"]);
 }
 
 #[test]
-fn double_quotes_know_escapes() {
+fn double_quotes_support_escapes() {
     check(br#"SET "a b" "c""#, &[b"SET", b"a b", b"c"]);
     check(br#""" x"#, &[b"", b"x"]);
     check(br#""\n\r\t\b\a\\\"\q""#, &[b"\n\r\t\x08\x07\\\"q"]);
@@ -70,7 +70,7 @@ fn single_quotes_are_literal() {
     check(br"'\n\x00\\ '", &[br"\n\x00\\ "]);
     check(br#"'say "hi"'"#, &[br#"say "hi""#]);
     check(br"''", &[b""]);
-    // Outside quotes a backslash is a byte like others.
+    // Outside quotes, a backslash is an ordinary byte.
     check(br"a\nb \", &[br"a\nb", br"\"]);
 }
 
@@ -93,9 +93,8 @@ fn unbalanced_quotes_are_an_error() {
     }
 }
 
-/// An inline command after an array, and the other way round, does not see the other's words.
 #[test]
-fn forms_do_not_mix() {
+fn no_state_leaks_between_inline_and_array_commands() {
     let mut decoder = Decoder::new();
     let array = b"*2\r\n$4\r\nECHO\r\n$2\r\nhi\r\n";
     let line = b"ECHO \"a b\"\r\n";

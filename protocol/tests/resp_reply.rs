@@ -1,4 +1,4 @@
-//! Replies: the exact bytes of both versions, the way back through the reply decoder, and its limits.
+//! Reply encoding in both protocol versions, round trips, and the limits of the reply decoder.
 
 use std::borrow::Cow;
 
@@ -97,7 +97,7 @@ fn doubles_are_short_and_exact() {
     }
 }
 
-/// A client's bytes in an error or a status cannot begin a second reply.
+/// Quoted client input must not inject a second reply.
 #[test]
 fn line_ends_inside_lines_become_blanks() {
     check(
@@ -108,7 +108,7 @@ fn line_ends_inside_lines_become_blanks() {
     check(Reply::Simple("a\nb\rc"), "+a b c\r\n", "+a b c\r\n");
 }
 
-/// What a client gets for a reply.
+/// The value that a client should decode from `reply`.
 fn expected(reply: &Reply<'_>, protocol: Protocol) -> Value {
     let resp3 = protocol == Resp3;
     let one_line = |text: &str| text.replace(['\r', '\n'], " ");
@@ -132,7 +132,7 @@ fn expected(reply: &Reply<'_>, protocol: Protocol) -> Value {
         Reply::Set(items) if resp3 => Value::Set(all(items)),
         Reply::Push(items) if resp3 => Value::Push(all(items)),
         Reply::Set(items) | Reply::Push(items) => Value::Array(all(items)),
-        Reply::Frames(_) => unreachable!("several replies are no value"),
+        Reply::Frames(_) => unreachable!("the strategy does not generate Frames"),
         Reply::Map(pairs) => {
             let pairs = pairs
                 .iter()
@@ -185,11 +185,11 @@ fn reply() -> impl Strategy<Value = Reply<'static>> {
     })
 }
 
-/// All replies in `input`, received in pieces of `piece` bytes.
-fn decode(input: &[u8], piece: usize, limits: ReplyLimits) -> (Vec<Value>, Result<bool, ProtocolError>) {
+/// Decodes all replies in `input`, received in chunks of `chunk` bytes.
+fn decode(input: &[u8], chunk: usize, limits: ReplyLimits) -> (Vec<Value>, Result<bool, ProtocolError>) {
     let mut decoder = ReplyDecoder::with_limits(limits);
     let mut values = Vec::new();
-    for bytes in input.chunks(piece.max(1)) {
+    for bytes in input.chunks(chunk.max(1)) {
         decoder.push(bytes);
         loop {
             match decoder.next() {
@@ -218,18 +218,18 @@ proptest! {
     #![proptest_config(config(600))]
 
     #[test]
-    fn replies_come_back(replies in prop::collection::vec(reply(), 0..4), piece in 1usize..50) {
+    fn replies_round_trip(replies in prop::collection::vec(reply(), 0..4), chunk in 1usize..50) {
         for protocol in [Resp2, Resp3] {
             let input: Vec<u8> = replies.iter().flat_map(|reply| bytes_of(reply, protocol)).collect();
             let values: Vec<Value> = replies.iter().map(|reply| expected(reply, protocol)).collect();
-            for piece in [input.len(), 1, piece] {
-                prop_assert_eq!(decode(&input, piece, ReplyLimits::default()), (values.clone(), Ok(false)));
+            for chunk in [input.len(), 1, chunk] {
+                prop_assert_eq!(decode(&input, chunk, ReplyLimits::default()), (values.clone(), Ok(false)));
             }
         }
     }
 
     #[test]
-    fn noise_never_panics_and_cuts_never_matter(
+    fn noise_never_panics_and_fragmentation_has_no_effect(
         pieces in prop::collection::vec(prop_oneof![
             6 => prop::sample::select(b"+-:$*_#,(!=~>%|\r\n0123456789tfx.e?".as_slice()).prop_map(|byte| vec![byte]),
             1 => any::<u8>().prop_map(|byte| vec![byte]),
@@ -237,15 +237,15 @@ proptest! {
             1 => Just(b"*2\r\n:1\r\n$1\r\nk\r\n".to_vec()),
             1 => Just(b"|1\r\n+a\r\n+b\r\n".to_vec()),
         ], 0..60),
-        piece in 1usize..20,
+        chunk in 1usize..20,
     ) {
         let input = pieces.concat();
         let tight = ReplyLimits { depth: 2, elements: 6, string_bytes: 30, line_bytes: 12, total_bytes: 60 };
         for limits in [ReplyLimits::default(), tight] {
-            // NaN is equal to nothing: compare what is shown.
+            // NaN does not equal itself, so compare the debug output.
             let whole = format!("{:?}", decode(&input, input.len(), limits));
             prop_assert_eq!(&whole, &format!("{:?}", decode(&input, 1, limits)));
-            prop_assert_eq!(&whole, &format!("{:?}", decode(&input, piece, limits)));
+            prop_assert_eq!(&whole, &format!("{:?}", decode(&input, chunk, limits)));
         }
     }
 }
@@ -272,7 +272,7 @@ fn types_that_only_other_servers_send() {
             text: String::new(),
         },
     );
-    // An attribute is no element: the array has two.
+    // Attributes do not count as elements.
     let array = Value::Array(vec![Value::Int(1), Value::Int(2)]);
     check("|1\r\n+ttl\r\n:1\r\n*2\r\n:1\r\n|0\r\n:2\r\n", array);
 }
@@ -301,26 +301,27 @@ fn limits_of_replies() {
     check("$9223372036854775807\r\n", Some(ReplyBound::StringBytes));
     check("+12345678901234567890123\r\n", None);
     check("+123456789012345678901234\r\n", Some(ReplyBound::LineBytes));
-    // Four strings of 14 bytes and two lines of 4 are just 64.
+    // Four strings of 14 bytes and two lines of 4 are exactly 64 bytes.
     let strings = "$8\r\n12345678\r\n".repeat(4);
     check(&format!("*4\r\n*4\r\n{strings}"), None);
     check(&format!("*4\r\n*4\r\n{strings}:"), Some(ReplyBound::TotalBytes));
-    // 14 bytes are left for a line that is longer, and is no reply either: what is said first is what is met first.
+    // The last line has an invalid type and exceeds the remaining 14 bytes. The error must not depend on the chunk
+    // size.
     let strings = "$8\r\n12345678\r\n".repeat(3);
-    for piece in 1..100 {
+    for chunk in 1..100 {
         let (values, end) = decode(
             format!("*4\r\n*4\r\n{strings}?2345678901234567\r\n").as_bytes(),
-            piece,
+            chunk,
             limits,
         );
         let error = ProtocolError::ReplyTooLarge(ReplyBound::TotalBytes);
         assert_eq!(
             (values.len(), end.err()),
             (0, Some(error)),
-            "in pieces of {piece}"
+            "in chunks of {chunk}"
         );
     }
-    // The next reply begins with nothing.
+    // The total resets for each reply.
     check(&"$8\r\n12345678\r\n".repeat(50), None);
 }
 
@@ -355,7 +356,7 @@ fn malformed_replies() {
 }
 
 #[test]
-fn values_answer_questions() {
+fn value_accessors() {
     let pairs = vec![(Value::Bulk(b"state".to_vec()), Value::Int(7))];
     let flat = Value::Array(vec![
         Value::Bulk(b"x".to_vec()),

@@ -1,4 +1,4 @@
-//! Any value, written and read again, is the same value. One property per format; sizes cover both ends of each bound.
+//! Property tests: decoding an encoded value returns the same value.
 
 mod support;
 
@@ -19,7 +19,7 @@ use support::owned::{Owned, OwnedIdem};
 use support::snapshot::SnapshotFile;
 use support::strategies::*;
 
-/// The same cases on every run.
+/// A configuration with a fixed seed.
 fn config(cases: u32) -> ProptestConfig {
     let (rng_seed, failure_persistence) = (RngSeed::Fixed(0x1de_0001), None);
     ProptestConfig {
@@ -67,9 +67,9 @@ proptest! {
         prop_assert_eq!(Owned::of(raw.decode().unwrap()), record);
     }
 
-    /// What was read is written again to the same bytes: a record passes from node to node unchanged.
+    /// Record bytes must be identical on every node.
     #[test]
-    fn records_that_were_read_are_written_alike(record in record(), lsn in lsn(), time in time(), db in any::<u8>()) {
+    fn decoded_records_encode_to_the_same_bytes(record in record(), lsn in lsn(), time in time(), db in any::<u8>()) {
         let bytes = record.encode(lsn, time, db);
         let raw = RawRecord::parse(&bytes).unwrap();
         let mut again = Vec::new();
@@ -97,7 +97,7 @@ proptest! {
         prop_assert_eq!(check_payload(&header, &payload), Ok(()));
         let read: Vec<Owned> = records(&payload).map(|(_, raw)| Owned::of(raw.decode().unwrap())).collect();
         prop_assert_eq!(&read, &parts);
-        // One record more or fewer, another place, a byte too many: not this frame.
+        // A wrong count, a wrong lsn or an extra byte invalidates the frame.
         let more = FrameHeader { count: header.count + 1, ..header };
         prop_assert!(check_payload(&more, &payload).is_err());
         if let Some(count) = header.count.checked_sub(1) {
@@ -109,9 +109,9 @@ proptest! {
         prop_assert!(check_payload(&header, &payload).is_err());
     }
 
-    /// A payload that comes in pieces is judged as one that comes whole, to the word, whatever is wrong with it.
+    /// The streaming check returns exactly the result of `check_payload`, also for damaged payloads.
     #[test]
-    fn payloads_in_pieces(
+    fn chunked_payloads(
         parts in prop::collection::vec(record(), 0..6), first in lsn(), time in time(),
         damage in prop::option::of((any::<prop::sample::Index>(), 1..=255u8)), cut in prop::option::of(any::<prop::sample::Index>()),
         count in 0..7u32, ends in prop::collection::vec(any::<prop::sample::Index>(), 0..8)
@@ -122,9 +122,9 @@ proptest! {
             at = at.plus(bytes.len() as u64);
             payload.extend(bytes);
         }
-        if let Some((place, flip)) = damage && !payload.is_empty() {
-            let place = place.index(payload.len());
-            payload[place] ^= flip;
+        if let Some((offset, flip)) = damage && !payload.is_empty() {
+            let offset = offset.index(payload.len());
+            payload[offset] ^= flip;
         }
         if let Some(cut) = cut {
             payload.truncate(cut.index(payload.len() + 1));
@@ -142,8 +142,8 @@ proptest! {
         let mut check = PayloadCheck::new(&header, payload.len());
         let mut begin = 0;
         let fed = ends.into_iter().try_for_each(|end| {
-            let piece = &payload[std::mem::replace(&mut begin, end)..end];
-            check.feed(piece)
+            let chunk = &payload[std::mem::replace(&mut begin, end)..end];
+            check.feed(chunk)
         });
         prop_assert_eq!(fed.and_then(|()| check.finish()), check_payload(&header, &payload));
     }
@@ -156,7 +156,7 @@ proptest! {
         let header = FrameHeader { payload_bytes, lsn: Lsn::new(at), synced: Lsn::new(synced), count, seal };
         let bytes = header.encode(Salt(salts[0]));
         prop_assert_eq!(FrameHeader::decode(&bytes, Salt(salts[0])), Some(header));
-        // Bytes of another segment are no frame here.
+        // A header with another segment's salt is invalid.
         if salts[0] != salts[1] {
             prop_assert_eq!(FrameHeader::decode(&bytes, Salt(salts[1])), None);
         }
@@ -212,16 +212,16 @@ proptest! {
     fn link_messages(
         names in (node(), cluster(), epoch()), address in "\\PC{0,40}",
         history in prop::collection::vec((epoch(), lsn()), 0..5), observer in any::<bool>(),
-        positions in [number(), number(), number()], small in (any::<u8>(), any::<u32>(), time()), piece in bytes()
+        positions in [number(), number(), number()], small in (any::<u8>(), any::<u32>(), time()), chunk in bytes()
     ) {
         let history = history.into_iter().map(|(epoch, first_lsn)| HelloEpoch { epoch, first_lsn }).collect();
         let kind = if observer { LinkKind::Observer } else { LinkKind::Replica };
-        for message in messages(names, (address, history, kind), positions, small, &piece) {
+        for message in messages(names, (address, history, kind), positions, small, &chunk) {
             let mut bytes = b"earlier".to_vec();
             repl::encode(&message, &mut bytes);
             let whole = bytes[7..].to_vec();
             prop_assert_eq!(repl::decode(&whole), Ok(Some((message, whole.len()))));
-            // Not whole: never an error, never a message.
+            // An incomplete message is not an error.
             for cut in 0..whole.len() {
                 prop_assert_eq!(repl::decode(&whole[..cut]), Ok(None));
             }
@@ -229,7 +229,7 @@ proptest! {
     }
 }
 
-/// The bounds themselves, which random sizes hardly meet.
+/// Random sizes rarely hit these bounds.
 #[test]
 fn largest_and_smallest_idem_records() {
     for (token, result) in [
@@ -258,7 +258,7 @@ fn largest_and_smallest_idem_records() {
 }
 
 #[test]
-fn the_largest_piece() {
+fn the_largest_log_data_message() {
     let bytes = vec![7; LOG_DATA_BYTES_MAX];
     let message = Message::LogData {
         epoch: support::values::EPOCH,
@@ -271,7 +271,7 @@ fn the_largest_piece() {
 }
 
 #[test]
-fn names_that_are_no_segments() {
+fn invalid_file_names() {
     let bad = [
         "",
         ".wal",

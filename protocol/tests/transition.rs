@@ -1,9 +1,7 @@
-//! The legality of IDEM transitions, exhaustively over a small space.
+//! Goal: the transition functions match the tables in docs/protocol.md, and no call sequence breaks their guarantees.
 //!
-//! Goal: the three functions are the three tables of docs/protocol.md, and no sequence of calls breaks what callers rely
-//! on. Method: the tables are written down as rows, and for every record that can live under a key and every argument
-//! exactly one row must apply and give the answer; then every sequence of five calls out of an alphabet of two fingerprints,
-//! two owners and two results, with the deadline passing in between, is played.
+//! Method: for every stored record and argument, exactly one table row must apply and match the function. Then run
+//! every sequence of five calls over two fingerprints, two owners, two results and expiry.
 
 use idem_protocol::idem::transition::{Abort, Begin, Complete, abort, begin, complete};
 use idem_protocol::idem::{IdemRecord, IdemState};
@@ -12,19 +10,19 @@ const FINGERPRINTS: [&[u8]; 3] = [b"f", b"g", b"ff"];
 const OWNERS: [&[u8]; 3] = [b"o", b"p", b"oo"];
 const RESULTS: [&[u8]; 3] = [b"", b"r", b"s"];
 
-/// Everything that can live under a key: nothing, and each record over the alphabets.
-fn lives() -> Vec<Option<IdemRecord<'static>>> {
-    let mut lives = vec![None];
+/// Every possible state of a key: missing, or any record built from the constants above.
+fn key_states() -> Vec<Option<IdemRecord<'static>>> {
+    let mut key_states = vec![None];
     for fingerprint in FINGERPRINTS {
         for owner in OWNERS {
-            lives.push(Some(IdemRecord {
+            key_states.push(Some(IdemRecord {
                 state: IdemState::Pending,
                 fingerprint,
                 owner,
                 result: b"",
             }));
             for result in RESULTS {
-                lives.push(Some(IdemRecord {
+                key_states.push(Some(IdemRecord {
                     state: IdemState::Completed,
                     fingerprint,
                     owner,
@@ -33,7 +31,7 @@ fn lives() -> Vec<Option<IdemRecord<'static>>> {
             }
         }
     }
-    lives
+    key_states
 }
 
 /// The one row that applies.
@@ -49,15 +47,15 @@ fn is(live: Option<IdemRecord<'_>>, state: IdemState) -> bool {
 }
 
 #[test]
-fn begin_is_its_table() {
-    for live in lives() {
+fn begin_matches_its_table() {
+    for live in key_states() {
         for fingerprint in FINGERPRINTS {
             let same = live.is_some_and(|record| record.fingerprint == fingerprint);
             let result = live.map_or(&b""[..], |record| record.result);
             let rows = [
                 (live.is_none(), Begin::Acquire),
                 (live.is_some() && !same, Begin::Conflict),
-                // Even when the owner is the same: BEGIN is not told the owner at all.
+                // `begin` does not take the owner, so this holds for the same owner too.
                 (is(live, IdemState::Pending) && same, Begin::Pending),
                 (
                     is(live, IdemState::Completed) && same,
@@ -70,8 +68,8 @@ fn begin_is_its_table() {
 }
 
 #[test]
-fn complete_is_its_table() {
-    for live in lives() {
+fn complete_matches_its_table() {
+    for live in key_states() {
         for (fingerprint, owner, result) in arguments() {
             let exact = live.is_some_and(|record| record.fingerprint == fingerprint && record.owner == owner);
             let stored = live.is_some_and(|record| record.result == result);
@@ -91,8 +89,8 @@ fn complete_is_its_table() {
 }
 
 #[test]
-fn abort_is_its_table() {
-    for live in lives() {
+fn abort_matches_its_table() {
+    for live in key_states() {
         for (fingerprint, owner, _) in arguments() {
             let exact = live.is_some_and(|record| record.fingerprint == fingerprint && record.owner == owner);
             let pending = is(live, IdemState::Pending);
@@ -109,7 +107,7 @@ fn abort_is_its_table() {
     }
 }
 
-/// An aborted record never lives under a key. If one did, nothing may run or be stored because of it.
+/// A key never holds an aborted record. The functions must be safe even if it did.
 #[test]
 fn an_aborted_record_permits_nothing() {
     let live = Some(IdemRecord {
@@ -140,11 +138,11 @@ enum Call {
     Complete(&'static [u8], &'static [u8], &'static [u8]),
     Abort(&'static [u8], &'static [u8]),
     /// The deadline passes.
-    End,
+    Expire,
 }
 
 fn calls() -> Vec<Call> {
-    let mut calls = vec![Call::End];
+    let mut calls = vec![Call::Expire];
     for fingerprint in &FINGERPRINTS[..2] {
         for owner in &OWNERS[..2] {
             calls.extend([Call::Begin(fingerprint, owner), Call::Abort(fingerprint, owner)]);
@@ -158,28 +156,28 @@ fn calls() -> Vec<Call> {
     calls
 }
 
-/// What a caller has been told since the key was last free.
+/// The stored record, and the replies that clients received since the key was last free.
 #[derive(Clone, Copy, Default)]
-struct Life {
+struct KeyState {
     live: Option<IdemRecord<'static>>,
     holder: Option<(&'static [u8], &'static [u8])>,
     stored: Option<&'static [u8]>,
 }
 
-impl Life {
-    fn step(self, call: Call) -> Life {
+impl KeyState {
+    fn step(self, call: Call) -> KeyState {
         match call {
-            Call::End => Life::default(),
+            Call::Expire => KeyState::default(),
             Call::Begin(fingerprint, owner) => match begin(self.live, fingerprint) {
                 Begin::Acquire => {
-                    assert!(self.holder.is_none(), "acquired twice in one life");
+                    assert!(self.holder.is_none(), "acquired twice before expiry or abort");
                     let record = IdemRecord {
                         state: IdemState::Pending,
                         fingerprint,
                         owner,
                         result: b"",
                     };
-                    Life {
+                    KeyState {
                         live: Some(record),
                         holder: Some((fingerprint, owner)),
                         stored: None,
@@ -197,7 +195,7 @@ impl Life {
                     self
                 }
                 Begin::Completed { result } => {
-                    assert_eq!(self.stored, Some(result), "a replay is what was stored first");
+                    assert_eq!(self.stored, Some(result), "a replay returns the first result");
                     self
                 }
             },
@@ -207,7 +205,7 @@ impl Life {
                         assert_eq!(
                             self.holder,
                             Some((fingerprint, owner)),
-                            "only who acquired may complete"
+                            "only the owner may complete"
                         );
                         assert!(self.stored.is_none(), "a result is never overwritten");
                         let record = IdemRecord {
@@ -216,7 +214,7 @@ impl Life {
                             owner,
                             result,
                         };
-                        Life {
+                        KeyState {
                             live: Some(record),
                             stored: Some(result),
                             ..self
@@ -237,10 +235,10 @@ impl Life {
                     assert_eq!(
                         self.holder,
                         Some((fingerprint, owner)),
-                        "only who acquired may give up"
+                        "only the owner may abort"
                     );
                     assert!(self.stored.is_none(), "a stored result is never removed");
-                    Life::default()
+                    KeyState::default()
                 }
                 Abort::Refused => self,
             },
@@ -249,17 +247,17 @@ impl Life {
 }
 
 #[test]
-fn no_sequence_of_calls_breaks_a_promise() {
-    fn play(life: Life, calls: &[Call], left: usize, played: &mut u64) {
-        *played += 1;
+fn no_call_sequence_breaks_a_guarantee() {
+    fn explore(state: KeyState, calls: &[Call], left: usize, explored: &mut u64) {
+        *explored += 1;
         if left > 0 {
             calls
                 .iter()
-                .for_each(|call| play(life.step(*call), calls, left - 1, played));
+                .for_each(|call| explore(state.step(*call), calls, left - 1, explored));
         }
     }
-    let (calls, mut played) = (calls(), 0);
+    let (calls, mut explored) = (calls(), 0);
     assert_eq!(calls.len(), 17);
-    play(Life::default(), &calls, 5, &mut played);
-    assert_eq!(played, (0..=5).map(|length| 17u64.pow(length)).sum());
+    explore(KeyState::default(), &calls, 5, &mut explored);
+    assert_eq!(explored, (0..=5).map(|length| 17u64.pow(length)).sum());
 }

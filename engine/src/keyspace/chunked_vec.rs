@@ -35,13 +35,21 @@ impl ChunkedVec {
 
     pub(super) fn get(&self, index: u32) -> Handle {
         let index = index as usize;
-        assert!(index < self.len, "index {index} out of bounds for length {}", self.len);
+        assert!(
+            index < self.len,
+            "index {index} out of bounds for length {}",
+            self.len
+        );
         Handle::from_bits(self.chunks[index / CHUNK][index % CHUNK])
     }
 
     pub(super) fn set(&mut self, index: u32, handle: Handle) {
         let index = index as usize;
-        assert!(index < self.len, "index {index} out of bounds for length {}", self.len);
+        assert!(
+            index < self.len,
+            "index {index} out of bounds for length {}",
+            self.len
+        );
         self.chunks[index / CHUNK][index % CHUNK] = handle.to_bits();
     }
 
@@ -54,7 +62,11 @@ impl ChunkedVec {
     /// Removes a handle and moves the last one into the gap. Returns the moved handle and its old index.
     pub(super) fn swap_remove(&mut self, index: u32) -> Option<(Handle, u32)> {
         let (last_index, last) = self.last().expect("the vector holds the handle to remove");
-        assert!(index <= last_index, "index {index} out of bounds for length {}", self.len);
+        assert!(
+            index <= last_index,
+            "index {index} out of bounds for length {}",
+            self.len
+        );
         self.len -= 1;
         if index != last_index {
             self.chunks[index as usize / CHUNK][index as usize % CHUNK] = last.to_bits();

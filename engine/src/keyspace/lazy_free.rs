@@ -70,8 +70,7 @@ impl LazyFree {
         if let Some(value) = value
             && value.is_large()
         {
-            self.bytes +=
-                u64::try_from(value.heap_bytes()).expect("usize fits 64 bits");
+            self.bytes += u64::try_from(value.heap_bytes()).expect("usize fits 64 bits");
             self.fields.tables.extend(value.into_large());
         }
     }

@@ -1,4 +1,4 @@
-//! A snapshot taken while the state changes, loaded and followed by the log from its start, gives the state.
+//! Loading a fuzzy snapshot and replaying the log from its start must give the exact state.
 
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{DeleteReason, RawRecord};
@@ -43,7 +43,7 @@ fn step(
     done
 }
 
-/// Keys as a reader counts them, who sees the items one by one and holds none.
+/// Counts keys like the streaming snapshot reader.
 fn counts_of(items: &[u8]) -> Vec<(u8, u64)> {
     let mut counts: std::collections::BTreeMap<u8, u64> = std::collections::BTreeMap::new();
     let (mut rest, mut hash) = (items, None);
@@ -65,7 +65,7 @@ fn counts_of(items: &[u8]) -> Vec<(u8, u64)> {
 proptest! {
     #![proptest_config(cases(200))]
 
-    /// The walk begins after `start` records, each further record comes after one step (or several), reclaiming goes on.
+    /// The snapshot starts after `start` records. Its steps interleave with the remaining records and with expiry.
     #[test]
     fn state_equals_replay(
         log in log(80),
@@ -95,9 +95,8 @@ proptest! {
         }
     }
 
-    /// Without changes in between, the items alone are the state, and the counts are right.
     #[test]
-    fn a_still_state_is_copied(log in log(60), max_bytes in 1_usize..5000) {
+    fn an_unchanging_keyspace_needs_no_replay(log in log(60), max_bytes in 1_usize..5000) {
         for mut keyspace in keyspaces() {
             log.iter().for_each(|logged| logged.apply(&mut keyspace));
             let now = time_of(&log);
@@ -121,7 +120,7 @@ fn put_fields(db: u8, deadline: u64, numbers: std::ops::Range<u32>, value_bytes:
     }
 }
 
-/// A hash of many steps whose key dies, comes back, changes type or loses fields in the middle of being written.
+/// The hash is deleted, recreated, replaced or shrunk between two of its parts.
 #[test]
 fn large_hashes_change_while_they_are_written() {
     let key = b"large".to_vec();
@@ -164,8 +163,8 @@ fn large_hashes_change_while_they_are_written() {
         one(100, Operation::DeadlinePut(key.clone(), 300)),
         one(200, Operation::FlushAll),
     ];
-    // With a deadline of 150 from before the walk: prolonged in time, or ended and begun anew.
-    let prolonged = |to| Logged {
+    // The hash starts with deadline 150. It is either extended in time, or expires and is recreated.
+    let extended = |to| Logged {
         time: 120,
         parts: vec![(0, Operation::DeadlinePut(key.clone(), to))],
     };
@@ -173,18 +172,18 @@ fn large_hashes_change_while_they_are_written() {
         time,
         parts: vec![(0, Operation::Clock)],
     };
-    let anew = |deadline| Logged {
+    let recreated = |deadline| Logged {
         time: 200,
         ..put_fields(0, deadline, 2000..2500, 9)
     };
     let with_deadline = [
-        (150, vec![prolonged(300), clock(200)]),
-        (150, vec![prolonged(0), clock(200)]),
-        (150, vec![prolonged(160), clock(200)]),
+        (150, vec![extended(300), clock(200)]),
+        (150, vec![extended(0), clock(200)]),
+        (150, vec![extended(160), clock(200)]),
         (150, vec![clock(200)]),
-        (150, vec![clock(140), anew(0)]),
-        (150, vec![anew(500)]),
-        (150, vec![prolonged(180), anew(500)]),
+        (150, vec![clock(140), recreated(0)]),
+        (150, vec![recreated(500)]),
+        (150, vec![extended(180), recreated(500)]),
     ];
     let changes = changes.into_iter().map(|change| (0, change));
     for (deadline, change) in changes.chain(with_deadline) {
@@ -210,9 +209,9 @@ fn large_hashes_change_while_they_are_written() {
     }
 }
 
-/// A large hash that the walk has come by, and that goes, or becomes a string, before or amid its parts.
+/// A queued large hash is deleted or replaced by a string, before or after its first part.
 #[test]
-fn what_becomes_of_a_large_hash_meanwhile_shows_in_the_counts() {
+fn counts_match_the_items_when_a_large_hash_changes() {
     let delete = Operation::Delete(b"large".to_vec());
     let string = Operation::StringPut(b"large".to_vec(), 0, b"now a string".to_vec());
     let change = |operation: &Operation| Logged {
@@ -243,7 +242,7 @@ fn what_becomes_of_a_large_hash_meanwhile_shows_in_the_counts() {
     }
 }
 
-/// No item is much larger than 8 MiB, whatever the step allows; one large field is.
+/// The item limit applies even when the step has no byte limit.
 #[test]
 fn a_hash_over_8_mib_is_several_items() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
@@ -259,7 +258,7 @@ fn a_hash_over_8_mib_is_several_items() {
     assert_eq!(cursor.counts(), [(3, 1)]);
 }
 
-/// An IDEM record is written as the string that it is, with its deadline.
+/// An IDEM record is written as a StringPut.
 #[test]
 fn idem_records_keep_their_deadline() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
@@ -271,7 +270,7 @@ fn idem_records_keep_their_deadline() {
     .apply(&mut keyspace);
     Logged {
         time: 100,
-        parts: vec![(0, Operation::StringPut(b"ended".to_vec(), 99, Vec::new()))],
+        parts: vec![(0, Operation::StringPut(b"expired".to_vec(), 99, Vec::new()))],
     }
     .apply(&mut keyspace);
     let mut items = Vec::new();
@@ -283,7 +282,7 @@ fn idem_records_keep_their_deadline() {
         (Lsn::new(640), UnixMs::new(100), items.len())
     );
     let Record::StringPut { key, deadline, .. } = raw.decode().unwrap() else {
-        panic!("a string")
+        panic!("expected a StringPut")
     };
     assert_eq!((key, deadline.get()), (&b"k"[..], 5000));
     assert_eq!(load(&items).idem_records(), 1);

@@ -169,7 +169,9 @@ fn call_keys(call: Args<'_>) -> Result<keys::Keys<'_>, Text> {
 }
 
 /// Resolves a call with the error texts of `COMMAND GETKEYS`.
-fn resolve_for_getkeys(call: Args<'_>) -> Result<(&'static CommandSpec, Option<&'static SubcommandSpec>), Text> {
+fn resolve_for_getkeys(
+    call: Args<'_>,
+) -> Result<(&'static CommandSpec, Option<&'static SubcommandSpec>), Text> {
     let spec = lookup(call.name()).ok_or_else(errors::getkeys_unknown)?;
     let sub = match spec.subcommand_word(call) {
         Some(word) => match spec.subcommand(word) {

@@ -6,10 +6,7 @@ use crate::resp::Args;
 /// Identifies a command. The variants are in table order. Their values are not persisted and may change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
-#[expect(
-    missing_docs,
-    reason = "the table documents each command"
-)]
+#[expect(missing_docs, reason = "the table documents each command")]
 pub enum CommandId {
     Idem,
     Limit,
@@ -105,10 +102,7 @@ pub enum CommandId {
 
 /// One subcommand or action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[expect(
-    missing_docs,
-    reason = "the table documents each subcommand"
-)]
+#[expect(missing_docs, reason = "the table documents each subcommand")]
 pub enum SubcommandId {
     IdemBegin,
     IdemComplete,

@@ -196,7 +196,8 @@ fn tokens(record: LimitRecord, level: u64, call: Call, now_ms: u64) -> Fit {
     let elapsed = now_ms.saturating_sub(record.start_ms);
     let refilled = u128::from(elapsed) * u128::from(full) / u128::from(record.window_ms);
     // The stored level can exceed this call's `max`.
-    let level_now = u64::try_from((u128::from(level) + refilled).min(u128::from(full))).expect("at most full");
+    let level_now =
+        u64::try_from((u128::from(level) + refilled).min(u128::from(full))).expect("at most full");
     let Some(rest) = level_now.checked_sub(cost) else {
         return Err(record.start_ms + refill_ms(cost - level.min(cost), full, record.window_ms));
     };

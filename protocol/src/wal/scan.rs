@@ -150,7 +150,9 @@ impl PayloadCheck {
         if declared > RECORD_BYTES_MAX {
             return Err(self.record(RecordError::TooLong(declared)));
         }
-        let left = usize::try_from(declared).ok().filter(|needed| *needed <= remaining);
+        let left = usize::try_from(declared)
+            .ok()
+            .filter(|needed| *needed <= remaining);
         let Some(needed) = left else {
             return Err(self.record(RecordError::Short {
                 needed: declared,

@@ -1,4 +1,4 @@
-//! One row per format: its vectors, a reader that says what it read by writing it again, and where its checksums lie.
+//! A table of the binary formats, so that one test can corrupt and decode all of them.
 
 use super::golden;
 use super::owned::{Owned, OwnedIdem};
@@ -17,64 +17,63 @@ use std::ops::Range;
 pub struct Format {
     /// The file of its vectors.
     pub file: &'static str,
-    /// `None` when the bytes are refused; else the bytes that the encoder makes of the value that was read. They must be
-    /// the front of the input: a decoder that takes two spellings of one value is not strict.
-    pub reread: fn(&[u8]) -> Option<Vec<u8>>,
-    /// Which bytes of a good vector a checksum covers (the checksum itself included).
+    /// Decodes and re-encodes the input, or returns `None` if the decoder rejects it.
+    pub reencode: fn(&[u8]) -> Option<Vec<u8>>,
+    /// The bytes of a valid vector that a checksum protects, including the checksum.
     pub covered: fn(&[u8]) -> Range<usize>,
-    /// Puts right every checksum of changed bytes, and the length of a record, so that only the layout can object.
-    pub reseal: fn(&mut [u8]),
+    /// Recomputes checksums and the record length, so that a mutation reaches the layout checks.
+    pub fix_crcs: fn(&mut [u8]),
 }
 
 /// All formats.
 pub const FORMATS: [Format; 8] = [
     Format {
         file: "idem-record",
-        reread: idem,
+        reencode: idem,
         covered: nothing,
-        reseal: unsealed,
+        fix_crcs: no_crc,
     },
     Format {
         file: "limit-record",
-        reread: limit,
+        reencode: limit,
         covered: nothing,
-        reseal: unsealed,
+        fix_crcs: no_crc,
     },
     Format {
         file: "record",
-        reread: record,
+        reencode: record,
         covered: everything,
-        reseal: reseal_record,
+        fix_crcs: fix_record_crc,
     },
     Format {
         file: "frame",
-        reread: frame,
+        reencode: frame,
         covered: frame_without_padding,
-        reseal: reseal_frame,
+        fix_crcs: fix_frame_crc,
     },
     Format {
         file: "segment-header",
-        reread: segment,
+        reencode: segment,
         covered: first_copy,
-        reseal: reseal_segment,
+        fix_crcs: fix_segment_crc,
     },
     Format {
         file: "snapshot",
-        reread: snapshot,
+        reencode: snapshot,
         covered: everything,
-        reseal: reseal_snapshot,
+        fix_crcs: fix_snapshot_crcs,
     },
     Format {
         file: "control",
-        reread: control,
+        reencode: control,
         covered: everything,
-        reseal: reseal_end,
+        fix_crcs: fix_trailing_crc,
     },
     Format {
         file: "link",
-        reread: link,
+        reencode: link,
         covered: nothing,
-        reseal: unsealed,
+        fix_crcs: no_crc,
     },
 ];
 
@@ -83,14 +82,14 @@ impl Format {
         golden::load(self.file)
     }
 
-    /// Reads `bytes` and holds the decoder to its strictness. True when they were taken.
+    /// Returns whether the decoder accepts `bytes`. Asserts that accepted input is the canonical encoding.
     pub fn try_read(&self, bytes: &[u8]) -> bool {
-        let Some(again) = (self.reread)(bytes) else {
+        let Some(again) = (self.reencode)(bytes) else {
             return false;
         };
         assert!(
             bytes.starts_with(&again),
-            "{}: two spellings of one value: {bytes:02x?} was read, {again:02x?} would be written",
+            "{}: accepted non-canonical input {bytes:02x?}, which encodes as {again:02x?}",
             self.file
         );
         true
@@ -163,14 +162,14 @@ fn first_copy(_: &[u8]) -> Range<usize> {
     0..HEADER_COPY_BYTES
 }
 
-fn unsealed(_: &mut [u8]) {}
+fn no_crc(_: &mut [u8]) {}
 
 fn put_crc(bytes: &mut [u8], at: usize, hash: u32) {
     bytes[at..at + 4].copy_from_slice(&hash.to_le_bytes());
 }
 
-/// Length and checksum of the one record that `bytes` are meant to be.
-pub fn reseal_record(bytes: &mut [u8]) {
+/// Recomputes the length and checksum of the single record in `bytes`.
+pub fn fix_record_crc(bytes: &mut [u8]) {
     let Some(body) = bytes.len().checked_sub(24) else {
         return;
     };
@@ -181,7 +180,7 @@ pub fn reseal_record(bytes: &mut [u8]) {
     put_crc(bytes, 4, hasher.finalize());
 }
 
-fn reseal_frame(bytes: &mut [u8]) {
+fn fix_frame_crc(bytes: &mut [u8]) {
     if bytes.len() >= 32 {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&SALT.0);
@@ -190,21 +189,21 @@ fn reseal_frame(bytes: &mut [u8]) {
     }
 }
 
-fn reseal_segment(bytes: &mut [u8]) {
+fn fix_segment_crc(bytes: &mut [u8]) {
     if bytes.len() >= 104 {
         put_crc(bytes, 100, crc32fast::hash(&bytes[..100]));
     }
 }
 
-fn reseal_end(bytes: &mut [u8]) {
+fn fix_trailing_crc(bytes: &mut [u8]) {
     if let Some(at) = bytes.len().checked_sub(4) {
         put_crc(bytes, at, crc32fast::hash(&bytes[..at]));
     }
 }
 
-fn reseal_snapshot(bytes: &mut [u8]) {
+fn fix_snapshot_crcs(bytes: &mut [u8]) {
     if bytes.len() >= 44 {
         put_crc(bytes, 40, crc32fast::hash(&bytes[..40]));
     }
-    reseal_end(bytes);
+    fix_trailing_crc(bytes);
 }

@@ -1,7 +1,7 @@
-//! The golden vectors of `testdata/*.hex`.
+//! Loads the golden vectors in `testdata/*.hex`.
 //!
-//! A file holds vectors, each a line `[name] N bytes` followed by lines `offset | bytes | comment`; `00 * N` stands for
-//! N zeros. Offsets are checked, so that a line that was edited without its followers is noticed.
+//! A vector is a line `[name] N bytes` followed by lines `offset | bytes | comment`. `00 * N` means N zeros. The parser
+//! checks the offsets to catch incomplete edits.
 
 use std::path::Path;
 
@@ -28,7 +28,7 @@ pub fn bytes(file: &str, name: &str) -> Vec<u8> {
         .bytes
 }
 
-/// Reads the text of a file; an error is a line number and what is wrong there.
+/// Parses a vector file. An error holds the line number and a message.
 pub fn parse(text: &str) -> Result<Vec<Vector>, (usize, String)> {
     let mut vectors: Vec<(Vector, usize)> = Vec::new();
     for (index, line) in text.lines().enumerate() {
@@ -39,27 +39,29 @@ pub fn parse(text: &str) -> Result<Vec<Vector>, (usize, String)> {
         if let Some(title) = line.strip_prefix('[') {
             let (name, size) = title
                 .split_once("] ")
-                .ok_or_else(|| fail("no `[name] N bytes`"))?;
+                .ok_or_else(|| fail("expected `[name] N bytes`"))?;
             let size = size.strip_suffix(" bytes").and_then(|size| size.parse().ok());
             let vector = Vector {
                 name: name.to_owned(),
                 bytes: Vec::new(),
             };
-            vectors.push((vector, size.ok_or_else(|| fail("no `N bytes`"))?));
+            vectors.push((vector, size.ok_or_else(|| fail("expected `N bytes`"))?));
             continue;
         }
         let mut columns = line.splitn(3, " | ");
         let (Some(offset), Some(bytes), Some(_)) = (columns.next(), columns.next(), columns.next()) else {
-            return Err(fail("no `offset | bytes | comment`"));
+            return Err(fail("expected `offset | bytes | comment`"));
         };
         let (vector, _) = vectors
             .last_mut()
             .ok_or_else(|| fail("bytes before the first [name]"))?;
         if usize::from_str_radix(offset, 16) != Ok(vector.bytes.len()) {
-            return Err(fail("the offset is not where the line before ended"));
+            return Err(fail("the offset does not continue the previous line"));
         }
         if let Some(zeros) = bytes.strip_prefix("00 * ") {
-            let zeros: usize = zeros.parse().map_err(|_| fail("no number after `00 *`"))?;
+            let zeros: usize = zeros
+                .parse()
+                .map_err(|_| fail("expected a number after `00 *`"))?;
             vector.bytes.resize(vector.bytes.len() + zeros, 0);
             continue;
         }
@@ -67,7 +69,7 @@ pub fn parse(text: &str) -> Result<Vec<Vector>, (usize, String)> {
             let byte = u8::from_str_radix(pair, 16).ok().filter(|_| pair.len() == 2);
             vector
                 .bytes
-                .push(byte.ok_or_else(|| fail("no pair of hex digits"))?);
+                .push(byte.ok_or_else(|| fail("expected two hex digits"))?);
         }
     }
     let wrong = vectors.iter().find(|(vector, size)| vector.bytes.len() != *size);

@@ -1,5 +1,4 @@
-//! What the tests of the formats share: the golden vectors, owned twins of the borrowed types, and one reader per
-//! format that says what it read by writing it again.
+//! Shared helpers of the format tests: golden vectors, owned values and generators.
 
 #![allow(
     dead_code,

@@ -1,4 +1,4 @@
-//! Owned twins of the borrowed types, so that values can be generated, kept and compared.
+//! Owned counterparts of the borrowed types, for generating and comparing values.
 
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::{DeleteReason, EpochReason, Pairs, Record, Strings, SubRecords};
@@ -95,7 +95,7 @@ struct Lists<'a> {
 }
 
 impl Owned {
-    /// What a decoder read.
+    /// Copies a decoded record.
     pub fn of(record: Record<'_>) -> Self {
         match record {
             Record::StringPut { key, deadline, value } => Owned::StringPut {
@@ -192,7 +192,7 @@ impl Owned {
         }
     }
 
-    /// Everything but a transaction.
+    /// Panics for a transaction; see [`Owned::with`].
     fn borrow<'a>(&'a self, lists: &'a Lists<'a>) -> Record<'a> {
         match self {
             Owned::StringPut { key, deadline, value } => Record::StringPut {
@@ -219,7 +219,7 @@ impl Owned {
             },
             Owned::FlushDb => Record::FlushDb,
             Owned::FlushAll => Record::FlushAll,
-            Owned::Transaction(_) => panic!("a transaction does not stand inside a transaction"),
+            Owned::Transaction(_) => panic!("transactions do not nest"),
             Owned::EpochStart {
                 epoch,
                 node,
@@ -244,10 +244,10 @@ impl Owned {
         }
     }
 
-    /// Lends the borrowed record.
-    pub fn with<T>(&self, lend: impl FnOnce(&Record<'_>) -> T) -> T {
+    /// Calls `visit` with the borrowed form of this record.
+    pub fn with<T>(&self, visit: impl FnOnce(&Record<'_>) -> T) -> T {
         let Owned::Transaction(parts) = self else {
-            return lend(&self.borrow(&self.lists()));
+            return visit(&self.borrow(&self.lists()));
         };
         let lists: Vec<Lists<'_>> = parts.iter().map(|(_, part)| part.lists()).collect();
         let records: Vec<(u8, Record<'_>)> = parts
@@ -255,19 +255,19 @@ impl Owned {
             .zip(&lists)
             .map(|((db, part), lists)| (*db, part.borrow(lists)))
             .collect();
-        lend(&Record::Transaction {
+        visit(&Record::Transaction {
             records: SubRecords::Slice(&records),
         })
     }
 
-    /// The record's bytes; checks that its size was announced and its checksum returned.
+    /// Encodes the record, and checks `encoded_len` and the returned checksum.
     pub fn encode(&self, lsn: Lsn, time: UnixMs, db: u8) -> Vec<u8> {
         let mut out = b"before".to_vec();
-        let (announced, crc) =
+        let (encoded_len, crc) =
             self.with(|record| (record.encoded_len(), record.encode(lsn, time, db, &mut out)));
         let bytes = out.split_off(6);
         assert_eq!(out, b"before", "an encoder only appends");
-        assert_eq!(announced, bytes.len() as u64);
+        assert_eq!(encoded_len, bytes.len() as u64);
         assert_eq!(crc.to_le_bytes(), bytes[4..8]);
         bytes
     }

@@ -72,7 +72,7 @@ fn transaction() -> Owned {
     ])
 }
 
-/// Name, database and record; lsns follow on from `FIRST_RECORD_LSN`, times from `TIME` by a millisecond each.
+/// Name, database and record. The records are consecutive from `FIRST_RECORD_LSN`, and 1 ms apart from `TIME`.
 pub fn records() -> Vec<(&'static str, u8, Owned)> {
     let epoch_start = |epoch, node, previous, reason| Owned::EpochStart {
         epoch,

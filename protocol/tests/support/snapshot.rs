@@ -1,4 +1,4 @@
-//! A whole snapshot file, as docs/wal-format.md describes it: what a reader of the format has to do.
+//! A reference codec for whole snapshot files, following docs/wal-format.md.
 
 use super::owned::Owned;
 use idem_protocol::snapshot::{SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotTrailer, TRAILER_MARK};
@@ -33,7 +33,7 @@ impl SnapshotFile {
             items.push((raw.lsn, raw.time, raw.db, Owned::of(raw.decode().ok()?)));
             rest = &rest[raw.bytes.len()..];
         }
-        // The length counts everything after itself, the last checksum included; nothing follows.
+        // The length covers the rest of the file, including the checksum.
         let length = u32::from_le_bytes(rest.get(4..8)?.try_into().unwrap());
         let rest = &rest[8..];
         if u64::from(length) != rest.len() as u64 {

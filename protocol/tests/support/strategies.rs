@@ -1,4 +1,4 @@
-//! Random values of every format, with the ends of each bound more often than chance would have them.
+//! Proptest strategies for every format, biased towards boundary values.
 
 use super::owned::{Owned, OwnedIdem};
 use idem_protocol::control::{Control, Role};
@@ -9,7 +9,7 @@ use idem_protocol::wal::{DeleteReason, EpochReason};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 use proptest::prelude::*;
 
-/// Numbers with their edges: uniform ones alone would hardly ever be small or at a bound.
+/// Uniform numbers would almost never be small or at a boundary.
 pub fn number() -> impl Strategy<Value = u64> {
     prop_oneof![
         0..300u64,
@@ -76,7 +76,7 @@ pub fn idem() -> impl Strategy<Value = OwnedIdem> {
     })
 }
 
-/// What may stand inside a transaction.
+/// A record that a transaction may contain.
 pub fn change() -> impl Strategy<Value = Owned> {
     let reason = prop_oneof![Just(DeleteReason::Command), Just(DeleteReason::Evicted)];
     prop_oneof![
@@ -144,7 +144,7 @@ pub fn control() -> impl Strategy<Value = Control> {
         "\\PC{0,20}",
     );
     let epochs = (epoch(), any::<i64>(), prop::collection::vec(entry(), 0..4));
-    // 2^64 − 1 stands for none and is no position.
+    // 2^64 − 1 encodes `None`.
     let position = || prop::option::of((0..u64::MAX).prop_map(Lsn::new));
     (
         names,
@@ -168,7 +168,7 @@ pub fn control() -> impl Strategy<Value = Control> {
         })
 }
 
-/// All types, over bytes that the caller holds for the payload.
+/// One message of each type.
 pub fn messages(
     (node, cluster, epoch): (NodeId, ClusterId, Epoch),
     (address, history, kind): (String, Vec<HelloEpoch>, LinkKind),

@@ -1,4 +1,4 @@
-//! The values that the golden vectors hold, written down a second time: `testdata/vectors.py` has them on its own.
+//! The expected values of the golden vectors, independent of `testdata/vectors.py`.
 
 use super::owned::{Owned, OwnedIdem};
 use super::records::{hash_put, string_put};
@@ -211,7 +211,7 @@ pub fn controls() -> Vec<(&'static str, ControlCopy)> {
     ]
 }
 
-/// Bytes of the stream that the log_data carries: a Clock record at 7000.
+/// The payload of the log data vector: a Clock record at lsn 7000.
 pub fn log_data() -> Vec<u8> {
     Owned::Clock.encode(Lsn::new(7000), UnixMs::new(TIME), 0)
 }

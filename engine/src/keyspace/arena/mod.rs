@@ -67,9 +67,7 @@ impl Handle {
         let page = u32::try_from(page)
             .ok()
             .filter(|page| *page < 1 << (u32::BITS - CELL_BITS))
-            .expect(
-                "the node rejects writes before the page numbers run out",
-            );
+            .expect("the node rejects writes before the page numbers run out");
         let cell = u32::try_from(cell).expect("a page has at most 4096 cells");
         Self(page << CELL_BITS | cell)
     }

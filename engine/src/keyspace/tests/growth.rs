@@ -1,4 +1,4 @@
-//! Growth in bounded steps, under any hashes, and memory that comes back.
+//! Tables grow in bounded steps, even with colliding hashes, and the keyspace releases its memory.
 
 use idem_protocol::wal::{DeleteReason, Record};
 use idem_protocol::{Deadline, UnixMs};
@@ -66,7 +66,7 @@ fn no_growth_step_is_large() {
     );
 }
 
-/// Hashes that agree in all or many bits make larger partitions, not endless splitting, and everything is found.
+/// Colliding hashes produce larger partitions, and every key stays reachable.
 #[test]
 fn colliding_hashes_do_not_split_for_ever() {
     let hashes: [fn(&[u8]) -> u64; 4] = [
@@ -98,9 +98,8 @@ fn colliding_hashes_do_not_split_for_ever() {
     }
 }
 
-/// Deleting, expiring, flushing and clearing give the memory back.
 #[test]
-fn memory_comes_back() {
+fn delete_expiry_flush_and_clear_release_memory() {
     let deleted = |keyspace: &mut Keyspace| (0..50_000).for_each(|key| delete(keyspace, key));
     let expired =
         |keyspace: &mut Keyspace| while keyspace.remove_expired(UnixMs::new(NOW.get() + 9999), 1000).more {};
@@ -109,7 +108,7 @@ fn memory_comes_back() {
         assert_eq!(keyspace.len(0), 0);
         while keyspace.maintain(NOW, 1000) {}
     };
-    // Without upkeep, the records that follow pay.
+    // Without maintenance, later records do the freeing.
     let flushed_and_filled = |keyspace: &mut Keyspace| {
         keyspace.apply(NOW, 0, &Record::FlushAll);
         (0..9_000).for_each(|_| keyspace.apply(NOW, 0, &Record::Clock));
@@ -138,7 +137,7 @@ fn memory_comes_back() {
             while keyspace.maintain(NOW, 1000) {}
             free(&mut keyspace);
             keyspace.check();
-            // Rings of the wheel stay while a database does.
+            // A database keeps the rings of its wheel.
             assert!(
                 keyspace.memory_bytes() < 120_000,
                 "way {way}: {} of {full}",
@@ -148,10 +147,9 @@ fn memory_comes_back() {
     }
 }
 
-/// A flush of a full database and the removal of a large hash take no longer than a small record; what they leave is
-/// counted until it is freed, and records free it faster than they could fill it again.
+/// Flushed memory stays counted until it is freed. Later records free it faster than they add data.
 #[test]
-fn a_flush_is_paid_for_later() {
+fn a_flush_frees_lazily() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
     (0..100_000).for_each(|key| put(&mut keyspace, key, NOW.get() + 1000));
     (0..20_000).for_each(|field| put_field(&mut keyspace, field));
@@ -164,10 +162,9 @@ fn a_flush_is_paid_for_later() {
     assert_eq!(keyspace.len(0), 20_000);
 }
 
-/// Pages of which little is left are emptied and go back, also while keys of those pages come, change and go; nothing is
-/// lost or found twice, and the work ends.
+/// Defragmentation terminates and keeps every key exactly once, even while keys change.
 #[test]
-fn what_is_left_of_many_pages_moves_together() {
+fn defragmentation_releases_sparse_pages() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
     let mut model = std::collections::BTreeMap::new();
     let put_sized = |keyspace: &mut Keyspace, key: u32, bytes: usize, deadline: u64| {
@@ -181,7 +178,7 @@ fn what_is_left_of_many_pages_moves_together() {
         value
     };
     let mut key = 0;
-    // One size after the other, and of each a few stay: with deadlines, without, and hashes.
+    // Fill one size class after another, and keep only a few keys of each.
     for round in 0..24_u32 {
         let bytes = 200 + 40 * round as usize;
         for _ in 0..5_000 {
@@ -200,11 +197,11 @@ fn what_is_left_of_many_pages_moves_together() {
             }
         }
         put_field(&mut keyspace, round);
-        // Upkeep in steps of any size, and changes in between.
+        // Run maintenance with varying budgets, and change keys in between.
         let mut steps = 0;
         while keyspace.maintain(NOW, 1 + steps % 97) {
             steps += 1;
-            assert!(steps < 200_000, "no end");
+            assert!(steps < 200_000, "defragmentation does not terminate");
             if steps % 50 == 0 {
                 let changed = key - 4_993 + 200 * (u32::try_from(steps).unwrap() / 50 % 25);
                 if model.remove(&changed).is_some() {
@@ -219,7 +216,9 @@ fn what_is_left_of_many_pages_moves_together() {
     assert!(held <= used + used / 4 + (1 << 20), "{held} held for {used}");
     assert_eq!(keyspace.len(0), model.len() as u64 + 1);
     for (key, value) in &model {
-        let entry = keyspace.get(0, &key.to_be_bytes()).expect("it stays");
+        let entry = keyspace
+            .get(0, &key.to_be_bytes())
+            .expect("the key was not deleted");
         assert!(matches!(entry.value(), crate::keyspace::ValueRef::String(found) if found == value));
     }
     let with_deadline = keyspace.expires(0);

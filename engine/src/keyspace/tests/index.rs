@@ -1,4 +1,4 @@
-//! The index by deadline: everything goes when it is due, nothing before, in order, within any budget.
+//! The expiry wheel removes entries in deadline order, never early, and within its budget.
 
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
@@ -38,9 +38,9 @@ fn deadline() -> impl Strategy<Value = u64> {
 proptest! {
     #![proptest_config(cases(150))]
 
-    /// Time goes on in steps of any size, with entries arriving in between and upkeep in budgets of any size.
+    /// Advances time in random steps, with random insertions and maintenance budgets.
     #[test]
-    fn due_means_gone(
+    fn removes_due_entries_and_no_others(
         rounds in prop::collection::vec((span(), prop::collection::vec(deadline(), 0..40), 1_usize..50), 1..12),
     ) {
         for mut keyspace in keyspaces() {
@@ -66,17 +66,17 @@ proptest! {
                 keyspace.check();
                 let left = deadlines(&keyspace);
                 prop_assert_eq!(before.len(), left.len() + freed);
-                // What is left are exactly the latest: order, up to a slot's width.
+                // No remaining entry expired more than one slot ago.
                 prop_assert!(left.iter().all(|deadline| deadline.saturating_add(255) > time));
-                let ended = before.iter().filter(|deadline| **deadline <= time).count();
-                prop_assert!(freed <= ended, "{} freed, {} had ended", freed, ended);
+                let expired = before.iter().filter(|deadline| **deadline <= time).count();
+                prop_assert!(freed <= expired, "{} freed, {} had expired", freed, expired);
             }
         }
     }
 
-    /// One entry at a time comes out in the order of the deadlines, to a quarter of a second, over all levels.
+    /// The order holds across all levels, at the granularity of a 256 ms slot.
     #[test]
-    fn the_earlier_goes_first(all in prop::collection::vec(span(), 2..60)) {
+    fn removes_entries_in_deadline_order(all in prop::collection::vec(span(), 2..60)) {
         let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
         for (key, span) in (0..).zip(&all) {
             put(&mut keyspace, START, key, START + span);
@@ -89,21 +89,20 @@ proptest! {
             }
             let now = deadlines(&keyspace);
             let gone = left.iter().zip(&now).find(|(a, b)| a != b).map_or(left[now.len()], |(a, _)| *a);
-            prop_assert!(gone >> 8 == left[0] >> 8, "{} went before {}", gone, left[0]);
+            prop_assert!(gone >> 8 == left[0] >> 8, "{} was removed before {}", gone, left[0]);
             left = now;
         }
         prop_assert!(left.is_empty());
     }
 }
 
-/// With upkeep in small steps, no call has to move more than a few entries when a coarse slot's time comes, and `due` is
-/// true only when there is something to free.
+/// With regular maintenance, a coarse slot causes no backlog, and `due` is true only when an entry can be freed.
 #[test]
-fn coarse_slots_are_opened_ahead_of_time() {
+fn coarse_slots_cascade_ahead_of_time() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
     // 40 000 entries spread over four hours: some 180 in each slot of 65 s, and everything in one of 4.7 h.
     (0..40_000).for_each(|n| put(&mut keyspace, START, n, START + 20_000_000 + n * 360));
-    // The clock goes on by 500 ms with room for 100 entries, as a node's tick does.
+    // Simulates a node's tick: every 500 ms, with a budget of 100 entries.
     for tick in 0..70_000 {
         let now = UnixMs::new(START + tick * 500);
         keyspace.maintain(now, 100);
@@ -113,20 +112,20 @@ fn coarse_slots_are_opened_ahead_of_time() {
             assert!(!removed.more, "a backlog at {now}");
         }
         if tick % 1000 == 0 {
-            let ended = deadlines(&keyspace)
+            let expired = deadlines(&keyspace)
                 .iter()
                 .filter(|deadline| **deadline + 255 <= now.get())
                 .count();
-            assert_eq!(ended, 0);
+            assert_eq!(expired, 0);
             keyspace.check();
         }
     }
     assert_eq!(keyspace.len(0), 0);
 }
 
-/// A standing wheel (nothing may be reclaimed while the log stands still) takes entries that end before its position.
+/// While the log is stalled, the node runs maintenance but cannot remove expired entries.
 #[test]
-fn maintenance_without_reclaiming_frees_nothing() {
+fn maintenance_removes_no_entry() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
     (0..100).for_each(|n| put(&mut keyspace, START, n, START + n * 1000));
     for now in (START..START + 200_000).step_by(500) {
@@ -145,9 +144,8 @@ fn maintenance_without_reclaiming_frees_nothing() {
     assert!(!keyspace.due(UnixMs::new(START + 100_255)));
 }
 
-/// What had ended before it came is freed in one call when the budget allows, and what has not ended stays.
 #[test]
-fn late_comers_are_freed_at_once() {
+fn the_past_list_respects_deadlines_and_the_budget() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
     put(&mut keyspace, START, 0, START + 1_000_000);
     while keyspace.maintain(UnixMs::new(START + 500_000), 10) {}
@@ -180,9 +178,8 @@ fn late_comers_are_freed_at_once() {
     keyspace.check();
 }
 
-/// A key whose deadline changes leaves nothing behind, however often it does.
 #[test]
-fn changed_deadlines_leave_no_trace() {
+fn changing_a_deadline_leaves_no_stale_handle() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
     for n in 0..100_000 {
         put(&mut keyspace, START, n % 10, START + 1 + n * 977);
@@ -195,9 +192,9 @@ fn changed_deadlines_leave_no_trace() {
     assert!(!keyspace.due(UnixMs::MAX));
 }
 
-/// A wheel whose last entry moves to a finer slot goes on where it stood: what ends before that entry is no late comer.
+/// If the position jumped to that entry's deadline, all earlier deadlines would end up in the past list.
 #[test]
-fn a_lonely_entry_does_not_take_the_wheel_along() {
+fn cascading_the_only_entry_keeps_the_position() {
     let mut keyspace = Keyspace::new(16, [1, 2, 3, 4]);
     put(&mut keyspace, START, 0, START + 90_000);
     for now in (START..START + 60_000).step_by(100) {
@@ -205,7 +202,7 @@ fn a_lonely_entry_does_not_take_the_wheel_along() {
     }
     (1..=1000).for_each(|n| put(&mut keyspace, START + 60_000, n, START + 60_000 + n * 20));
     keyspace.check();
-    // One pass over what is due touches what is due, and not everything each time.
+    // The past list is scanned linearly, so it must stay empty here.
     let wheel = keyspace.database(0).unwrap().wheel();
-    assert!(!wheel.past_due(u64::MAX), "nothing came too late");
+    assert!(!wheel.past_due(u64::MAX), "the past list is not empty");
 }

@@ -22,8 +22,7 @@ impl Keyspace {
     }
 }
 
-/// Keyspaces that have to behave alike: an ordinary one, one with five hashes only, and one where all bits but the lowest
-/// agree.
+/// Keyspaces that must behave identically: one with the real hash function, and two with heavy collisions.
 pub(crate) fn keyspaces() -> [Keyspace; 3] {
     [
         Keyspace::new(16, [1, 2, 3, 4]),

@@ -1,4 +1,4 @@
-//! What a keyspace should be: one ordered map, changed in the most obvious way.
+//! A reference model of the keyspace: one ordered map.
 
 use std::collections::BTreeMap;
 
@@ -99,7 +99,7 @@ impl Model {
     }
 }
 
-/// Everything in a keyspace, ended entries too, read through its public types.
+/// Reads all entries, including expired ones, through the public API.
 pub(super) fn content(keyspace: &Keyspace) -> Content {
     let read = keyspace.iter().map(|(db, entry)| {
         let value = match entry.value() {
@@ -126,7 +126,7 @@ pub(super) fn content(keyspace: &Keyspace) -> Content {
     read.collect()
 }
 
-/// The part of a content that is live at `now`.
+/// Keeps only the entries that are live at `now`.
 pub(super) fn live_at(mut content: Content, now: UnixMs) -> Content {
     content.retain(|_, (deadline, _)| *deadline == 0 || now.get() < *deadline);
     content

@@ -1,4 +1,4 @@
-//! Random records in a form that owns its bytes, with their times.
+//! Generates random logs of owned records.
 
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::{DeleteReason, Record, SubRecords};
@@ -24,7 +24,7 @@ pub(crate) enum Operation {
     Idem(Bytes, u64, IdemState, Bytes),
 }
 
-/// What one record of the log holds: a part, or several as one transaction.
+/// One log record: a single operation, or several as a transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Logged {
     pub(crate) time: u64,
@@ -38,7 +38,7 @@ impl Logged {
             operation.with_record(|record| keyspace.apply(time, *db, record));
             return;
         }
-        // Borrowed bottom up: the parts' lists first, then the parts, then the transaction.
+        // Each level borrows from the previous one: field lists, then sub-records, then the transaction.
         let lists: Vec<_> = self
             .parts
             .iter()
@@ -132,7 +132,7 @@ pub(crate) fn idem(state: IdemState, result: &[u8]) -> IdemRecord<'_> {
     }
 }
 
-/// The same cases in every run.
+/// A configuration with a fixed seed.
 pub(crate) fn cases(count: u32) -> Config {
     Config {
         cases: count,
@@ -142,7 +142,7 @@ pub(crate) fn cases(count: u32) -> Config {
     }
 }
 
-/// Steps of time on every level of the wheel.
+/// Durations that cover several levels of the wheel.
 pub(crate) fn span() -> impl Strategy<Value = u64> {
     prop_oneof![
         4 => 0_u64..4,
@@ -255,7 +255,7 @@ fn at(mut operation: Operation, when: When, time: u64) -> Operation {
         Operation::StringPut(_, deadline, _)
         | Operation::DeadlinePut(_, deadline)
         | Operation::HashPut(_, deadline, _) => *deadline = chosen,
-        // Never 0 in this record; a decoder refuses that.
+        // The decoder rejects an IDEM transition with deadline 0.
         Operation::Idem(_, deadline, ..) => *deadline = chosen.max(1),
         _ => {}
     }

@@ -1,5 +1,5 @@
-//! Random logs, with reclaiming and maintenance at random moments, give what the model gives; replaying a range again
-//! changes nothing.
+//! Compares the keyspace with the model on random logs, with expiry and maintenance at random times. Also checks that
+//! replay is idempotent.
 
 use idem_protocol::UnixMs;
 use proptest::prelude::*;
@@ -10,26 +10,26 @@ use super::operations::{Logged, cases, log, span};
 use crate::digest::digest;
 use crate::keyspace::Keyspace;
 
-/// What may happen between two records.
+/// Background work between two records.
 #[derive(Clone, Debug)]
-enum Between {
+enum Background {
     Nothing,
-    /// Reclaim up to so long before now, so many entries a call.
-    Reclaim(u64, usize),
+    /// Removes expired entries, with this lag in milliseconds and this budget per call.
+    RemoveExpired(u64, usize),
     Maintain(usize),
 }
 
-fn between() -> impl Strategy<Value = Between> {
+fn background() -> impl Strategy<Value = Background> {
     let lag = prop_oneof![Just(0), span()];
     prop_oneof![
-        2 => Just(Between::Nothing),
-        2 => (lag, 1_usize..20).prop_map(|(lag, budget)| Between::Reclaim(lag, budget)),
-        1 => (0_usize..20).prop_map(Between::Maintain),
+        2 => Just(Background::Nothing),
+        2 => (lag, 1_usize..20).prop_map(|(lag, budget)| Background::RemoveExpired(lag, budget)),
+        1 => (0_usize..20).prop_map(Background::Maintain),
     ]
 }
 
-/// Reclaims everything up to a time, and takes out of the model what went. Nothing may go before its deadline, and
-/// nothing may stay that ended a quarter of a second ago.
+/// Removes expired entries from the keyspace and the model. Asserts that no entry is removed early or a whole slot
+/// late.
 fn remove_expired(keyspace: &mut Keyspace, model: &mut Model, up_to: u64, budget: usize) {
     while keyspace.remove_expired(UnixMs::new(up_to), budget).more {}
     assert!(!keyspace.due(UnixMs::new(up_to)));
@@ -38,7 +38,7 @@ fn remove_expired(keyspace: &mut Keyspace, model: &mut Model, up_to: u64, budget
         let stays = left.contains_key(key);
         assert!(
             stays || (*deadline != 0 && *deadline <= up_to),
-            "{key:?} went before its deadline {deadline}"
+            "{key:?} was removed before its deadline {deadline}"
         );
         assert!(
             !stays || *deadline == 0 || deadline.saturating_add(255) > up_to,
@@ -62,19 +62,19 @@ proptest! {
     #![proptest_config(cases(200))]
 
     #[test]
-    fn content_counts_and_digest(log in log(60), between in prop::collection::vec(between(), 60)) {
+    fn content_counts_and_digest(log in log(60), background in prop::collection::vec(background(), 60)) {
         let mut digests = Vec::new();
         for mut keyspace in keyspaces() {
             let mut model = Model::default();
-            for (logged, between) in log.iter().zip(&between) {
+            for (logged, background) in log.iter().zip(&background) {
                 logged.apply(&mut keyspace);
                 model.apply(logged);
-                match between {
-                    Between::Nothing => {}
-                    Between::Reclaim(lag, budget) => {
+                match background {
+                    Background::Nothing => {}
+                    Background::RemoveExpired(lag, budget) => {
                         remove_expired(&mut keyspace, &mut model, logged.time.saturating_sub(*lag), *budget);
                     }
-                    Between::Maintain(budget) => _ = keyspace.maintain(UnixMs::new(logged.time), *budget),
+                    Background::Maintain(budget) => _ = keyspace.maintain(UnixMs::new(logged.time), *budget),
                 }
                 check(&keyspace, &model);
             }
@@ -85,12 +85,12 @@ proptest! {
     }
 
     #[test]
-    fn replaying_a_range_again_changes_nothing(log in log(60), from in 0_usize..60, reclaims in any::<bool>()) {
+    fn replaying_a_range_again_changes_nothing(log in log(60), from in 0_usize..60, removes_expired in any::<bool>()) {
         for mut keyspace in keyspaces() {
             let apply = |keyspace: &mut Keyspace, log: &[Logged]| {
                 for logged in log {
                     logged.apply(keyspace);
-                    if reclaims {
+                    if removes_expired {
                         keyspace.remove_expired(UnixMs::new(logged.time), 100);
                         keyspace.maintain(UnixMs::new(logged.time), 100);
                     }

@@ -1,4 +1,4 @@
-//! SCAN under growth, removals and made-up cursors.
+//! SCAN with concurrent growth, removals and arbitrary cursors.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,9 +31,9 @@ fn number(key: &[u8]) -> u32 {
     u32::from_be_bytes(key.try_into().unwrap())
 }
 
-/// What stays during the whole scan is seen once; what comes or goes may be seen, but never twice unless it came back.
+/// Keys that are added or removed during the scan appear at most once.
 #[test]
-fn what_stays_is_seen() {
+fn keys_that_exist_throughout_appear_exactly_once() {
     for count in [1, 10, 300] {
         let mut keyspace = Keyspace::new(16, [9, 8, 7, 6]);
         let staying = 0..1000;
@@ -42,7 +42,7 @@ fn what_stays_is_seen() {
         let (mut cursor, mut fresh, mut calls) = (0, 1000, 0);
         loop {
             let mut now = 0;
-            // A number that every client keeps whole.
+            // JavaScript clients would round a 64-bit cursor.
             assert!(cursor < 1 << 32);
             cursor = keyspace.scan(0, cursor, count, &mut |entry| {
                 *seen.entry(number(entry.key())).or_default() += 1;
@@ -53,7 +53,7 @@ fn what_stays_is_seen() {
             if cursor == 0 {
                 break;
             }
-            // Growth through many splits while the scan is on its way, and removal of every other new key.
+            // Force many splits during the scan, and delete half of the new keys.
             if fresh < 40_000 {
                 (fresh..fresh + 500).for_each(|key| put(&mut keyspace, key));
                 (fresh..fresh + 500)
@@ -71,9 +71,8 @@ fn what_stays_is_seen() {
     }
 }
 
-/// Emptied regions are passed in bounded steps, and the scan still ends.
 #[test]
-fn holes_are_passed() {
+fn skips_empty_partitions_in_few_calls() {
     let mut keyspace = Keyspace::new(16, [9, 8, 7, 6]);
     (0..100_000).for_each(|key| put(&mut keyspace, key));
     (0..99_999).for_each(|key| delete(&mut keyspace, key));
@@ -92,9 +91,8 @@ fn holes_are_passed() {
 proptest! {
     #![proptest_config(cases(100))]
 
-    /// Any number is a position; from there on the scan goes to the end.
     #[test]
-    fn made_up_cursors(cursor in prop_oneof![0_u64..1 << 32, any::<u64>()], count in any::<u16>(), keys in 0_u32..3000, db in any::<u8>()) {
+    fn any_cursor_scans_to_the_end(cursor in prop_oneof![0_u64..1 << 32, any::<u64>()], count in any::<u16>(), keys in 0_u32..3000, db in any::<u8>()) {
         for mut keyspace in keyspaces() {
             (0..keys).for_each(|key| put(&mut keyspace, key));
             let (mut next, mut seen) = (cursor, BTreeSet::new());
@@ -113,7 +111,7 @@ proptest! {
 }
 
 #[test]
-fn equal_hashes_come_together() {
+fn keys_with_equal_hashes_are_returned_together() {
     let mut keyspace = Keyspace::with_chosen_hashes(|_| 42);
     (0..2000).for_each(|key| put(&mut keyspace, key));
     let mut seen = 0;
@@ -130,7 +128,7 @@ fn equal_hashes_come_together() {
     assert_eq!(seen, 2000);
 }
 
-/// From any place every entry is visited once, and no entry is out of reach of being the first.
+/// A full sample visits every entry once, and every entry can come first.
 #[test]
 fn samples_reach_everything() {
     for keys in [0_u32, 1, 5, 3000] {
