@@ -1,16 +1,14 @@
 //! Inputs with valid checksums that the decoders must reject, above all a completion without its deadline.
 
-mod support;
-
+use crate::support::formats::{FORMATS, fix_record_crc};
+use crate::support::golden::bytes;
+use crate::support::owned::Owned;
+use crate::support::values;
 use idem_protocol::idem::{IdemError, IdemRecord, IdemState};
 use idem_protocol::limit::LimitRecord;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{BodyError, HeaderError, Opcode, RawRecord, Record, RecordError};
 use idem_protocol::{Lsn, UnixMs, repl};
-use support::formats::{FORMATS, fix_record_crc};
-use support::golden::bytes;
-use support::owned::Owned;
-use support::values;
 
 /// Modifies a completion record, recomputes its checksum and decodes it.
 fn transition(change: impl FnOnce(&mut Vec<u8>)) -> Result<Owned, BodyError> {
@@ -255,7 +253,7 @@ fn rejects_invalid_link_messages_after_five_bytes() {
     for kind in [0, 10, 255] {
         assert_eq!(decode(9, kind), Err(repl::ReplError::Type(kind)));
     }
-    for vector in support::golden::load("link") {
+    for vector in crate::support::golden::load("link") {
         let (length, kind) = (u32::try_from(vector.bytes.len() - 4).unwrap(), vector.bytes[4]);
         assert_eq!(decode(length, kind), Ok(()), "[{}]", vector.name);
         // Only variable-length types can have a megabyte.

@@ -6,15 +6,15 @@ use idem_protocol::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 
 /// An [`IdemRecord`] that owns its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OwnedIdem {
-    pub state: IdemState,
-    pub fingerprint: Vec<u8>,
-    pub owner: Vec<u8>,
-    pub result: Vec<u8>,
+pub(crate) struct OwnedIdem {
+    pub(crate) state: IdemState,
+    pub(crate) fingerprint: Vec<u8>,
+    pub(crate) owner: Vec<u8>,
+    pub(crate) result: Vec<u8>,
 }
 
 impl OwnedIdem {
-    pub fn of(record: IdemRecord<'_>) -> Self {
+    pub(crate) fn of(record: IdemRecord<'_>) -> Self {
         OwnedIdem {
             state: record.state,
             fingerprint: record.fingerprint.to_vec(),
@@ -23,7 +23,7 @@ impl OwnedIdem {
         }
     }
 
-    pub fn borrow(&self) -> IdemRecord<'_> {
+    pub(crate) fn borrow(&self) -> IdemRecord<'_> {
         let OwnedIdem {
             state,
             fingerprint,
@@ -38,7 +38,7 @@ impl OwnedIdem {
         }
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.borrow().encode(&mut out);
         out
@@ -47,7 +47,7 @@ impl OwnedIdem {
 
 /// A [`Record`] that owns its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Owned {
+pub(crate) enum Owned {
     StringPut {
         key: Vec<u8>,
         deadline: u64,
@@ -96,7 +96,7 @@ struct Lists<'a> {
 
 impl Owned {
     /// Copies a decoded record.
-    pub fn of(record: Record<'_>) -> Self {
+    pub(crate) fn of(record: Record<'_>) -> Self {
         match record {
             Record::StringPut { key, deadline, value } => Owned::StringPut {
                 key: key.to_vec(),
@@ -245,7 +245,7 @@ impl Owned {
     }
 
     /// Calls `visit` with the borrowed form of this record.
-    pub fn with<T>(&self, visit: impl FnOnce(&Record<'_>) -> T) -> T {
+    pub(crate) fn with<T>(&self, visit: impl FnOnce(&Record<'_>) -> T) -> T {
         let Owned::Transaction(parts) = self else {
             return visit(&self.borrow(&self.lists()));
         };
@@ -261,7 +261,7 @@ impl Owned {
     }
 
     /// Encodes the record, and checks `encoded_len` and the returned checksum.
-    pub fn encode(&self, lsn: Lsn, time: UnixMs, db: u8) -> Vec<u8> {
+    pub(crate) fn encode(&self, lsn: Lsn, time: UnixMs, db: u8) -> Vec<u8> {
         let mut out = b"before".to_vec();
         let (encoded_len, crc) =
             self.with(|record| (record.encoded_len(), record.encode(lsn, time, db, &mut out)));

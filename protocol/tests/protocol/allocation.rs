@@ -8,16 +8,14 @@
     reason = "a global allocator requires it; this one counts and delegates to the system allocator"
 )]
 
-mod support;
-
+use crate::support::formats::{FORMATS, fix_record_crc};
+use crate::support::golden;
 use idem_protocol::idem::transition::{Begin, abort, begin, complete};
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::{Pair, Pairs, RawRecord, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
-use support::formats::{FORMATS, fix_record_crc};
-use support::golden;
 
 thread_local! {
     /// This thread's number of allocations, and the largest one in bytes.

@@ -10,7 +10,7 @@ use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 use proptest::prelude::*;
 
 /// Uniform numbers would almost never be small or at a boundary.
-pub fn number() -> impl Strategy<Value = u64> {
+pub(crate) fn number() -> impl Strategy<Value = u64> {
     prop_oneof![
         0..300u64,
         any::<u64>(),
@@ -22,31 +22,31 @@ pub fn number() -> impl Strategy<Value = u64> {
 }
 
 /// Positions that leave room for the records of a test.
-pub fn lsn() -> impl Strategy<Value = Lsn> {
+pub(crate) fn lsn() -> impl Strategy<Value = Lsn> {
     prop_oneof![0..300u64, 0..1u64 << 63, Just((1 << 32) - 1), Just(1 << 63)].prop_map(Lsn::new)
 }
 
-pub fn time() -> impl Strategy<Value = UnixMs> {
+pub(crate) fn time() -> impl Strategy<Value = UnixMs> {
     prop_oneof![Just(0), 0..1u64 << 48, Just((1 << 48) - 1)].prop_map(UnixMs::new)
 }
 
-pub fn bytes() -> impl Strategy<Value = Vec<u8>> {
+pub(crate) fn bytes() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![3 => prop::collection::vec(any::<u8>(), 0..24), 1 => prop::collection::vec(any::<u8>(), 0..600)]
 }
 
-pub fn node() -> impl Strategy<Value = NodeId> {
+pub(crate) fn node() -> impl Strategy<Value = NodeId> {
     any::<[u8; 16]>().prop_map(NodeId)
 }
 
-pub fn cluster() -> impl Strategy<Value = ClusterId> {
+pub(crate) fn cluster() -> impl Strategy<Value = ClusterId> {
     any::<[u8; 16]>().prop_map(ClusterId)
 }
 
-pub fn epoch() -> impl Strategy<Value = Epoch> {
+pub(crate) fn epoch() -> impl Strategy<Value = Epoch> {
     (number(), number()).prop_map(|(number, nonce)| Epoch { number, nonce })
 }
 
-pub fn entry() -> impl Strategy<Value = HistoryEntry> {
+pub(crate) fn entry() -> impl Strategy<Value = HistoryEntry> {
     (epoch(), node(), lsn()).prop_map(|(epoch, node, first_lsn)| HistoryEntry {
         epoch,
         node,
@@ -54,7 +54,7 @@ pub fn entry() -> impl Strategy<Value = HistoryEntry> {
     })
 }
 
-pub fn idem() -> impl Strategy<Value = OwnedIdem> {
+pub(crate) fn idem() -> impl Strategy<Value = OwnedIdem> {
     let token = || prop::collection::vec(any::<u8>(), 1..=TOKEN_BYTES_MAX);
     let state = prop_oneof![
         Just(IdemState::Pending),
@@ -77,7 +77,7 @@ pub fn idem() -> impl Strategy<Value = OwnedIdem> {
 }
 
 /// A record that a transaction may contain.
-pub fn change() -> impl Strategy<Value = Owned> {
+pub(crate) fn change() -> impl Strategy<Value = Owned> {
     let reason = prop_oneof![Just(DeleteReason::Command), Just(DeleteReason::Evicted)];
     prop_oneof![
         (bytes(), number(), bytes()).prop_map(|(key, deadline, value)| Owned::StringPut {
@@ -106,7 +106,7 @@ pub fn change() -> impl Strategy<Value = Owned> {
     ]
 }
 
-pub fn record() -> impl Strategy<Value = Owned> {
+pub(crate) fn record() -> impl Strategy<Value = Owned> {
     let reason = prop_oneof![
         Just(EpochReason::Start),
         Just(EpochReason::Promotion),
@@ -121,7 +121,7 @@ pub fn record() -> impl Strategy<Value = Owned> {
     ]
 }
 
-pub fn trailer() -> impl Strategy<Value = SnapshotTrailer> {
+pub(crate) fn trailer() -> impl Strategy<Value = SnapshotTrailer> {
     let databases = prop::collection::vec((any::<u8>(), number()), 0..4);
     let history = prop::collection::vec(entry(), 0..4);
     (lsn(), epoch(), any::<u32>(), time(), history, databases).prop_map(
@@ -136,7 +136,7 @@ pub fn trailer() -> impl Strategy<Value = SnapshotTrailer> {
     )
 }
 
-pub fn control() -> impl Strategy<Value = Control> {
+pub(crate) fn control() -> impl Strategy<Value = Control> {
     let names = (
         node(),
         cluster(),
@@ -169,7 +169,7 @@ pub fn control() -> impl Strategy<Value = Control> {
 }
 
 /// One message of each type.
-pub fn messages(
+pub(crate) fn messages(
     (node, cluster, epoch): (NodeId, ClusterId, Epoch),
     (address, history, kind): (String, Vec<HelloEpoch>, LinkKind),
     [a, b, c]: [u64; 3],

@@ -1,7 +1,10 @@
 //! Checks every encoder and decoder against the vectors of an independent implementation, `testdata/vectors.py`.
 
-mod support;
-
+use crate::support::formats::FORMATS;
+use crate::support::golden::{bytes, load};
+use crate::support::owned::{Owned, OwnedIdem};
+use crate::support::snapshot::SnapshotFile;
+use crate::support::values::{self, SALT, TIME};
 use idem_protocol::control::ControlCopy;
 use idem_protocol::idem::{HEADER_BYTES, IdemRecord};
 use idem_protocol::limit::{LimitRecord, ONCE_MARKER};
@@ -13,11 +16,6 @@ use idem_protocol::wal::{
 };
 use idem_protocol::{Lsn, UnixMs};
 use std::collections::BTreeSet;
-use support::formats::FORMATS;
-use support::golden::{bytes, load};
-use support::owned::{Owned, OwnedIdem};
-use support::snapshot::SnapshotFile;
-use support::values::{self, SALT, TIME};
 
 /// Encodes each value and decodes each vector of the same name. Every vector must have a value.
 fn check<T: PartialEq + std::fmt::Debug>(
@@ -92,7 +90,7 @@ fn once_and_limit_records() {
 fn log_records() {
     let (mut lsn, mut time) = (Lsn::new(values::FIRST_RECORD_LSN), TIME);
     let mut rows = Vec::new();
-    for (name, db, record) in support::records::records() {
+    for (name, db, record) in crate::support::records::records() {
         let size = record.encode(lsn, UnixMs::new(time), db).len();
         rows.push((name, (lsn, UnixMs::new(time), db, record)));
         (lsn, time) = (lsn.plus(size as u64), time + 1);

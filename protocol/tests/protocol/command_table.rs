@@ -38,7 +38,7 @@ fn dump() -> String {
 /// Clients see every difference. Review each changed line, then replace the file with the test's output.
 #[test]
 fn golden_dump() {
-    let golden = include_str!("../testdata/command_table.txt");
+    let golden = include_str!("../../testdata/command_table.txt");
     let found = dump();
     assert!(
         found == golden,

@@ -11,37 +11,37 @@ use idem_protocol::snapshot::{SnapshotHeader, SnapshotTrailer};
 use idem_protocol::wal::{Predecessor, Salt, SegmentHeader};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
-pub const SALT: Salt = Salt([0x50, 0x51, 0x52, 0x53, 0x54, 0x55, 0x56, 0x57]);
-pub const EPOCH: Epoch = Epoch {
+pub(crate) const SALT: Salt = Salt([0x50, 0x51, 0x52, 0x53, 0x54, 0x55, 0x56, 0x57]);
+pub(crate) const EPOCH: Epoch = Epoch {
     number: 7,
     nonce: 0x1122_3344_5566_7788,
 };
-pub const BEFORE: Epoch = Epoch {
+pub(crate) const BEFORE: Epoch = Epoch {
     number: 6,
     nonce: 0x99aa_bbcc_ddee_ff00,
 };
-pub const NO_EPOCH: Epoch = Epoch { number: 0, nonce: 0 };
-pub const TIME: u64 = 1_700_000_000_123;
-pub const DEADLINE: u64 = TIME + 86_400_000;
-pub const FIRST_RECORD_LSN: u64 = (1 << 32) - 300;
+pub(crate) const NO_EPOCH: Epoch = Epoch { number: 0, nonce: 0 };
+pub(crate) const TIME: u64 = 1_700_000_000_123;
+pub(crate) const DEADLINE: u64 = TIME + 86_400_000;
+pub(crate) const FIRST_RECORD_LSN: u64 = (1 << 32) - 300;
 
 fn counting<const N: usize>(first: u8) -> [u8; N] {
     std::array::from_fn(|index| first + u8::try_from(index).unwrap())
 }
 
-pub fn node_a() -> NodeId {
+pub(crate) fn node_a() -> NodeId {
     NodeId(counting(0x10))
 }
 
-pub fn node_b() -> NodeId {
+pub(crate) fn node_b() -> NodeId {
     NodeId(counting(0x20))
 }
 
-pub fn cluster() -> ClusterId {
+pub(crate) fn cluster() -> ClusterId {
     ClusterId(counting(0xc0))
 }
 
-pub fn history() -> Vec<HistoryEntry> {
+pub(crate) fn history() -> Vec<HistoryEntry> {
     vec![
         HistoryEntry {
             epoch: BEFORE,
@@ -56,7 +56,7 @@ pub fn history() -> Vec<HistoryEntry> {
     ]
 }
 
-pub fn idem(state: IdemState, result: &[u8]) -> OwnedIdem {
+pub(crate) fn idem(state: IdemState, result: &[u8]) -> OwnedIdem {
     let (fingerprint, owner) = (counting::<64>(0x40).to_vec(), counting::<32>(0xa0).to_vec());
     OwnedIdem {
         state,
@@ -66,7 +66,7 @@ pub fn idem(state: IdemState, result: &[u8]) -> OwnedIdem {
     }
 }
 
-pub fn idem_records() -> Vec<(&'static str, OwnedIdem)> {
+pub(crate) fn idem_records() -> Vec<(&'static str, OwnedIdem)> {
     vec![
         ("pending", idem(IdemState::Pending, b"")),
         ("completed", idem(IdemState::Completed, b"paid\r\n\x00\xff")),
@@ -75,7 +75,7 @@ pub fn idem_records() -> Vec<(&'static str, OwnedIdem)> {
     ]
 }
 
-pub fn limit_records() -> Vec<(&'static str, LimitRecord)> {
+pub(crate) fn limit_records() -> Vec<(&'static str, LimitRecord)> {
     let fixed = Usage::Fixed {
         count: 9,
         previous: 0,
@@ -116,7 +116,7 @@ pub fn limit_records() -> Vec<(&'static str, LimitRecord)> {
     ]
 }
 
-pub fn segment_headers() -> Vec<(&'static str, SegmentHeader)> {
+pub(crate) fn segment_headers() -> Vec<(&'static str, SegmentHeader)> {
     let header = |first, epoch, predecessor| SegmentHeader {
         node: node_a(),
         cluster: cluster(),
@@ -137,7 +137,7 @@ pub fn segment_headers() -> Vec<(&'static str, SegmentHeader)> {
     ]
 }
 
-pub fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
+pub(crate) fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
     let record = idem(IdemState::Completed, b"paid\r\n\x00\xff").encode();
     let at = |lsn, time, db, item| (Lsn::new(lsn), UnixMs::new(time), db, item);
     let full = SnapshotFile {
@@ -175,7 +175,7 @@ pub fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
     vec![("full", full), ("empty", empty)]
 }
 
-pub fn controls() -> Vec<(&'static str, ControlCopy)> {
+pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
     let new = Control {
         node: node_a(),
         cluster: cluster(),
@@ -212,11 +212,11 @@ pub fn controls() -> Vec<(&'static str, ControlCopy)> {
 }
 
 /// The payload of the log data vector: a Clock record at lsn 7000.
-pub fn log_data() -> Vec<u8> {
+pub(crate) fn log_data() -> Vec<u8> {
     Owned::Clock.encode(Lsn::new(7000), UnixMs::new(TIME), 0)
 }
 
-pub fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
+pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
     let epochs = history()
         .into_iter()
         .map(|HistoryEntry { epoch, first_lsn, .. }| HelloEpoch { epoch, first_lsn })

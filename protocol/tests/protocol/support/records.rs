@@ -6,7 +6,7 @@ use idem_protocol::Epoch;
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{DeleteReason, EpochReason};
 
-pub fn string_put(key: &[u8], deadline: u64, value: &[u8]) -> Owned {
+pub(crate) fn string_put(key: &[u8], deadline: u64, value: &[u8]) -> Owned {
     Owned::StringPut {
         key: key.to_vec(),
         deadline,
@@ -21,7 +21,7 @@ fn delete(reason: DeleteReason, key: &[u8]) -> Owned {
     }
 }
 
-pub fn hash_put(key: &[u8], deadline: u64, fields: &[(&[u8], &[u8])]) -> Owned {
+pub(crate) fn hash_put(key: &[u8], deadline: u64, fields: &[(&[u8], &[u8])]) -> Owned {
     let fields = fields
         .iter()
         .map(|(field, value)| (field.to_vec(), value.to_vec()))
@@ -73,7 +73,7 @@ fn transaction() -> Owned {
 }
 
 /// Name, database and record. The records are consecutive from `FIRST_RECORD_LSN`, and 1 ms apart from `TIME`.
-pub fn records() -> Vec<(&'static str, u8, Owned)> {
+pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
     let epoch_start = |epoch, node, previous, reason| Owned::EpochStart {
         epoch,
         node,

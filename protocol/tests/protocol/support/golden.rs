@@ -6,13 +6,13 @@
 use std::path::Path;
 
 /// One vector: its name within the file, and its bytes.
-pub struct Vector {
-    pub name: String,
-    pub bytes: Vec<u8>,
+pub(crate) struct Vector {
+    pub(crate) name: String,
+    pub(crate) bytes: Vec<u8>,
 }
 
 /// All vectors of `testdata/FILE.hex`, in order.
-pub fn load(file: &str) -> Vec<Vector> {
+pub(crate) fn load(file: &str) -> Vec<Vector> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("testdata")
         .join(format!("{file}.hex"));
@@ -21,7 +21,7 @@ pub fn load(file: &str) -> Vec<Vector> {
 }
 
 /// The bytes of one vector.
-pub fn bytes(file: &str, name: &str) -> Vec<u8> {
+pub(crate) fn bytes(file: &str, name: &str) -> Vec<u8> {
     let found = load(file).into_iter().find(|vector| vector.name == name);
     found
         .unwrap_or_else(|| panic!("{file}.hex has no vector [{name}]"))
@@ -29,7 +29,7 @@ pub fn bytes(file: &str, name: &str) -> Vec<u8> {
 }
 
 /// Parses a vector file. An error holds the line number and a message.
-pub fn parse(text: &str) -> Result<Vec<Vector>, (usize, String)> {
+pub(crate) fn parse(text: &str) -> Result<Vec<Vector>, (usize, String)> {
     let mut vectors: Vec<(Vector, usize)> = Vec::new();
     for (index, line) in text.lines().enumerate() {
         let fail = |what: &str| (index + 1, what.to_owned());

@@ -7,14 +7,14 @@ use idem_protocol::{Lsn, UnixMs};
 
 /// Everything in a snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SnapshotFile {
-    pub header: SnapshotHeader,
-    pub items: Vec<(Lsn, UnixMs, u8, Owned)>,
-    pub trailer: SnapshotTrailer,
+pub(crate) struct SnapshotFile {
+    pub(crate) header: SnapshotHeader,
+    pub(crate) items: Vec<(Lsn, UnixMs, u8, Owned)>,
+    pub(crate) trailer: SnapshotTrailer,
 }
 
 impl SnapshotFile {
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = self.header.encode().to_vec();
         for (lsn, time, db, item) in &self.items {
             out.extend(item.encode(*lsn, *time, *db));
@@ -24,7 +24,7 @@ impl SnapshotFile {
         out
     }
 
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let header = SnapshotHeader::decode(bytes).ok()?;
         let mut items = Vec::new();
         let mut rest = &bytes[SNAPSHOT_HEADER_BYTES..];

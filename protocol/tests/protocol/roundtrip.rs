@@ -1,7 +1,8 @@
 //! Property tests: decoding an encoded value returns the same value.
 
-mod support;
-
+use crate::support::owned::{Owned, OwnedIdem};
+use crate::support::snapshot::SnapshotFile;
+use crate::support::strategies::*;
 use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::idem::{IdemRecord, IdemState, RESULT_BYTES_MAX, TOKEN_BYTES_MAX};
@@ -15,9 +16,6 @@ use idem_protocol::wal::{
 };
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use support::owned::{Owned, OwnedIdem};
-use support::snapshot::SnapshotFile;
-use support::strategies::*;
 
 /// A configuration with a fixed seed.
 fn config(cases: u32) -> ProptestConfig {
@@ -261,7 +259,7 @@ fn largest_and_smallest_idem_records() {
 fn the_largest_log_data_message() {
     let bytes = vec![7; LOG_DATA_BYTES_MAX];
     let message = Message::LogData {
-        epoch: support::values::EPOCH,
+        epoch: crate::support::values::EPOCH,
         first: Lsn::ZERO,
         bytes: &bytes,
     };

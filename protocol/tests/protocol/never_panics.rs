@@ -3,13 +3,11 @@
 //! Method: truncate each golden vector at every byte, flip every bit, and write boundary lengths at every offset.
 //! Decode each mutation with its original checksums, and again with recomputed ones to reach the layout checks.
 
-mod support;
-
+use crate::support::formats::{FORMATS, Format, fix_record_crc};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{Opcode, RECORD_HEADER_BYTES};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use support::formats::{FORMATS, Format, fix_record_crc};
 
 /// Decodes the input as every format, with original and recomputed checksums.
 fn try_all(input: &[u8]) {

@@ -14,19 +14,19 @@ use idem_protocol::wal::{FRAME_HEADER_BYTES, FrameHeader, RawRecord, SegmentHead
 use std::ops::Range;
 
 /// A format under test.
-pub struct Format {
+pub(crate) struct Format {
     /// The file of its vectors.
-    pub file: &'static str,
+    pub(crate) file: &'static str,
     /// Decodes and re-encodes the input, or returns `None` if the decoder rejects it.
-    pub reencode: fn(&[u8]) -> Option<Vec<u8>>,
+    pub(crate) reencode: fn(&[u8]) -> Option<Vec<u8>>,
     /// The bytes of a valid vector that a checksum protects, including the checksum.
-    pub covered: fn(&[u8]) -> Range<usize>,
+    pub(crate) covered: fn(&[u8]) -> Range<usize>,
     /// Recomputes checksums and the record length, so that a mutation reaches the layout checks.
-    pub fix_crcs: fn(&mut [u8]),
+    pub(crate) fix_crcs: fn(&mut [u8]),
 }
 
 /// All formats.
-pub const FORMATS: [Format; 8] = [
+pub(crate) const FORMATS: [Format; 8] = [
     Format {
         file: "idem-record",
         reencode: idem,
@@ -78,12 +78,12 @@ pub const FORMATS: [Format; 8] = [
 ];
 
 impl Format {
-    pub fn vectors(&self) -> Vec<golden::Vector> {
+    pub(crate) fn vectors(&self) -> Vec<golden::Vector> {
         golden::load(self.file)
     }
 
     /// Returns whether the decoder accepts `bytes`. Asserts that accepted input is the canonical encoding.
-    pub fn try_read(&self, bytes: &[u8]) -> bool {
+    pub(crate) fn try_read(&self, bytes: &[u8]) -> bool {
         let Some(again) = (self.reencode)(bytes) else {
             return false;
         };
@@ -169,7 +169,7 @@ fn put_crc(bytes: &mut [u8], at: usize, hash: u32) {
 }
 
 /// Recomputes the length and checksum of the single record in `bytes`.
-pub fn fix_record_crc(bytes: &mut [u8]) {
+pub(crate) fn fix_record_crc(bytes: &mut [u8]) {
     let Some(body) = bytes.len().checked_sub(24) else {
         return;
     };
