@@ -130,7 +130,7 @@ impl Keyspace {
 
     fn flush(&mut self, db: u8) {
         if let Some(database) = self.databases.get_mut(usize::from(db)).and_then(Option::take) {
-            self.lazy_free.push_database(*database);
+            self.lazy_free.push_database(database.into_flushed());
         }
     }
 

@@ -5,9 +5,12 @@
 
 use hashbrown::hash_table;
 
-use super::database::{Database, FlushedDatabase};
+use super::arena::Arena;
 use super::hash_value::{Field, HashValue};
+use super::slab::Slab;
+use super::slot::Slot;
 use super::table::Table;
+use super::wheel::Wheel;
 
 /// The budget that each applied record spends on freeing.
 pub(super) const FREED_PER_RECORD: usize = 16;
@@ -60,9 +63,9 @@ impl LazyFree {
         self.bytes
     }
 
-    pub(super) fn push_database(&mut self, database: Database) {
-        self.bytes += database.held_bytes();
-        self.databases.push(database.into_flushed());
+    pub(super) fn push_database(&mut self, database: FlushedDatabase) {
+        self.bytes += database.held_bytes;
+        self.databases.push(database);
     }
 
     /// Drops a small hash immediately and queues a large one.
@@ -95,6 +98,16 @@ impl LazyFree {
             self.bytes = 0;
         }
     }
+}
+
+/// The parts of a flushed database, queued for lazy freeing.
+#[derive(Debug)]
+pub(super) struct FlushedDatabase {
+    pub(super) held_bytes: u64,
+    pub(super) table: Table<Slot>,
+    pub(super) arena: Arena,
+    pub(super) hashes: Slab<HashValue>,
+    pub(super) wheel: Wheel,
 }
 
 impl FlushedDatabase {

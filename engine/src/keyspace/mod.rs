@@ -37,6 +37,7 @@ mod memory;
 mod ring;
 mod scan;
 mod slab;
+mod slot;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -5,8 +5,10 @@
 use super::args;
 use super::errors::{self, Text};
 use super::flags::{Categories, Flags};
+use super::route::Route;
 use super::spec::{CommandId, CommandSpec, KeySpec, SubcommandSpec};
-use super::{Route, all, keys, lookup, syntax};
+use super::table::{all, lookup};
+use super::{keys, syntax};
 use crate::resp::Args;
 use crate::resp::encode::Reply;
 

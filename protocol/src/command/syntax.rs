@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! name          an argument; its name also gives its type (`key`, `seconds`, `pattern` …)
-//! WORD          a fixed word; in front of an argument, inside brackets, it belongs to that argument
-//! [ a ]         may be left out                < a | b >   one of them, also inside [ ]
-//! a [a ...]     a, once or more often          [a ...]     a, any number of times
+//! WORD          a keyword; inside brackets, it attaches to the argument that follows
+//! [ a ]         optional                       < a | b >   one of them, also inside [ ]
+//! a [a ...]     a, one or more times           [a ...]     a, any number of times
 //! ```
 
 use crate::resp::encode::Reply;

@@ -20,6 +20,7 @@ mod record;
 mod rule;
 
 pub use record::{
-    BUCKET_MAX, CALLS_MAX, FORMAT_VERSION, LimitRecord, MAGIC, ONCE_MARKER, RECORD_BYTES, TOKEN_PARTS, Usage,
+    BUCKET_MAX, CALLS_MAX, FORMAT_VERSION, LimitRecord, MAGIC, Mode, ONCE_MARKER, RECORD_BYTES, TOKEN_PARTS,
+    Usage,
 };
-pub use rule::{Call, Mode, Verdict, call};
+pub use rule::{Call, Verdict, call};

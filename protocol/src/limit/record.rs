@@ -13,7 +13,6 @@
 //! Only a call that fits writes a record. The count is therefore 1 to max, and a bucket is at least one token below
 //! full. `previous` is 0 in a fixed window. The decoder rejects all other values.
 
-use super::rule::Mode;
 use crate::UnixMs;
 use crate::cursor::{u32_at, u64_at};
 
@@ -31,6 +30,28 @@ pub const CALLS_MAX: u32 = 2_147_483_647;
 pub const BUCKET_MAX: u32 = 1_000_000;
 /// A bucket's level counts this many units per token.
 pub const TOKEN_PARTS: u64 = 1 << 20;
+
+/// How calls are counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// A window that the first call opens.
+    Fixed,
+    /// A sliding window: the previous window is weighted by its overlap.
+    Sliding,
+    /// A bucket that refills.
+    Tokens,
+}
+
+impl Mode {
+    /// The byte on disk.
+    pub const fn to_byte(self) -> u8 {
+        match self {
+            Mode::Fixed => 0,
+            Mode::Sliding => 1,
+            Mode::Tokens => 2,
+        }
+    }
+}
 
 /// The mode-specific counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,30 +14,8 @@
 //!
 //! A client can `SET` a record that starts in the future. Its elapsed time counts as zero.
 
-use super::record::{LimitRecord, TOKEN_PARTS, Usage};
+use super::record::{LimitRecord, Mode, TOKEN_PARTS, Usage};
 use crate::{Deadline, UnixMs};
-
-/// How calls are counted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
-    /// A window that the first call opens.
-    Fixed,
-    /// A sliding window: the previous window is weighted by its overlap.
-    Sliding,
-    /// A bucket that refills.
-    Tokens,
-}
-
-impl Mode {
-    /// The byte on disk.
-    pub const fn to_byte(self) -> u8 {
-        match self {
-            Mode::Fixed => 0,
-            Mode::Sliding => 1,
-            Mode::Tokens => 2,
-        }
-    }
-}
 
 /// The validated arguments of one LIMIT command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

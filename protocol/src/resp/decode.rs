@@ -136,11 +136,6 @@ impl Decoder {
         Args::positions(if self.inline { &self.text } else { input }, ranges)
     }
 
-    /// Whether a command is partly received. The server closes connections that stall in this state.
-    pub fn in_command(&self) -> bool {
-        !matches!(self.state, State::Start | State::Done | State::Failed(_))
-    }
-
     /// Heap bytes that this decoder holds, for the accounting of client buffers.
     pub fn held_bytes(&self) -> usize {
         self.ranges.capacity() * size_of::<Range>() + self.text.capacity()

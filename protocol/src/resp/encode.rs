@@ -13,7 +13,25 @@ use std::borrow::Cow;
 
 use smallvec::SmallVec;
 
-use super::Protocol;
+/// The version of RESP that a connection speaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub enum Protocol {
+    /// The default for a new connection.
+    #[default]
+    Resp2,
+    /// After `HELLO 3`: maps, sets, doubles, booleans, verbatim strings and push messages exist.
+    Resp3,
+}
+
+impl Protocol {
+    /// The version as `HELLO` takes and reports it.
+    pub const fn number(self) -> i64 {
+        match self {
+            Protocol::Resp2 => 2,
+            Protocol::Resp3 => 3,
+        }
+    }
+}
 
 /// One reply, borrowing what it can from the keyspace or the request.
 #[derive(Debug, Clone, PartialEq)]

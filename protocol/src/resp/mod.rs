@@ -28,25 +28,6 @@ mod queue;
 pub mod value;
 
 pub use args::Args;
+pub use encode::Protocol;
 pub use error::{ProtocolError, ReplyBound};
 pub use queue::{ArgsQueue, QueueFull};
-
-/// The version of RESP that a connection speaks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Protocol {
-    /// The default for a new connection.
-    #[default]
-    Resp2,
-    /// After `HELLO 3`: maps, sets, doubles, booleans, verbatim strings and push messages exist.
-    Resp3,
-}
-
-impl Protocol {
-    /// The version as `HELLO` takes and reports it.
-    pub const fn number(self) -> i64 {
-        match self {
-            Protocol::Resp2 => 2,
-            Protocol::Resp3 => 3,
-        }
-    }
-}

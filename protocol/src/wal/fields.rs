@@ -3,8 +3,7 @@
 //! Decoding validates an encoded list once, so iterating it cannot fail.
 
 use crate::cursor::{Cursor, put_string};
-use crate::wal::RECORD_BYTES_MAX;
-use crate::wal::record::BodyError;
+use crate::wal::body_error::BodyError;
 
 /// A field of a hash with its value.
 pub type Pair<'a> = (&'a [u8], &'a [u8]);
@@ -169,7 +168,6 @@ pub(super) fn nonzero_count(cursor: &mut Cursor<'_>) -> Result<u32, BodyError> {
 
 /// Checks that `bytes` holds exactly `count` strings. The input size bounds the work, even for a huge count.
 fn validate_strings(bytes: &[u8], count: u64) -> Result<(), BodyError> {
-    debug_assert!(bytes.len() as u64 <= RECORD_BYTES_MAX);
     let mut cursor = Cursor::new(bytes);
     for _ in 0..count {
         cursor.string()?;

@@ -5,7 +5,7 @@
 //! | 0 | 4 | magic `IFRM` |
 //! | 4 | 4 | payload length (whole records) |
 //! | 8 | 8 | lsn of the first record |
-//! | 16 | 8 | synced lsn: what had been written when the last successful sync was *called* |
+//! | 16 | 8 | synced lsn: the written position when the last successful sync was *called* |
 //! | 24 | 4 | record count; bit 31 = seal |
 //! | 28 | 4 | CRC-32 over the segment's 8 salt bytes, then bytes 0–27 |
 //! | 32 | … | records; frames start at multiples of 8, padding is zero |

@@ -1,5 +1,6 @@
 //! The log's bytes: records (the same on every node), frames and segment headers (local to a node).
 
+mod body_error;
 mod fields;
 pub mod frame;
 mod opcode;
@@ -9,11 +10,12 @@ pub mod scan;
 pub mod segment_header;
 mod sub_records;
 
+pub use body_error::BodyError;
 pub use fields::{Pair, Pairs, Strings};
 pub use frame::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader, Salt, padded};
 pub use opcode::{DeleteReason, EpochReason, Opcode};
 pub use raw::{RawRecord, RecordError};
-pub use record::{BodyError, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record};
+pub use record::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record};
 pub use segment_header::{
     FORMAT_VERSION, HeaderError, Predecessor, SECOND_COPY_OFFSET, SEGMENT_HEADER_BYTES, SegmentHeader,
     parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,

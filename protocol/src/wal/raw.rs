@@ -2,14 +2,15 @@
 
 use crate::cursor::{u32_at, u64_at};
 use crate::wal::Opcode;
-use crate::wal::record::{BodyError, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record};
+use crate::wal::body_error::BodyError;
+use crate::wal::record::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, Record, record_crc};
 use crate::{Lsn, UnixMs};
 
 /// An incomplete or corrupt record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The input is shorter than the header or the declared length.
-    #[error("{needed} bytes needed, {found} there")]
+    #[error("{needed} bytes needed, {found} available")]
     Short {
         /// The bytes required.
         needed: u64,
@@ -27,13 +28,6 @@ pub enum RecordError {
         /// The checksum computed from the bytes.
         found: u32,
     },
-}
-
-pub(super) fn record_crc(length: &[u8], after_crc: &[u8]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(length);
-    hasher.update(after_crc);
-    hasher.finalize()
 }
 
 /// A record with a verified checksum and an undecoded body.

@@ -14,9 +14,9 @@
 //! same state. Opcode 53 holds value and deadline under one checksum, so recovery never finds a completion without its
 //! deadline.
 
-use crate::cursor::{Cursor, Short, put_epoch, put_string};
-use crate::idem::{IdemError, IdemRecord};
-use crate::wal::raw::record_crc;
+use crate::cursor::{Cursor, put_epoch, put_string};
+use crate::idem::IdemRecord;
+use crate::wal::body_error::BodyError;
 use crate::wal::{DeleteReason, EpochReason, Opcode, Pairs, Strings, SubRecords};
 use crate::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 
@@ -24,8 +24,6 @@ use crate::{Deadline, Epoch, Lsn, NodeId, UnixMs};
 pub const RECORD_HEADER_BYTES: usize = 24;
 /// The largest record with its header, on every node: 512 MiB.
 pub const RECORD_BYTES_MAX: u64 = 512 << 20;
-/// The header size of a sub-record in a transaction: opcode, database, length.
-pub(crate) const SUB_HEADER_BYTES: u64 = 6;
 
 /// A record body, for both encoding and decoding. It borrows all its data.
 #[derive(Clone, Copy, Debug)]
@@ -100,41 +98,6 @@ pub enum Record<'a> {
         /// The resulting state. An aborted record removes the key.
         record: IdemRecord<'a>,
     },
-}
-
-/// A body that has a valid checksum but violates its layout.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BodyError {
-    /// The opcode belongs to a newer format.
-    #[error("unknown opcode {0}")]
-    UnknownOpcode(u8),
-    /// A length points past the end of the body.
-    #[error("body ends early: {0}")]
-    Short(#[from] Short),
-    /// Bytes are left after the last field.
-    #[error("bytes are left after the last field")]
-    TrailingBytes,
-    /// A list has a count of 0.
-    #[error("a list of the body is empty")]
-    EmptyList,
-    /// The reason byte is unknown.
-    #[error("unknown reason {0}")]
-    Reason(u8),
-    /// Opcode 53 without a deadline: half a completion.
-    #[error("IDEM transition without a deadline")]
-    NoDeadline,
-    /// Opcode 53 whose IDEM record is malformed.
-    #[error(transparent)]
-    Idem(#[from] IdemError),
-    /// A transaction contains an opcode that it may not contain.
-    #[error("{} inside a transaction", .0.name())]
-    NotTransactional(Opcode),
-    /// An address is not valid UTF-8.
-    #[error("address is not valid UTF-8")]
-    AddressNotUtf8,
-    /// A time does not fit in six bytes.
-    #[error("time {0} exceeds the maximum of 2^48 - 1")]
-    Time(u64),
 }
 
 impl<'a> Record<'a> {
@@ -326,4 +289,11 @@ impl<'a> Record<'a> {
             Err(BodyError::TrailingBytes)
         }
     }
+}
+
+pub(super) fn record_crc(length: &[u8], after_crc: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(length);
+    hasher.update(after_crc);
+    hasher.finalize()
 }

@@ -2,8 +2,12 @@
 
 use crate::cursor::Cursor;
 use crate::wal::Opcode;
+use crate::wal::body_error::BodyError;
 use crate::wal::fields::{CHECKED, count_u32, nonzero_count};
-use crate::wal::record::{BodyError, Record, SUB_HEADER_BYTES};
+use crate::wal::record::Record;
+
+/// The header size of a sub-record in a transaction: opcode, database, length.
+const SUB_HEADER_BYTES: u64 = 6;
 
 /// A borrowed list of sub-records.
 #[derive(Clone, Copy, Debug)]

@@ -328,7 +328,6 @@ fn parsed_bytes_are_not_read_again() {
     );
     let args: Vec<&[u8]> = decoder.args(&input).iter().collect();
     assert_eq!(args, [b"SET".as_slice(), b"key", b"value"]);
-    assert!(!decoder.in_command());
 }
 
 #[test]

@@ -2,39 +2,13 @@
 
 mod maintenance;
 
-use super::arena::{Arena, Handle};
+use super::arena::Handle;
 use super::entry::{Content, Entries, EntryRef};
 use super::hash_value::HashValue;
-use super::slab::Slab;
-use super::table::{Hashed, Ordered, Table};
+use super::lazy_free::FlushedDatabase;
+use super::slot::{Slot, upper};
+use super::table::{Ordered, Table};
 use super::wheel::{Moved, Wheel};
-
-/// A table slot: an entry's handle and the upper 32 bits of its key's hash.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Slot {
-    hash: u32,
-    handle: Handle,
-}
-
-impl Slot {
-    fn new(hash: u64, handle: Handle) -> Self {
-        Self {
-            hash: upper(hash),
-            handle,
-        }
-    }
-}
-
-impl Hashed for Slot {
-    /// Keys whose hashes differ only in the lower 32 bits share a position in hash order.
-    fn hash(&self) -> u64 {
-        u64::from(self.hash) << 32
-    }
-}
-
-fn upper(hash: u64) -> u32 {
-    u32::try_from(hash >> 32).expect("half of a u64")
-}
 
 #[derive(Debug, Default)]
 pub(super) struct Database {
@@ -42,15 +16,6 @@ pub(super) struct Database {
     entries: Entries,
     wheel: Wheel,
     idem_records: u64,
-}
-
-/// The parts of a flushed database, queued for lazy freeing.
-#[derive(Debug)]
-pub(super) struct FlushedDatabase {
-    pub(super) table: Table<Slot>,
-    pub(super) arena: Arena,
-    pub(super) hashes: Slab<HashValue>,
-    pub(super) wheel: Wheel,
 }
 
 impl Database {
@@ -102,8 +67,10 @@ impl Database {
     }
 
     pub(super) fn into_flushed(self) -> FlushedDatabase {
+        let held_bytes = self.held_bytes();
         let (arena, hashes) = self.entries.into_parts();
         FlushedDatabase {
+            held_bytes,
             table: self.table,
             arena,
             hashes,

@@ -2,7 +2,7 @@
 //!
 //! The subcommands have rows because Redis reports an unknown subcommand or a wrong arity first.
 
-use super::BASE;
+use super::defaults::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 

@@ -1,6 +1,6 @@
 //! Commands about the connection itself; `CLIENT` is in [`client`](super::client).
 
-use super::BASE;
+use super::defaults::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec};
 

@@ -1,6 +1,6 @@
 //! IDEM, LIMIT and ONCE.
 
-use super::BASE;
+use super::defaults::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 

@@ -5,6 +5,7 @@
 mod client;
 mod cluster;
 mod connection;
+mod defaults;
 mod generic;
 mod hash;
 mod idem;
@@ -15,11 +16,10 @@ mod server;
 mod string;
 mod transactions;
 
-use super::flags::{Categories, Flags};
-use super::spec::{CommandId, CommandSpec, KeySpec};
+use super::spec::{CommandId, CommandSpec};
 
 /// Every row, in the order of [`CommandId`].
-pub(super) static TABLE: [CommandSpec; COUNT] = [
+static TABLE: [CommandSpec; COUNT] = [
     idem::IDEM,
     idem::LIMIT,
     idem::ONCE,
@@ -114,39 +114,6 @@ pub(super) static TABLE: [CommandSpec; COUNT] = [
 
 const COUNT: usize = CommandId::Watch as usize + 1;
 
-/// Defaults for all rows.
-const BASE: CommandSpec = CommandSpec {
-    id: CommandId::Ping,
-    name: "",
-    arity: 0,
-    flags: Flags::NONE,
-    keys: KeySpec::NONE,
-    categories: Categories::NONE,
-    summary: "",
-    since: "1.0.0",
-    group: "",
-    complexity: "O(1)",
-    syntax: "",
-    tips: &[],
-    joins_group: false,
-    subcommand_at: 0,
-    subcommands: &[],
-};
-
-/// The key access flags that `COMMAND` reports.
-mod access {
-    pub(super) const READ: &[&str] = &["RO", "access"];
-    pub(super) const METADATA: &[&str] = &["RO"];
-    pub(super) const UPDATE: &[&str] = &["RW", "update"];
-    pub(super) const READ_UPDATE: &[&str] = &["RW", "access", "update"];
-    pub(super) const READ_DELETE: &[&str] = &["RW", "access", "delete"];
-    pub(super) const INSERT: &[&str] = &["RW", "insert"];
-    pub(super) const OVERWRITE: &[&str] = &["OW", "update"];
-    pub(super) const OVERWRITE_INSERT: &[&str] = &["OW", "insert"];
-    pub(super) const DELETE: &[&str] = &["RW", "delete"];
-    pub(super) const REMOVE: &[&str] = &["RM", "delete"];
-}
-
 /// Four slots per row keep probe sequences short. A power of two turns the modulo into a mask.
 const SLOTS: usize = (COUNT * 4).next_power_of_two();
 const EMPTY: u8 = u8::MAX;
@@ -193,7 +160,19 @@ const fn slot_of(name: &[u8]) -> usize {
     (name.len() + first * 7 + middle * 29 + last * 83) % SLOTS
 }
 
-pub(super) fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
+/// Every command, grouped.
+pub fn all() -> &'static [CommandSpec] {
+    &TABLE
+}
+
+/// The row of a command.
+pub fn spec(id: CommandId) -> &'static CommandSpec {
+    // A compile-time assertion checks that each variant equals its table index.
+    &TABLE[id as usize]
+}
+
+/// Looks up a command by name, ignoring case. Hashes three bytes, usually compares once, and does not allocate.
+pub fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
     let mut slot = slot_of(name);
     // The loop terminates because at least three quarters of the slots are empty.
     while let Some(spec) = TABLE.get(usize::from(INDEX[slot])) {

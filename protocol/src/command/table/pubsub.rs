@@ -2,7 +2,7 @@
 //!
 //! Sharded channels (`SSUBSCRIBE`, `SPUBLISH`) belong to Redis Cluster and are not supported.
 
-use super::BASE;
+use super::defaults::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 

@@ -2,7 +2,7 @@
 //!
 //! The server does not run scripts. Failover tools send `SCRIPT KILL` to a busy server and expect Redis's reply.
 
-use super::BASE;
+use super::defaults::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 

@@ -1,6 +1,6 @@
 //! Commands on strings.
 
-use super::{BASE, access};
+use super::defaults::{BASE, access};
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec};
 

@@ -3,7 +3,7 @@
 //! The decoder keeps the unparsed bytes and a stack of incomplete aggregates. It does not recurse, and it never
 //! allocates by a declared count or length. [`ReplyLimits`] protect a client from a faulty or hostile server.
 
-use super::Value;
+use super::tree::Value;
 use crate::resp::error::{ProtocolError, ReplyBound};
 use crate::resp::number::parse_i64;
 
@@ -290,10 +290,6 @@ fn find_line_end(pending: &[u8], searched: &mut usize, limit: usize) -> Result<O
 fn string(kind: u8, bytes: &[u8]) -> Result<Value, ProtocolError> {
     Ok(match (kind, bytes) {
         (b'!', bytes) => Value::Error(text(bytes)),
-        (b'=', [format @ .., b':']) if format.len() == 3 => Value::Verbatim {
-            format: text(format),
-            text: String::new(),
-        },
         (b'=', [a, b, c, b':', rest @ ..]) => Value::Verbatim {
             format: text(&[*a, *b, *c]),
             text: text(rest),

@@ -1,0 +1,37 @@
+//! Values that the rows of all command groups share.
+
+use crate::command::flags::{Categories, Flags};
+use crate::command::spec::{CommandId, CommandSpec, KeySpec};
+
+/// Defaults for all rows.
+pub(super) const BASE: CommandSpec = CommandSpec {
+    id: CommandId::Ping,
+    name: "",
+    arity: 0,
+    flags: Flags::NONE,
+    keys: KeySpec::NONE,
+    categories: Categories::NONE,
+    summary: "",
+    since: "1.0.0",
+    group: "",
+    complexity: "O(1)",
+    syntax: "",
+    tips: &[],
+    joins_group: false,
+    subcommand_at: 0,
+    subcommands: &[],
+};
+
+/// The key access flags that `COMMAND` reports.
+pub(super) mod access {
+    pub(crate) const READ: &[&str] = &["RO", "access"];
+    pub(crate) const METADATA: &[&str] = &["RO"];
+    pub(crate) const UPDATE: &[&str] = &["RW", "update"];
+    pub(crate) const READ_UPDATE: &[&str] = &["RW", "access", "update"];
+    pub(crate) const READ_DELETE: &[&str] = &["RW", "access", "delete"];
+    pub(crate) const INSERT: &[&str] = &["RW", "insert"];
+    pub(crate) const OVERWRITE: &[&str] = &["OW", "update"];
+    pub(crate) const OVERWRITE_INSERT: &[&str] = &["OW", "insert"];
+    pub(crate) const DELETE: &[&str] = &["RW", "delete"];
+    pub(crate) const REMOVE: &[&str] = &["RM", "delete"];
+}

@@ -1,0 +1,40 @@
+//! The error of decoding a record body, a snapshot trailer or the control state.
+
+use crate::cursor::Short;
+use crate::idem::IdemError;
+use crate::wal::Opcode;
+
+/// A body that has a valid checksum but violates its layout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BodyError {
+    /// The opcode belongs to a newer format.
+    #[error("unknown opcode {0}")]
+    UnknownOpcode(u8),
+    /// A length points past the end of the body.
+    #[error("body ends early: {0}")]
+    Short(#[from] Short),
+    /// Bytes are left after the last field.
+    #[error("bytes are left after the last field")]
+    TrailingBytes,
+    /// A list has a count of 0.
+    #[error("a list of the body is empty")]
+    EmptyList,
+    /// The reason byte is unknown.
+    #[error("unknown reason {0}")]
+    Reason(u8),
+    /// Opcode 53 without a deadline: half a completion.
+    #[error("IDEM transition without a deadline")]
+    NoDeadline,
+    /// Opcode 53 whose IDEM record is malformed.
+    #[error(transparent)]
+    Idem(#[from] IdemError),
+    /// A transaction contains an opcode that it may not contain.
+    #[error("{} inside a transaction", .0.name())]
+    NotTransactional(Opcode),
+    /// An address is not valid UTF-8.
+    #[error("address is not valid UTF-8")]
+    AddressNotUtf8,
+    /// A time does not fit in six bytes.
+    #[error("time {0} exceeds the maximum of 2^48 - 1")]
+    Time(u64),
+}
