@@ -64,7 +64,6 @@ fn noeviction_refuses_what_would_write_and_nothing_else() {
     world.log.mode = Mode::Wait;
     for line in [
         "IDEM new BEGIN f A 1000",
-        "IDEM p COMPLETE f A r",
         "ONCE new 1000",
         "LIMIT new 1 1000",
         "LIMIT l 2 1000",
@@ -112,6 +111,15 @@ fn noeviction_refuses_what_would_write_and_nothing_else() {
         .as_str(),
     );
     assert_eq!(world.node.counters().evicted_keys, 0);
+}
+
+#[test]
+fn complete_may_exceed_the_memory_limit() {
+    let mut world = full(SOME_KEYS, EvictionPolicy::NoEviction);
+    check_in(
+        &mut world,
+        &format!("IDEM p COMPLETE f A r => 1\nIDEM new BEGIN f A 1000 => {OOM} ~ nothing"),
+    );
 }
 
 /// A refusal reveals that it would have written: that a deadline has come, for instance. It waits for the Clock record.
@@ -301,7 +309,8 @@ fn run(
     let grows = ["SET", "IDEM", "HSET", "LIMIT", "MSET", "APPEND"]
         .iter()
         .any(|name| line.starts_with(name))
-        && !line.ends_with("ABORT f o");
+        && !line.ends_with("ABORT f o")
+        && !line.contains("COMPLETE");
     let ran = world.line(line);
     let gone = evicted(world, first);
     for key in &gone {

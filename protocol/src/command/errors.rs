@@ -49,6 +49,11 @@ pub fn unknown_subcommand(container: &CommandSpec, word: &[u8]) -> Text {
     .into()
 }
 
+/// An unknown action of IDEM.
+pub const fn unknown_idem_action() -> Text {
+    Cow::Borrowed("ERR syntax error: the action must be BEGIN, COMPLETE, ABORT or INSPECT")
+}
+
 /// An invalid order or combination of arguments.
 pub const fn syntax() -> Text {
     Cow::Borrowed("ERR syntax error")

@@ -2,7 +2,7 @@
 
 use super::errors;
 use super::flags::{Categories, Flags};
-use super::spec::{CommandSpec, SubcommandSpec};
+use super::spec::{CommandId, CommandSpec, SubcommandSpec};
 use super::table::lookup;
 use crate::resp::Args;
 
@@ -57,7 +57,7 @@ pub fn resolve(args: Args<'_>) -> Result<Route, errors::Text> {
                 subcommand: Some(sub),
             },
             // "Try IDEM HELP" would be wrong advice: HELP would be the key.
-            None if spec.subcommand_at > 1 => return Err(errors::syntax()),
+            None if spec.id == CommandId::Idem => return Err(errors::unknown_idem_action()),
             None => return Err(errors::unknown_subcommand(spec, word)),
         },
     };

@@ -77,8 +77,9 @@ fn resolves_idem_actions() {
         &["idem", "k", "inspect", "x"],
         "ERR wrong number of arguments for 'idem|inspect' command",
     );
-    check(&["idem", "k", "renew", "f", "o"], "ERR syntax error");
-    check(&["idem", "k", ""], "ERR syntax error");
+    let unknown = "ERR syntax error: the action must be BEGIN, COMPLETE, ABORT or INSPECT";
+    check(&["idem", "k", "renew", "f", "o"], unknown);
+    check(&["idem", "k", ""], unknown);
 }
 
 #[test]

@@ -44,7 +44,8 @@ const COMPLETE: SubcommandSpec = SubcommandSpec {
     name: "complete",
     full_name: "idem|complete",
     arity: 6,
-    flags: Flags::WRITE.with(Flags::DENYOOM),
+    // No DENYOOM: the work has already run, so the server stores its result even above the memory limit.
+    flags: Flags::WRITE,
     keys: KeySpec::NONE,
     categories: Categories::WRITE,
     summary: "Stores the owner's result until the deadline that BEGIN set.",
