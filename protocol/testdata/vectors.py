@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Writes the golden vectors (*.hex) beside this file.
 
-A second, independent implementation of the layouts in docs/wal-format.md: it shares no code with the
-Rust codecs, so a vector says what the format is and not what the encoder happens to do. Run it only when
+An independent implementation of the layouts in docs/wal-format.md. It shares no code with the Rust
+codecs, so a bug in an encoder cannot reach the expected bytes. Run it only when
 a format changes on purpose: `python3 protocol/testdata/vectors.py`. Standard library only.
 """
 
@@ -252,7 +252,7 @@ def snapshot(start, items, end, value, end_crc, log_time, entries, databases):
     rest += u32(len(databases), "database count")
     for db, keys in databases:
         rest += u8(db, f"database {db}") + u64(keys, f"keys in database {db}")
-    rows += u32(0xFFFFFFFF, "no item has this length: the trailer begins")
+    rows += u32(0xFFFFFFFF, "trailer mark")
     rows += u32(len(join(rest)) + 4, "length of the rest, the last CRC included") + rest
     return rows + u32(crc(join(rows)), "CRC-32 of all bytes before it")
 
@@ -347,10 +347,10 @@ def lines(rows):
             offset += len(data)
             continue
         for at in range(0, len(data), 16):
-            piece = data[at : at + 16]
+            chunk = data[at : at + 16]
             comment = what if at == 0 else "…"
-            yield f"{offset:04x} | {piece.hex(' ')} | {comment}"
-            offset += len(piece)
+            yield f"{offset:04x} | {chunk.hex(' ')} | {comment}"
+            offset += len(chunk)
 
 
 def write(name, title, vectors):
@@ -369,7 +369,7 @@ def main():
     )
     write(
         "limit-record",
-        "What ONCE and LIMIT store",
+        "The stored values of ONCE and LIMIT",
         [
             ("once", raw(b"1", "the marker of ONCE")),
             ("fixed", limit(0, 10, 60_000, TIME, window + u32(0, "previous: 0 in a fixed window"))),
