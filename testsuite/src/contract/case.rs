@@ -89,7 +89,7 @@ pub enum Step {
         /// The source text of the pattern.
         text: String,
     },
-    /// `until-ended KEY`: polls EXISTS until the key has expired.
+    /// `until-expired KEY`: polls EXISTS until the key has expired.
     UntilEnded(Vec<u8>),
     /// `restart`: the target crashes and restarts. All connections are lost.
     Restart,
@@ -139,7 +139,7 @@ fn parse_step(line: &str) -> Result<Step, String> {
     if line == "restart" {
         return Ok(Step::Restart);
     }
-    if let Some(key) = line.strip_prefix("until-ended ") {
+    if let Some(key) = line.strip_prefix("until-expired ") {
         return Ok(Step::UntilEnded(Reader::new(key).argument()?));
     }
     let end = line
@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn steps_keep_their_line_numbers() {
-        let text = "# about\n== one\n> PING\nb> ECHO \"a b\"\n< +PONG\nb< \"a b\"\n\n== two\nuntil-ended k\nrestart\n";
+        let text = "# about\n== one\n> PING\nb> ECHO \"a b\"\n< +PONG\nb< \"a b\"\n\n== two\nuntil-expired k\nrestart\n";
         let file = parse("x.case", text).unwrap();
         assert_eq!(file.cases.len(), 2);
         assert_eq!(file.cases[0].steps.len(), 4);
