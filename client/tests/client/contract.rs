@@ -115,7 +115,7 @@ async fn run_case(
                     return Err((*line, "no command precedes this reply".to_owned()));
                 }
             },
-            Step::UntilEnded(key) => {
+            Step::UntilExpired(key) => {
                 let key = prefixed(key);
                 while store
                     .lookup(&key)

@@ -90,7 +90,7 @@ pub enum Step {
         text: String,
     },
     /// `until-expired KEY`: polls EXISTS until the key has expired.
-    UntilEnded(Vec<u8>),
+    UntilExpired(Vec<u8>),
     /// `restart`: the target crashes and restarts. All connections are lost.
     Restart,
 }
@@ -140,7 +140,7 @@ fn parse_step(line: &str) -> Result<Step, String> {
         return Ok(Step::Restart);
     }
     if let Some(key) = line.strip_prefix("until-expired ") {
-        return Ok(Step::UntilEnded(Reader::new(key).argument()?));
+        return Ok(Step::UntilExpired(Reader::new(key).argument()?));
     }
     let end = line
         .find(|c: char| !c.is_ascii_alphanumeric())
@@ -186,10 +186,10 @@ fn check_replies(case: &Case) -> Result<(), String> {
                 Some(count) if *count > 0 => *count -= 1,
                 _ => return Err(format!("line {line} expects a reply without a command")),
             },
-            Step::UntilEnded(_) | Step::Restart if waiting.values().any(|count| *count > 0) => {
+            Step::UntilExpired(_) | Step::Restart if waiting.values().any(|count| *count > 0) => {
                 return Err(format!("replies are still missing at line {line}"));
             }
-            Step::UntilEnded(_) | Step::Restart | Step::Message { .. } => {}
+            Step::UntilExpired(_) | Step::Restart | Step::Message { .. } => {}
         }
     }
     if waiting.values().any(|count| *count > 0) {

@@ -128,7 +128,7 @@ impl<T: Target> Run<'_, T> {
                         return Err((*line, format!("received {}, expected {text}", show(&message))));
                     }
                 }
-                Step::UntilEnded(key) => self.wait_for_expiry(key).map_err(at)?,
+                Step::UntilExpired(key) => self.wait_for_expiry(key).map_err(at)?,
                 Step::Restart => {
                     self.connections.clear();
                     self.target.restart();
