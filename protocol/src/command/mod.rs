@@ -5,7 +5,7 @@
 //!
 //! # Vocabulary
 //!
-//! * **row**: a static [`CommandSpec`], found with [`lookup`] or [`spec`].
+//! * **row**: a static [`CommandSpec`], found with [`lookup`] or [`spec()`].
 //! * **container**: a command whose subcommands have their own rows (`CLIENT`, `COMMAND`, `IDEM`).
 //! * **route**: the command and subcommand rows of one call, found with [`resolve`].
 //!
