@@ -110,11 +110,6 @@ impl SubRecordsBuf {
         self.count == 0
     }
 
-    /// The encoded size of all sub-records.
-    pub const fn len_bytes(&self) -> usize {
-        self.bytes.len()
-    }
-
     /// Borrows the list for a [`Record::Transaction`].
     pub fn records(&self) -> SubRecords<'_> {
         SubRecords::Encoded {
