@@ -94,8 +94,11 @@ pub(super) fn reserve_epoch_start<S: Storage>(
     match trial.reserve(epoch_start_bytes()) {
         Ok(()) => Ok(None),
         Err(NotReserved::NeedsSpare { bytes }) => {
-            if let Some(spare) = spares.pop_if(|spare| spare.bytes >= bytes) {
-                return Ok(Some(spare));
+            if let Some(spare) = spares.last() {
+                trial.spare_ready(*spare);
+                if trial.reserve(epoch_start_bytes()).is_ok() {
+                    return Ok(spares.pop());
+                }
             }
             let number = spares.iter().map(|spare| spare.number + 1).max().unwrap_or(0);
             let spare = Spare { number, bytes };
