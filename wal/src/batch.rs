@@ -1,24 +1,21 @@
-//! Group commit without I/O: gathers records into the next frame and plans where every frame goes.
+//! Group commit without I/O: collects records into the next frame and plans the placement of each frame.
 //!
-//! Lives with the keyspace, on the thread that decides. In: records, by way of [`Batch::reserve`] and [`Batch::append`], and
-//! the spares that housekeeping made. Out: a [`Group`] for the wal thread, whenever that thread is free; time enters with
-//! the records and is otherwise unknown here.
+//! The core thread owns the [`Batch`]. Its inputs are records ([`Batch::reserve`], [`Batch::append`]) and ready spares.
+//! Its output is a [`Group`] for the wal thread. It reads no clock.
 //!
-//! Invariants
-//! * Space first: nothing is appended that was not reserved, and a reservation is only given for space that exists, zeroed
-//!   and synced: the rest of the current segment, or a spare that is ready. A group of n record bytes takes
-//!   32 + n, padded to 8, and 32 more for the seal that may follow it.
-//! * Placement is decided when the group is taken, by its final size: the rest of the segment when it fits there, else the
-//!   smallest spare that is large enough. So an open group moves to a spare while it grows, and back when a reservation was
-//!   not used.
-//! * A segment that holds no record has no successor (both would have the same name): there, and only there, a group that
-//!   does not fit stays, and the writer makes the file longer.
-//! * All records of one command are reserved in one call and land in one group. A group is closed at its size limit, or by
-//!   one record above it.
-//! * Records' lsns follow on without a gap, and time never goes back.
+//! # Invariants
 //!
-//! Deliberately absent: files (the writer carries the plan out and asserts it), the synced mark (only the writer knows it),
-//! and when to hand a group over (the core loop's decision).
+//! * Every append needs a reservation. A reservation is backed by zeroed, synced space in the current segment or a
+//!   spare.
+//! * A group of n record bytes needs 32 + n bytes, padded to 8, plus 32 bytes for a seal.
+//! * A group is placed when it is taken. It stays in the current segment if it fits, else it uses the smallest spare
+//!   that fits.
+//! * A segment without records has no successor, because both would have the same name. The writer extends it instead.
+//! * All records of one command are reserved together and belong to one group.
+//! * A group exceeds its size limit only if a single reservation does.
+//! * Lsns are contiguous, and time never goes back.
+//!
+//! The writer executes the plan and fills in the synced mark. The core loop decides when to take a group.
 
 use crc32fast::Hasher;
 use idem_protocol::wal::{FRAME_HEADER_BYTES, Opcode, RawRecord, Record, SEGMENT_HEADER_BYTES, padded};
@@ -30,28 +27,28 @@ mod plan;
 
 pub use plan::{Group, NotReserved, Placement, Position, Seal, Spare};
 
-/// Group limit of a server: a group is closed before it grows beyond 8 MiB of records.
+/// The server closes a group before it exceeds this many record bytes.
 pub const GROUP_BYTES_MAX: u64 = 8 << 20;
-/// Segment size unless told otherwise: 64 MiB.
+/// The default file length of a segment.
 pub const SEGMENT_BYTES_DEFAULT: u64 = 64 << 20;
-/// Spares of ordinary size that are kept ready.
+/// The number of spares that are kept ready.
 pub const SPARES_READY: usize = 2;
-/// No group holds more record bytes: a frame's payload length has 32 bits.
+/// The hard limit of record bytes in a group: the payload length of a frame has 32 bits.
 pub const GROUP_RECORD_BYTES_LIMIT: u64 = 0xFFFF_FF00;
 
 const FRAME_HEADER: u64 = FRAME_HEADER_BYTES as u64;
 const SEGMENT_HEADER: u64 = SEGMENT_HEADER_BYTES as u64;
 const SEAL_BYTES: u64 = FRAME_HEADER;
-/// Special spares are whole pages.
+/// Oversized spares are rounded up to whole pages.
 const PAGE: u64 = 4096;
 
-/// The group that is being gathered, and the plan of the segment behind it.
+/// The open group and the planned state of the newest segment.
 #[derive(Debug)]
 pub struct Batch {
     group_bytes_max: u64,
     segment_bytes_regular: u64,
 
-    // The plan: the state of the newest segment once everything that was taken is written.
+    // The newest segment as it will be after all taken groups are written.
     segment_first: Lsn,
     segment_bytes: u64,
     offset: u64,
@@ -72,16 +69,16 @@ pub struct Batch {
     last_record_crc: u32,
     log_time: UnixMs,
     last_seal: bool,
-    /// Something other than Clock records came since the last seal.
-    worth_a_seal: bool,
+    /// A record other than Clock was taken since the last seal.
+    needs_seal: bool,
 }
 
-/// What a frame with so many record bytes takes, padding included.
+/// The length of a frame, including header and padding.
 fn frame_bytes(record_bytes: u64) -> u64 {
     padded(FRAME_HEADER + record_bytes)
 }
 
-/// What must be free for it: the frame and one seal.
+/// The free space that a group needs: its frame and one seal.
 fn needed_bytes(record_bytes: u64) -> u64 {
     frame_bytes(record_bytes) + SEAL_BYTES
 }
@@ -120,22 +117,22 @@ impl Batch {
             last_record_crc: position.last_record_crc,
             log_time: position.log_time,
             last_seal: position.last_seal,
-            worth_a_seal: !position.last_seal && position.lsn > Lsn::ZERO,
+            needs_seal: !position.last_seal && position.lsn > Lsn::ZERO,
         };
         batch.reset_group(Vec::new());
         batch
     }
 
-    /// Sets the file length of ordinary segments (wal-segment-bytes) for the spares that are asked for from now on.
+    /// Sets the file length of future spares (`wal-segment-bytes`).
     pub fn set_segment_bytes(&mut self, bytes: u64) {
         self.segment_bytes_regular = bytes;
     }
 
-    /// Sets space aside for the records of one command: `record_bytes` together, with their headers. Holds until the next
-    /// call, or until the group is taken; what is not appended is free again.
+    /// Reserves `record_bytes` for all records of one command, headers included. The reservation lasts until the next
+    /// call or until the group is taken.
     ///
     /// # Panics
-    /// Above [`GROUP_RECORD_BYTES_LIMIT`]: a record has at most 512 MiB, and what needs more is refused when it is decided.
+    /// If `record_bytes` exceeds [`GROUP_RECORD_BYTES_LIMIT`]. The engine rejects such commands earlier.
     pub fn reserve(&mut self, record_bytes: u64) -> Result<(), NotReserved> {
         assert!(
             record_bytes <= GROUP_RECORD_BYTES_LIMIT,
@@ -150,7 +147,7 @@ impl Batch {
             self.reserved = record_bytes;
             return Ok(());
         }
-        // Alone, in a group of its own, it may fit the spare that the two together do not.
+        // The records may fit a spare if they start a new group.
         if !self.is_empty() && self.best_spare(record_bytes).is_some() {
             return Err(NotReserved::GroupFull);
         }
@@ -159,10 +156,10 @@ impl Batch {
         })
     }
 
-    /// Adds a record; returns its end lsn.
+    /// Appends a record and returns its end lsn.
     ///
     /// # Panics
-    /// When it was not reserved, or `time` lies before the last record's.
+    /// If the space was not reserved, or if `time` is before the previous record's time.
     pub fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
         self.check(record.encoded_len(), time);
         let from = self.buffer.len();
@@ -170,10 +167,10 @@ impl Batch {
         self.appended_from(from, time, record.opcode() == Opcode::Clock)
     }
 
-    /// Adds a record whose bytes came from elsewhere; returns its end lsn.
+    /// Appends an encoded record and returns its end lsn.
     ///
     /// # Panics
-    /// As [`Batch::append`], and when the record is not the next one.
+    /// Like [`Batch::append`], and if the record's lsn is not the end of the log.
     pub fn append_raw(&mut self, raw: &RawRecord<'_>) -> Lsn {
         assert_eq!(raw.lsn, self.end, "records are copied in order");
         self.check(widen(raw.bytes.len()), raw.time);
@@ -212,12 +209,12 @@ impl Batch {
         self.end
     }
 
-    /// CRC of the record that ends there, 0 at lsn 0.
+    /// The CRC of the last appended record, or 0 at lsn 0.
     pub fn last_record_crc(&self) -> u32 {
         self.last_record_crc
     }
 
-    /// Time of the record that ends there.
+    /// The time of the last appended record.
     pub fn log_time(&self) -> UnixMs {
         self.log_time
     }
@@ -232,8 +229,7 @@ impl Batch {
         self.end.bytes_since(self.first)
     }
 
-    /// Closes the open group and goes on with `buffer`, whose contents do not matter. None, and the buffer is kept, when
-    /// the group is empty.
+    /// Closes the open group and reuses `buffer` for the next one. Returns `None` if the group is empty.
     pub fn take(&mut self, buffer: Vec<u8>) -> Option<Group> {
         if self.is_empty() {
             return None;
@@ -262,7 +258,7 @@ impl Batch {
         );
         self.holds_record = true;
         self.last_seal = false;
-        self.worth_a_seal |= !self.clock_only;
+        self.needs_seal |= !self.clock_only;
 
         let mut group = Group {
             bytes: Vec::new(),
@@ -284,7 +280,7 @@ impl Batch {
     fn reset_group(&mut self, mut buffer: Vec<u8>) -> Vec<u8> {
         buffer.clear();
         if widen(buffer.capacity()) > self.group_bytes_max.saturating_mul(2) {
-            // After one huge record the two buffers would otherwise keep its size for ever.
+            // Otherwise one huge record would keep this memory allocated forever.
             buffer = Vec::new();
         }
         buffer.resize(FRAME_HEADER_BYTES, 0);
@@ -296,24 +292,26 @@ impl Batch {
         std::mem::replace(&mut self.buffer, buffer)
     }
 
-    /// Plans a seal after everything that was taken. None when it would witness nothing new: the last frame is a seal, or
-    /// only Clock records came since the last one; and when records are waiting, whose group is the witness.
+    /// Plans a seal after the last taken group.
+    ///
+    /// Returns `None` if no seal is needed: only Clock records followed the last seal, or another group is about to
+    /// follow.
     pub fn take_seal(&mut self) -> Option<Seal> {
         let fits = self.offset + SEAL_BYTES <= self.segment_bytes;
-        if !self.is_empty() || self.last_seal || !self.worth_a_seal || !fits {
+        if !self.is_empty() || self.last_seal || !self.needs_seal || !fits {
             return None;
         }
         self.offset += SEAL_BYTES;
         self.last_seal = true;
-        self.worth_a_seal = false;
+        self.needs_seal = false;
         Some(Seal { lsn: self.end })
     }
 
-    /// Takes note of a spare that is ready.
+    /// Registers a spare that is zeroed and synced.
     pub fn spare_ready(&mut self, spare: Spare) {
         assert!(
             self.spares.iter().all(|ready| ready.number != spare.number),
-            "spares have numbers of their own"
+            "spare numbers are unique"
         );
         self.spares.push(spare);
     }
@@ -327,35 +325,34 @@ impl Batch {
             .unwrap_or(0)
     }
 
-    /// Spares that are ready.
+    /// The number of ready spares.
     pub fn spares(&self) -> usize {
         self.spares.len()
     }
 
-    /// Records in the open group.
+    /// The number of records in the open group.
     pub fn open_records(&self) -> u32 {
         self.count
     }
 
-    /// The file bytes of the ordinary spare to be made next, while fewer than [`SPARES_READY`] are ready. Whoever asks makes
-    /// one at a time and reports it with [`Batch::spare_ready`]; spares of special sizes are asked for by [`Batch::reserve`].
+    /// The file length of the next spare to create, while fewer than [`SPARES_READY`] are ready. The caller creates one
+    /// at a time and reports it with [`Batch::spare_ready`].
     pub fn wants_spare(&self) -> Option<u64> {
         (self.spares.len() < SPARES_READY).then_some(self.segment_bytes_regular)
     }
 
-    /// Whether the next segment will be needed soon and there is none: the current one is half full.
+    /// True if the current segment is at least half full and no spare is ready.
     pub fn needs_spare_soon(&self) -> bool {
         self.spares.is_empty() && self.offset >= self.segment_bytes / 2
     }
 
-    /// The length of a file that takes a group of so many record bytes: an ordinary segment, or a larger one in whole
-    /// pages.
+    /// The file length of a segment that fits a group of `record_bytes`. It is at least the regular length.
     pub fn segment_bytes_for(&self, record_bytes: u64) -> u64 {
         let least = SEGMENT_HEADER + needed_bytes(record_bytes);
         self.segment_bytes_regular.max(least.next_multiple_of(PAGE))
     }
 
-    /// First lsn of the segment that the last group taken goes to.
+    /// The first lsn of the segment that receives the last taken group.
     pub fn segment_first(&self) -> Lsn {
         self.segment_first
     }

@@ -1,18 +1,17 @@
-//! The two ways in which writing fails, and nothing in between.
+//! The two kinds of write errors: retryable and fatal.
 //!
-//! A *write* that failed promised nothing: the same bytes can be written again at the same place. A *sync* that failed is
-//! the end of the process: the kernel may have marked the pages clean although they never reached the disk, so that the
-//! next sync would succeed without them. Whoever holds a [`FatalError`] ends the process and retries nothing.
+//! A failed *write* can be retried with the same bytes at the same offset. A failed *sync* must end the process. The
+//! kernel may have marked the unwritten pages clean, so a second sync would succeed without writing them.
 
 use std::io;
 
-/// A failed sync of a file or directory (or a disk that stayed unwritable too long): the process must end.
+/// A failed sync, or a log that was removed under the server. The process must exit.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}: {source}")]
 pub struct FatalError {
     /// The operation and the file.
     pub what: String,
-    /// What the disk said.
+    /// The operating system's error.
     pub source: io::Error,
 }
 
@@ -26,19 +25,19 @@ impl FatalError {
     }
 }
 
-/// Why something is not on disk.
+/// Why data did not become durable.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// Nothing was promised and nothing is lost: the same call may be made again.
+    /// No acknowledged data is lost. The caller may retry the same call.
     #[error("{0}")]
     Retry(io::Error),
-    /// The process must end.
+    /// The process must exit.
     #[error(transparent)]
     Fatal(#[from] FatalError),
 }
 
 impl WriteError {
-    /// The disk's own error, for callers to whom every failure is the same (a start, a tool).
+    /// Converts to an I/O error, for callers that never retry.
     pub fn into_io(self) -> io::Error {
         match self {
             WriteError::Retry(error) => error,

@@ -1,23 +1,21 @@
-//! The housekeeping thread: spares, publication of snapshots, retention. Slow work on the disk that nobody's reply waits for.
+//! The housekeeping thread: creates spares, publishes snapshots and removes old files.
 //!
 //! ```text
-//! core loop ── Chore ──▶ housekeeping ── ChoreEvent ──▶ core loop
+//! core loop ── Task ──▶ housekeeping ── TaskEvent ──▶ core loop
 //! ```
 //!
-//! Invariants
-//! * A spare is announced when its zeros are synced. A full disk costs nothing but the attempt: the partial file is removed,
-//!   the failure reported, and the same chore may be asked for again.
-//! * A snapshot gets its name only after it is synced (its writer's part) and the log is synced to its end (the caller's
-//!   part: [`Task::PublishSnapshot`] is sent then). Then, in this order: the directory is synced, the control file names
-//!   it, and only then something older goes.
-//! * Before the log behind the older of two snapshots goes, both have been read to their ends once in this process and found
-//!   valid, or were written by it.
-//! * A failed sync ends the process, here as everywhere: `fatal` is called, and no event comes after it.
+//! # Invariants
 //!
-//! * A spare is made in steps with pauses, so that the log's syncs find the disk free; a hurry ([`Housekeeping::hurry`]) is
-//!   somebody who waits for it.
+//! * A spare is reported only after its zeros are synced. On a full disk the partial file is removed, and the task can
+//!   be retried.
+//! * Before it sends [`Task::PublishSnapshot`], the caller syncs the snapshot, and the log up to the snapshot's end.
+//! * Publication renames the snapshot, syncs the directory and updates the control file. Only then are older files
+//!   removed.
+//! * Segments are removed only if this process has written or fully verified two snapshots that replace them.
+//! * A failed sync calls `fatal`, and no event follows.
 //!
-//! Deliberately absent: when to make a snapshot or a spare (the core loop decides), and their contents.
+//! Spare creation is throttled so that it does not delay syncs of the log; see [`Housekeeping::set_urgent`]. The core
+//! loop decides when to create a spare or a snapshot.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -39,96 +37,94 @@ use crate::segment::make_spare;
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
 
-/// What the core loop asks for. Chores are done in order.
+/// A request from the core loop. Tasks run in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
-    /// Make a spare of this length.
+    /// Create a spare.
     MakeSpare {
-        /// File bytes.
+        /// The file length.
         bytes: u64,
     },
-    /// Give a finished snapshot its name. The log is synced up to `end`.
+    /// Rename a finished snapshot to its final name. The log must be synced up to `end`.
     PublishSnapshot {
-        /// Its name so far.
+        /// The current file name.
         temporary: String,
-        /// Where replaying begins.
+        /// The lsn at which replay starts.
         start: Lsn,
-        /// The lsn that its state reaches.
+        /// The end of the log when the snapshot was finished.
         end: Lsn,
     },
-    /// Remove what is no longer needed.
+    /// Remove obsolete snapshots and segments.
     Retain {
         /// The log's end, from which wal-keep-bytes are counted.
         end: Lsn,
     },
-    /// Another wal-keep-bytes from here on, in bytes.
+    /// Change `wal-keep-bytes`.
     SetKeepBytes {
-        /// Log that is kept behind the end.
+        /// The amount of log to keep, counted back from its end.
         bytes: u64,
     },
-    /// The last chore.
+    /// Stop the thread.
     Stop,
 }
 
-/// What the thread reports.
+/// A report to the core loop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskEvent {
     /// A spare is ready.
     SpareReady(Spare),
-    /// It could not be made; nothing is left of it.
+    /// A spare could not be created. Its partial file was removed.
     SpareFailed {
-        /// The length that was asked for.
+        /// The requested length.
         bytes: u64,
-        /// What the disk said.
+        /// The error message.
         reason: String,
     },
-    /// A snapshot has its name, durably.
+    /// A snapshot is durable under its final name.
     SnapshotPublished {
-        /// Where replaying begins.
+        /// The start lsn of the snapshot.
         start: Lsn,
-        /// Segments that went because of it.
+        /// The number of segments that retention then removed.
         removed_segments: usize,
     },
-    /// A snapshot could not be given its name; another one may be made. No [`TaskEvent::SnapshotPublished`] follows.
+    /// A snapshot could not be published. The core loop may start another one.
     SnapshotFailed {
-        /// Where replaying it would have begun.
+        /// The start lsn of the snapshot.
         start: Lsn,
-        /// What the disk said.
+        /// The error message.
         reason: String,
     },
-    /// Something that nobody waits for failed, and is tried again with the next chore of its kind: retention. It says
-    /// nothing about any snapshot.
+    /// Retention failed and will be retried at its next run. Published snapshots are not affected.
     Failed {
-        /// Which, and why.
+        /// The error message.
         what: String,
     },
 }
 
-/// What the thread has to know.
+/// The initial settings of the thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HousekeepingParams {
-    /// Log that is kept behind the end (wal-keep-bytes).
+    /// The amount of log to keep, counted back from its end (`wal-keep-bytes`).
     pub keep_bytes: u64,
-    /// The number of the first spare; a start removes all of them, so 0 will do, unless it has made some itself.
+    /// The number of the first new spare: [`Batch::next_spare_number`](crate::batch::Batch::next_spare_number).
     pub first_spare: u32,
 }
 
-/// While a spare is made, the thread rests so many times as long as a step took …
-const REST_FACTOR: u32 = 3;
-/// … but no longer than this: a disk that was slow once may be fast the next time.
-const REST_MAX: Duration = Duration::from_millis(100);
+/// After each step of creating a spare, the thread pauses for this multiple of the step's duration.
+const PAUSE_FACTOR: u32 = 3;
+/// The longest pause. One slow sync should not delay the spare much further.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// A running housekeeping thread.
 #[derive(Debug)]
 pub struct Housekeeping {
     tasks: Sender<Task>,
-    hurry: Arc<AtomicBool>,
+    urgent: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
 
 impl Housekeeping {
-    /// Starts the thread. `events` is called on it for every report; `fatal` once, with the reason, when the process must
-    /// end, and nothing is called after it.
+    /// Starts the thread. Both callbacks run on it. `fatal` is called if the process must exit, and no event follows.
     pub fn spawn<S: Storage>(
         storage: S,
         control: ControlFile<S>,
@@ -136,71 +132,75 @@ impl Housekeeping {
         events: impl Fn(TaskEvent) + Send + 'static,
         fatal: impl FnOnce(String) + Send + 'static,
     ) -> io::Result<Housekeeping> {
-        let (tasks, inbox) = channel();
-        let hurry = Arc::new(AtomicBool::new(false));
-        let seen = Arc::clone(&hurry);
+        let (tasks, receiver) = channel();
+        let urgent = Arc::new(AtomicBool::new(false));
+        let shared_urgent = Arc::clone(&urgent);
         let thread = std::thread::Builder::new()
             .name("housekeeping".into())
             .spawn(move || {
-                let mut keeper = Housekeeper::new(storage, control, params);
-                keeper.hurry = seen;
-                if let Err(reason) = run(&mut keeper, &inbox, &events) {
+                let mut housekeeper = Housekeeper::new(storage, control, params);
+                housekeeper.urgent = shared_urgent;
+                if let Err(reason) = run(&mut housekeeper, &receiver, &events) {
                     fatal(reason);
                 }
             })?;
-        Ok(Housekeeping { tasks, hurry, thread })
+        Ok(Housekeeping {
+            tasks,
+            urgent,
+            thread,
+        })
     }
 
-    /// Says whether somebody waits, or soon will, for the spare that is being made: it is made without pauses then.
-    pub fn set_urgent(&self, hurry: bool) {
-        // A flag of its own: nothing else is read because of it.
-        if self.hurry.swap(hurry, Ordering::Relaxed) != hurry && hurry {
+    /// Turns throttling off while a command waits for a spare, or soon will.
+    pub fn set_urgent(&self, urgent: bool) {
+        // Relaxed is enough: the flag guards no other data.
+        if self.urgent.swap(urgent, Ordering::Relaxed) != urgent && urgent {
             self.thread.thread().unpark();
         }
     }
 
-    /// Asks for a chore. Without effect once the thread has ended.
+    /// Queues a task. Does nothing if the thread has exited.
     pub fn send(&self, task: Task) {
         let _ = self.tasks.send(task);
     }
 
-    /// Waits until the chores that were asked for are done and the thread has ended.
+    /// Waits until all queued tasks are done and the thread has exited.
     pub fn join(self) {
         self.set_urgent(true);
         drop(self.tasks);
-        // A panic of the thread has been printed; there is nothing to add here.
+        // The panic hook has already reported any panic.
         let _ = self.thread.join();
     }
 }
 
 fn run<S: Storage>(
-    keeper: &mut Housekeeper<S>,
-    inbox: &Receiver<Task>,
+    housekeeper: &mut Housekeeper<S>,
+    receiver: &Receiver<Task>,
     events: &dyn Fn(TaskEvent),
 ) -> Result<(), String> {
-    while let Ok(task) = inbox.recv() {
+    while let Ok(task) = receiver.recv() {
         if task == Task::Stop {
             break;
         }
-        keeper.handle(task, events)?;
+        housekeeper.handle(task, events)?;
     }
     Ok(())
 }
 
-/// The thread's work without the thread.
+/// Runs tasks synchronously. Tests use it without a thread.
 pub struct Housekeeper<S: Storage> {
     storage: S,
     control: ControlFile<S>,
     keep_bytes: u64,
     next_spare: u32,
-    /// Nobody pauses while this is true.
-    hurry: Arc<AtomicBool>,
+    /// Disables throttling.
+    urgent: Arc<AtomicBool>,
     /// Start lsns of snapshots that are known to be valid.
     valid: BTreeSet<Lsn>,
 }
 
 impl<S: Storage> Housekeeper<S> {
-    /// Knows of no snapshot yet.
+    /// Creates a housekeeper that has verified no snapshot yet.
     pub fn new(storage: S, control: ControlFile<S>, params: HousekeepingParams) -> Self {
         let HousekeepingParams {
             keep_bytes,
@@ -211,18 +211,18 @@ impl<S: Storage> Housekeeper<S> {
             control,
             keep_bytes,
             next_spare: first_spare,
-            hurry: Arc::default(),
+            urgent: Arc::default(),
             valid: BTreeSet::new(),
         }
     }
 
-    /// Does a chore. An error is the reason why the process must end.
+    /// Runs a task. An error means that the process must exit.
     pub fn handle(&mut self, task: Task, events: &dyn Fn(TaskEvent)) -> Result<(), String> {
         match task {
             Task::MakeSpare { bytes } => match self.make_spare(bytes) {
                 Ok(spare) => events(TaskEvent::SpareReady(spare)),
                 Err(error) => {
-                    let reason = may_come_back(error)?.to_string();
+                    let reason = into_retryable(error)?.to_string();
                     events(TaskEvent::SpareFailed { bytes, reason });
                 }
             },
@@ -234,25 +234,28 @@ impl<S: Storage> Housekeeper<S> {
                 Ok(()) => {
                     let removed = self.retain(end);
                     let removed_segments = removed.as_ref().copied().unwrap_or(0);
-                    let failed = removed.err().map(may_come_back).transpose()?;
+                    let failed = removed.err().map(into_retryable).transpose()?;
                     events(TaskEvent::SnapshotPublished {
                         start,
                         removed_segments,
                     });
                     if let Some(error) = failed {
                         events(TaskEvent::Failed {
-                            what: format!("removing what is no longer needed: {error}"),
+                            what: format!("removing obsolete snapshots and segments: {error}"),
                         });
                     }
                 }
                 Err(error) => {
-                    let reason = may_come_back(error)?.to_string();
+                    let reason = into_retryable(error)?.to_string();
                     events(TaskEvent::SnapshotFailed { start, reason });
                 }
             },
             Task::Retain { end } => {
                 if let Err(error) = self.retain(end) {
-                    let what = format!("removing what is no longer needed: {}", may_come_back(error)?);
+                    let what = format!(
+                        "removing obsolete snapshots and segments: {}",
+                        into_retryable(error)?
+                    );
                     events(TaskEvent::Failed { what });
                 }
             }
@@ -268,12 +271,12 @@ impl<S: Storage> Housekeeper<S> {
             bytes,
         };
         let mut step_began = Instant::now();
-        let hurry = &self.hurry;
+        let urgent = &self.urgent;
         make_spare(&self.storage, spare, &mut || {
-            let rest = (step_began.elapsed() * REST_FACTOR).min(REST_MAX);
-            if !hurry.load(Ordering::Relaxed) {
-                // Woken early by a hurry, or for no reason at all: either way it only goes on sooner.
-                thread::park_timeout(rest);
+            let pause = (step_began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX);
+            if !urgent.load(Ordering::Relaxed) {
+                // `set_urgent` ends the pause early. A spurious wake-up is harmless.
+                thread::park_timeout(pause);
             }
             step_began = Instant::now();
         })?;
@@ -284,8 +287,8 @@ impl<S: Storage> Housekeeper<S> {
     fn publish(&mut self, temporary: &str, start: Lsn) -> Result<(), WriteError> {
         let name = snapshot_name(start);
         if let Err(error) = self.storage.rename(Dir::Snap, temporary, &name) {
-            // A rename fails on a full disk, of which this file, a whole data set, may be the reason; and the next snapshot
-            // has another name. What cannot be removed now is removed by the next start.
+            // This large file may be the reason for a full disk, and the next snapshot will not overwrite it. If the
+            // removal fails too, the next start removes the file.
             let _ = self.storage.remove(Dir::Snap, temporary);
             return Err(WriteError::Retry(error));
         }
@@ -301,7 +304,7 @@ impl<S: Storage> Housekeeper<S> {
         })
     }
 
-    /// Returns how many segments went.
+    /// Returns the number of removed segments.
     fn retain(&mut self, end: Lsn) -> Result<usize, WriteError> {
         let cluster = self.control.read().cluster;
         let (storage, known) = (&self.storage, &mut self.valid);
@@ -311,7 +314,7 @@ impl<S: Storage> Housekeeper<S> {
             if good {
                 known.insert(start);
             }
-            // Log that a restart needs instead of a snapshot which it does not find must stay.
+            // A snapshot that a restart would not find cannot replace any segment.
             good && is_still_linked(storage, start)
         };
         let inventory = retention::take_inventory(storage, &mut valid, end, self.keep_bytes);
@@ -322,7 +325,7 @@ impl<S: Storage> Housekeeper<S> {
     }
 }
 
-/// Whether a restart finds the snapshot that this process knows.
+/// Whether a restart would find this snapshot by its path.
 fn is_still_linked<S: Storage>(storage: &S, start: Lsn) -> bool {
     let name = snapshot_name(start);
     let found = storage
@@ -331,8 +334,8 @@ fn is_still_linked<S: Storage>(storage: &S, start: Lsn) -> bool {
     found.unwrap_or(false)
 }
 
-/// The error of a chore that may be asked for again; otherwise the reason why the process must end.
-fn may_come_back(error: WriteError) -> Result<io::Error, String> {
+/// Returns a retryable error as `Ok` and a fatal one as `Err`.
+fn into_retryable(error: WriteError) -> Result<io::Error, String> {
     match error {
         WriteError::Retry(error) => Ok(error),
         WriteError::Fatal(fatal) => Err(fatal.to_string()),

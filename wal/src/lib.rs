@@ -1,46 +1,46 @@
-//! The durable log: what is written, when it is on disk, and what a start makes of what it finds.
+//! The write-ahead log: group commit, segment files, snapshots and crash recovery.
 //!
 //! # Vocabulary
 //!
-//! * **lsn** — a position in the stream of record bytes; frames and headers do not count.
-//! * **group** — the records of one group commit; on disk a **frame**: one write, one sync.
-//! * **segment** — one file of frames, `wal/<first lsn>.wal`; **spare** — a zeroed, synced file that becomes one.
-//! * **written** — what the kernel has; **synced** — what the disk has. A frame's **mark** says what had been written when
-//!   the last successful sync was called.
-//! * **seal** — an empty frame at the end of a quiet log; **clean mark** — the end lsn that a clean shutdown leaves in the
-//!   control file. Both are **witnesses**: they prove that something was there.
-//! * **verdict** — what a start decides about a directory, one letter of the table in [`recovery`].
+//! * **lsn**: a position in the stream of record bytes. Frame and segment headers do not count.
+//! * **group**: the records of one group commit. On disk it is a **frame**, with one write and one sync.
+//! * **segment**: a file of frames, `wal/<first lsn>.wal`. A **spare** is a zeroed, synced file that will become one.
+//! * **written**: passed to the kernel. **synced**: durable on disk.
+//! * **synced mark**: a field of each frame header. It is the written lsn at the time the last successful sync was
+//!   called.
+//! * **seal**: an empty frame at the end of an idle log. Its synced mark proves that the last group was durable.
+//! * **clean mark**: the end lsn that a clean shutdown stores in the control file.
+//! * **verdict**: the classification of a data directory by the table in [`recovery`].
 //!
-//! # Where to begin
+//! # Components
 //!
 //! ```text
-//!                    Batch (sans-IO: gathers records, plans where they go)
+//!                    Batch (no I/O: collects records and plans their placement)
 //!                      │ Group                        ▲ Spare
 //!                      ▼                              │
-//! thread::WalThread ─ LogWriter ─ segment      Housekeeping ─ spares, snapshots' names, retention
+//! thread::WalThread ─ LogWriter ─ segment      Housekeeping ─ spares, snapshot publication, retention
 //!                      │                              │
-//!                      └────────── ControlFile ───────┘            everything through storage::Storage
+//!                      └────────── ControlFile ───────┘            all I/O goes through storage::Storage
 //!
-//! recovery::judge ─ reader ─▶ Judgement ─▶ recovery::open ─▶ (LogWriter, Batch, ControlFile)
+//! recovery::verify_log ─▶ LogReport ─▶ recovery::open ─▶ (LogWriter, Batch, ControlFile)
 //! ```
 //!
 //! # Invariants
 //!
-//! * `synced ≤ written ≤ appended`; each only grows.
-//! * Space first: a record is appended only where zeroed, synced space for it and one seal exists.
-//! * A segment that has a successor is complete and synced; the successor's header vouches for its bytes. A segment that
-//!   holds no record has no successor. The control file names a segment before its first frame.
-//! * A write that failed may be repeated; a sync that failed ends the process, and nothing is reported after it
-//!   ([`FatalError`]).
-//! * A start changes nothing until the verdict allows it, and a refused directory keeps every byte.
-//! * A snapshot gets its name only when the log is synced to its end, and something older goes only after that. Retention
-//!   is by lsn, oldest first.
-//! * No globals: several logs can live in one process.
+//! * `synced ≤ written ≤ appended`, and none of them decreases.
+//! * A record is appended only if zeroed, synced space exists for it and for one seal.
+//! * A segment with a successor is complete and synced. The successor's header holds its end lsn and checksum.
+//! * A segment without records has no successor. The control file records a segment before its first frame.
+//! * A failed write can be retried. A failed sync ends the process ([`FatalError`]).
+//! * A start changes nothing before the verdict, and nothing at all in a refused directory.
+//! * A snapshot is published only after the log is synced to its end lsn. Only then are older files removed, oldest
+//!   first.
+//! * There is no global state, so one process can open several logs.
 //!
 //! # Deliberately absent
 //!
-//! What a record means (the engine's), sockets, the wall clock, randomness (salts and ids are handed in), and any way for a
-//! server to skip damage: this crate refuses, tools repair. Only the [`reader`] goes past it, for somebody who looks.
+//! The crate does not interpret records, and uses no sockets or wall clock. The caller supplies all randomness.
+//! Recovery never skips damage; only tools do, through [`reader`].
 
 #![forbid(unsafe_code)]
 

@@ -1,7 +1,7 @@
-//! One process per data directory: `flock` on the directory itself.
+//! Allows one server per data directory, with `flock` on the directory itself.
 //!
-//! There is no lock file, so there is none to be left behind: the kernel lets go of the lock when the process ends, however
-//! it ends. Tools do not take the lock; they ask with [`probe_shared`] whether somebody has it.
+//! The kernel releases the lock when the process exits, so there is no stale lock file. Tools only test the lock, with
+//! [`probe_shared`].
 
 use std::fs::File;
 use std::io;
@@ -14,11 +14,11 @@ use rustix::io::Errno;
 use crate::storage::DiskStorage;
 use crate::storage::disk::open_directory;
 
-/// How long a start tries before it says that the directory is taken: a predecessor may be in its last moments.
+/// How long a start waits for the lock. The previous server may still be exiting.
 pub const LOCK_WAIT: Duration = Duration::from_millis(200);
 
-/// How often a start tries meanwhile.
-const LOCK_STEP: Duration = Duration::from_millis(10);
+/// The interval between attempts.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The exclusive lock on a data directory; held until dropped.
 #[derive(Debug)]
@@ -28,10 +28,10 @@ pub struct DirLock {
     directory: File,
 }
 
-/// Why there is no lock.
+/// Why the lock could not be acquired.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another process has it.
+    /// Another process holds the lock.
     #[error("the data directory is in use by another process")]
     Held,
     /// The directory cannot be opened or locked.
@@ -42,9 +42,9 @@ pub enum LockError {
 /// Whether a server has a directory open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
-    /// Nobody has it.
+    /// No process holds the lock.
     Free,
-    /// A server has it, and may write at any moment.
+    /// A server holds the lock and may write at any time.
     Live,
 }
 
@@ -52,7 +52,7 @@ impl DirLock {
     /// Takes the lock of an existing directory, trying for `wait` (see [`LOCK_WAIT`]).
     pub fn exclusive(path: &Path, wait: Duration) -> Result<DirLock, LockError> {
         let directory = open_directory(path)?;
-        let give_up = Instant::now() + wait;
+        let deadline = Instant::now() + wait;
         loop {
             match flock(&directory, FlockOperation::NonBlockingLockExclusive) {
                 Ok(()) => {
@@ -61,25 +61,23 @@ impl DirLock {
                         directory,
                     });
                 }
-                Err(Errno::WOULDBLOCK) if Instant::now() >= give_up => return Err(LockError::Held),
-                // A tool's probe holds a shared lock for an instant: trying again gets past it.
-                Err(Errno::WOULDBLOCK) => std::thread::sleep(LOCK_STEP),
+                Err(Errno::WOULDBLOCK) if Instant::now() >= deadline => return Err(LockError::Held),
+                // A tool's probe holds a shared lock briefly.
+                Err(Errno::WOULDBLOCK) => std::thread::sleep(RETRY_INTERVAL),
                 Err(Errno::INTR) => {}
                 Err(errno) => return Err(LockError::Io(errno.into())),
             }
         }
     }
-}
 
-impl DirLock {
-    /// The disk below the very directory that is locked, whatever its path leads to by now. As long as a handle of it is
-    /// left, the lock is, too.
+    /// Returns the storage of the locked directory, even if it was moved. Each clone of the storage keeps the lock
+    /// held.
     pub fn storage(&self) -> io::Result<DiskStorage> {
         Ok(DiskStorage::on(&self.path, self.directory.try_clone()?))
     }
 }
 
-/// Asks once, without waiting, whether a server has the directory, and lets go at once.
+/// Tests whether a server holds the lock. Does not block.
 pub fn probe_shared(path: &Path) -> io::Result<Liveness> {
     let directory = open_directory(path)?;
     loop {
@@ -100,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_lock_is_refused_and_a_dropped_one_is_free() {
+    fn the_lock_is_exclusive_until_dropped() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(probe_shared(directory.path()).unwrap(), Liveness::Free);
         let lock = DirLock::exclusive(directory.path(), LOCK_WAIT).unwrap();
@@ -113,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_is_moved_takes_its_server_along() {
+    fn storage_and_lock_follow_a_moved_directory() {
         use crate::storage::{Dir, Storage, StorageFile};
         let parent = tempfile::tempdir().unwrap();
         let (path, aside) = (parent.path().join("data"), parent.path().join("aside"));
@@ -131,7 +129,7 @@ mod tests {
         assert_eq!(storage.list(Dir::Wal).unwrap(), ["b"]);
         assert_eq!(std::fs::read(aside.join("wal/b")).unwrap(), b"x");
         assert!(second.storage().unwrap().list(Dir::Wal).unwrap().is_empty());
-        // The lock is the descriptor's: it lasts as long as any handle.
+        // The storage shares the locked descriptor.
         drop(lock);
         assert!(matches!(
             DirLock::exclusive(&aside, Duration::ZERO),
@@ -142,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_directory_is_an_error_of_its_own() {
+    fn a_missing_directory_is_an_io_error() {
         let directory = tempfile::tempdir().unwrap();
         let missing = directory.path().join("missing");
         assert!(matches!(

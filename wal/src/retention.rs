@@ -1,16 +1,17 @@
-//! What may be removed, and removing it.
+//! Selects and removes obsolete snapshots and segments.
 //!
-//! Vocabulary: a segment lies *wholly below* an lsn when its successor begins at or below it. A *pin* is an lsn that somebody
-//! still reads from.
+//! A segment is *wholly below* an lsn if its successor starts at or below that lsn. A *pin* is an lsn that a reader
+//! still needs.
 //!
-//! Invariants
-//! * At most two valid snapshots are kept, the newest ones; older ones go first, before any segment. A snapshot that is not
-//!   valid counts for nothing: it never takes the place of a valid one, and goes with what is older than both.
-//! * A segment goes only when two valid snapshots exist and it lies wholly below the older one's start, below
-//!   end − wal-keep-bytes and below every pin. The newest segment never goes.
-//! * Oldest first, the directory synced after each: at every moment the log on disk has no gap.
+//! # Invariants
 //!
-//! Deliberately absent: clocks. Retention is by lsn; a clock that steps must not delete a log.
+//! * The two newest valid snapshots are kept. Older snapshots are removed before any segment.
+//! * A damaged snapshot does not count as one of the two. It is removed once it is older than both.
+//! * A segment is removed only if two valid snapshots exist. It must be wholly below the older one's start, below end −
+//!   `wal-keep-bytes`, and below every pin. The newest segment is never removed.
+//! * Files are removed oldest first, with a directory sync after each, so a crash leaves no gap.
+//!
+//! Retention uses lsns and never time, so a clock jump cannot delete a log.
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::{parse_segment_name, parse_snapshot_name, segment_name, snapshot_name};
@@ -19,25 +20,25 @@ use crate::error::WriteError;
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
 
-/// Valid snapshots that are kept.
+/// The number of valid snapshots to keep.
 pub const SNAPSHOTS_KEPT: usize = 2;
 
-/// What is there, and what is still needed.
+/// The existing files and the limits of retention.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inventory {
-    /// Start lsns of the snapshots, each with whether it is valid.
+    /// The start lsn of each snapshot, and whether the snapshot is valid.
     pub snapshots: Vec<(Lsn, bool)>,
     /// First lsns of the segments.
     pub segments: Vec<Lsn>,
     /// The log's end.
     pub end: Lsn,
-    /// Log that is kept behind the end (wal-keep-bytes).
+    /// The amount of log to keep, counted back from its end (`wal-keep-bytes`).
     pub keep_bytes: u64,
-    /// What somebody still reads from.
+    /// The lsns that readers still need.
     pub pins: Vec<Lsn>,
 }
 
-/// What goes, each list oldest first: snapshots, then segments.
+/// The files to remove, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Removals {
     /// Start lsns.
@@ -46,7 +47,7 @@ pub struct Removals {
     pub segments: Vec<Lsn>,
 }
 
-/// Decides what may go.
+/// Selects the files to remove.
 pub fn plan(inventory: &Inventory) -> Removals {
     let mut snapshots = inventory.snapshots.clone();
     snapshots.sort_unstable();
@@ -80,7 +81,7 @@ pub fn plan(inventory: &Inventory) -> Removals {
     }
 }
 
-/// Reads the names of snapshots and segments; `valid` says whether the snapshot of that start is.
+/// Lists snapshots and segments. `valid` checks the snapshot with the given start lsn.
 pub fn take_inventory<S: Storage>(
     storage: &S,
     valid: &mut dyn FnMut(Lsn) -> bool,
@@ -104,7 +105,7 @@ pub fn take_inventory<S: Storage>(
     })
 }
 
-/// Removes what was planned. After an error the rest is still there, and a later plan names it again.
+/// Removes the planned files. After an error, the next plan includes the remaining ones.
 pub fn execute<S: Storage>(storage: &S, removals: &Removals) -> Result<(), WriteError> {
     let snapshots = removals
         .snapshots

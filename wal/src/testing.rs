@@ -1,5 +1,4 @@
-//! A small log for this crate's tests: fixed ids and salts, a simulated disk, and a reader of its own that shares no code
-//! with the real one.
+//! Unit test fixtures: a small log with fixed ids and salts, and a parser that is independent of the real reader.
 
 use idem_protocol::control::Control;
 use idem_protocol::wal::{
@@ -34,12 +33,12 @@ pub(crate) fn salts(first: u8) -> SaltSource {
     })
 }
 
-/// A log that a server would have open, without threads.
+/// An open log without threads.
 pub(crate) struct TestLog<S: Storage> {
     pub(crate) writer: LogWriter<S>,
     pub(crate) batch: Batch,
     pub(crate) control: ControlFile<S>,
-    pub(crate) keeper: Housekeeper<S>,
+    pub(crate) housekeeper: Housekeeper<S>,
 }
 
 impl<S: Storage> TestLog<S> {
@@ -48,7 +47,7 @@ impl<S: Storage> TestLog<S> {
         TestLog::create_at(storage, Lsn::ZERO)
     }
 
-    /// As [`TestLog::create`], with a log whose older segments are gone.
+    /// Like [`TestLog::create`], but the log starts at `start`.
     pub(crate) fn create_at(storage: &S, start: Lsn) -> TestLog<S> {
         for dir in [Dir::Wal, Dir::Snap] {
             storage.create_dir(dir).unwrap();
@@ -98,19 +97,19 @@ impl<S: Storage> TestLog<S> {
             keep_bytes: 0,
             first_spare: 0,
         };
-        let keeper = Housekeeper::new(storage.clone(), control.clone(), keep);
+        let housekeeper = Housekeeper::new(storage.clone(), control.clone(), keep);
         TestLog {
             writer,
             batch,
             control,
-            keeper,
+            housekeeper,
         }
     }
 
-    /// Makes a spare as housekeeping does.
+    /// Creates a spare and registers it with the batch.
     pub(crate) fn make_spare(&mut self, bytes: u64) {
         let event = std::cell::RefCell::new(None);
-        self.keeper
+        self.housekeeper
             .handle(Task::MakeSpare { bytes }, &|done| drop(event.replace(Some(done))))
             .unwrap();
         match event.into_inner() {
@@ -119,7 +118,7 @@ impl<S: Storage> TestLog<S> {
         }
     }
 
-    /// Plans a group of one record with a value of so many bytes; makes the spare that it needs.
+    /// Plans a group of one record. Creates a spare if the group needs one.
     pub(crate) fn group(&mut self, value_bytes: usize) -> Group {
         let value = vec![b'v'; value_bytes];
         let record = Record::StringPut {
@@ -148,8 +147,8 @@ impl<S: Storage> TestLog<S> {
     }
 }
 
-/// One segment as it stands in a file.
-pub(crate) struct SeenSegment {
+/// The parsed contents of a segment file.
+pub(crate) struct ParsedSegment {
     pub(crate) header: SegmentHeader,
     pub(crate) frames: Vec<FrameHeader>,
     /// CRC of all record bytes.
@@ -159,10 +158,10 @@ pub(crate) struct SeenSegment {
     pub(crate) zeros: bool,
 }
 
-/// Reads whole frames from the front; stops at the first place that is none.
-pub(crate) fn see_segment(bytes: &[u8]) -> Option<SeenSegment> {
+/// Parses up to the first invalid frame. Returns `None` without a valid header.
+pub(crate) fn parse_segment(bytes: &[u8]) -> Option<ParsedSegment> {
     let header = SegmentHeader::decode(bytes.get(..SEGMENT_HEADER_BYTES)?).ok()?;
-    let mut seen = SeenSegment {
+    let mut parsed = ParsedSegment {
         header,
         frames: Vec::new(),
         crc: 0,
@@ -177,7 +176,7 @@ pub(crate) fn see_segment(bytes: &[u8]) -> Option<SeenSegment> {
             break;
         };
         let mut left = payload;
-        let mut end = seen.end;
+        let mut end = parsed.end;
         for _ in 0..frame.count {
             let Ok(record) = RawRecord::parse(left) else { break };
             if record.lsn != end {
@@ -186,31 +185,31 @@ pub(crate) fn see_segment(bytes: &[u8]) -> Option<SeenSegment> {
             end = record.end();
             left = &left[record.bytes.len()..];
         }
-        if frame.lsn != seen.end || !left.is_empty() {
+        if frame.lsn != parsed.end || !left.is_empty() {
             break;
         }
         crc.update(payload);
-        seen.end = end;
-        seen.frames.push(frame);
+        parsed.end = end;
+        parsed.frames.push(frame);
         at += usize::try_from(frame.frame_bytes()).unwrap();
     }
-    seen.crc = crc.finalize();
-    seen.zeros = bytes[at..].iter().all(|byte| *byte == 0);
-    Some(seen)
+    parsed.crc = crc.finalize();
+    parsed.zeros = bytes[at..].iter().all(|byte| *byte == 0);
+    Some(parsed)
 }
 
-/// The named segments of a disk, in order, each with what stands in it; none for one without a good header.
-pub(crate) fn see_log(disk: &SimDisk) -> Vec<(Lsn, Option<SeenSegment>)> {
+/// Parses all segments, ordered by first lsn.
+pub(crate) fn parse_log(disk: &SimDisk) -> Vec<(Lsn, Option<ParsedSegment>)> {
     let names = disk.names(Dir::Wal);
     let segments = names
         .iter()
         .filter_map(|name| parse_segment_name(name).map(|first| (first, name)));
     segments
-        .map(|(first, name)| (first, see_segment(&disk.bytes(Dir::Wal, name).unwrap())))
+        .map(|(first, name)| (first, parse_segment(&disk.bytes(Dir::Wal, name).unwrap())))
         .collect()
 }
 
-/// The control file as it stands on a disk.
-pub(crate) fn see_control(disk: &SimDisk) -> Control {
+/// Decodes the control file on `disk`.
+pub(crate) fn parse_control(disk: &SimDisk) -> Control {
     Control::decode(&disk.bytes(Dir::Root, crate::control::CONTROL_NAME).unwrap()).unwrap()
 }

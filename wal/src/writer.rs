@@ -1,17 +1,16 @@
-//! The blocking half of the log: carries out the plans of the [`Batch`](crate::batch::Batch).
+//! Writes and syncs the frames that the [`Batch`](crate::batch::Batch) planned. All calls block.
 //!
-//! Vocabulary: *written* is the lsn that the kernel has, *synced* the lsn that the disk has; `synced ≤ written` always. Both
-//! count records only.
+//! # Invariants
 //!
-//! Invariants
-//! * A frame's synced mark is what had been written when the last successful sync was *called*: it never promises a byte
-//!   that a sync did not cover.
-//! * A seal is synced before the next frame is written, and so is the removal of the clean mark. So a frame that follows a
-//!   missing seal is damage, and a clean mark with records after it cannot come from us.
-//! * A write that failed has moved nothing: the same group may be written again, at the same place. A sync that failed is
-//!   [`FatalError`]; every later call answers the same kind of error without touching the disk.
+//! * A frame's synced mark is the written lsn at the time the last successful sync was *called*. It never covers
+//!   unsynced data.
+//! * A seal is synced before the next frame is written. Recovery therefore treats a missing seal before a frame as
+//!   damage.
+//! * The clean mark is durably cleared before the next frame is written.
+//! * A failed write does not advance the position, so the same group can be written again.
+//! * After a failed sync, every call returns a [`FatalError`] without touching the disk.
 //!
-//! Deliberately absent: threads, time, and the policy when to sync ([`crate::thread`] has it).
+//! [`crate::thread`] decides when to sync.
 
 use std::io;
 
@@ -24,7 +23,7 @@ pub use crate::error::{FatalError, WriteError};
 use crate::segment::{ActiveSegment, Cursor, Rotation, open_segment};
 use crate::storage::Storage;
 
-/// Where recovery left the log, with what only the writer needs.
+/// The state from which a writer resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WriterPosition {
     /// The end of the log and of its newest segment.
@@ -33,22 +32,22 @@ pub struct WriterPosition {
     pub salt: Salt,
     /// CRC-32 of all record bytes in the newest segment.
     pub segment_crc: u32,
-    /// What is on disk; recovery has synced everything, so it is the end.
+    /// The durable lsn. After recovery it is the end of the log.
     pub synced: Lsn,
-    /// The last EpochStart's.
+    /// The epoch of the last EpochStart.
     pub epoch: Epoch,
 }
 
-/// What the headers of new segments say.
+/// The ids for new segment headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WriterParams {
     /// This node.
     pub node: NodeId,
-    /// Its history.
+    /// The cluster of this node.
     pub cluster: ClusterId,
 }
 
-/// Makes a random salt for each new segment; tests give fixed ones.
+/// Returns a random salt for each new segment.
 pub type SaltSource = Box<dyn FnMut() -> Salt + Send>;
 
 /// Writes and syncs one log. Blocking; owned by one thread.
@@ -64,12 +63,12 @@ pub struct LogWriter<S: Storage> {
     epoch: Epoch,
     last_seal: bool,
     clean_mark: bool,
-    /// A sync has failed: nothing may be written or promised any more.
-    dead: bool,
+    /// A fatal error occurred. All further calls fail.
+    poisoned: bool,
 }
 
 impl<S: Storage> LogWriter<S> {
-    /// Goes on writing where recovery stopped. Changes nothing on disk.
+    /// Resumes at the end of a recovered log. Changes nothing on disk.
     pub fn resume(
         storage: S,
         control: ControlFile<S>,
@@ -84,13 +83,13 @@ impl<S: Storage> LogWriter<S> {
             synced,
             epoch,
         } = position;
-        assert!(synced <= end.lsn, "nothing is synced that was not written");
+        assert!(synced <= end.lsn, "the synced lsn must not exceed the end");
         let opened = open_segment(&storage, end.segment_first);
         let (file, bytes) = opened.map_err(|error| FatalError::new("opening the newest segment", error))?;
         if bytes < end.segment_bytes {
             let short = io::Error::from(io::ErrorKind::UnexpectedEof);
             return Err(FatalError::new(
-                "the newest segment is shorter than it was judged",
+                "the newest segment shrank during recovery",
                 short,
             ));
         }
@@ -120,21 +119,22 @@ impl<S: Storage> LogWriter<S> {
             epoch,
             last_seal: end.last_seal,
             clean_mark,
-            dead: false,
+            poisoned: false,
         })
     }
 
-    /// Writes one group, after making its segment when it begins one. After `Retry` the same group must come again.
+    /// Writes one group, and first rotates the segment if planned. After `Retry`, the next call must pass the same
+    /// group.
     pub fn write(&mut self, group: &mut Group) -> Result<(), WriteError> {
         assert_eq!(group.first, self.written, "groups are written in order");
         let result = self.try_write(group);
-        self.note(result)
+        self.poison_if_fatal(result)
     }
 
     fn try_write(&mut self, group: &mut Group) -> Result<(), WriteError> {
         self.before_frame()?;
         if let Placement::Spare(spare) = group.placement
-            // A repeated call finds the segment that the first one made.
+            // On a retry, the rotation may already be complete.
             && self.segment.first() != group.first
         {
             self.rotate(spare, group.first)?;
@@ -153,9 +153,9 @@ impl<S: Storage> LogWriter<S> {
         Ok(())
     }
 
-    /// What must be on disk before any frame is.
+    /// Syncs a pending seal and clears the clean mark.
     fn before_frame(&mut self) -> Result<(), WriteError> {
-        self.check_alive()?;
+        self.check_not_poisoned()?;
         if self.last_seal && self.segment.is_dirty() {
             self.sync_segment()?;
         }
@@ -169,7 +169,7 @@ impl<S: Storage> LogWriter<S> {
     fn rotate(&mut self, spare: Spare, first: Lsn) -> Result<(), WriteError> {
         if self.rotation.is_none() {
             self.sync_segment()?;
-            // A clean one was looked at when it was synced, perhaps long ago; nobody looks again once it has a successor.
+            // The last check may be old, and a segment is never checked again once it has a successor.
             self.segment.check_still_linked()?;
             let header = SegmentHeader {
                 node: self.params.node,
@@ -181,7 +181,7 @@ impl<S: Storage> LogWriter<S> {
             };
             self.rotation = Some(Rotation::new(spare, header));
         }
-        let rotation = self.rotation.as_mut().expect("begun just above");
+        let rotation = self.rotation.as_mut().expect("set above");
         assert_eq!(
             rotation.header().first_lsn,
             first,
@@ -194,15 +194,15 @@ impl<S: Storage> LogWriter<S> {
         Ok(())
     }
 
-    /// Syncs what has been written; returns the synced lsn.
+    /// Syncs all written frames and returns the synced lsn.
     pub fn sync(&mut self) -> Result<Lsn, FatalError> {
-        let result = self.check_alive().and_then(|()| self.sync_segment());
-        self.dead |= result.is_err();
+        let result = self.check_not_poisoned().and_then(|()| self.sync_segment());
+        self.poisoned |= result.is_err();
         result.map(|()| self.synced)
     }
 
     fn sync_segment(&mut self) -> Result<(), FatalError> {
-        // Taken before the call: what is written while a sync runs is not covered by it.
+        // A sync covers only data that was written before the call.
         let called_at = self.written;
         if self.segment.is_dirty() {
             self.segment.sync()?;
@@ -212,25 +212,25 @@ impl<S: Storage> LogWriter<S> {
         Ok(())
     }
 
-    /// To be called before anybody is told of what is written and not synced; a sync looks by itself. An error when the log
-    /// was taken away under the running server.
+    /// Fails if the newest segment was removed, replaced or truncated. Call it before acknowledging unsynced writes; a
+    /// sync includes this check.
     pub fn check_still_linked(&mut self) -> Result<(), FatalError> {
         let result = self
-            .check_alive()
+            .check_not_poisoned()
             .and_then(|()| self.segment.check_still_linked());
-        self.dead |= result.is_err();
+        self.poisoned |= result.is_err();
         result
     }
 
     /// Writes a seal at the end, unless the last frame is one or there is no room for it. Not synced by this call.
     pub fn seal(&mut self) -> Result<(), WriteError> {
         let result = self.try_seal();
-        self.note(result)
+        self.poison_if_fatal(result)
     }
 
     fn try_seal(&mut self) -> Result<(), WriteError> {
         if self.last_seal {
-            return self.check_alive().map_err(WriteError::Fatal);
+            return self.check_not_poisoned().map_err(WriteError::Fatal);
         }
         self.before_frame()?;
         let header = FrameHeader {
@@ -244,14 +244,14 @@ impl<S: Storage> LogWriter<S> {
         Ok(())
     }
 
-    /// The end of a clean run: sync, seal, sync, clean mark. Nothing is written after it.
+    /// Shuts down cleanly: sync, seal, sync, clean mark.
     pub fn shut_down(&mut self) -> Result<(), WriteError> {
         let result = self.try_shut_down();
-        self.note(result)
+        self.poison_if_fatal(result)
     }
 
     fn try_shut_down(&mut self) -> Result<(), WriteError> {
-        self.check_alive()?;
+        self.check_not_poisoned()?;
         self.sync_segment()?;
         self.try_seal()?;
         self.sync_segment()?;
@@ -261,30 +261,30 @@ impl<S: Storage> LogWriter<S> {
         self.control.try_update(|control| control.clean_end = Some(end))
     }
 
-    fn check_alive(&self) -> Result<(), FatalError> {
-        if self.dead {
+    fn check_not_poisoned(&self) -> Result<(), FatalError> {
+        if self.poisoned {
             let error = io::Error::other("an earlier sync failed");
             return Err(FatalError::new("writing the log", error));
         }
         Ok(())
     }
 
-    fn note(&mut self, result: Result<(), WriteError>) -> Result<(), WriteError> {
-        self.dead |= matches!(result, Err(WriteError::Fatal(_)));
+    fn poison_if_fatal(&mut self, result: Result<(), WriteError>) -> Result<(), WriteError> {
+        self.poisoned |= matches!(result, Err(WriteError::Fatal(_)));
         result
     }
 
-    /// The lsn that the kernel has.
+    /// The end lsn of the data passed to the kernel.
     pub fn written(&self) -> Lsn {
         self.written
     }
 
-    /// The lsn that the disk has.
+    /// The end lsn of the durable data.
     pub fn synced(&self) -> Lsn {
         self.synced
     }
 
-    /// Whether anything, a seal included, waits for a sync.
+    /// Whether any frame, including a seal, is unsynced.
     pub fn is_dirty(&self) -> bool {
         self.segment.is_dirty()
     }
@@ -294,12 +294,12 @@ impl<S: Storage> LogWriter<S> {
         self.segment.first()
     }
 
-    /// The last EpochStart's epoch, as new segments' headers will say it.
+    /// The epoch that new segment headers will record.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// To be called once an EpochStart has been written.
+    /// Sets the epoch. Call it after writing an EpochStart.
     pub fn set_epoch(&mut self, epoch: Epoch) {
         self.epoch = epoch;
     }

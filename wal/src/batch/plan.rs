@@ -1,15 +1,15 @@
-//! What goes in and comes out of the batch, as values.
+//! The input and output types of the batch.
 
 use idem_protocol::{Lsn, UnixMs};
 
-/// Where the log ends, as recovery found it and the batch goes on.
+/// The end of the log, from which a batch continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The newest segment's first lsn.
     pub segment_first: Lsn,
-    /// Its file's length in bytes; all of it is zeroed and synced beyond `offset`.
+    /// The file length of that segment. All bytes from `offset` on are zeroed and synced.
     pub segment_bytes: u64,
-    /// Where the next frame begins in it.
+    /// The file offset of the next frame.
     pub offset: u64,
     /// The log's end.
     pub lsn: Lsn,
@@ -23,19 +23,19 @@ pub struct Position {
     pub log_time: UnixMs,
 }
 
-/// A zeroed, synced file that waits to become a segment: `wal/spare-<number>`.
+/// A zeroed, synced file that will become a segment: `wal/spare-<number>`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Spare {
-    /// Part of its name.
+    /// The number in the file name.
     pub number: u32,
-    /// Its length.
+    /// The file length.
     pub bytes: u64,
 }
 
-/// Where a group goes.
+/// The segment that receives a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Placement {
-    /// The current segment, at its next frame.
+    /// The current segment.
     Here,
     /// This spare, which becomes the next segment.
     Spare(Spare),
@@ -48,17 +48,17 @@ pub struct Group {
     pub bytes: Vec<u8>,
     /// Lsn of the first record.
     pub first: Lsn,
-    /// Lsn after the last.
+    /// Lsn after the last record.
     pub end: Lsn,
-    /// Records, at least 1.
+    /// The number of records, at least 1.
     pub count: u32,
     /// CRC-32 of the record bytes alone.
     pub crc: u32,
-    /// True when all it holds are Clock records: it needs no seal after it.
+    /// The group holds only Clock records and needs no seal.
     pub clock_only: bool,
-    /// Another group is handed over together with this one: one sync, after the last of them, covers both.
+    /// Another group is already queued after this one. A single sync after the last group covers both.
     pub followed: bool,
-    /// Where it goes.
+    /// The segment that receives the frame.
     pub placement: Placement,
 }
 
@@ -69,14 +69,14 @@ pub struct Seal {
     pub lsn: Lsn,
 }
 
-/// Why there is no space for a command's records now.
+/// Why a reservation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotReserved {
     /// The open group must be taken first.
     GroupFull,
-    /// A spare of at least this many file bytes must be made first.
+    /// A spare must be created first.
     NeedsSpare {
-        /// The file's length.
+        /// The minimum file length.
         bytes: u64,
     },
 }

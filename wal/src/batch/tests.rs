@@ -1,4 +1,4 @@
-//! The plan against a naive model of files: frames never overlap, never leave their file, and always leave room for a seal.
+//! Placement tests. Frames never overlap, stay inside their file, and leave room for a seal.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ const START: Position = Position {
     log_time: UnixMs::ZERO,
 };
 
-/// A record of exactly this many bytes, at least 41.
+/// A record of [`PUT_OVERHEAD`] bytes plus the value.
 fn put(value: &[u8]) -> Record<'_> {
     Record::StringPut {
         key: b"k",
@@ -44,7 +44,7 @@ fn started(group_bytes_max: u64) -> Batch {
     batch
 }
 
-/// Record bytes that just fit into `free` bytes of a segment.
+/// The value length whose frame and seal exactly fill `free` bytes.
 fn filling(free: u64) -> usize {
     usize::try_from(free - 64 - PUT_OVERHEAD).unwrap()
 }
@@ -69,7 +69,7 @@ fn a_group_that_just_fits_stays_and_one_byte_more_moves_to_the_smallest_spare() 
 }
 
 #[test]
-fn a_record_of_the_segment_s_size_and_around_it_finds_a_spare_of_its_own_size() {
+fn an_oversized_record_requests_a_larger_spare() {
     let segment = 16384_u64;
     for record_bytes in [segment - 1, segment, segment + 1, 3 * segment] {
         let mut batch = started(1 << 20);
@@ -115,7 +115,7 @@ fn a_group_is_closed_at_its_limit_or_by_one_larger_record() {
 }
 
 #[test]
-fn a_group_too_large_together_is_taken_before_a_spare_is_asked_for() {
+fn the_open_group_is_closed_before_a_larger_spare_is_requested() {
     let mut batch = started(1 << 20);
     batch.spare_ready(Spare {
         number: 0,
@@ -139,7 +139,7 @@ fn a_group_too_large_together_is_taken_before_a_spare_is_asked_for() {
 }
 
 #[test]
-fn a_segment_without_a_record_is_made_longer_and_never_followed() {
+fn an_empty_segment_is_extended_instead_of_rotated() {
     let mut batch = Batch::new(START, 1 << 20);
     batch.spare_ready(Spare {
         number: 0,
@@ -155,7 +155,7 @@ fn a_segment_without_a_record_is_made_longer_and_never_followed() {
 }
 
 #[test]
-fn an_unused_reservation_is_free_again() {
+fn an_unused_reservation_is_released() {
     let mut batch = started(1 << 20);
     batch.reserve(10000).unwrap();
     assert!(batch.take(Vec::new()).is_none());
@@ -181,7 +181,7 @@ fn time_going_back_is_a_bug() {
 }
 
 #[test]
-fn seals_come_once_and_not_for_clock_records() {
+fn no_seal_follows_a_seal_or_clock_records() {
     let mut batch = started(1 << 20);
     append(&mut batch, 1).unwrap();
     assert_eq!(batch.take_seal(), None, "records are waiting");
@@ -192,16 +192,16 @@ fn seals_come_once_and_not_for_clock_records() {
             lsn: batch.appended()
         })
     );
-    assert_eq!(batch.take_seal(), None, "the last frame is one");
+    assert_eq!(batch.take_seal(), None, "the last frame is a seal");
     batch.reserve(24).unwrap();
     batch.append(UnixMs::new(9), 0, &Record::Clock);
     let group = batch.take(Vec::new()).unwrap();
     assert!(group.clock_only);
-    assert_eq!(batch.take_seal(), None, "only the time came since");
+    assert_eq!(batch.take_seal(), None, "only a Clock record followed the seal");
 }
 
 #[test]
-fn raw_records_give_the_same_frame_as_their_values() {
+fn append_raw_and_append_produce_the_same_frame() {
     let mut batch = started(1 << 20);
     let mut copy = started(1 << 20);
     append(&mut batch, 33).unwrap();
@@ -237,7 +237,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Files as byte ranges in use: the oracle knows nothing of how the plan is made.
+/// An independent model of the used bytes in each segment.
 #[derive(Default)]
 struct Files {
     lengths: BTreeMap<Lsn, u64>,
@@ -274,7 +274,7 @@ impl Files {
 
 proptest! {
     #[test]
-    fn frames_stay_apart_and_inside_their_files(steps in prop::collection::vec(step(), 1..200)) {
+    fn frames_do_not_overlap_or_exceed_their_files(steps in prop::collection::vec(step(), 1..200)) {
         let start = Position { segment_bytes: 6000, ..START };
         let mut batch = Batch::new(start, 2000);
         batch.set_segment_bytes(6000);

@@ -4,7 +4,7 @@ use idem_protocol::{HistoryEntry, Lsn};
 
 use super::*;
 use crate::storage::sim::{SimDisk, SimStorage};
-use crate::testing::see_control;
+use crate::testing::parse_control;
 
 /// A state that spans two pages. Both pages differ between versions, so a power loss can tear a copy.
 fn version(number: u64) -> Control {
@@ -37,7 +37,7 @@ fn check_power_losses(disk: &SimDisk, allowed: &[u64]) {
             subset >>= 1;
             kept * page.versions()
         });
-        let found = see_control(&after);
+        let found = parse_control(&after);
         assert!(allowed.iter().any(|number| found == version(*number)));
     }
 }
@@ -66,7 +66,7 @@ fn the_damaged_or_older_copy_is_ignored_and_overwritten_first() {
             let (disk, file) = create();
             set(&file, 1).unwrap();
             disk.overwrite(Dir::Root, CONTROL_NAME, bad, &bytes);
-            assert_eq!(see_control(&disk), version(1));
+            assert_eq!(parse_control(&disk), version(1));
             disk.start_trace();
             set(&file, 2).unwrap();
             assert_eq!(
@@ -92,7 +92,7 @@ fn two_interrupted_updates_in_a_row_leave_a_valid_copy() {
         check_power_losses(&disk, &[0, 1]);
         for operations in 0.. {
             let disk = SimDisk::from_image(&disk.image());
-            let file = ControlFile::adopt(disk.storage(), see_control(&disk));
+            let file = ControlFile::adopt(disk.storage(), parse_control(&disk));
             disk.crash_after(operations);
             if set(&file, 2).is_ok() {
                 check_power_losses(&disk, &[2]);
@@ -136,5 +136,5 @@ fn a_state_larger_than_a_slot_is_rejected() {
     let (disk, file) = create();
     let result = file.try_update(|control| control.pending_detail = "x".repeat(SLOT_BYTES));
     assert!(result.is_err());
-    assert_eq!(see_control(&disk), version(0));
+    assert_eq!(parse_control(&disk), version(0));
 }

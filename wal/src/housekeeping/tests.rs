@@ -8,7 +8,7 @@ use idem_protocol::{Deadline, UnixMs};
 use super::*;
 use crate::snapshot::SnapshotWriter;
 use crate::storage::sim::{SimDisk, SimStorage};
-use crate::testing::{CLUSTER, SEGMENT_BYTES, TestLog, see_control};
+use crate::testing::{CLUSTER, SEGMENT_BYTES, TestLog, parse_control};
 
 fn new_log() -> (SimDisk, TestLog<SimStorage>) {
     let disk = SimDisk::new();
@@ -18,12 +18,12 @@ fn new_log() -> (SimDisk, TestLog<SimStorage>) {
 
 fn handle(log: &mut TestLog<SimStorage>, task: Task) -> Result<Vec<TaskEvent>, String> {
     let events = RefCell::new(Vec::new());
-    log.keeper
+    log.housekeeper
         .handle(task, &|event| events.borrow_mut().push(event))?;
     Ok(events.into_inner())
 }
 
-/// A finished, unpublished snapshot of an empty keyspace at the log's end.
+/// Writes a one-key snapshot at the end of the log, and returns the task that publishes it.
 fn snapshot(disk: &SimDisk, log: &TestLog<SimStorage>) -> Task {
     let at = log.batch.appended();
     let mut item = Vec::new();
@@ -75,7 +75,7 @@ fn a_spare_is_zeroed_and_synced_before_it_is_announced() {
 }
 
 #[test]
-fn a_full_disk_costs_nothing_but_the_attempt() {
+fn a_failed_spare_releases_its_space_and_can_be_retried() {
     let (disk, mut log) = new_log();
     disk.set_space(Some(6000));
     for _ in 0..3 {
@@ -93,7 +93,7 @@ fn a_full_disk_costs_nothing_but_the_attempt() {
 }
 
 #[test]
-fn a_failed_sync_of_any_chore_is_the_end() {
+fn a_failed_sync_in_any_task_is_fatal() {
     for nth in 1..=3 {
         let (disk, mut log) = new_log();
         log.write(10).unwrap();
@@ -107,9 +107,9 @@ fn a_failed_sync_of_any_chore_is_the_end() {
 }
 
 #[test]
-fn publishing_renames_syncs_names_it_in_control_and_only_then_removes() {
+fn publication_is_durable_before_old_files_are_removed() {
     let (disk, mut log) = new_log();
-    // A record fills its segment. Behind the older of two snapshots all segments are done with.
+    // Each record fills a segment. Segments below the older of two snapshots are obsolete.
     for (round, removed_segments) in [0, 3, 3].into_iter().enumerate() {
         for _ in 0..3 {
             log.write(3900).unwrap();
@@ -127,11 +127,12 @@ fn publishing_renames_syncs_names_it_in_control_and_only_then_removes() {
             }],
             "round {round}"
         );
-        assert_eq!(see_control(&disk).newest_snapshot, Some(start));
+        assert_eq!(parse_control(&disk).newest_snapshot, Some(start));
         let trace = disk.trace();
-        let place = |prefix: &str| trace.iter().position(|line| line.starts_with(prefix)).unwrap();
+        let position = |prefix: &str| trace.iter().position(|line| line.starts_with(prefix)).unwrap();
         assert!(
-            place("rename snap/") < place("sync dir snap") && place("sync dir snap") < place("write control")
+            position("rename snap/") < position("sync dir snap")
+                && position("sync dir snap") < position("write control")
         );
         if let Some(first_removal) = trace.iter().position(|line| line.starts_with("remove")) {
             assert!(trace.iter().rposition(|line| line == "sync control").unwrap() < first_removal);
@@ -140,8 +141,8 @@ fn publishing_renames_syncs_names_it_in_control_and_only_then_removes() {
     assert_eq!(disk.names(Dir::Snap).len(), 2);
 }
 
-/// Goal: whatever interrupts publication and the removals after it, the control file names a snapshot that is there and
-/// valid, and log is only missing below the older of two valid snapshots.
+/// After a crash at any step, the control file records an existing, valid snapshot. The log is complete from the older
+/// of two valid snapshots on.
 #[test]
 fn publication_may_be_interrupted_anywhere() {
     let prepared = || {
@@ -174,10 +175,10 @@ fn publication_may_be_interrupted_anywhere() {
             let starts: Vec<Lsn> = found.snapshots.iter().map(|(start, _)| *start).collect();
             assert!(
                 found.snapshots.iter().all(|(_, valid)| *valid),
-                "a named snapshot is whole"
+                "published snapshots are valid"
             );
             assert!(starts.len() >= 2, "{starts:?}");
-            assert!(starts.contains(&see_control(&after).newest_snapshot.unwrap()));
+            assert!(starts.contains(&parse_control(&after).newest_snapshot.unwrap()));
             assert!(
                 found.segments[0] <= starts[starts.len() - 2],
                 "the older snapshot's log is there"
@@ -190,7 +191,7 @@ fn publication_may_be_interrupted_anywhere() {
 }
 
 #[test]
-fn a_damaged_snapshot_holds_the_log_that_the_older_ones_need() {
+fn a_damaged_snapshot_does_not_allow_segment_removal() {
     let (disk, mut log) = new_log();
     let mut starts = Vec::new();
     for _ in 0..2 {
@@ -215,7 +216,7 @@ fn a_damaged_snapshot_holds_the_log_that_the_older_ones_need() {
 }
 
 #[test]
-fn less_log_is_kept_from_when_it_is_said() {
+fn lowering_keep_bytes_takes_effect_at_the_next_retention() {
     let (disk, mut log) = new_log();
     handle(&mut log, Task::SetKeepBytes { bytes: 1 << 40 }).unwrap();
     for _ in 0..3 {
@@ -245,7 +246,7 @@ fn less_log_is_kept_from_when_it_is_said() {
 }
 
 #[test]
-fn what_cannot_be_published_or_removed_is_reported_and_serving_goes_on() {
+fn publication_and_retention_errors_are_not_fatal() {
     let (disk, mut log) = new_log();
     let missing = Task::PublishSnapshot {
         temporary: "missing".into(),
@@ -272,7 +273,7 @@ fn what_cannot_be_published_or_removed_is_reported_and_serving_goes_on() {
     );
 }
 
-/// Goal: a snapshot that gets no name takes no space either, and the next one of the same place is published.
+/// The failed snapshot must release its space and must not block a later snapshot at the same lsn.
 #[test]
 fn a_snapshot_whose_rename_fails_is_removed() {
     let (disk, mut log) = new_log();
@@ -289,7 +290,7 @@ fn a_snapshot_whose_rename_fails_is_removed() {
         );
         assert_eq!(disk.names(Dir::Snap), [""; 0]);
         assert_eq!(disk.storage().available_bytes().unwrap(), 100_000);
-        assert_eq!(see_control(&disk).newest_snapshot, None);
+        assert_eq!(parse_control(&disk).newest_snapshot, None);
         disk.heal_writes();
     }
     let task = snapshot(&disk, &log);
@@ -302,14 +303,14 @@ fn a_snapshot_whose_rename_fails_is_removed() {
 }
 
 #[test]
-fn the_thread_does_its_chores_and_stops() {
+fn the_thread_runs_its_tasks_and_stops() {
     let (disk, log) = new_log();
     let (sender, events) = mpsc::channel();
     let params = HousekeepingParams {
         keep_bytes: 0,
         first_spare: 9,
     };
-    let keeper = Housekeeping::spawn(
+    let housekeeper = Housekeeping::spawn(
         disk.storage(),
         log.control.clone(),
         params,
@@ -317,12 +318,12 @@ fn the_thread_does_its_chores_and_stops() {
         |reason| panic!("{reason}"),
     )
     .unwrap();
-    keeper.send(Task::MakeSpare { bytes: SEGMENT_BYTES });
-    keeper.send(Task::Stop);
+    housekeeper.send(Task::MakeSpare { bytes: SEGMENT_BYTES });
+    housekeeper.send(Task::Stop);
     let spare = Spare {
         number: 9,
         bytes: SEGMENT_BYTES,
     };
     assert_eq!(events.iter().collect::<Vec<_>>(), [TaskEvent::SpareReady(spare)]);
-    keeper.join();
+    housekeeper.join();
 }

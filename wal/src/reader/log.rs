@@ -1,18 +1,18 @@
-//! The records of a directory in order, for tools that look without judging.
+//! Reads the frames of all segments in order, for tools.
 //!
-//! It begins at the segment that holds the wanted lsn, passes from segment to segment, and stops at the first place that
-//! is no valid frame, saying which and why. It opens files for reading only and never takes a lock.
+//! The reader stops at the first invalid frame and reports its location. It gives no verdict, never writes and takes no
+//! lock.
 //!
-//! The directory may be a running server's, which appends, makes segments and removes the oldest ones meanwhile:
-//! * The segment after the one that is read is open already, and an open file stays readable when its name goes.
-//! * A listed segment that is gone is looked for in a new list. Before the first frame, reading begins at the first one that
-//!   is left; later, what is missing is a step of its own ([`LogStep::Removed`]).
-//! * At the end of the last segment, and wherever no listed segment goes on, the directory is listed once more. Has the
-//!   segment a successor now, it is complete, and what was added to it meanwhile is read before it is left. Without one, that
-//!   place is the end: whatever is appended there later is not waited for.
+//! A running server may append, rotate and remove segments meanwhile:
 //!
-//! After an end, a tool that follows the log looks again ([`LogReader::refresh`]), and one that wants whatever is left of
-//! a damaged log passes the place ([`LogReader::skip_damage`]).
+//! * The reader opens the next segment early, so that it stays readable after it is unlinked.
+//! * If segments disappear before the first frame, reading starts at the oldest remaining one. Later gaps are reported
+//!   as [`LogStep::Removed`].
+//! * At the end of the known segments, the reader lists the directory again. If the current segment now has a
+//!   successor, the reader first reads its remaining frames. It never waits for new data.
+//!
+//! After [`LogStep::End`], call [`LogReader::refresh`] to follow the log, or [`LogReader::skip_damage`] to continue
+//! past damage.
 
 mod refresh;
 mod resync;
@@ -31,23 +31,23 @@ use crate::storage::{Dir, Storage, StorageFile};
 pub use refresh::Refresh;
 pub use resync::{Gap, Resync, Unreadable};
 
-/// Walks the frames of all segments from a given one on.
+/// Reads frames across segments.
 pub struct LogReader<S: Storage> {
     storage: S,
-    /// Where reading begins; when no segment is being read, in the segment that holds this lsn.
+    /// Selects the segment to open while `current` is `None`.
     from: Lsn,
     current: Option<Current<S::File>>,
     /// The segment after the current one.
     next: Option<Next<S::File>>,
     /// First lsns of the segments after that, the nearest one last.
-    left: Vec<Lsn>,
-    /// Whether segments between the current one and the next have gone.
+    unopened: Vec<Lsn>,
+    /// Segments between the current and the next one may have been removed.
     removed: bool,
-    /// First lsns of segments that were passed because they cannot be read.
+    /// First lsns of the segments that were skipped as unreadable.
     unreadable: Vec<Lsn>,
 }
 
-/// The segment that is read.
+/// The segment being read.
 struct Current<F> {
     first: Lsn,
     name: String,
@@ -61,7 +61,7 @@ struct Next<F> {
     file: Shared<F>,
 }
 
-/// One step of the walk.
+/// The result of [`LogReader::next_step`].
 #[derive(Debug)]
 pub enum LogStep<'a> {
     /// A valid frame of the file `file`.
@@ -71,29 +71,29 @@ pub enum LogStep<'a> {
         /// The frame.
         frame: Frame<'a>,
     },
-    /// Segments went away before they could be read. The next step is of the segment that begins at `to`.
+    /// Segments were removed before they could be read. Reading continues at `to`.
     Removed {
         /// The lsn up to which the log was read.
         from: Lsn,
-        /// The lsn from which it goes on.
+        /// The lsn at which reading continues.
         to: Lsn,
     },
-    /// The last segment was read as far as valid frames go, or a segment in between ends too early.
+    /// No valid frame follows: the log ends, a segment is missing, or there is damage.
     End {
         /// Name of the segment; empty when the directory has none.
         file: String,
-        /// Where in it.
+        /// The file offset.
         offset: u64,
-        /// The lsn there.
+        /// The lsn at that offset.
         lsn: Lsn,
-        /// What is there instead of a frame; `None` for a header page that is no header.
+        /// Why there is no frame. `None` if there is no segment or its header is invalid.
         stop: Option<FrameError>,
-        /// Segments that follow and were not read.
+        /// The number of later, unread segments.
         segments_left: usize,
     },
 }
 
-/// A record with its place.
+/// A record and its location.
 #[derive(Clone, Copy, Debug)]
 pub struct LogRecord<'a> {
     /// Name of the segment.
@@ -104,7 +104,7 @@ pub struct LogRecord<'a> {
     pub raw: RawRecord<'a>,
 }
 
-/// The records of a frame with their places.
+/// Iterates over the records of a valid frame.
 pub fn frame_records<'a>(file: &'a str, frame: Frame<'a>) -> impl Iterator<Item = LogRecord<'a>> {
     scan::records(frame.payload).map(move |(at, raw)| LogRecord {
         file,
@@ -114,14 +114,14 @@ pub fn frame_records<'a>(file: &'a str, frame: Frame<'a>) -> impl Iterator<Item 
 }
 
 impl<S: Storage> LogReader<S> {
-    /// Begins at the segment that holds `from`: the last one whose first lsn is not above it, else the first one.
+    /// Starts at the beginning of the segment that contains `from`, or at the oldest segment.
     pub fn open(storage: &S, from: Lsn) -> io::Result<Self> {
         let mut reader = LogReader {
             storage: storage.clone(),
             from,
             current: None,
             next: None,
-            left: Vec::new(),
+            unopened: Vec::new(),
             removed: false,
             unreadable: Vec::new(),
         };
@@ -141,27 +141,26 @@ impl<S: Storage> LogReader<S> {
             .map_or(self.from, |current| current.reader.lsn())
     }
 
-    /// The next frame, or why there is none. Calling again after the end looks whether the log has grown, and answers the
-    /// end again when it has not.
+    /// Returns the next frame, or the reason for stopping. After the end, another call checks for new segments.
     pub fn next_step(&mut self) -> io::Result<LogStep<'_>> {
-        let mut looked = false;
+        let mut relisted = false;
         loop {
             if self.current.is_none() {
-                if let Some(end) = self.enter()? {
+                if let Some(end) = self.enter_segment()? {
                     return Ok(end);
                 }
-                looked = false;
+                relisted = false;
             }
             let current = self.current.as_mut().expect("a segment was entered above");
             let offset = current.reader.offset();
             let stop = match current.reader.next_frame()? {
                 Step::Invalid(stop) => stop,
                 Step::Frame(frame) => {
-                    // Ends the borrow of the failing path; the frame is fetched again from the buffer.
+                    // The borrow checker rejects returning `frame` from this loop, so it is rebuilt from the buffer.
                     let size = frame.bytes.len();
                     let (payload, header) = (frame.payload.len(), frame.header);
                     let current = self.current.as_ref().expect("a segment was entered above");
-                    let bytes = current.reader.passed(size);
+                    let bytes = current.reader.consumed(size);
                     let payload = &bytes[FRAME_HEADER_BYTES..FRAME_HEADER_BYTES + payload];
                     return Ok(LogStep::Frame {
                         file: &current.name,
@@ -174,18 +173,18 @@ impl<S: Storage> LogReader<S> {
                     });
                 }
             };
-            if let Some(step) = self.leave(stop, &mut looked)? {
+            if let Some(step) = self.leave_segment(stop, &mut relisted)? {
                 return Ok(step);
             }
         }
     }
 
-    /// Goes to the next segment, or answers why there is none to read.
-    fn enter(&mut self) -> io::Result<Option<LogStep<'static>>> {
-        if self.next.is_none() && self.left.is_empty() {
+    /// Makes the next segment current. Returns an end step if it is missing or has an invalid header.
+    fn enter_segment(&mut self) -> io::Result<Option<LogStep<'static>>> {
+        if self.next.is_none() && self.unopened.is_empty() {
             self.list()?;
         }
-        self.look_ahead()?;
+        self.prefetch_next()?;
         let Some(next) = &self.next else {
             return Ok(Some(LogStep::End {
                 file: String::new(),
@@ -202,7 +201,7 @@ impl<S: Storage> LogReader<S> {
                 offset: 0,
                 lsn: next.first,
                 stop: None,
-                segments_left: self.left.len(),
+                segments_left: self.unopened.len(),
             }));
         };
         self.current = Some(Current {
@@ -213,16 +212,19 @@ impl<S: Storage> LogReader<S> {
         });
         self.next = None;
         self.removed = false;
-        // Where this fails for another reason than that the file is gone, it does so again when the segment is needed; until
-        // then there is something to read.
-        self.look_ahead().ok();
+        // An error here recurs when that segment is needed. The current segment is read first.
+        self.prefetch_next().ok();
         Ok(None)
     }
 
-    /// What comes where the current segment has no further frame: nothing, when another segment or another look at this one
-    /// may have some. `looked` says whether this place was looked at already with a new list.
-    fn leave(&mut self, stop: FrameError, looked: &mut bool) -> io::Result<Option<LogStep<'static>>> {
-        self.look_ahead()?;
+    /// Handles the end of the current segment's frames. Returns `None` if the caller should read again. `relisted`
+    /// records that the directory was already listed again at this position.
+    fn leave_segment(
+        &mut self,
+        stop: FrameError,
+        relisted: &mut bool,
+    ) -> io::Result<Option<LogStep<'static>>> {
+        self.prefetch_next()?;
         let current = self.current.as_ref().expect("the segment that stopped");
         let (begin, lsn) = (current.reader.header().first_lsn, current.reader.lsn());
         let next = self.next.as_ref().map(|next| next.first);
@@ -233,20 +235,20 @@ impl<S: Storage> LogReader<S> {
             return Ok(None);
         }
         let removed_to = next.filter(|next| self.removed && *next > lsn);
-        if removed_to.is_none() && !*looked {
-            *looked = true;
+        if removed_to.is_none() && !*relisted {
+            *relisted = true;
             self.next = None;
             self.list()?;
-            self.look_ahead()?;
+            self.prefetch_next()?;
             if self.next.is_some() {
-                // What was held of this one, its length too, may be from before it was complete.
+                // The buffer and the file length may date from before the segment was complete.
                 let current = self.current.as_mut().expect("the segment that stopped");
-                current.reader.renew()?;
+                current.reader.discard_buffer()?;
             }
             return Ok(None);
         }
         match removed_to {
-            // Damage is no end, whatever has gone after it.
+            // A damaged frame is reported even if later segments were removed.
             Some(to) if matches!(stop, FrameError::EndOfFile | FrameError::NoHeader) => {
                 self.from = to;
                 self.current = None;
@@ -259,20 +261,23 @@ impl<S: Storage> LogReader<S> {
                 offset: current.reader.offset(),
                 lsn,
                 stop: Some(stop),
-                segments_left: self.left.len() + usize::from(next.is_some()),
+                segments_left: self.unopened.len() + usize::from(next.is_some()),
             })),
         }
     }
 
     /// Lists the segments that are still to be opened.
     fn list(&mut self) -> io::Result<()> {
-        assert!(self.next.is_none(), "what is open is not listed again");
+        assert!(
+            self.next.is_none(),
+            "the prefetched segment must be dropped before listing"
+        );
         let names = self.storage.list(Dir::Wal)?;
         let mut firsts: Vec<Lsn> = names.iter().filter_map(|name| parse_segment_name(name)).collect();
         firsts.sort_unstable();
         let begin = match &self.current {
             Some(current) => {
-                // The oldest ones go first: without this one, some that follow it may have gone, too.
+                // Retention removes the oldest first, so it may also have removed segments after this one.
                 self.removed |= !firsts.contains(&current.first);
                 firsts.partition_point(|first| *first <= current.first)
             }
@@ -280,27 +285,27 @@ impl<S: Storage> LogReader<S> {
                 .partition_point(|first| *first <= self.from)
                 .saturating_sub(1),
         };
-        self.left = firsts.split_off(begin.min(firsts.len()));
-        self.left.retain(|first| !self.unreadable.contains(first));
-        self.left.reverse();
+        self.unopened = firsts.split_off(begin.min(firsts.len()));
+        self.unopened.retain(|first| !self.unreadable.contains(first));
+        self.unopened.reverse();
         Ok(())
     }
 
-    /// Opens the first segment after the current one that is still there, unless that is done already.
-    fn look_ahead(&mut self) -> io::Result<()> {
+    /// Opens the next existing segment, unless it is already open.
+    fn prefetch_next(&mut self) -> io::Result<()> {
         while self.next.is_none()
-            && let Some(first) = self.left.last().copied()
+            && let Some(first) = self.unopened.last().copied()
         {
             match self.storage.open(Dir::Wal, &segment_name(first)) {
                 Ok(file) => {
                     let file = Shared(Arc::new(file));
                     self.next = Some(Next { first, file });
-                    self.left.pop();
+                    self.unopened.pop();
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     self.list()?;
-                    if self.left.contains(&first) {
-                        // A name that leads nowhere.
+                    if self.unopened.contains(&first) {
+                        // A dangling symlink.
                         return Err(error);
                     }
                     self.removed |= self.current.is_some();
@@ -312,7 +317,7 @@ impl<S: Storage> LogReader<S> {
     }
 }
 
-/// An open file that the reader of a segment shares with what compares it.
+/// A reference-counted open file.
 struct Shared<F>(Arc<F>);
 
 impl<F> Clone for Shared<F> {

@@ -1,14 +1,12 @@
-//! The one reader of the log: the server's recovery, `walctl` and the tests read through it and through nothing else.
+//! Readers for segments and snapshots, shared by recovery and `walctl`.
 //!
-//! * [`segment`] — a segment, frame by frame; a frame is valid only whole.
-//! * [`snapshot`] — a snapshot file, item by item, and whether it is a valid one.
-//! * [`log`] — the records of a directory in order, for tools that look at a log without judging it; also while a server
-//!   writes it, and past damage when that is asked for.
-//! * [`salvage`] — the good records of a frame that is not whole.
+//! * [`segment`] reads one segment frame by frame. A frame is valid only as a whole.
+//! * [`snapshot`] reads and validates a snapshot.
+//! * [`log`] reads all segments in order, for tools. It supports live directories and can skip damage.
+//! * [`mod@salvage`] extracts the valid records of a damaged frame.
 //!
-//! Memory is bounded by the largest *good* frame: one that is larger than groups are is read through before it is read into
-//! memory, so that no length is believed which only a header claims. A read that fails, and memory that cannot be had for a
-//! good frame, are errors and never an end.
+//! An oversized frame is verified in chunks before it is buffered, so a corrupt length cannot exhaust memory. A failed
+//! read or allocation is an error, never the end of the log.
 
 pub mod log;
 pub mod salvage;

@@ -1,44 +1,42 @@
-//! The good records of a frame that is not whole.
+//! Extracts the valid records of a damaged frame. Only tools use this; recovery accepts only whole frames.
 //!
-//! A frame is valid only whole, and no start of a server takes a part of one. Somebody who has lost the rest may still want
-//! to see what is left. A good frame header says at which lsn its records begin, so a record at a given offset in it can
-//! have one lsn only: that and the record's checksum make it a good one.
+//! The frame header determines the lsn at each payload offset. A record is accepted if it has that lsn and a valid CRC.
 //!
-//! After a bad record its own length is tried first. Where no good record follows there, each byte is a possible begin. A
-//! client that foresaw the lsn could have stored the bytes of a record in a value, and they would pass for one there, in the
-//! middle of the damaged record that holds them; nothing but looking depends on what is found here.
+//! After a damaged record, the search first tries its declared length, then every byte. The bytewise search has a
+//! limit: a client that predicts an lsn can embed a forged record in a value. If the enclosing record is damaged, the
+//! search may accept the forgery.
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::{FrameHeader, RECORD_HEADER_BYTES, RawRecord, RecordError};
 
-/// How often the payload's length may be spent on checksums of places that only look like records.
+/// Bounds the checksum work on false candidates, as a multiple of the payload length.
 const CHECKS_MAX: usize = 16;
 
 /// A part of a frame's payload.
 #[derive(Clone, Copy, Debug)]
 pub enum Salvaged<'a> {
-    /// A good record, and its offset in the payload.
+    /// The payload offset of a valid record, and the record.
     Record(usize, RawRecord<'a>),
-    /// What is none.
+    /// Damaged bytes.
     Damaged(DamagedRange),
 }
 
-/// Bytes of a payload that are no good record.
+/// A range of a payload without a valid record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DamagedRange {
-    /// Where they begin in the payload.
+    /// The start offset in the payload.
     pub offset: usize,
-    /// Where they end, as far as the payload is there.
+    /// The end offset, at most the length of the available payload.
     pub end: usize,
-    /// The lsn at their begin.
+    /// The lsn at the start.
     pub from: Lsn,
-    /// The lsn from which the log goes on.
+    /// The lsn at which the log continues.
     pub to: Lsn,
-    /// Why there is no record; `None` for an undamaged one of another place.
+    /// The parse error. `None` for an intact record with the wrong lsn.
     pub error: Option<RecordError>,
 }
 
-/// Walks the payload of `header`, which may be cut short. The pieces follow one another without a gap.
+/// Splits `payload`, which may be truncated, into contiguous records and damaged ranges.
 pub fn salvage<'a>(header: &FrameHeader, payload: &'a [u8]) -> impl Iterator<Item = Salvaged<'a>> {
     let header = *header;
     let mut offset = 0;
@@ -50,14 +48,14 @@ pub fn salvage<'a>(header: &FrameHeader, payload: &'a [u8]) -> impl Iterator<Ite
         }
         let lsn = |offset: usize| Lsn::new(header.lsn.get().saturating_add(offset as u64));
         let begin = offset;
-        let error = match good_at(payload, begin, lsn(begin)) {
+        let error = match record_at(payload, begin, lsn(begin)) {
             Ok(record) => {
                 offset += record.bytes.len();
                 return Some(Salvaged::Record(begin, record));
             }
             Err(error) => error,
         };
-        let end = next_good(payload, begin, &mut budget, &lsn);
+        let end = next_valid_offset(payload, begin, &mut budget, &lsn);
         offset = end.unwrap_or(whole);
         Some(Salvaged::Damaged(DamagedRange {
             offset: begin,
@@ -69,25 +67,30 @@ pub fn salvage<'a>(header: &FrameHeader, payload: &'a [u8]) -> impl Iterator<Ite
     })
 }
 
-/// The record at an offset, when it is good and has that lsn.
-fn good_at(payload: &[u8], offset: usize, lsn: Lsn) -> Result<RawRecord<'_>, Option<RecordError>> {
+/// Parses the record at `offset` and checks its lsn.
+fn record_at(payload: &[u8], offset: usize, lsn: Lsn) -> Result<RawRecord<'_>, Option<RecordError>> {
     let record = RawRecord::parse(payload.get(offset..).unwrap_or_default()).map_err(Some)?;
     if record.lsn == lsn { Ok(record) } else { Err(None) }
 }
 
-/// The first place after `begin` with a good record, or the end of the payload when the length at `begin` leads there.
-fn next_good(payload: &[u8], begin: usize, budget: &mut usize, lsn: &dyn Fn(usize) -> Lsn) -> Option<usize> {
-    let claimed = RawRecord::declared_len(payload.get(begin..).unwrap_or_default());
-    let claimed = claimed.and_then(|bytes| begin.checked_add(usize::try_from(bytes).ok()?));
-    if let Some(at) = claimed
+/// Returns the offset of the next valid record after `begin`. Gives up when `budget` is spent.
+fn next_valid_offset(
+    payload: &[u8],
+    begin: usize,
+    budget: &mut usize,
+    lsn: &dyn Fn(usize) -> Lsn,
+) -> Option<usize> {
+    let declared = RawRecord::declared_len(payload.get(begin..).unwrap_or_default());
+    let declared = declared.and_then(|bytes| begin.checked_add(usize::try_from(bytes).ok()?));
+    if let Some(at) = declared
         && at < payload.len()
-        && good_at(payload, at, lsn(at)).is_ok()
+        && record_at(payload, at, lsn(at)).is_ok()
     {
         return Some(at);
     }
     let last = (payload.len() + 1).saturating_sub(RECORD_HEADER_BYTES);
     for at in begin + 1..last {
-        // Hardly any other place has that lsn.
+        // This cheap test rejects almost every offset.
         if RawRecord::declared_lsn(&payload[at..]) != Some(lsn(at)) {
             continue;
         }
@@ -96,7 +99,7 @@ fn next_good(payload: &[u8], begin: usize, budget: &mut usize, lsn: &dyn Fn(usiz
             return None;
         }
         *budget -= cost;
-        if good_at(payload, at, lsn(at)).is_ok() {
+        if record_at(payload, at, lsn(at)).is_ok() {
             return Some(at);
         }
     }

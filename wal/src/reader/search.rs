@@ -1,30 +1,29 @@
-//! Frame headers behind a place that is none.
+//! Searches for frame headers after a damaged position.
 //!
-//! A header is looked for at every multiple of 8, with the segment's salt, with its records inside the file, and with an
-//! lsn that is possible at its distance from the place: not before the lsn there, and not further on than the bytes
-//! between. The salt keeps out what a client stored in a value and what an older use of the file left behind.
+//! Candidates are at multiples of 8. A header must match the segment's salt, have its payload inside the file, and have
+//! a plausible lsn. The salt rules out header-like bytes in client values or from an earlier use of the file.
 
 use idem_protocol::Lsn;
 use idem_protocol::wal::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader, Salt, frame};
 
 /// Frames start at multiples of this.
 const ALIGN: usize = 8;
-const _: () = assert!(FRAME_ALIGN == 8, "the two say the same");
+const _: () = assert!(FRAME_ALIGN == 8, "ALIGN must equal FRAME_ALIGN");
 
-/// Takes the bytes from a place to the end of the file, in order.
+/// A streaming search. The caller feeds it the rest of the file in order.
 pub(crate) struct Search {
     start: u64,
     lsn: Lsn,
     salt: Salt,
     file_bytes: u64,
-    /// Where the next bytes stand.
+    /// The file offset of the next chunk.
     offset: u64,
-    /// The last bytes of those before, so that a header across the boundary is found.
+    /// The end of the previous chunk, for headers that span two chunks.
     carried: Vec<u8>,
 }
 
 impl Search {
-    /// How many bytes to take at once; a multiple of 8.
+    /// The recommended chunk size, a multiple of 8.
     pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
     /// Searches after file offset `start`, where a frame of `lsn` was expected. A header at `start` itself is ignored.
@@ -39,13 +38,13 @@ impl Search {
         }
     }
 
-    /// Leaves out the bytes up to `offset`.
+    /// Skips to `offset`.
     pub(crate) fn skip_to(&mut self, offset: u64) {
         self.carried.clear();
         self.offset = offset;
     }
 
-    /// Takes the next bytes; hands over each header in them with its offset in the file.
+    /// Searches the next chunk, and calls `found` with the file offset of each header.
     pub(crate) fn feed(&mut self, chunk: &[u8], found: &mut dyn FnMut(u64, FrameHeader)) {
         let base = self.offset - self.carried.len() as u64;
         self.offset += chunk.len() as u64;
@@ -60,18 +59,18 @@ impl Search {
                 found(at, header);
             }
         }
-        // A header that begins in the last 31 bytes is looked at with the next chunk; one that began earlier was seen.
+        // A header that starts in the last 31 bytes is incomplete, and is checked with the next chunk.
         let keep = self.carried.len().min(FRAME_HEADER_BYTES - ALIGN) / ALIGN * ALIGN;
         self.carried.drain(..self.carried.len() - keep);
     }
 }
 
-/// A frame `distance` bytes after the place cannot be further on in the stream than that, nor before it.
+/// A frame `distance` bytes after lsn `end` must have an lsn in `end..=end + distance`.
 fn is_plausible(end: Lsn, distance: u64, lsn: Lsn) -> bool {
     lsn >= end && end.checked_plus(distance).is_none_or(|most| lsn <= most)
 }
 
-/// Offsets in the file, multiples of 8 from `start`, where the magic stands and a whole header may.
+/// The aligned file offsets that hold the frame magic and have room for a whole header.
 fn magics(bytes: &[u8], base: u64, start: u64) -> impl Iterator<Item = u64> {
     let first = usize::try_from((start % FRAME_ALIGN + FRAME_ALIGN - base % FRAME_ALIGN) % FRAME_ALIGN)
         .expect("below the alignment");

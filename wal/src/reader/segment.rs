@@ -1,4 +1,4 @@
-//! One segment, frame by frame: the only code that reads frames from a file.
+//! Reads the frames of one segment.
 
 use std::io;
 
@@ -13,19 +13,19 @@ use super::search::Search;
 use super::window::Window;
 use crate::storage::StorageFile;
 
-/// What the header page of a segment holds.
+/// The two header copies of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeaderPage {
     /// The first copy.
     pub first: Result<SegmentHeader, HeaderError>,
     /// The second copy.
     pub second: Result<SegmentHeader, HeaderError>,
-    /// The checksum that the first copy has written and that of its bytes, when the file has as many.
+    /// The stored and the computed CRC of the first copy, if the file is long enough.
     pub crcs: Option<(u32, u32)>,
 }
 
 impl HeaderPage {
-    /// The header, from whichever copy is good; a newer format wins over damage, because it can be named.
+    /// Returns a valid copy. Without one, `NewerFormat` takes precedence over `Damaged`.
     pub fn header(&self) -> Result<SegmentHeader, HeaderError> {
         match (self.first, self.second) {
             (Ok(header), _) | (_, Ok(header)) => Ok(header),
@@ -33,12 +33,12 @@ impl HeaderPage {
         }
     }
 
-    /// True when exactly one copy is good, or the two differ: worth a word to the operator, no reason to refuse.
+    /// True if exactly one copy is valid, or if the copies differ. Recovery reports this as a warning.
     pub fn has_bad_copy(&self) -> bool {
         self.header().is_ok() && self.first != self.second
     }
 
-    /// Reads the page of a file, of whatever length it is.
+    /// Reads the header page. A truncated copy counts as damaged.
     pub fn read<F: StorageFile>(file: &F) -> io::Result<Self> {
         let mut page = vec![0; SEGMENT_HEADER_BYTES];
         let read = crate::storage::durable::read_exact_or_end(file, 0, &mut page)?;
@@ -52,43 +52,43 @@ impl HeaderPage {
     }
 }
 
-/// A whole, valid frame.
+/// A frame in the reader's buffer.
 #[derive(Clone, Copy, Debug)]
 pub struct Frame<'a> {
-    /// Where it begins in the file.
+    /// The file offset of the frame.
     pub offset: u64,
-    /// Its header.
+    /// The frame header.
     pub header: FrameHeader,
-    /// Its records, checked.
+    /// The record bytes.
     pub payload: &'a [u8],
-    /// Header, records and what there is of the padding.
+    /// Header, records and padding. The end of the file may shorten the padding.
     pub bytes: &'a [u8],
 }
 
 impl Frame<'_> {
-    /// Where its records begin in the file.
+    /// The file offset of the first record.
     pub fn records_at(&self) -> u64 {
         self.offset + FRAME_HEADER_BYTES as u64
     }
 }
 
-/// Why there is no valid frame at the place where the reader stands.
+/// Why there is no valid frame at the reader's position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
     /// Fewer bytes than a frame header are left in the file.
     EndOfFile,
-    /// No frame header: zeros, or anything else.
+    /// The bytes are zeros or junk.
     NoHeader,
-    /// A good header whose records are not in the file.
+    /// The header is valid, but the payload extends past the end of the file.
     PayloadOutsideFile(FrameHeader),
-    /// A good header with another lsn than the place has.
+    /// The header is valid, but has an unexpected lsn.
     LsnGap(FrameHeader),
-    /// A good header whose records are not.
+    /// The header is valid, but the records are damaged.
     Payload(FrameHeader, PayloadError),
 }
 
 impl FrameError {
-    /// The checksum that a bad record has written and that of its bytes, when they are what is wrong.
+    /// The stored and the computed CRC, if the error is a record CRC mismatch.
     pub fn crcs(&self) -> Option<(u32, u32)> {
         match self {
             FrameError::Payload(
@@ -103,42 +103,42 @@ impl FrameError {
     }
 }
 
-/// What [`SegmentReader::next_frame`] found.
+/// The result of [`SegmentReader::next_frame`].
 #[derive(Debug)]
 pub enum Step<'a> {
-    /// A frame; the reader stands behind it.
+    /// A valid frame. The reader has advanced past it.
     Frame(Frame<'a>),
-    /// None; the reader stays.
+    /// No valid frame. The position is unchanged.
     Invalid(FrameError),
 }
 
-/// Bytes that tell a frame from any other in its place: its header, and that of its first record, whose checksum covers
-/// lsn, time and body.
-const MARK_BYTES: usize = FRAME_HEADER_BYTES + RECORD_HEADER_BYTES;
+/// The prefix that identifies a frame: its header and the header of its first record, which includes a CRC of the body.
+const PREFIX_BYTES: usize = FRAME_HEADER_BYTES + RECORD_HEADER_BYTES;
 
-/// A group is closed when it has so many bytes, or by one larger record.
-const BEGIN_BYTES: usize = 8 << 20;
+/// The size limit of a regular group. Larger frames are verified before they are buffered.
+const REGULAR_FRAME_BYTES_MAX: usize = 8 << 20;
 
-/// What is asked of the disk at once where a part of it cannot be read: a page, which is what cannot be read then.
-const UNREADABLE_BYTES: usize = 4096;
+/// The read size near unreadable sectors: one page, the unit in which reads fail.
+const PAGE_BYTES: usize = 4096;
 
-/// At most so much is left out at once.
-const UNREADABLE_BYTES_MAX: u64 = 1 << 20;
+/// The largest jump after a failed read.
+const JUMP_BYTES_MAX: u64 = 1 << 20;
 
-/// How much of a larger one is looked at at once, before all of it is read.
-const AHEAD_BYTES: usize = 1 << 20;
+/// The chunk size for verifying an oversized frame.
+const PRECHECK_CHUNK_BYTES: usize = 1 << 20;
 
-/// What a payload is that was read through.
-enum Ahead {
-    Good,
-    DamagedRange(PayloadError),
-    /// The file ends before it does.
-    Outside,
+/// The result of verifying an oversized payload.
+enum Precheck {
+    Valid,
+    Damaged(PayloadError),
+    /// The file ends inside the payload.
+    Truncated,
 }
 
-/// Whether a writer can have made a frame of that length.
-pub(crate) fn is_possible(header: &FrameHeader) -> bool {
-    u64::from(header.payload_bytes) <= RECORD_BYTES_MAX + BEGIN_BYTES as u64 && header.end().is_some()
+/// Whether a writer could have produced a frame of this length.
+pub(crate) fn has_plausible_length(header: &FrameHeader) -> bool {
+    u64::from(header.payload_bytes) <= RECORD_BYTES_MAX + REGULAR_FRAME_BYTES_MAX as u64
+        && header.end().is_some()
 }
 
 /// Reads the frames of one segment in order.
@@ -146,12 +146,12 @@ pub struct SegmentReader<F> {
     window: Window<F>,
     header: SegmentHeader,
     lsn: Lsn,
-    /// The frame that was read last: where it begins, and its first bytes, as far as it has [`MARK_BYTES`].
-    last: Option<(u64, usize, [u8; MARK_BYTES])>,
+    /// The last frame read: its offset, and the length and bytes of its identifying prefix.
+    last: Option<(u64, usize, [u8; PREFIX_BYTES])>,
 }
 
 impl<F: StorageFile> SegmentReader<F> {
-    /// Stands at the first frame of a file whose header page was read before.
+    /// Starts at the first frame. `header` comes from [`HeaderPage`].
     pub fn new(file: F, header: SegmentHeader) -> io::Result<Self> {
         let window = Window::new(file, SEGMENT_HEADER_BYTES as u64)?;
         Ok(SegmentReader {
@@ -172,7 +172,7 @@ impl<F: StorageFile> SegmentReader<F> {
         self.window.offset()
     }
 
-    /// The lsn that it would have.
+    /// The expected lsn of the next frame.
     pub fn lsn(&self) -> Lsn {
         self.lsn
     }
@@ -182,7 +182,7 @@ impl<F: StorageFile> SegmentReader<F> {
         self.window.file_bytes()
     }
 
-    /// The frame at this place, if a valid one is there: good header, the expected lsn, exactly its records.
+    /// Reads the next frame. It is valid if its header, its lsn and all of its records are.
     pub fn next_frame(&mut self) -> io::Result<Step<'_>> {
         if self.window.left() < FRAME_HEADER_BYTES as u64 {
             return Ok(Step::Invalid(FrameError::EndOfFile));
@@ -191,102 +191,103 @@ impl<F: StorageFile> SegmentReader<F> {
         else {
             return Ok(Step::Invalid(FrameError::NoHeader));
         };
-        let whole = FRAME_HEADER_BYTES as u64 + u64::from(header.payload_bytes);
-        if whole > self.window.left() {
+        let unpadded = FRAME_HEADER_BYTES as u64 + u64::from(header.payload_bytes);
+        if unpadded > self.window.left() {
             return Ok(Step::Invalid(FrameError::PayloadOutsideFile(header)));
         }
         if header.lsn != self.lsn {
             return Ok(Step::Invalid(FrameError::LsnGap(header)));
         }
         let outside = FrameError::PayloadOutsideFile(header);
-        let Ok(whole) = usize::try_from(whole) else {
+        let Ok(unpadded) = usize::try_from(unpadded) else {
             return Ok(Step::Invalid(outside));
         };
         let Ok(padded) = usize::try_from(header.frame_bytes()) else {
             return Ok(Step::Invalid(outside));
         };
-        if whole > BEGIN_BYTES {
-            match self.check_ahead(&header, whole)? {
-                Ahead::Good => self.window.reserve(padded)?,
-                Ahead::DamagedRange(error) => return Ok(Step::Invalid(FrameError::Payload(header, error))),
-                Ahead::Outside => return Ok(Step::Invalid(outside)),
+        if unpadded > REGULAR_FRAME_BYTES_MAX {
+            match self.precheck_payload(&header, unpadded)? {
+                Precheck::Valid => self.window.reserve(padded)?,
+                Precheck::Damaged(error) => return Ok(Step::Invalid(FrameError::Payload(header, error))),
+                Precheck::Truncated => return Ok(Step::Invalid(outside)),
             }
         }
         let offset = self.window.offset();
         let bytes = self.window.peek(padded)?;
-        if bytes.len() < whole {
+        if bytes.len() < unpadded {
             return Ok(Step::Invalid(outside));
         }
-        if let Err(error) = check_payload(&header, &bytes[FRAME_HEADER_BYTES..whole]) {
+        if let Err(error) = check_payload(&header, &bytes[FRAME_HEADER_BYTES..unpadded]) {
             return Ok(Step::Invalid(FrameError::Payload(header, error)));
         }
         let Some(end) = header.end() else {
             return Ok(Step::Invalid(FrameError::LsnGap(header)));
         };
         self.lsn = end;
-        let passed = bytes.len();
-        self.window.advance(passed);
-        // Passed bytes stay in the buffer until the next peek, which needs `&mut self`.
-        let bytes = self.window.passed(passed);
-        let mut mark = [0; MARK_BYTES];
-        let marked = whole.min(MARK_BYTES);
-        mark[..marked].copy_from_slice(&bytes[..marked]);
-        self.last = Some((offset, marked, mark));
+        let consumed = bytes.len();
+        self.window.advance(consumed);
+        // Consumed bytes stay in the buffer until the next peek, which needs `&mut self`.
+        let bytes = self.window.consumed(consumed);
+        let mut prefix = [0; PREFIX_BYTES];
+        let prefix_len = unpadded.min(PREFIX_BYTES);
+        prefix[..prefix_len].copy_from_slice(&bytes[..prefix_len]);
+        self.last = Some((offset, prefix_len, prefix));
         Ok(Step::Frame(Frame {
             offset,
             header,
-            payload: &bytes[FRAME_HEADER_BYTES..whole],
+            payload: &bytes[FRAME_HEADER_BYTES..unpadded],
             bytes,
         }))
     }
 
-    /// Reads through a payload that is larger than groups are, and holds none of it. Only one that is good is then read into
-    /// memory: a length that junk, or a sparse file, backs with bytes costs no more than any other, and whether a frame is
-    /// good does not depend on how much memory is free.
-    fn check_ahead(&self, header: &FrameHeader, whole: usize) -> io::Result<Ahead> {
-        let mut left = whole - FRAME_HEADER_BYTES;
+    /// Verifies an oversized payload in chunks. A corrupt length then costs no memory, and validity does not depend on
+    /// free memory.
+    fn precheck_payload(&self, header: &FrameHeader, unpadded: usize) -> io::Result<Precheck> {
+        let mut left = unpadded - FRAME_HEADER_BYTES;
         let mut check = PayloadCheck::new(header, left);
         let mut at = self.window.offset() + FRAME_HEADER_BYTES as u64;
-        let mut chunk = vec![0; AHEAD_BYTES.min(left)];
+        let mut chunk = vec![0; PRECHECK_CHUNK_BYTES.min(left)];
         while left > 0 {
             let wanted = left.min(chunk.len());
             let read = self.window.read_at(at, &mut chunk[..wanted])?;
             if read < wanted {
-                return Ok(Ahead::Outside);
+                return Ok(Precheck::Truncated);
             }
             if let Err(error) = check.feed(&chunk[..read]) {
-                return Ok(Ahead::DamagedRange(error));
+                return Ok(Precheck::Damaged(error));
             }
             at += read as u64;
             left -= read;
         }
-        Ok(check.finish().map_or_else(Ahead::DamagedRange, |()| Ahead::Good))
+        Ok(check
+            .finish()
+            .map_or_else(Precheck::Damaged, |()| Precheck::Valid))
     }
 
-    /// Whether the frame that was read last stands in `file` in the same place. A log that was cut below it and written on
-    /// has another one there, or none: what follows a cut begins with a random nonce.
-    pub(crate) fn is_continued_by(&self, file: &F) -> io::Result<bool> {
-        let Some((offset, marked, mark)) = &self.last else {
+    /// Whether `file` contains the last frame read, at the same offset. A log that was truncated and continued differs,
+    /// because each new epoch has a random nonce.
+    pub(crate) fn has_last_frame_in(&self, file: &F) -> io::Result<bool> {
+        let Some((offset, prefix_len, prefix)) = &self.last else {
             return Ok(true);
         };
-        let mut found = [0; MARK_BYTES];
-        let read = crate::storage::durable::read_exact_or_end(file, *offset, &mut found[..*marked])?;
-        Ok(found[..read] == mark[..*marked])
+        let mut found = [0; PREFIX_BYTES];
+        let read = crate::storage::durable::read_exact_or_end(file, *offset, &mut found[..*prefix_len])?;
+        Ok(found[..read] == prefix[..*prefix_len])
     }
 
-    /// Reads on in `file`, at the same place.
+    /// Switches to `file` at the same offset.
     pub(crate) fn continue_in(&mut self, file: F) -> io::Result<()> {
         self.window = Window::new(file, self.window.offset())?;
         Ok(())
     }
 
-    /// Forgets what was read ahead: a writer may have gone on meanwhile.
-    pub(crate) fn renew(&mut self) -> io::Result<()> {
-        self.go_to(self.window.offset(), self.lsn)
+    /// Discards the read-ahead buffer, because a writer may have appended.
+    pub(crate) fn discard_buffer(&mut self) -> io::Result<()> {
+        self.seek(self.window.offset(), self.lsn)
     }
 
-    /// Goes to a place where a frame of `lsn` is expected, whatever is between.
-    pub(crate) fn go_to(&mut self, offset: u64, lsn: Lsn) -> io::Result<()> {
+    /// Moves to `offset` and expects a frame of `lsn` there.
+    pub(crate) fn seek(&mut self, offset: u64, lsn: Lsn) -> io::Result<()> {
         self.lsn = lsn;
         self.window.seek(offset)
     }
@@ -296,7 +297,7 @@ impl<F: StorageFile> SegmentReader<F> {
         Search::new(self.offset(), self.lsn, self.header.salt, self.file_bytes())
     }
 
-    /// The first frame header after this place that can be one of this log, and where it stands. The reader stays.
+    /// Finds the next plausible frame header and its offset. The position is unchanged.
     pub(crate) fn search(&mut self) -> io::Result<Option<(u64, FrameHeader)>> {
         let (offset, lsn) = (self.offset(), self.lsn);
         let mut search = self.start_search();
@@ -310,17 +311,16 @@ impl<F: StorageFile> SegmentReader<F> {
                 first.get_or_insert((at, header));
             });
         }
-        self.go_to(offset, lsn)?;
+        self.seek(offset, lsn)?;
         Ok(first)
     }
 
-    /// As [`SegmentReader::search`], and bytes that the system does not hand over are left out; the first such failure is the
-    /// second answer. A medium that is damaged over a long way takes seconds for each failure, so after each the next one is
-    /// expected twice as far on, up to a limit.
-    pub(crate) fn search_what_can_be_read(&mut self) -> (Option<(u64, FrameHeader)>, Option<io::Error>) {
+    /// Like [`SegmentReader::search`], but skips unreadable ranges and also returns the first read error. A failed read
+    /// can take seconds, so the jump doubles after each failure, up to a limit.
+    pub(crate) fn search_readable(&mut self) -> (Option<(u64, FrameHeader)>, Option<io::Error>) {
         let mut search = self.start_search();
         let (mut offset, end) = (self.offset(), self.file_bytes());
-        let (mut chunk, mut step) = (vec![0; UNREADABLE_BYTES], UNREADABLE_BYTES as u64);
+        let (mut chunk, mut step) = (vec![0; PAGE_BYTES], PAGE_BYTES as u64);
         let (mut first, mut failed) = (None, None);
         while first.is_none() && offset < end {
             match self.window.read_at(offset, &mut chunk) {
@@ -330,78 +330,75 @@ impl<F: StorageFile> SegmentReader<F> {
                         first.get_or_insert((at, header));
                     });
                     offset += read as u64;
-                    step = UNREADABLE_BYTES as u64;
+                    step = PAGE_BYTES as u64;
                 }
                 Err(error) => {
                     failed.get_or_insert(error);
-                    offset = (offset + step) / UNREADABLE_BYTES as u64 * UNREADABLE_BYTES as u64;
+                    offset = (offset + step) / PAGE_BYTES as u64 * PAGE_BYTES as u64;
                     search.skip_to(offset);
-                    step = (step * 2).min(UNREADABLE_BYTES_MAX);
+                    step = (step * 2).min(JUMP_BYTES_MAX);
                 }
             }
         }
         (first, failed)
     }
 
-    /// The frame at this place by its header alone, when that is good and has the expected lsn; its records may be anything,
-    /// and the file may end before they do. The reader stands behind it.
+    /// Consumes the next frame if its header and lsn are valid. The payload may be damaged or truncated.
     pub(crate) fn take_unchecked(&mut self) -> io::Result<Option<Frame<'_>>> {
         let offset = self.window.offset();
         let Some(header) = FrameHeader::decode(self.window.peek(FRAME_HEADER_BYTES)?, self.header.salt)
         else {
             return Ok(None);
         };
-        let (Some(end), Ok(whole), Ok(padded)) = (
+        let (Some(end), Ok(unpadded), Ok(padded)) = (
             header
                 .end()
-                .filter(|_| header.lsn == self.lsn && is_possible(&header)),
+                .filter(|_| header.lsn == self.lsn && has_plausible_length(&header)),
             usize::try_from(FRAME_HEADER_BYTES as u64 + u64::from(header.payload_bytes)),
             usize::try_from(header.frame_bytes()),
         ) else {
             return Ok(None);
         };
-        let passed = self.window.peek(padded)?.len();
-        self.window.advance(passed);
+        let consumed = self.window.peek(padded)?.len();
+        self.window.advance(consumed);
         self.lsn = end;
-        let bytes = self.window.passed(passed);
+        let bytes = self.window.consumed(consumed);
         Ok(Some(Frame {
             offset,
             header,
-            payload: &bytes[FRAME_HEADER_BYTES..whole.min(passed)],
+            payload: &bytes[FRAME_HEADER_BYTES..unpadded.min(consumed)],
             bytes,
         }))
     }
 
-    /// Goes on behind a place that is no valid frame, for somebody who wants to know what else is damaged: behind the frame
-    /// whose header alone is good, else at the next header that can be one of this log. False, and the reader stays, when
-    /// there is none.
+    /// Skips an invalid frame: by its length if the header is valid, else to the next plausible header. Returns false
+    /// without moving if there is no such header.
     pub fn skip_damage(&mut self) -> io::Result<bool> {
         let header = FrameHeader::decode(self.window.peek(FRAME_HEADER_BYTES)?, self.header.salt);
-        let here = header.filter(|header| header.lsn == self.lsn && is_possible(header));
+        let here = header.filter(|header| header.lsn == self.lsn && has_plausible_length(header));
         if let Some(header) = here
             && let Some(end) = header.end()
         {
-            // Nothing of it is read.
-            let behind = self.offset().saturating_add(header.frame_bytes());
-            self.go_to(behind.min(self.file_bytes()), end)?;
+            let next = self.offset().saturating_add(header.frame_bytes());
+            self.seek(next.min(self.file_bytes()), end)?;
             return Ok(true);
         }
         let Some((offset, header)) = self.search()? else {
             return Ok(false);
         };
-        self.go_to(offset, header.lsn)?;
+        self.seek(offset, header.lsn)?;
         Ok(true)
     }
 
-    /// The next `count` raw bytes, fewer at the end of the file, consumed: for looking at what follows the last frame.
+    /// Consumes the next `count` raw bytes, or fewer at the end of the file.
     pub(crate) fn take_raw(&mut self, count: usize) -> io::Result<&[u8]> {
-        let passed = self.window.peek(count)?.len();
-        self.window.advance(passed);
-        Ok(self.window.passed(passed))
+        let consumed = self.window.peek(count)?.len();
+        self.window.advance(consumed);
+        Ok(self.window.consumed(consumed))
     }
 
-    /// The `count` bytes that were passed last.
-    pub(crate) fn passed(&self, count: usize) -> &[u8] {
-        self.window.passed(count)
+    /// The last `count` consumed bytes.
+    pub(crate) fn consumed(&self, count: usize) -> &[u8] {
+        self.window.consumed(count)
     }
 }

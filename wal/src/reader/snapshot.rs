@@ -1,8 +1,7 @@
-//! A snapshot file, read front to back, item by item.
+//! Reads and validates a snapshot file in one pass.
 //!
-//! It is valid when everything about it is: header, each item (checksum, lsn between start and end, a kind that a
-//! snapshot holds), trailer, the counts in the trailer, the checksum over the whole file, and nothing after that. Whether
-//! it belongs to the log beside it is the verdict's question, not this file's.
+//! The reader checks the header, each item (CRC, lsn range, opcode), the trailer and its key counts, and the CRC of the
+//! file. Recovery checks whether the snapshot matches the log.
 
 use std::io;
 
@@ -17,49 +16,49 @@ use idem_protocol::{ClusterId, Lsn, UnixMs};
 use super::window::Window;
 use crate::storage::{Dir, Storage, StorageFile};
 
-/// The most bytes that a trailer is read with; histories and member lists stay far below.
+/// The size limit of a trailer. Real trailers are far smaller.
 const TRAILER_BYTES_MAX: u32 = 64 << 20;
 
 /// A snapshot that was read to its end and found valid.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// Its file name.
+    /// The file name.
     pub name: String,
-    /// What stands at its front.
+    /// The decoded header.
     pub header: SnapshotHeader,
-    /// What stands at its end.
+    /// The decoded trailer.
     pub trailer: SnapshotTrailer,
-    /// How many items it holds.
+    /// The number of items.
     pub items: u64,
-    /// Its size.
+    /// The file length.
     pub bytes: u64,
 }
 
 /// Why a snapshot cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotProblem {
-    /// Damaged, cut short or impossible. The other snapshot is used.
+    /// The file is corrupt, truncated or inconsistent. Recovery falls back to an older snapshot.
     #[error("{what} at offset {offset}")]
     Damaged {
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
-        /// Where.
+        /// The file offset of the damage.
         offset: u64,
-        /// The checksum that is written there and that of the bytes, when they are what is wrong.
+        /// The stored and the computed CRC, for a CRC mismatch.
         crcs: Option<(u32, u32)>,
     },
-    /// The system did not hand over its bytes. The other snapshot is used.
+    /// A read failed. Recovery falls back to an older snapshot.
     #[error("cannot be read at offset {offset}: {error}")]
     Unreadable {
-        /// What the system said.
+        /// The operating system's error.
         error: io::Error,
         /// How far the file was read.
         offset: u64,
     },
-    /// Undamaged, and written by a newer version.
+    /// The header is intact, but has a newer format.
     #[error("format {0} is newer than this version reads")]
     NewerFormat(u32),
-    /// Undamaged, and of another cluster.
+    /// The header is intact, but belongs to another cluster.
     #[error("it belongs to cluster {0}")]
     OtherCluster(ClusterId),
 }
@@ -88,7 +87,7 @@ fn bad_item(error: RecordError, offset: u64) -> SnapshotProblem {
     }
 }
 
-/// Only the header, for the question whether a file is foreign.
+/// Reads only the header, which is enough to detect a foreign file.
 pub(crate) fn read_header<S: Storage>(storage: &S, name: &str) -> Result<SnapshotHeader, SnapshotProblem> {
     let mut bytes = [0; SNAPSHOT_HEADER_BYTES];
     let file = storage.open(Dir::Snap, name).map_err(unreadable(0))?;
@@ -118,8 +117,7 @@ fn check_name(header: &SnapshotHeader, named: Option<Lsn>) -> Result<(), Snapsho
     ))
 }
 
-/// Reads a whole snapshot and hands each item to `item` on the way. When it turns out to be damaged at its end, the items
-/// have been handed over all the same: the caller starts anew.
+/// Reads `snap/<name>` and calls `item` for each item. After an error the caller must discard the items it received.
 pub fn read<S: Storage>(
     storage: &S,
     name: &str,
@@ -137,8 +135,8 @@ pub fn read<S: Storage>(
     read_file(file, name, &mut check, item)
 }
 
-/// As [`read`], a file from anywhere. `check` is shown its header before the first item, and may refuse it; `name` is
-/// taken over into the answer and not looked at.
+/// Like [`read`], for any open file. `check` can reject the header before the first item. `name` is only copied into
+/// the result.
 pub fn read_file<F: StorageFile>(
     file: F,
     name: &str,
@@ -151,9 +149,9 @@ pub fn read_file<F: StorageFile>(
     let header = decode_header(window.peek(SNAPSHOT_HEADER_BYTES).map_err(unreadable(0))?)?;
     check(&header)?;
     window.advance(SNAPSHOT_HEADER_BYTES);
-    crc.update(window.passed(SNAPSHOT_HEADER_BYTES));
+    crc.update(window.consumed(SNAPSHOT_HEADER_BYTES));
 
-    let mut keys = Keys::default();
+    let mut keys = KeyCounts::default();
     let mut items = 0;
     let mut newest = (header.start_lsn, UnixMs::ZERO);
     loop {
@@ -195,7 +193,7 @@ pub fn read_file<F: StorageFile>(
         item(&raw, &record);
         items += 1;
         window.advance(size);
-        crc.update(window.passed(size));
+        crc.update(window.consumed(size));
     }
 }
 
@@ -232,15 +230,15 @@ fn read_trailer<F: StorageFile>(
         .map_err(|error| damaged(error.to_string(), offset))
 }
 
-/// Keys per database, as the trailer counts them: a hash in several items is one key.
+/// KeyCounts per database, as the trailer counts them: a hash in several items is one key.
 #[derive(Default)]
-struct Keys {
+struct KeyCounts {
     counts: std::collections::BTreeMap<u8, u64>,
-    /// The hash whose items follow one another.
+    /// The database and key of the previous item, if it was a hash.
     hash: Option<(u8, Vec<u8>)>,
 }
 
-impl Keys {
+impl KeyCounts {
     fn count(&mut self, db: u8, record: &Record<'_>, offset: u64) -> Result<(), SnapshotProblem> {
         match record {
             Record::StringPut { .. } => self.hash = None,
@@ -278,17 +276,17 @@ impl Keys {
     }
 }
 
-/// The snapshot files of a directory by start lsn, and the names that look like one and are none.
+/// Returns the sorted start lsns of the snapshots, and the invalid names that end in `.snap`.
 pub(crate) fn list<S: Storage>(storage: &S) -> io::Result<(Vec<Lsn>, Vec<String>)> {
     let mut starts = Vec::new();
-    let mut strange = Vec::new();
+    let mut misnamed = Vec::new();
     for name in storage.list(Dir::Snap)? {
         match parse_snapshot_name(&name) {
             Some(start) => starts.push(start),
-            None if name.ends_with(".snap") => strange.push(name),
+            None if name.ends_with(".snap") => misnamed.push(name),
             None => {}
         }
     }
     starts.sort_unstable();
-    Ok((starts, strange))
+    Ok((starts, misnamed))
 }

@@ -1,13 +1,13 @@
-//! A file read front to back through a window that holds only what is being looked at.
+//! A buffered sequential reader.
 //!
-//! The window grows with bytes that were read, a mebibyte at a time, so a length that a damaged file claims cannot make
-//! it allocate. An error of the disk is passed on: a failed read is never the end of a file.
+//! The buffer grows by 1 MiB per read, so it never exceeds the bytes that the file really has. A failed read is an
+//! error, never the end of the file.
 
 use std::io;
 
 use crate::storage::StorageFile;
 
-/// How much is asked of the disk at once.
+/// The size of one read.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// A window over a file.
@@ -15,7 +15,7 @@ pub(crate) struct Window<F> {
     file: F,
     file_bytes: u64,
     buffer: Vec<u8>,
-    /// First byte of `buffer` that is still wanted.
+    /// The index of the first unconsumed byte in `buffer`.
     start: usize,
     /// Offset in the file of `buffer[start]`.
     offset: u64,
@@ -43,12 +43,12 @@ impl<F: StorageFile> Window<F> {
         self.file_bytes
     }
 
-    /// What is left of the file.
+    /// The number of unconsumed bytes in the file.
     pub(crate) fn left(&self) -> u64 {
         self.file_bytes.saturating_sub(self.offset)
     }
 
-    /// Goes to another place, and forgets what was read: the next look is at what the file holds, and is long, by then.
+    /// Moves to `offset`, discards the buffer and rereads the file length.
     pub(crate) fn seek(&mut self, offset: u64) -> io::Result<()> {
         self.buffer.clear();
         self.start = 0;
@@ -57,12 +57,12 @@ impl<F: StorageFile> Window<F> {
         Ok(())
     }
 
-    /// Bytes from anywhere in the file; the window stays as it is.
+    /// Reads at any offset, bypassing the buffer.
     pub(crate) fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         crate::storage::durable::read_exact_or_end(&self.file, offset, buf)
     }
 
-    /// Makes room for `count` bytes that are known to be worth it, without the surplus of a buffer that grows.
+    /// Reserves room for `count` verified bytes. This avoids the overshoot of a doubling buffer.
     pub(crate) fn reserve(&mut self, count: usize) -> io::Result<()> {
         self.buffer.drain(..self.start);
         self.start = 0;
@@ -72,7 +72,7 @@ impl<F: StorageFile> Window<F> {
         self.buffer.try_reserve_exact(wanted).map_err(|_| out_of_memory())
     }
 
-    /// The next `count` bytes, or fewer at the end of the file. They stay where they are.
+    /// Returns the next `count` bytes without consuming them, or fewer at the end of the file.
     pub(crate) fn peek(&mut self, count: usize) -> io::Result<&[u8]> {
         let wanted = count.min(usize::try_from(self.left()).unwrap_or(usize::MAX));
         while self.buffer.len() - self.start < wanted {
@@ -84,7 +84,7 @@ impl<F: StorageFile> Window<F> {
             let ahead = (self.file_bytes - at).min(CHUNK_BYTES as u64);
             let ahead = usize::try_from(ahead).expect("at most a mebibyte");
             let filled = self.buffer.len();
-            // Memory that cannot be had is an error here, never taken for the end of the file.
+            // A failed allocation must not look like the end of the file.
             self.buffer.try_reserve(ahead).map_err(|_| out_of_memory())?;
             self.buffer.resize(filled + ahead, 0);
             let read = match self.file.read_at(at, &mut self.buffer[filled..]) {
@@ -96,7 +96,7 @@ impl<F: StorageFile> Window<F> {
             };
             self.buffer.truncate(filled + *read.as_ref().unwrap_or(&0));
             if read? == 0 {
-                // The file became shorter while it was read (a live directory): its end is here.
+                // Another process truncated the file.
                 self.file_bytes = at;
                 return Ok(&self.buffer[self.start..]);
             }
@@ -104,23 +104,23 @@ impl<F: StorageFile> Window<F> {
         Ok(&self.buffer[self.start..self.start + wanted])
     }
 
-    /// Goes on by `count` bytes that were peeked at.
+    /// Consumes `count` peeked bytes.
     pub(crate) fn advance(&mut self, count: usize) {
         assert!(
             self.start + count <= self.buffer.len(),
-            "only bytes that were seen are passed"
+            "only peeked bytes can be consumed"
         );
         self.start += count;
         self.offset += count as u64;
     }
 
-    /// The `count` bytes that were passed last; valid until the next peek.
-    pub(crate) fn passed(&self, count: usize) -> &[u8] {
+    /// The last `count` consumed bytes. They are available until the next peek.
+    pub(crate) fn consumed(&self, count: usize) -> &[u8] {
         &self.buffer[self.start - count..self.start]
     }
 }
 
-/// There is no memory for what has to be held: a good record, and not a length that is only claimed.
+/// The error for a failed buffer allocation.
 pub(crate) fn out_of_memory() -> io::Error {
     io::Error::new(
         io::ErrorKind::OutOfMemory,

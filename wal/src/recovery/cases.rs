@@ -1,7 +1,6 @@
-//! The table itself: a pure function from what was found to a row.
+//! The recovery table: a pure function from [`Evidence`] to a [`Row`].
 //!
-//! It knows no files. [`Evidence`] has one field for each thing that a row speaks of, so the whole space can be
-//! enumerated: some row always applies, and the first one is the expected one (the test does exactly that).
+//! [`Evidence`] has one field per condition in the table, so a test can enumerate all inputs.
 
 /// A row of the table, by its letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -12,17 +11,17 @@ pub enum Row {
     I,
     /// Newer format, other cluster or node, unknown opcode.
     H,
-    /// Something is missing.
+    /// A required file is missing, misnamed or too short.
     G,
-    /// Undamaged and impossible.
+    /// Checksums are valid, but the contents contradict each other.
     J,
-    /// What is gone was promised.
+    /// Data that was durable is damaged or missing.
     F,
-    /// Later frames without a promise of what is gone.
+    /// Frames follow L, but none proves that the damaged data was durable.
     D,
     /// Clean mark at L, nothing after it.
     A,
-    /// Clean mark at L, something after it.
+    /// Clean mark at L, junk after it.
     C,
     /// No clean mark, nothing after L.
     B,
@@ -62,62 +61,62 @@ impl Row {
         }
     }
 
-    /// True for the rows with which a server does not start.
+    /// True if the server refuses to start.
     pub const fn refuses(self) -> bool {
         matches!(self, Row::I | Row::H | Row::G | Row::J | Row::F)
     }
 
-    /// True for the rows that cut the log at L.
+    /// True if a start truncates the log at L.
     pub const fn truncates(self) -> bool {
         matches!(self, Row::C | Row::D | Row::E)
     }
 }
 
-/// Where the clean mark lies, compared with L.
+/// The position of the clean mark relative to L.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CleanMark {
-    /// There is none.
+    /// The control file has no clean mark.
     #[default]
     None,
-    /// Below L: records follow a log that was said to be closed.
+    /// Below L: records follow a clean shutdown.
     Below,
     /// At L.
     At,
-    /// Above L: it promises more.
+    /// Above L: durable records are missing.
     Above,
 }
 
-/// What was found. Every combination is possible; the order of the rows gives each a meaning.
+/// The conditions that a scan found. The row order resolves every combination.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
-    /// A read of `control`, of a judged segment or of a directory failed.
+    /// A read of `control`, a required segment or a directory failed.
     pub read_failed: bool,
     /// A readable header of a newer format or another cluster or node, or an unknown opcode.
     pub foreign: bool,
     /// A segment or the control file is missing, damaged, misnamed or too short, or the log begins above its start.
     pub incomplete: bool,
-    /// A valid checksum over something that no writer writes.
+    /// Data has a valid checksum, but no correct writer produces it.
     pub impossible: bool,
     /// L lies in a segment that has a successor.
     pub has_successor: bool,
-    /// A successor's header has another CRC than the record bytes before it.
+    /// A segment's records do not match the CRC in its successor's header.
     pub successor_crc_differs: bool,
-    /// A witness promises more than lsn(L).
+    /// The known durable lsn is above lsn(L).
     pub durable_beyond_end: bool,
     /// A frame header after L begins at lsn(L): a synced seal is missing.
     pub seal_missing: bool,
-    /// The newest segment has no good header copy and more than zeros after its header page.
+    /// The newest segment holds data but has no valid header copy.
     pub header_lost: bool,
     /// Valid frame headers after L.
-    pub witnesses: bool,
+    pub frames_after_end: bool,
     /// The clean mark.
     pub clean: CleanMark,
-    /// Anything but zeros after L.
+    /// Non-zero bytes follow L.
     pub junk: bool,
 }
 
 impl Evidence {
-    /// True when `row` applies, whatever other rows do.
+    /// True if the condition of `row` holds, regardless of the row order.
     pub const fn applies(&self, row: Row) -> bool {
         match row {
             Row::New => false,
@@ -133,7 +132,7 @@ impl Evidence {
                     || self.header_lost
                     || matches!(self.clean, CleanMark::Above)
             }
-            Row::D => self.witnesses,
+            Row::D => self.frames_after_end,
             Row::A => matches!(self.clean, CleanMark::At) && !self.junk,
             Row::C => matches!(self.clean, CleanMark::At) && self.junk,
             Row::B => matches!(self.clean, CleanMark::None) && !self.junk,
@@ -146,7 +145,7 @@ impl Evidence {
         Row::ORDER
             .into_iter()
             .find(|row| self.applies(*row))
-            .expect("A, B, C, E, F and J together cover every place of the clean mark")
+            .expect("rows A, B, C, E, F and J cover every position of the clean mark")
     }
 }
 
@@ -166,14 +165,14 @@ mod tests {
                 durable_beyond_end: bits & 64 != 0,
                 seal_missing: bits & 128 != 0,
                 header_lost: bits & 256 != 0,
-                witnesses: bits & 512 != 0,
+                frames_after_end: bits & 512 != 0,
                 junk: bits & 1024 != 0,
                 clean,
             })
         })
     }
 
-    /// The table again, as a chain of questions in the order of the page, written apart from `applies`.
+    /// An independent implementation of the table.
     fn expected(e: &Evidence) -> char {
         if e.read_failed {
             return 'I';
@@ -187,7 +186,7 @@ mod tests {
         if e.impossible || e.clean == CleanMark::Below {
             return 'J';
         }
-        let broken_promises = [
+        let signs_of_loss = [
             e.has_successor,
             e.successor_crc_differs,
             e.durable_beyond_end,
@@ -195,10 +194,10 @@ mod tests {
             e.header_lost,
             e.clean == CleanMark::Above,
         ];
-        if broken_promises.contains(&true) {
+        if signs_of_loss.contains(&true) {
             return 'F';
         }
-        match (e.witnesses, e.clean == CleanMark::At, e.junk) {
+        match (e.frames_after_end, e.clean == CleanMark::At, e.junk) {
             (true, _, _) => 'D',
             (false, true, false) => 'A',
             (false, true, true) => 'C',
@@ -215,15 +214,11 @@ mod tests {
             assert_eq!(row.letter(), expected(&evidence), "{evidence:?}");
             seen.insert(row);
         }
-        assert_eq!(
-            seen.len(),
-            Row::ORDER.len(),
-            "every row is the answer to something"
-        );
+        assert_eq!(seen.len(), Row::ORDER.len(), "every row is reachable");
     }
 
     #[test]
-    fn a_row_that_refuses_never_cuts() {
+    fn a_row_that_refuses_never_truncates() {
         for row in Row::ORDER {
             assert!(!(row.refuses() && row.truncates()), "{row:?}");
         }

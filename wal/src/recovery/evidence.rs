@@ -1,7 +1,6 @@
-//! What stands after L in its segment: zeros, junk, and frame headers that bear witness.
+//! Searches the rest of the segment after L for junk and frame headers.
 //!
-//! A later frame header says: when I was written, everything up to my synced mark was on disk. It counts whatever became
-//! of its own records, so it is searched for at every place where one could stand.
+//! A frame header proves that the log was durable up to its synced mark, even if the frame's own records are damaged.
 
 use std::io;
 
@@ -12,47 +11,46 @@ use super::tail::TailImage;
 use crate::reader::{Search, SegmentReader};
 use crate::storage::StorageFile;
 
-/// A frame header that stands after L.
+/// A valid frame header after L.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Witness {
-    /// Where it stands.
+pub(crate) struct LaterFrame {
+    /// The file offset.
     pub(crate) offset: u64,
-    /// What it says.
     pub(crate) header: FrameHeader,
 }
 
-/// What follows L: no more than the rows ask for, however many headers there are.
+/// A constant-size summary of the bytes after L.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct After {
-    /// Anything but zeros.
+pub(crate) struct AfterEnd {
+    /// At least one byte is not zero.
     pub(crate) junk: bool,
-    /// The first header, without one at L itself.
-    pub(crate) first: Option<Witness>,
-    /// The one that promises most.
-    pub(crate) highest: Option<Witness>,
-    /// Whether one of them begins at lsn(L).
+    /// The first header. A header at L itself does not count.
+    pub(crate) first: Option<LaterFrame>,
+    /// The header with the highest synced mark.
+    pub(crate) highest: Option<LaterFrame>,
+    /// Whether any header has lsn(L).
     pub(crate) begins_at_end: bool,
 }
 
-impl After {
-    fn add(&mut self, witness: Witness, end: Lsn) {
-        self.first.get_or_insert(witness);
-        self.begins_at_end |= witness.header.lsn == end;
+impl AfterEnd {
+    fn add(&mut self, frame: LaterFrame, end: Lsn) {
+        self.first.get_or_insert(frame);
+        self.begins_at_end |= frame.header.lsn == end;
         let known = self.highest.map(|highest| highest.header.synced);
-        if known.is_none_or(|known| witness.header.synced > known) {
-            self.highest = Some(witness);
+        if known.is_none_or(|known| frame.header.synced > known) {
+            self.highest = Some(frame);
         }
     }
 }
 
-/// Reads from L to the end of the file. `tail` takes the bytes when they are to be kept.
+/// Reads from L to the end of the file, and copies the bytes into `tail` if it is given.
 pub(crate) fn search<F: StorageFile>(
     reader: &mut SegmentReader<F>,
     mut tail: Option<&mut TailImage>,
-) -> io::Result<After> {
+) -> io::Result<AfterEnd> {
     let mut search = reader.start_search();
     let (mut offset, lsn) = (reader.offset(), reader.lsn());
-    let mut after = After::default();
+    let mut after = AfterEnd::default();
     loop {
         let chunk = reader.take_raw(Search::CHUNK_BYTES)?;
         if chunk.is_empty() {
@@ -66,7 +64,7 @@ pub(crate) fn search<F: StorageFile>(
         }
         offset += chunk.len() as u64;
         search.feed(chunk, &mut |offset, header| {
-            after.add(Witness { offset, header }, lsn);
+            after.add(LaterFrame { offset, header }, lsn);
             if let Some(tail) = tail.as_deref_mut() {
                 tail.note_frame(offset, &header);
             }

@@ -1,4 +1,4 @@
-//! What is in a directory, before any frame is read: control file, names, headers, snapshots.
+//! Reads the control file, the segment headers and the snapshots of a directory.
 
 use std::io;
 
@@ -16,25 +16,25 @@ use crate::control::{CONTROL_NAME, read_copies};
 use crate::reader::{HeaderPage, Snapshot, SnapshotProblem, snapshot};
 use crate::storage::{Dir, Storage, StorageFile, durable};
 
-/// The control file, as it was found.
+/// The result of reading the control file.
 #[derive(Debug)]
-pub(super) enum ControlFound {
+pub(super) enum ControlStatus {
     Missing,
     Damaged,
     NewerFormat(u32),
     Unreadable(io::Error),
-    Good(Box<Control>),
+    Valid(Box<Control>),
 }
 
 /// Reads the control file. Adds a warning to `findings` if only one copy is valid.
-pub(super) fn read_control<S: Storage>(storage: &S, findings: &mut Vec<Finding>) -> ControlFound {
+pub(super) fn read_control<S: Storage>(storage: &S, findings: &mut Vec<Finding>) -> ControlStatus {
     let file = match storage.open(Dir::Root, CONTROL_NAME) {
         Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return ControlFound::Missing,
-        Err(error) => return ControlFound::Unreadable(error),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return ControlStatus::Missing,
+        Err(error) => return ControlStatus::Unreadable(error),
     };
     let copies = match read_copies(&file) {
-        [Err(error), Err(_)] => return ControlFound::Unreadable(error),
+        [Err(error), Err(_)] => return ControlStatus::Unreadable(error),
         copies => copies.map(|copy| copy.unwrap_or(Err(HeaderError::Damaged))),
     };
     let damaged_slot = copies.iter().position(Result::is_err);
@@ -49,10 +49,10 @@ pub(super) fn read_control<S: Storage>(storage: &S, findings: &mut Vec<Finding>)
                     offset,
                 ));
             }
-            ControlFound::Good(Box::new(control))
+            ControlStatus::Valid(Box::new(control))
         }
-        Err(HeaderError::Damaged) => ControlFound::Damaged,
-        Err(HeaderError::NewerFormat(format)) => ControlFound::NewerFormat(format),
+        Err(HeaderError::Damaged) => ControlStatus::Damaged,
+        Err(HeaderError::NewerFormat(format)) => ControlStatus::NewerFormat(format),
     }
 }
 
@@ -70,7 +70,7 @@ impl SegmentFile {
         self.read.as_ref().ok().and_then(|(_, page)| page.header().ok())
     }
 
-    /// Whether it was read, and neither copy of its header is good.
+    /// True if the file is readable but both header copies are damaged.
     pub(super) fn has_lost_header(&self) -> bool {
         let page = self.read.as_ref().map(|(_, page)| page.header());
         page == Ok(Err(HeaderError::Damaged))
@@ -81,14 +81,14 @@ impl SegmentFile {
     }
 }
 
-/// The segments by first lsn, and the names in `wal` that end like one and are none.
+/// Returns the segments ordered by first lsn, and the invalid names that end in `.wal`.
 pub(super) fn list_segments<S: Storage>(storage: &S) -> io::Result<(Vec<SegmentFile>, Vec<String>)> {
     let mut segments = Vec::new();
-    let mut strange = Vec::new();
+    let mut misnamed = Vec::new();
     for name in storage.list(Dir::Wal)? {
         let Some(first) = parse_segment_name(&name) else {
             if name.ends_with(".wal") {
-                strange.push(name);
+                misnamed.push(name);
             }
             continue;
         };
@@ -99,7 +99,7 @@ pub(super) fn list_segments<S: Storage>(storage: &S) -> io::Result<(Vec<SegmentF
         segments.push(SegmentFile { name, first, read });
     }
     segments.sort_by_key(|segment| segment.first);
-    Ok((segments, strange))
+    Ok((segments, misnamed))
 }
 
 /// True when a file holds nothing but zeros from `from` on.
@@ -116,15 +116,15 @@ pub(super) fn is_zero_from<S: Storage>(storage: &S, name: &str, from: u64) -> io
     }
 }
 
-/// A directory without `control` and without snapshots that has no segment, or only that of lsn 0 with nothing but zeros
-/// after its header: it was being made when the process ended, and nothing was ever promised from it.
+/// Whether the directory is empty or its creation was interrupted. It then has no control file, no snapshots, and at
+/// most an empty segment of lsn 0.
 pub(super) fn is_new<S: Storage>(
     storage: &S,
-    control: &ControlFound,
+    control: &ControlStatus,
     segments: &[SegmentFile],
     has_snapshots: bool,
 ) -> io::Result<bool> {
-    if !matches!(control, ControlFound::Missing) || has_snapshots {
+    if !matches!(control, ControlStatus::Missing) || has_snapshots {
         return Ok(false);
     }
     match segments {
@@ -136,10 +136,10 @@ pub(super) fn is_new<S: Storage>(
     }
 }
 
-/// Whose files these should be: what the control file says, else the newest segment.
-pub(super) fn identity(control: &ControlFound, segments: &[SegmentFile]) -> Option<(NodeId, ClusterId)> {
+/// The expected node and cluster ids: from the control file, or else from the newest valid segment header.
+pub(super) fn identity(control: &ControlStatus, segments: &[SegmentFile]) -> Option<(NodeId, ClusterId)> {
     match control {
-        ControlFound::Good(control) => Some((control.node, control.cluster)),
+        ControlStatus::Valid(control) => Some((control.node, control.cluster)),
         _ => segments
             .iter()
             .rev()
@@ -148,12 +148,12 @@ pub(super) fn identity(control: &ControlFound, segments: &[SegmentFile]) -> Opti
     }
 }
 
-/// What became of the snapshots.
+/// The result of reading the snapshots.
 #[derive(Debug, Default)]
 pub(super) struct Snapshots {
-    /// The newest valid one: reading begins with it.
+    /// The base snapshot.
     pub(super) used: Option<Snapshot>,
-    /// Older valid ones, when all were asked for.
+    /// The other snapshots that were fully read and are valid.
     pub(super) others: Vec<Snapshot>,
     pub(super) findings: Vec<Finding>,
 }
@@ -165,9 +165,9 @@ impl Snapshots {
     }
 }
 
-/// Reads the snapshots from the newest on until one is valid and ends within `until`, and the others' headers, or all of
-/// them with `all`.
-/// The items of the valid one are in the sink then, and nothing else.
+/// Selects the newest valid snapshot that ends within `until`, and leaves exactly its items in the sink.
+///
+/// Older snapshots are fully read if `all` is set. Otherwise only their headers are checked.
 pub(super) fn read_snapshots<S: Storage>(
     storage: &S,
     starts: &[Lsn],
@@ -217,29 +217,23 @@ pub(super) fn read_snapshots<S: Storage>(
             }
             Ok(Some(snapshot)) if result.used.is_none() => result.used = Some(snapshot),
             Ok(Some(snapshot)) => result.others.push(snapshot),
-            Err(problem) => {
-                let (kind, offset) = match &problem {
-                    SnapshotProblem::Damaged { offset, .. } | SnapshotProblem::Unreadable { offset, .. } => {
-                        (FindingKind::Warning, *offset)
-                    }
-                    SnapshotProblem::NewerFormat(_) | SnapshotProblem::OtherCluster(_) => {
-                        (FindingKind::Row(Row::H), 0)
-                    }
-                };
-                let message = format!("snapshot cannot be used: {problem}");
-                let mut finding = Finding::new(kind, message)
-                    .at(Dir::Snap, &name, offset)
-                    .lsn(*start);
-                if let SnapshotProblem::Damaged {
-                    crcs: Some((expected, found)),
-                    ..
-                } = problem
-                {
-                    finding = finding.crcs(expected, found);
-                }
-                result.findings.push(finding);
-            }
+            Err(problem) => result
+                .findings
+                .push(snapshot_finding(&name, &problem).lsn(*start)),
         }
     }
     result
+}
+
+fn snapshot_finding(name: &str, problem: &SnapshotProblem) -> Finding {
+    let (kind, offset, crcs) = match *problem {
+        SnapshotProblem::Damaged { offset, crcs, .. } => (FindingKind::Warning, offset, crcs),
+        SnapshotProblem::Unreadable { offset, .. } => (FindingKind::Warning, offset, None),
+        SnapshotProblem::NewerFormat(_) | SnapshotProblem::OtherCluster(_) => {
+            (FindingKind::Row(Row::H), 0, None)
+        }
+    };
+    let mut finding = Finding::new(kind, format!("snapshot cannot be used: {problem}"));
+    (finding.expected_crc, finding.found_crc) = crcs.unzip();
+    finding.at(Dir::Snap, name, offset)
 }

@@ -69,7 +69,10 @@ fn reuse_spare<S: Storage>(storage: &S, name: &str, bytes: u64) -> Result<Option
     let zeroed = || {
         let number = name.strip_prefix(SPARE_PREFIX)?.parse().ok()?;
         // Zeroing through a symlink or a hard link would destroy another file, possibly a segment.
-        if number > SPARE_NUMBER_MAX || spare_name(number) != name || !storage.is_own(Dir::Wal, name).ok()? {
+        if number > SPARE_NUMBER_MAX
+            || spare_name(number) != name
+            || !storage.is_unshared(Dir::Wal, name).ok()?
+        {
             return None;
         }
         let file = storage.open_write(Dir::Wal, name).ok()?;

@@ -145,7 +145,7 @@ fn recover_log<S: Storage>(
         ));
     }
     spares.extend(reserved);
-    if let Some(name) = &report.aside {
+    if let Some(name) = &report.uninitialized {
         let first = parse_segment_name(name).unwrap_or(lsn);
         let new_name = cut::move_aside(storage, name, first, params.now)?;
         notes.push(format!(

@@ -1,5 +1,4 @@
-//! The answer of [`verify_log`](super::verify_log): the row, where the log ends, and everything that a person or [`open`](super::open)
-//! needs to know about it.
+//! The result of [`verify_log`](super::verify_log): the verdict, the findings and the end of the log.
 
 use idem_protocol::control::Control;
 use idem_protocol::snapshot::SnapshotTrailer;
@@ -10,26 +9,26 @@ use super::cases::Row;
 use super::tail::TailImage;
 use crate::storage::Dir;
 
-/// What a log is, in one word.
+/// The condition of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// There is none yet: the directory is empty, or was being made.
+    /// There is no log yet: the directory is empty, or its creation was interrupted.
     New,
-    /// Complete.
+    /// The log is complete.
     Clean,
-    /// Ends in something that was never promised; the server cuts it off.
+    /// The log ends in bytes that were never reported as synced. A start truncates them.
     TornTail,
-    /// Ends in junk that nothing vouches for or against; the server cuts it off and warns.
+    /// The log ends in junk that may or may not have been durable data. A start truncates it and warns.
     UnprovenTail,
-    /// Something that was promised is gone.
+    /// Data that was durable is damaged or missing.
     Rot,
     /// A file is missing.
     Hole,
-    /// Another node's, another cluster's or a newer version's.
+    /// A file belongs to another node or cluster, or has a newer format.
     Foreign,
-    /// Undamaged and impossible: a fault of the software that wrote it.
+    /// Checksums are valid, but the contents contradict each other: a software bug, or files from different copies.
     Bug,
-    /// Cannot be read.
+    /// A read failed.
     IoError,
 }
 
@@ -49,7 +48,7 @@ impl Verdict {
         }
     }
 
-    /// True when a server starts with it.
+    /// True if the verdict allows the server to start.
     pub const fn starts(self) -> bool {
         matches!(
             self,
@@ -74,19 +73,19 @@ impl From<Row> for Verdict {
     }
 }
 
-/// How a finding bears on the verdict.
+/// How a finding affects the verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FindingKind {
     /// A reason for this row, whether or not it became the verdict.
     Row(Row),
-    /// Worth knowing, beside any verdict: a damaged second snapshot, one bad header copy, leftovers.
+    /// Does not affect the verdict. Examples: a damaged second snapshot, or one damaged header copy.
     Warning,
 }
 
-/// What is found beside the verdict on a newest segment whose end is gone.
-pub(super) const CUT_SHORT: &str = "the newest segment is truncated; later records may be missing";
+/// The warning that [`LogReport::is_truncated`] looks for.
+pub(super) const TRUNCATED_SEGMENT: &str = "the newest segment is truncated; later records may be missing";
 
-/// A file and a place in it.
+/// A position in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Location {
     /// The directory.
@@ -97,22 +96,22 @@ pub struct Location {
     pub offset: u64,
 }
 
-/// One thing that was found.
+/// One problem in a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// How it bears on the verdict.
+    /// How the finding affects the verdict.
     pub kind: FindingKind,
-    /// In words.
+    /// A description for the operator.
     pub message: String,
-    /// Where.
+    /// The affected file and offset.
     pub location: Option<Location>,
     /// The position in the log.
     pub lsn: Option<Lsn>,
-    /// A position that was promised.
+    /// The lsn up to which the evidence proves durability.
     pub known_durable_lsn: Option<Lsn>,
-    /// The checksum that should be there.
+    /// The stored CRC.
     pub expected_crc: Option<u32>,
-    /// The checksum of what is there.
+    /// The CRC computed from the data.
     pub found_crc: Option<u32>,
 }
 
@@ -155,70 +154,69 @@ impl Finding {
     }
 }
 
-/// What was read of one judged segment.
+/// Statistics of a scanned segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentSummary {
-    /// Its name.
+    /// The file name.
     pub name: String,
-    /// Its first lsn.
+    /// The first lsn.
     pub first: Lsn,
-    /// The lsn that valid frames reach in it.
+    /// The end lsn of the last valid frame.
     pub end: Lsn,
-    /// Valid frames with records.
+    /// The number of valid frames, excluding seals.
     pub frames: u64,
-    /// Seals.
+    /// The number of seals.
     pub seals: u64,
-    /// Records.
+    /// The number of records.
     pub records: u64,
-    /// Its length.
+    /// The file length.
     pub file_bytes: u64,
-    /// The offset that valid frames reach in it.
+    /// The file offset after the last valid frame.
     pub used_bytes: u64,
 }
 
-/// A segment that was not read: it lies wholly below the snapshot that reading began with, or behind a place where reading
-/// stopped.
+/// A segment that was not scanned, because it is below the base snapshot or after L.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SkippedSegment {
-    /// Its name.
+    /// The file name.
     pub name: String,
-    /// Its first lsn, by its name.
+    /// The first lsn, from the file name.
     pub first: Lsn,
-    /// Where it ends and the CRC-32 of its record bytes, when the next segment's header says so.
+    /// The end lsn and the CRC-32 of the records, from the next segment's header.
     pub sealed: Option<(Lsn, u32)>,
-    /// Its length; nothing when it cannot be read.
+    /// The file length; `None` if the file cannot be read.
     pub file_bytes: Option<u64>,
 }
 
-/// The snapshot that reading began with.
+/// The base snapshot, from which recovery starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotSummary {
-    /// Its name.
+    /// The file name.
     pub name: String,
-    /// Where replaying begins.
+    /// The lsn at which replay starts.
     pub start: Lsn,
-    /// The position that it vouches for.
+    /// The end lsn. The log was durable up to here.
     pub end: Lsn,
-    /// Its items.
+    /// The number of items.
     pub items: u64,
-    /// What it says of the log at its end.
+    /// The decoded trailer.
     pub trailer: SnapshotTrailer,
 }
 
-/// The place L and what a writer needs to go on there.
+/// The position L, and the state that a writer needs to append there.
 #[derive(Clone, Debug)]
 pub struct LogEnd {
-    /// The segment.
+    /// The file name of the segment.
     pub segment: String,
-    /// Its first lsn.
+    /// The first lsn of the segment.
     pub segment_first: Lsn,
-    /// Its salt.
+    /// The salt of the segment.
     pub salt: Salt,
-    /// Its length.
+    /// The file length of the segment.
     pub segment_bytes: u64,
     /// The offset of L.
     pub offset: u64,
-    /// CRC of the record bytes in it up to L.
+    /// CRC of the segment's record bytes up to L.
     pub segment_crc: u32,
     /// True when the last valid frame before L is a seal.
     pub last_seal: bool,
@@ -226,56 +224,57 @@ pub struct LogEnd {
     pub last_record_crc: u32,
     /// The epoch of the last EpochStart below L.
     pub epoch: Epoch,
-    /// The highest promise of any witness, the marks of valid frames included.
+    /// The highest lsn that any evidence proves durable, including the synced marks before L.
     pub known_durable_lsn: Lsn,
-    /// Of a live directory: records that no promise covers yet.
-    pub(crate) unvouched_records: u64,
-    /// Of a live directory: the time of the newest record that one covers.
-    pub(crate) vouched_time: UnixMs,
-    /// What is written again before the first new mark, when it was asked for.
+    /// Live directories only: the number of records above `known_durable_lsn`.
+    pub(crate) unsynced_records: u64,
+    /// Live directories only: the time of the newest record below `known_durable_lsn`.
+    pub(crate) synced_time: UnixMs,
+    /// The bytes that a start rewrites. Present only with `retain_tail`.
     pub(crate) tail: Option<TailImage>,
 }
 
-/// The verdict with all that belongs to it.
+/// The verdict on a data directory, with its details.
 #[derive(Clone, Debug)]
 pub struct LogReport {
-    /// In a word.
+    /// The verdict of `row`.
     pub verdict: Verdict,
-    /// The row.
+    /// The first row of the recovery table that applies.
     pub row: Row,
-    /// True when another process holds the directory: the verdict vouches for `end_lsn` and says nothing of what follows.
+    /// A server is writing the directory. The verdict covers the log only up to `end_lsn`.
     pub live: bool,
-    /// lsn(L); of a live directory the newest synced mark.
+    /// lsn(L), or the known durable lsn if `live`.
     pub end_lsn: Lsn,
     /// The time of the newest record below `end_lsn`, or of the snapshot when it ends there; 0 when it is not known.
     pub log_time: UnixMs,
-    /// Records in valid frames of judged segments.
+    /// The number of records in the valid frames that were scanned.
     pub records: u64,
     /// Segments that lie wholly below the snapshot, oldest first.
     pub skipped_segments: Vec<SkippedSegment>,
-    /// Segments that a start would have to read and that the reading did not reach, oldest first: those behind L, and the
-    /// one that L is in when it cannot be read at all.
+    /// Required segments that the scan did not reach or could not read, oldest first.
     pub unread_segments: Vec<SkippedSegment>,
-    /// Everything that was found, reasons of the row first.
+    /// All findings, with the reasons for `row` first.
     pub findings: Vec<Finding>,
-    /// The judged segments.
+    /// The scanned segments.
     pub segments: Vec<SegmentSummary>,
     /// The control file, when it could be read.
     pub control: Option<Control>,
-    /// The snapshot that reading began with.
+    /// The base snapshot.
     pub snapshot: Option<SnapshotSummary>,
     /// EpochStart records that were read, in order.
     pub epochs: Vec<HistoryEntry>,
-    /// L; none for a new directory and when reading did not get that far.
+    /// The position L. `None` for a new directory, or if the scan failed before reaching it.
     pub end: Option<LogEnd>,
-    /// A newest segment that is judged as absent and will be moved aside.
-    pub(crate) aside: Option<String>,
+    /// The name of an uninitialized newest segment. The verdict ignores it, and a start moves it aside.
+    pub(crate) uninitialized: Option<String>,
 }
 
 impl LogReport {
-    /// Whether the newest segment lost its end: how far the log went, nobody knows then.
+    /// Whether the newest segment file was truncated. The true end of the log is then unknown.
     pub fn is_truncated(&self) -> bool {
-        self.findings.iter().any(|finding| finding.message == CUT_SHORT)
+        self.findings
+            .iter()
+            .any(|finding| finding.message == TRUNCATED_SEGMENT)
     }
 
     /// The letter of the row.
@@ -283,7 +282,7 @@ impl LogReport {
         self.row.letter()
     }
 
-    /// The findings that are reasons of the row that decided.
+    /// The findings that caused the verdict.
     pub fn reasons(&self) -> impl Iterator<Item = &Finding> {
         self.findings
             .iter()

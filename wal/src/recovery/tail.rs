@@ -1,9 +1,7 @@
-//! The end of the newest segment, held in memory as it was judged.
+//! An in-memory copy of the end of the newest segment, exactly as the scan saw it.
 //!
-//! After a failed sync the kernel may hold clean pages that never reached the disk, and may drop them: reading the same
-//! bytes again can give other ones. What the verdict saw and accepted is therefore kept here and written back from here;
-//! it is never read a second time. Only what lies above the highest witness is kept: anything below was promised by a
-//! sync that had succeeded.
+//! After a failed sync, the kernel can evict clean pages that never reached the disk. A second read could then return
+//! different bytes, so a start rewrites the tail from this copy. Frames below the known durable lsn are not kept.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,29 +11,29 @@ use idem_protocol::wal::FrameHeader;
 
 use crate::reader::out_of_memory;
 
-/// Zeros are kept as lengths in blocks of this size.
+/// Bytes after L are stored in blocks of this size. All-zero blocks are omitted.
 const BLOCK_BYTES: usize = 1 << 16;
 
 /// A valid frame.
 #[derive(Clone, Debug)]
-struct HeldFrame {
+struct RetainedFrame {
     lsn: Lsn,
     offset: u64,
     bytes: Vec<u8>,
 }
 
-/// A copy of bytes that may be many.
-fn held(bytes: &[u8]) -> io::Result<Vec<u8>> {
+/// Copies `bytes`, and returns an error instead of aborting if the allocation fails.
+fn try_copy(bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut copy = Vec::new();
     copy.try_reserve_exact(bytes.len()).map_err(|_| out_of_memory())?;
     copy.extend_from_slice(bytes);
     Ok(copy)
 }
 
-/// The valid frames above the highest witness, and what follows L.
+/// The valid frames from the known durable lsn on, and the bytes after L.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TailImage {
-    frames: VecDeque<HeldFrame>,
+    frames: VecDeque<RetainedFrame>,
     /// Blocks after L that are not all zero, by offset.
     after: Vec<(u64, Vec<u8>)>,
     /// End of the file.
@@ -45,7 +43,7 @@ pub(crate) struct TailImage {
 }
 
 impl TailImage {
-    /// Takes a valid frame; `known_durable_lsn` is the highest promise known so far. An error when there is no memory for it.
+    /// Adds a valid frame, and drops the frames that are now known to be durable.
     pub(crate) fn push_frame(
         &mut self,
         lsn: Lsn,
@@ -54,15 +52,15 @@ impl TailImage {
         known_durable_lsn: Lsn,
     ) -> io::Result<()> {
         self.drop_below(known_durable_lsn);
-        self.frames.push_back(HeldFrame {
+        self.frames.push_back(RetainedFrame {
             lsn,
             offset,
-            bytes: held(bytes)?,
+            bytes: try_copy(bytes)?,
         });
         Ok(())
     }
 
-    /// A frame whose begin is witnessed stays, with everything after it; what begins below the highest witness goes.
+    /// Drops the frames that start below `known_durable_lsn`.
     pub(crate) fn drop_below(&mut self, known_durable_lsn: Lsn) {
         while self
             .frames
@@ -73,38 +71,38 @@ impl TailImage {
         }
     }
 
-    /// Takes bytes after L. An error when there is no memory for them.
+    /// Adds bytes that follow L.
     pub(crate) fn push_after(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         for (index, block) in bytes.chunks(BLOCK_BYTES).enumerate() {
             if block.iter().any(|byte| *byte != 0) {
                 self.after
-                    .push((offset + (index * BLOCK_BYTES) as u64, held(block)?));
+                    .push((offset + (index * BLOCK_BYTES) as u64, try_copy(block)?));
             }
         }
         self.file_bytes = self.file_bytes.max(offset + bytes.len() as u64);
         Ok(())
     }
 
-    /// The offset from which the file is written again, when L is at `end`.
+    /// The file offset at which rewriting starts. `end` is the offset of L.
     pub(crate) fn rewrite_from(&self, end: u64) -> u64 {
         self.frames.front().map_or(end, |frame| frame.offset)
     }
 
-    /// The frames to write again, in order.
+    /// The frames to rewrite, with their offsets, in order.
     pub(crate) fn frames(&self) -> impl Iterator<Item = (u64, &[u8])> {
         self.frames
             .iter()
             .map(|frame| (frame.offset, frame.bytes.as_slice()))
     }
 
-    /// The bytes after L up to the last one that is not zero, as runs.
+    /// The non-zero blocks after L, with their offsets.
     pub(crate) fn junk(&self) -> impl Iterator<Item = (u64, &[u8])> {
         self.after
             .iter()
             .map(|(offset, bytes)| (*offset, bytes.as_slice()))
     }
 
-    /// What a copy of the runs takes up.
+    /// The total size of those blocks.
     pub(crate) fn junk_bytes(&self) -> u64 {
         self.after.iter().map(|(_, bytes)| bytes.len() as u64).sum()
     }
@@ -126,7 +124,7 @@ impl TailImage {
         data_end.max(self.frames_end.min(self.file_bytes))
     }
 
-    /// The length of the file when it was judged.
+    /// The file length at the time of the scan.
     pub(crate) fn file_bytes(&self) -> u64 {
         self.file_bytes
     }

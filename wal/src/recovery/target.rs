@@ -1,9 +1,9 @@
-//! How far a log is wanted: to its end, or as it was at an earlier moment.
+//! The target of point-in-time recovery.
 
 use idem_protocol::wal::RawRecord;
 use idem_protocol::{Lsn, UnixMs};
 
-/// A limit in the stream of records. Neither lsns nor times ever go back, so what is within it is always a beginning.
+/// A limit in the log. Lsns and times never decrease, so a target always selects a prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecoveryTarget {
     /// The end of the log.
@@ -16,7 +16,7 @@ pub enum RecoveryTarget {
 }
 
 impl RecoveryTarget {
-    /// Whether what ends at `end`, and whose newest record is of `time`, is within the limit.
+    /// Whether a record or snapshot with this end lsn and time is within the target.
     pub fn includes(self, end: Lsn, time: UnixMs) -> bool {
         match self {
             RecoveryTarget::End => true,
@@ -25,7 +25,7 @@ impl RecoveryTarget {
         }
     }
 
-    /// Whether a record is within the limit, whole.
+    /// Whether the whole record is within the target.
     pub fn includes_record(self, raw: &RawRecord<'_>) -> bool {
         self.includes(raw.end(), raw.time)
     }
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_is_an_end_position_or_a_time_that_still_belongs_to_it() {
+    fn targets_are_inclusive() {
         let (lsn, time) = (
             |n| RecoveryTarget::Lsn(Lsn::new(n)),
             |n| RecoveryTarget::Time(UnixMs::new(n)),

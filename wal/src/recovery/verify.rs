@@ -6,7 +6,7 @@ use super::cases::Row;
 use super::leftovers;
 use super::params::VerifyOptions;
 use super::report::{Finding, FindingKind, LogReport};
-use super::scan::{Outcome, Pass};
+use super::scan::{Outcome, Scan};
 use super::sink::Sink;
 use super::target::RecoveryTarget;
 use crate::storage::{Dir, Storage};
@@ -29,22 +29,22 @@ const MARKS: [(&str, &str); 2] = [
     ),
 ];
 
-/// How often a live directory is read again when it changed under the reader.
+/// The maximum number of scans of a live directory.
 const LIVE_ATTEMPTS: usize = 5;
 
-/// Reads the directory and says what it is.
+/// Reads the directory and returns its verdict. Never writes.
 ///
-/// Reads only, through `storage`. Memory is bounded by the largest frame, and with `retain_tail` by the end of the newest
-/// segment that no witness vouches for.
+/// Memory is bounded by the largest frame. `retain_tail` adds the part of the newest segment that is not known to be
+/// durable.
 pub fn verify_log<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut dyn Sink) -> LogReport {
     verify_log_until(storage, options, RecoveryTarget::End, sink)
 }
 
-/// As [`verify_log`], for an earlier state: reading begins with the newest valid snapshot that ends within `until`, or at lsn 0.
-/// A snapshot is no state before its end, so a newer one cannot be gone back from; it is read and stays a witness.
+/// Like [`verify_log`], but starts from the newest valid snapshot that ends within `until`, or from lsn 0. Newer
+/// snapshots still count as durability evidence.
 ///
-/// The verdict is on all that is read, from that start to the end of the log, and the sink gets all of it: what is beyond
-/// `until` is the sink's to leave out. `HOLE` may only mean that the log does not reach back far enough for this state.
+/// The verdict and the sink cover the log to its end, so the sink must ignore records beyond `until`. `HOLE` can mean
+/// that retention has removed the log that this target needs.
 pub fn verify_log_until<S: Storage>(
     storage: &S,
     options: &VerifyOptions,
@@ -52,17 +52,17 @@ pub fn verify_log_until<S: Storage>(
     sink: &mut dyn Sink,
 ) -> LogReport {
     let attempts = if options.live { LIVE_ATTEMPTS } else { 1 };
-    let mut report = judge_once(storage, options, until, sink);
+    let mut report = scan_directory(storage, options, until, sink);
     for _ in 1..attempts {
-        // Files go and grow while a live directory is read in pieces; what is really damaged is so the next time too.
+        // Concurrent writes and removals can look like damage. Real damage persists across scans.
         if !report.row.refuses() {
             break;
         }
         sink.reset();
-        report = judge_once(storage, options, until, sink);
+        report = scan_directory(storage, options, until, sink);
     }
     if options.live && !report.row.refuses() && report.row != Row::New {
-        vouch(&mut report);
+        limit_to_synced(&mut report);
     }
     report.findings.extend(leftovers::obstacles(storage));
     for (row, message) in half_done(storage) {
@@ -93,16 +93,16 @@ fn half_done<S: Storage>(storage: &S) -> Vec<(Row, String)> {
     }
 }
 
-/// Takes back what a live directory's verdict cannot know: only what a sync had covered is vouched for.
-fn vouch(report: &mut LogReport) {
+/// Limits the report of a live directory to the known durable lsn.
+fn limit_to_synced(report: &mut LogReport) {
     let known_durable_lsn = report.end.as_ref().map_or(Lsn::ZERO, |end| end.known_durable_lsn);
-    let unvouched = report.end.as_ref().map_or(0, |end| end.unvouched_records);
+    let unsynced = report.end.as_ref().map_or(0, |end| end.unsynced_records);
     report.live = true;
-    report.records -= unvouched;
+    report.records -= unsynced;
     report.end_lsn = known_durable_lsn.min(report.end_lsn);
-    let vouched = report.end.as_ref().map(|end| end.vouched_time);
+    let synced_time = report.end.as_ref().map(|end| end.synced_time);
     let snapshot = report.snapshot.as_ref().map(|used| used.trailer.log_time);
-    report.log_time = vouched.max(snapshot).unwrap_or_default();
+    report.log_time = synced_time.max(snapshot).unwrap_or_default();
     report.row = Row::B;
     report.verdict = Row::B.into();
     report
@@ -110,17 +110,17 @@ fn vouch(report: &mut LogReport) {
         .retain(|finding| finding.kind == FindingKind::Warning);
 }
 
-fn judge_once<S: Storage>(
+fn scan_directory<S: Storage>(
     storage: &S,
     options: &VerifyOptions,
     until: RecoveryTarget,
     sink: &mut dyn Sink,
 ) -> LogReport {
-    // A snapshot that the log contradicts is found out only when the log has been read up to its end. There are at most
-    // as many rounds as snapshots.
+    // A contradicted snapshot is detected only after reading the log up to its end. Each retry excludes one more
+    // snapshot.
     let mut excluded: Vec<Lsn> = Vec::new();
     loop {
-        match Pass::new(storage, options, until, &excluded).run(sink) {
+        match Scan::new(storage, options, until, &excluded).run(sink) {
             Outcome::Done(report) => return *report,
             Outcome::SnapshotContradicted(start) => {
                 assert!(

@@ -42,7 +42,7 @@ fn check(case: Case, snapshots: &[u64], segments: &[u64]) {
 }
 
 #[test]
-fn segments_go_only_behind_the_older_of_two_valid_snapshots() {
+fn segments_are_removed_only_below_two_valid_snapshots() {
     check(LOG, &[], &[]);
     check(Case { valid: &[400], ..LOG }, &[], &[]);
     check(
@@ -80,7 +80,7 @@ fn segments_go_only_behind_the_older_of_two_valid_snapshots() {
 }
 
 #[test]
-fn a_damaged_snapshot_takes_nobody_s_place() {
+fn a_damaged_snapshot_does_not_count() {
     check(
         Case {
             valid: &[400],
@@ -111,7 +111,7 @@ fn a_damaged_snapshot_takes_nobody_s_place() {
 }
 
 #[test]
-fn kept_bytes_and_pins_hold_segments_and_the_newest_never_goes() {
+fn keep_bytes_pins_and_the_newest_segment_limit_removal() {
     check(
         Case {
             valid: &[400, 440],
@@ -171,7 +171,7 @@ fn kept_bytes_and_pins_hold_segments_and_the_newest_never_goes() {
 }
 
 #[test]
-fn at_every_power_loss_the_log_has_no_gap() {
+fn a_power_loss_during_removal_leaves_no_gap() {
     let disk = SimDisk::new();
     for first in [0, 100, 200, 300] {
         disk.put(Dir::Wal, &segment_name(Lsn::new(first)), b"x");
@@ -199,7 +199,7 @@ fn at_every_power_loss_the_log_has_no_gap() {
             assert_eq!(left.segments, expected);
             assert!(
                 left.segments.len() == 4 || left.snapshots.len() == 2,
-                "snapshots go first"
+                "snapshots are removed first"
             );
             assert!(!done || left.segments.len() == 2);
         }

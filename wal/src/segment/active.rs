@@ -1,4 +1,4 @@
-//! The segment that is being written: frames at its end, syncs, the checksum of what it holds.
+//! Appends frames to the newest segment and tracks the checksum of its records.
 
 use std::io;
 
@@ -29,14 +29,14 @@ pub(crate) struct ActiveSegment<S: Storage> {
     file: S::File,
     name: String,
     at: Cursor,
-    /// Over all record bytes of the segment, combined group by group.
+    /// The CRC of all record bytes in the segment, combined group by group.
     crc: Hasher,
-    /// Something was written since the last sync.
+    /// There were writes since the last sync.
     dirty: bool,
 }
 
 impl<S: Storage> ActiveSegment<S> {
-    /// `crc` is that of the `record_bytes` bytes of records that it holds.
+    /// `crc` covers the `record_bytes` bytes of records that the segment already holds.
     pub(crate) fn new(storage: S, file: S::File, at: Cursor, crc: u32, record_bytes: u64) -> Self {
         assert!(
             at.offset <= at.bytes && at.offset.is_multiple_of(8),
@@ -57,7 +57,7 @@ impl<S: Storage> ActiveSegment<S> {
         self.at.first
     }
 
-    /// Writes a group's frame at the end; on an error nothing has moved and the same frame can be written again.
+    /// Appends a group's frame. On error the position is unchanged, so the call can be retried.
     pub(crate) fn write_group(
         &mut self,
         header: &FrameHeader,
@@ -82,7 +82,7 @@ impl<S: Storage> ActiveSegment<S> {
         Ok(())
     }
 
-    /// Writes a seal at the end. False, and nothing is written, when there is no room for one.
+    /// Appends a seal. Returns false without writing if there is no room.
     pub(crate) fn write_seal(&mut self, header: &FrameHeader) -> io::Result<bool> {
         assert!(
             header.seal && header.payload_bytes == 0,
@@ -96,7 +96,7 @@ impl<S: Storage> ActiveSegment<S> {
     }
 
     fn write(&mut self, frame: &[u8]) -> io::Result<()> {
-        // Also half a frame has to be synced before the file may count as clean.
+        // A failed write may still have dirtied pages.
         self.dirty = true;
         write_all_at(&self.file, self.at.offset, frame)?;
         self.at.offset += widen(frame.len());
@@ -107,24 +107,21 @@ impl<S: Storage> ActiveSegment<S> {
         Ok(())
     }
 
-    /// Makes a segment longer that holds no record and so cannot be followed; zeroed and synced before it is used.
+    /// Extends a segment with synced zeros. A segment without records cannot be rotated.
     fn grow(&mut self, bytes: u64, lsn: Lsn) -> Result<(), WriteError> {
-        assert_eq!(
-            self.at.first, lsn,
-            "only a segment without records is made longer; others are followed"
-        );
+        assert_eq!(self.at.first, lsn, "only a segment without records is extended");
         zero_fill(&self.file, self.at.bytes, bytes).map_err(WriteError::Retry)?;
         sync_file(&self.storage, &self.file, Dir::Wal, &self.name)?;
         self.at.bytes = bytes;
         Ok(())
     }
 
-    /// Whether a sync has anything to do.
+    /// Whether there are unsynced writes.
     pub(crate) fn is_dirty(&self) -> bool {
         self.dirty
     }
 
-    /// Syncs what was written. After an error the process ends: nobody syncs this file again.
+    /// Syncs the file. An error is fatal and must not be retried.
     pub(crate) fn sync(&mut self) -> Result<(), FatalError> {
         sync_file(&self.storage, &self.file, Dir::Wal, &self.name)?;
         self.check_still_linked()?;
@@ -132,21 +129,22 @@ impl<S: Storage> ActiveSegment<S> {
         Ok(())
     }
 
-    /// A restart finds by name what this process writes through its descriptor. When the two part (a log that was removed,
-    /// cut, or replaced by a copy, under the running server) nothing more may be told: the process ends.
+    /// Fails if the file was removed, replaced or truncated. A restart would not find further writes, so they must not
+    /// be acknowledged.
     pub(crate) fn check_still_linked(&self) -> Result<(), FatalError> {
-        let what = || format!("looking at {}", self.storage.describe(Dir::Wal, &self.name));
-        let in_place = self
+        let what = || format!("checking {}", self.storage.describe(Dir::Wal, &self.name));
+        let linked = self
             .storage
             .is_still_linked(Dir::Wal, &self.name, &self.file, self.at.bytes);
-        if in_place.map_err(|error| FatalError::new(what(), error))? {
+        if linked.map_err(|error| FatalError::new(what(), error))? {
             return Ok(());
         }
-        let gone = io::Error::other("it was removed, replaced or cut while the server was writing it");
-        Err(FatalError::new(what(), gone))
+        let error =
+            io::Error::other("the file was removed, replaced or truncated while the server was writing it");
+        Err(FatalError::new(what(), error))
     }
 
-    /// What a successor's header says about this segment, complete up to `end`.
+    /// Describes this segment, which ends at lsn `end`, for the header of its successor.
     pub(crate) fn as_predecessor(&self, end: Lsn) -> Predecessor {
         assert!(
             !self.dirty,

@@ -9,11 +9,10 @@ use crate::error::WriteError;
 use crate::storage::durable::{sync_directory, sync_file, widen, write_all_at, zero_fill};
 use crate::storage::{Dir, Storage, StorageFile};
 
-/// What a segment is called in `wal` until its header is synced; removed at a start.
+/// The name of a segment until its header is synced. A start removes this file.
 pub const NEW_SEGMENT_TEMPORARY: &str = "new.tmp";
 
-/// Makes a segment without a spare: zero-filled to `bytes`, header, sync, name, sync of the directory. For the first segment
-/// of a directory and for starts that need one. After `Retry` the temporary is removed and nothing else has changed.
+/// Durably creates a zero-filled segment of length `bytes` without using a spare. Used for the first segment of a log.
 pub fn create_segment<S: Storage>(
     storage: &S,
     header: &SegmentHeader,
@@ -25,7 +24,7 @@ pub fn create_segment<S: Storage>(
         .map_err(WriteError::Retry)?;
     let filled = zero_fill(&file, 0, bytes).and_then(|()| write_all_at(&file, 0, &header.encode_page()));
     if let Err(error) = filled {
-        // A half-filled file on a full disk keeps the space that the next attempt needs.
+        // A partial file would hold space that the next attempt needs.
         let _ = storage.remove(Dir::Wal, NEW_SEGMENT_TEMPORARY);
         return Err(WriteError::Retry(error));
     }

@@ -1,12 +1,11 @@
-//! Segments as files: their names, how one comes to be, and the one that is being written.
+//! Segment files: creation, rotation and appending.
 //!
-//! Invariants
-//! * A segment gets its name only when its header is synced, so that a `.wal` file without a good header is damage or the
-//!   last moment before a power loss, never an ordinary state.
-//! * Bytes beyond the last frame are zero, and synced as zeros, before the segment gets its name.
-//! * Frames start at multiples of 8, never overlap, never leave the file, and leave room for a seal.
+//! # Invariants
 //!
-//! Deliberately absent: where a group goes (the batch plans that) and what is read back (the reader does that).
+//! * A segment is renamed to its `.wal` name only after its header and its zero fill are synced.
+//! * Frames start at multiples of 8, never overlap, and stay inside the file. Every group leaves room for a seal.
+//!
+//! [`crate::batch`] plans the placement of frames, and [`crate::reader`] reads them.
 
 mod active;
 mod file;

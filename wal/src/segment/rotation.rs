@@ -1,14 +1,11 @@
-//! From a spare to the newest segment, in an order that a crash may interrupt anywhere.
+//! Turns a spare into the newest segment. The old segment is already synced, and a crash is safe at every step.
 //!
-//! ```text
-//! (old segment synced to its end)
-//! spare-<n> → new.tmp · header page, both copies · sync · new.tmp → <first lsn>.wal · sync of wal/ · control names it
-//! (first frame)
-//! ```
+//! 1. Rename `spare-<n>` to `new.tmp`.
+//! 2. Write and sync the header page.
+//! 3. Rename `new.tmp` to `<first lsn>.wal` and sync the directory.
+//! 4. Record the segment in the control file, so that recovery detects its loss.
 //!
-//! Before the rename the new file is a temporary that a start removes. After it the successor's header vouches for the old
-//! segment, which is complete. The control file names the segment before its first frame, so that a lost newest segment is
-//! noticed. Each step is made once: after an error that may be repeated, [`Rotation::advance`] goes on where it stopped.
+//! The first frame follows step 4. After a retryable error, [`Rotation::advance`] resumes at the failed step.
 
 use idem_protocol::wal::{SEGMENT_HEADER_BYTES, SegmentHeader, segment_name};
 
@@ -21,7 +18,7 @@ use crate::error::WriteError;
 use crate::storage::durable::{sync_directory, sync_file, widen, write_all_at};
 use crate::storage::{Dir, Storage, StorageFile};
 
-/// A rotation that has begun.
+/// A rotation in progress.
 pub(crate) struct Rotation<S: Storage> {
     spare: Spare,
     header: SegmentHeader,
@@ -29,46 +26,46 @@ pub(crate) struct Rotation<S: Storage> {
     file: Option<S::File>,
 }
 
-/// The step to be made next.
+/// The next step to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    Take,
+    ClaimSpare,
     Open,
-    Header,
-    Name,
-    Control,
+    WriteHeader,
+    Rename,
+    UpdateControl,
     Done,
 }
 
 impl<S: Storage> Rotation<S> {
-    /// Plans it; the old segment is synced to its end. Touches nothing.
+    /// Plans a rotation without any I/O.
     pub(crate) fn new(spare: Spare, header: SegmentHeader) -> Self {
         assert!(header.predecessor.is_some(), "a rotation follows a segment");
         Rotation {
             spare,
             header,
-            step: Step::Take,
+            step: Step::ClaimSpare,
             file: None,
         }
     }
 
-    /// The segment that it makes.
+    /// The header of the new segment.
     pub(crate) fn header(&self) -> &SegmentHeader {
         &self.header
     }
 
-    /// Makes the steps that are left.
+    /// Runs the remaining steps.
     pub(crate) fn advance(&mut self, storage: &S, control: &ControlFile<S>) -> Result<(), WriteError> {
         while self.step != Step::Done {
-            self.step = self.make(storage, control)?;
+            self.step = self.run_step(storage, control)?;
         }
         Ok(())
     }
 
-    fn make(&mut self, storage: &S, control: &ControlFile<S>) -> Result<Step, WriteError> {
+    fn run_step(&mut self, storage: &S, control: &ControlFile<S>) -> Result<Step, WriteError> {
         let first = self.header.first_lsn;
         match self.step {
-            Step::Take => {
+            Step::ClaimSpare => {
                 let spare = spare_name(self.spare.number);
                 storage
                     .rename(Dir::Wal, &spare, NEW_SEGMENT_TEMPORARY)
@@ -85,23 +82,23 @@ impl<S: Storage> Rotation<S> {
                     "a spare has the length that was announced"
                 );
                 self.file = Some(file);
-                Ok(Step::Header)
+                Ok(Step::WriteHeader)
             }
-            Step::Header => {
+            Step::WriteHeader => {
                 let file = self.file.as_ref().expect("opened in the step before");
                 write_all_at(file, 0, &self.header.encode_page()).map_err(WriteError::Retry)?;
                 sync_file(storage, file, Dir::Wal, NEW_SEGMENT_TEMPORARY)?;
-                Ok(Step::Name)
+                Ok(Step::Rename)
             }
-            Step::Name => {
+            Step::Rename => {
                 let name = segment_name(first);
                 storage
                     .rename(Dir::Wal, NEW_SEGMENT_TEMPORARY, &name)
                     .map_err(WriteError::Retry)?;
                 sync_directory(storage, Dir::Wal)?;
-                Ok(Step::Control)
+                Ok(Step::UpdateControl)
             }
-            Step::Control => {
+            Step::UpdateControl => {
                 control.try_update(|control| control.newest_segment = Some(first))?;
                 Ok(Step::Done)
             }
@@ -109,12 +106,12 @@ impl<S: Storage> Rotation<S> {
         }
     }
 
-    /// The new segment, empty, once every step is made.
+    /// Returns the new, empty segment. All steps must be done.
     pub(crate) fn finish(self, storage: S) -> ActiveSegment<S> {
         assert_eq!(
             self.step,
             Step::Done,
-            "a segment is used when the control file names it"
+            "the control file must record a segment before it is used"
         );
         let at = Cursor {
             first: self.header.first_lsn,
@@ -122,7 +119,7 @@ impl<S: Storage> Rotation<S> {
             bytes: self.spare.bytes,
             offset: widen(SEGMENT_HEADER_BYTES),
         };
-        let file = self.file.expect("opened on the way here");
+        let file = self.file.expect("opened in an earlier step");
         ActiveSegment::new(storage, file, at, 0, 0)
     }
 }

@@ -1,12 +1,11 @@
-//! Spares: files that are zeroed and synced ahead of use, so that becoming a segment needs no space and no waiting.
+//! Spares are preallocated segment files. With a spare, a rotation needs no free space and no zero fill.
 
 use crate::batch::Spare;
 use crate::error::WriteError;
 use crate::storage::durable::{sync_file, zero_fill};
 use crate::storage::{Dir, Storage};
 
-/// What a spare's name begins with; a number follows. What a start finds under such a name is removed, never used: nobody
-/// knows whether its zeros reached the disk.
+/// The file name of a spare is this prefix and a number.
 pub const SPARE_PREFIX: &str = "spare-";
 
 /// `spare-<number>`.
@@ -14,14 +13,14 @@ pub fn spare_name(number: u32) -> String {
     format!("{SPARE_PREFIX}{number}")
 }
 
-/// A spare is written and synced in steps of so many bytes.
+/// A spare is written and synced in steps of this size.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// Makes `wal/spare-<number>` of this length: zeros, synced. Without space the partial file is removed and the same call
-/// may be made later. The name itself need not be durable: it changes before anything relies on it.
+/// Creates `wal/spare-<number>`, zero-filled and synced. A failed write removes the partial file. The directory is not
+/// synced, because rotation renames the file before use.
 ///
-/// Each step is synced, and `pause` is called between two of them: one sync of 64 MB keeps the log's own syncs, and with
-/// them every client, waiting for half a second.
+/// Each step is synced, and `pause` runs between steps. A single sync of 64 MB would delay the log's syncs by half a
+/// second.
 pub fn make_spare<S: Storage>(storage: &S, spare: Spare, pause: &mut dyn FnMut()) -> Result<(), WriteError> {
     let name = spare_name(spare.number);
     let file = storage.create(Dir::Wal, &name).map_err(WriteError::Retry)?;
@@ -30,7 +29,7 @@ pub fn make_spare<S: Storage>(storage: &S, spare: Spare, pause: &mut dyn FnMut()
         let end = spare.bytes.min(at + STEP_BYTES);
         if let Err(error) = zero_fill(&file, at, end) {
             drop(file);
-            // Others wait for the space that a useless half would hold. If it cannot be removed, the next start does it.
+            // Release the space. If this fails too, the next start removes the file.
             let _ = storage.remove(Dir::Wal, &name);
             return Err(WriteError::Retry(error));
         }

@@ -1,10 +1,10 @@
-//! Snapshot files, written piece by piece beside the log.
+//! Writes snapshot files.
 //!
-//! A snapshot is *fuzzy*: its items were read one by one between commands, and replaying the log from its start lsn gives the
-//! exact state. It is written under a temporary name and synced here; it gets its own name only when the log is on disk up
-//! to the snapshot's end (see [`crate::housekeeping`]).
+//! A snapshot is *fuzzy*: the server collects its items between commands. Replaying the log from its start lsn gives
+//! the exact state.
 //!
-//! Deliberately absent: what an item means, and reading (the reader has it).
+//! This module writes and syncs the file under a temporary name. [`crate::housekeeping`] publishes it once the log is
+//! durable up to the snapshot's end. [`crate::reader::snapshot`] reads it.
 
 pub mod write;
 

@@ -10,14 +10,13 @@ use crate::error::WriteError;
 use crate::storage::durable::{sync_file, widen, write_all_at};
 use crate::storage::{Dir, Storage};
 
-/// What the name of an unpublished snapshot ends with; such files are removed at a start.
+/// The suffix of an unpublished snapshot. A start removes such files.
 pub const SNAPSHOT_TEMPORARY_SUFFIX: &str = ".tmp";
 
-/// The file is synced each time that so much was added. Left to its end, one sync would have all of it to write, and the
-/// log's syncs would wait behind it for as long.
+/// The file is synced at this interval. One large sync at the end would delay the syncs of the log.
 const SYNC_EVERY_BYTES: u64 = 4 << 20;
 
-/// A snapshot that is being written. Dropped before [`SnapshotWriter::finish`] it removes its file.
+/// A snapshot in progress. Dropping it before [`SnapshotWriter::finish`] removes the file.
 pub struct SnapshotWriter<S: Storage> {
     storage: S,
     file: S::File,
@@ -29,19 +28,19 @@ pub struct SnapshotWriter<S: Storage> {
     finished: bool,
 }
 
-/// A whole, synced snapshot that waits for its name.
+/// A complete, synced snapshot that is not published yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FinishedSnapshot {
-    /// Its name in `snap` so far.
+    /// The current file name in `snap`.
     pub temporary: String,
-    /// Where replaying begins.
+    /// The lsn at which replay starts.
     pub start: Lsn,
-    /// What the log must have synced before the snapshot is published.
+    /// The log must be synced up to this lsn before the snapshot is published.
     pub end: Lsn,
 }
 
 impl<S: Storage> SnapshotWriter<S> {
-    /// Begins a file with its header. `start` is the log's end before the first item was read.
+    /// Creates the file and writes its header. `start` is the end of the log before the first item is collected.
     pub fn begin(storage: S, cluster: ClusterId, start: Lsn) -> io::Result<Self> {
         let temporary = format!("{:020}{SNAPSHOT_TEMPORARY_SUFFIX}", start.get());
         let file = storage.create(Dir::Snap, &temporary)?;
@@ -63,7 +62,7 @@ impl<S: Storage> SnapshotWriter<S> {
         Ok(writer)
     }
 
-    /// Adds items: whole records, encoded as in the log. After `Retry` (no space, say) the snapshot is given up.
+    /// Appends whole records, encoded as in the log. After an error the caller must drop the writer.
     pub fn items(&mut self, records: &[u8]) -> Result<(), WriteError> {
         self.put(records).map_err(WriteError::Retry)?;
         if self.offset - self.synced >= SYNC_EVERY_BYTES {
@@ -73,8 +72,7 @@ impl<S: Storage> SnapshotWriter<S> {
         Ok(())
     }
 
-    /// Adds the trailer and the checksum, and syncs. The file keeps its temporary name. After `Retry` (no space, say) the
-    /// snapshot is given up and its file is gone.
+    /// Appends the trailer and the checksum, and syncs. The file keeps its temporary name. An error removes the file.
     pub fn finish(mut self, trailer: &SnapshotTrailer) -> Result<FinishedSnapshot, WriteError> {
         assert!(
             trailer.end_lsn >= self.start,
@@ -96,7 +94,7 @@ impl<S: Storage> SnapshotWriter<S> {
         })
     }
 
-    /// Bytes so far.
+    /// The number of bytes written so far.
     pub fn bytes(&self) -> u64 {
         self.offset
     }
@@ -112,7 +110,7 @@ impl<S: Storage> SnapshotWriter<S> {
 impl<S: Storage> Drop for SnapshotWriter<S> {
     fn drop(&mut self) {
         if !self.finished {
-            // What cannot be removed now is removed by the next start.
+            // If this fails, the next start removes the file.
             let _ = self.storage.remove(Dir::Snap, &self.temporary);
         }
     }
@@ -142,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_whole_and_synced_and_ends_with_its_checksum() {
+    fn a_finished_snapshot_is_durable_and_ends_with_its_checksum() {
         let disk = disk();
         let mut writer = begin(&disk);
         writer.items(b"first").unwrap();
@@ -166,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_that_is_given_up_leaves_nothing() {
+    fn an_abandoned_snapshot_is_removed() {
         let disk = disk();
         drop(begin(&disk));
         assert_eq!(disk.names(Dir::Snap), Vec::<String>::new());

@@ -1,8 +1,7 @@
-//! The real disk: plain files below one directory, reached through descriptors of the directories and never through its
-//! path again.
+//! The real file system. Files are opened relative to directory descriptors, never by full path.
 //!
-//! `sync_data` is fdatasync, which also flushes a changed length. Nothing optional is asked of the file system, so nothing
-//! optional can fail: no `fallocate`, no direct I/O, no locks here (see [`crate::lock`]).
+//! `sync_data` is fdatasync, which also flushes a changed length. Optional features such as `fallocate` and direct I/O
+//! are not used. Locking is in [`crate::lock`].
 
 use std::fs::{self, File};
 use std::io;
@@ -26,14 +25,15 @@ mod handles;
 mod owner;
 mod regular;
 
-/// Raised by the first sync that fails, and shared by all handles of a directory. The process is about to end; until it
-/// has, no other thread may write, sync or rename anything: a second sync of the same file would succeed without the
-/// first one's data, and what it seemed to make durable could still be promised to somebody.
+/// A flag that the first failed sync sets, shared by all handles of a directory.
+///
+/// It blocks all writes, syncs and renames until the process exits. Otherwise a second sync on another thread could
+/// succeed without the lost data, and the server could acknowledge that data.
 #[derive(Clone, Debug, Default)]
-struct Halt(Arc<AtomicBool>);
+struct SyncFailed(Arc<AtomicBool>);
 
-impl Halt {
-    /// An error once a sync has failed.
+impl SyncFailed {
+    /// Fails if a sync has failed.
     fn check(&self) -> io::Result<()> {
         if self.0.load(Ordering::SeqCst) {
             return Err(io::Error::other("an earlier sync failed"));
@@ -41,7 +41,7 @@ impl Halt {
         Ok(())
     }
 
-    /// Makes one sync, unless one has failed before.
+    /// Runs `sync` unless an earlier sync failed.
     fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.check()?;
         sync().inspect_err(|_| self.0.store(true, Ordering::SeqCst))
@@ -52,7 +52,7 @@ impl Halt {
 #[derive(Clone, Debug)]
 pub struct DiskStorage {
     handles: Arc<Handles>,
-    halt: Halt,
+    sync_failed: SyncFailed,
     /// Whom files in the data directory itself are given to when they are opened for writing.
     owner: Option<Owner>,
     #[cfg(feature = "sabotage")]
@@ -61,27 +61,27 @@ pub struct DiskStorage {
 
 /// Permissions of new files before the umask: the log holds clients' values.
 const FILE_MODE: u32 = 0o640;
-/// The same for directories.
+/// Permissions of new directories before the umask.
 const DIR_MODE: u32 = 0o750;
 
 impl DiskStorage {
-    /// An existing data directory; an error when there is none or when it is something else.
+    /// Opens an existing data directory.
     pub fn open(path: &Path) -> io::Result<DiskStorage> {
         Ok(DiskStorage::on(path, open_directory(path)?))
     }
 
-    /// The directory behind a descriptor that is open already, such as the one that holds its lock. `path` is for messages.
+    /// Wraps an open directory descriptor, such as the locked one. `path` is used only in messages.
     pub(crate) fn on(path: &Path, root: File) -> DiskStorage {
         DiskStorage {
             handles: Arc::new(Handles::new(path, root)),
-            halt: Halt::default(),
+            sync_failed: SyncFailed::default(),
             owner: None,
             #[cfg(feature = "sabotage")]
             no_directory_sync: false,
         }
     }
 
-    /// As [`DiskStorage::open`], after making what is missing of the path. The names that were made are durable.
+    /// Like [`DiskStorage::open`], but first creates and syncs the missing directories of `path`.
     pub fn create(path: &Path) -> io::Result<DiskStorage> {
         let mut missing = Vec::new();
         let mut at = Some(path);
@@ -104,7 +104,7 @@ impl DiskStorage {
         DiskStorage::open(path)
     }
 
-    /// A handle for tools that root may run: every file in the data directory itself (not below it) that is opened for
+    /// A handle for tools that root may run: every file in the data directory itself (not directory it) that is opened for
     /// writing through it belongs from then on to whom the directory belongs, with the permissions that the file `like` has
     /// now.
     ///
@@ -115,20 +115,21 @@ impl DiskStorage {
         Ok(self)
     }
 
-    /// The data directory as it was given.
+    /// The path that the directory was opened with.
     pub fn root(&self) -> &Path {
         &self.handles.path
     }
 
-    /// Breaks this disk on purpose: `sync_dir` does nothing from now on, so that a power loss can take names that were
-    /// promised. Exists only in builds that prove that the tests notice; never switched on in a product.
+    /// Turns `sync_dir` into a no-op. Sabotage builds use this to prove that the crash tests detect a missing sync.
     #[cfg(feature = "sabotage")]
     pub fn set_sabotage_no_directory_sync(&mut self) {
         self.no_directory_sync = true;
     }
 
     fn open_with(&self, dir: Dir, name: &str, flags: OFlags) -> io::Result<DiskFile> {
-        let opened = self.handles.with(dir, |below| open_regular(below, name, flags))?;
+        let opened = self
+            .handles
+            .with(dir, |directory| open_regular(directory, name, flags))?;
         if flags.contains(OFlags::RDWR) {
             self.give(dir, &opened);
         }
@@ -146,12 +147,12 @@ impl DiskStorage {
         DiskFile {
             file,
             id: FileId::from(stat),
-            halt: self.halt.clone(),
+            sync_failed: self.sync_failed.clone(),
         }
     }
 }
 
-/// Which file it is, of all on this machine.
+/// Identifies a file on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileId {
     device: u64,
@@ -159,10 +160,10 @@ struct FileId {
 }
 
 impl FileId {
-    /// That of the file which `path` leads to, and its length.
+    /// Returns the id and the length of the file at `path`.
     ///
-    /// Asks for nothing but number and length: since Linux 6.13 who asks for a file's times makes the next write give it new
-    /// ones, and without a journal ext4 then writes the inode in each sync, a third more of its time.
+    /// Timestamps are not requested. Since Linux 6.13, reading them makes the next write update them. On ext4 without a
+    /// journal, each sync then writes the inode and takes a third longer.
     fn of_path(directory: impl AsFd, path: &str) -> rustix::io::Result<(FileId, u64)> {
         let wanted = StatxFlags::INO | StatxFlags::SIZE;
         match statx(&directory, path, AtFlags::empty(), wanted) {
@@ -173,7 +174,7 @@ impl FileId {
                 };
                 Ok((id, found.stx_size))
             }
-            // An old kernel, or a sandbox that knows only older calls.
+            // Old kernels and some sandboxes lack statx.
             Err(Errno::NOSYS | Errno::PERM) => {
                 let stat = statat(directory, path, AtFlags::empty())?;
                 Ok((FileId::from(stat), u64::try_from(stat.st_size).unwrap_or(0)))
@@ -196,10 +197,10 @@ impl Storage for DiskStorage {
     type File = DiskFile;
 
     fn list(&self, dir: Dir) -> io::Result<Vec<String>> {
-        let listed = self.handles.with(dir, |below| {
+        let listed = self.handles.with(dir, |directory| {
             let mut names = Vec::new();
-            for entry in rustix::fs::Dir::read_from(below)? {
-                // A name that is no UTF-8 is not ours; it is shown with replacement characters and opened by nobody.
+            for entry in rustix::fs::Dir::read_from(directory)? {
+                // The server creates only UTF-8 names. Other names are listed lossily and cannot be opened.
                 let name = entry?.file_name().to_string_lossy().into_owned();
                 if name != "." && name != ".." {
                     names.push(name);
@@ -218,10 +219,9 @@ impl Storage for DiskStorage {
     }
 
     fn has_name(&self, dir: Dir, name: &str) -> io::Result<bool> {
-        match self
-            .handles
-            .with(dir, |below| Ok(statat(below, name, AtFlags::SYMLINK_NOFOLLOW)?))
-        {
+        match self.handles.with(dir, |directory| {
+            Ok(statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?)
+        }) {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             Err(error) => Err(error),
@@ -237,32 +237,35 @@ impl Storage for DiskStorage {
     }
 
     fn create(&self, dir: Dir, name: &str) -> io::Result<DiskFile> {
-        self.halt.check()?;
+        self.sync_failed.check()?;
         let mode = Mode::from_raw_mode(FILE_MODE);
         let made = self
             .handles
-            .with(dir, |below| regular::create_regular(below, name, mode))?;
+            .with(dir, |directory| regular::create_regular(directory, name, mode))?;
         self.give(dir, &made);
         Ok(self.file(made))
     }
 
     fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()> {
-        self.halt.check()?;
+        self.sync_failed.check()?;
         self.handles
-            .with(dir, |below| Ok(renameat(below, from, below, to)?))
+            .with(dir, |directory| Ok(renameat(directory, from, directory, to)?))
     }
 
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {
-        self.halt.check()?;
-        self.handles.with(dir, |below| regular::remove(below, name))
+        self.sync_failed.check()?;
+        self.handles
+            .with(dir, |directory| regular::remove(directory, name))
     }
 
-    fn is_own(&self, dir: Dir, name: &str) -> io::Result<bool> {
-        self.handles.with(dir, |below| regular::is_own(below, name))
+    fn is_unshared(&self, dir: Dir, name: &str) -> io::Result<bool> {
+        self.handles
+            .with(dir, |directory| regular::is_unshared(directory, name))
     }
 
     fn obstacle(&self, dir: Dir, name: &str) -> io::Result<Option<String>> {
-        self.handles.with(dir, |below| regular::obstacle(below, name))
+        self.handles
+            .with(dir, |directory| regular::obstacle(directory, name))
     }
 
     fn sync_dir(&self, dir: Dir) -> io::Result<()> {
@@ -270,38 +273,38 @@ impl Storage for DiskStorage {
         if self.no_directory_sync {
             return Ok(());
         }
-        self.halt.sync(|| self.handles.with(dir, File::sync_all))
+        self.sync_failed.sync(|| self.handles.with(dir, File::sync_all))
     }
 
     fn create_dir(&self, dir: Dir) -> io::Result<()> {
         if dir == Dir::Root {
-            // It is open, so it is there.
             return Ok(());
         }
-        self.halt.check()?;
+        self.sync_failed.check()?;
         match mkdirat(&self.handles.root, dir.path(), Mode::from_raw_mode(DIR_MODE)) {
-            // A plain file in the way would only be noticed much later, in the middle of a write.
+            // Check now that the entry is a directory, instead of failing in a later write.
             Err(Errno::EXIST) => self.handles.with(dir, |_| Ok(())),
             other => Ok(other?),
         }
     }
 
     fn is_still_linked(&self, dir: Dir, name: &str, file: &DiskFile, bytes: u64) -> io::Result<bool> {
-        // By the whole path below the data directory, so that a replaced `wal` is noticed as well as a replaced file.
+        // Resolve from the data directory, to detect a replaced `wal` as well as a replaced file.
         match FileId::of_path(&self.handles.root, &dir.join(name)) {
             Ok((named, length)) if named == file.id => return Ok(length >= bytes),
             Ok(_) | Err(Errno::NOENT | Errno::NOTDIR) => {}
             Err(errno) => return Err(errno.into()),
         }
         if dir == Dir::Snap {
-            // The next snapshot goes to where a restart would look. Not so the log: what it told is elsewhere.
+            // Write the next snapshot where a restart would look. `wal` is never reopened: a replacement may lack
+            // acknowledged records.
             self.handles.forget_directory(dir);
         }
         Ok(false)
     }
 
     fn available_bytes(&self) -> io::Result<u64> {
-        // `wal` may be a mount of its own.
+        // `wal` may be a separate mount.
         let stat = match self.handles.with(Dir::Wal, |wal| Ok(rustix::fs::fstatvfs(wal)?)) {
             Ok(stat) => stat,
             Err(_) => rustix::fs::fstatvfs(&self.handles.root)?,
@@ -323,7 +326,7 @@ impl Storage for DiskStorage {
 pub struct DiskFile {
     file: File,
     id: FileId,
-    halt: Halt,
+    sync_failed: SyncFailed,
 }
 
 impl StorageFile for DiskFile {
@@ -336,20 +339,20 @@ impl StorageFile for DiskFile {
     }
 
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<usize> {
-        self.halt.check()?;
+        self.sync_failed.check()?;
         self.file.write_at(buf, offset)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.halt.sync(|| self.file.sync_data())
+        self.sync_failed.sync(|| self.file.sync_data())
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.halt.sync(|| self.file.sync_all())
+        self.sync_failed.sync(|| self.file.sync_all())
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {
-        self.halt.check()?;
+        self.sync_failed.check()?;
         self.file.set_len(bytes)
     }
 }

@@ -1,9 +1,9 @@
-//! The idioms of writing durably, each written once.
+//! Helpers for complete reads and durable writes.
 //!
-//! * A short write is continued; an interrupted call is made again; a write of 0 bytes is an error (it would loop).
-//! * Space is reserved by writing zeros, not by `fallocate`: that leaves unwritten extents, whose conversion at the first
-//!   sync costs a journal commit (measured: syncs 20–45 % faster on zero-filled files than on growing ones).
-//! * A file is replaced by: temporary, sync, rename, sync of the directory. A reader sees the old or the new file, whole.
+//! * Short and interrupted calls are continued. A write of 0 bytes is an error, because retrying could loop forever.
+//! * Space is reserved by writing zeros. `fallocate` leaves unwritten extents, and converting them costs a journal
+//!   commit. Syncs measured 20–45 % faster on zero-filled files than on growing ones.
+//! * A file is replaced atomically: write a temporary file, sync it, rename it, sync the directory.
 
 use std::io;
 
@@ -28,18 +28,17 @@ pub fn read_exact_or_end(file: &impl StorageFile, offset: u64, buf: &mut [u8]) -
     Ok(done)
 }
 
-/// The whole of a file that is small: memory grows only by what is really read, and one with more than `bytes_max` bytes is
-/// refused (`FileTooLarge`) before any of it is. A sparse file can claim any length.
+/// Reads a whole small file. Fails with `FileTooLarge` before reading if the file exceeds `bytes_max`.
 pub fn read_all(file: &impl StorageFile, bytes_max: u64) -> io::Result<Vec<u8>> {
     const STEP_BYTES: usize = 1 << 20;
-    let claimed = file.len()?;
-    let length = usize::try_from(claimed)
+    let file_bytes = file.len()?;
+    let length = usize::try_from(file_bytes)
         .ok()
-        .filter(|_| claimed <= bytes_max)
+        .filter(|_| file_bytes <= bytes_max)
         .ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::FileTooLarge,
-                format!("it has {claimed} bytes, and such a file has {bytes_max} at most"),
+                format!("the file has {file_bytes} bytes; the limit is {bytes_max}"),
             )
         })?;
     let mut bytes = Vec::new();
@@ -59,7 +58,7 @@ pub fn read_all(file: &impl StorageFile, bytes_max: u64) -> io::Result<Vec<u8>> 
     Ok(bytes)
 }
 
-/// Writes all of `buf` at `offset`. After an error any part of it may be there; the same call may be made again.
+/// Writes all of `buf` at `offset`. An error may leave a partial write; the call can be retried.
 pub fn write_all_at(file: &impl StorageFile, offset: u64, buf: &[u8]) -> io::Result<()> {
     let mut done = 0;
     while done < buf.len() {
@@ -73,7 +72,7 @@ pub fn write_all_at(file: &impl StorageFile, offset: u64, buf: &[u8]) -> io::Res
     Ok(())
 }
 
-/// Writes zeros from `from` up to `to`, so that the space is really there. Does not sync.
+/// Writes zeros to `from..to`, which allocates the space. Does not sync.
 pub fn zero_fill(file: &impl StorageFile, from: u64, to: u64) -> io::Result<()> {
     let mut at = from;
     while at < to {
@@ -84,13 +83,13 @@ pub fn zero_fill(file: &impl StorageFile, from: u64, to: u64) -> io::Result<()> 
     Ok(())
 }
 
-/// Syncs a file's bytes; the error names it.
+/// Syncs a file's data. The error includes the path.
 pub fn sync_file<S: Storage>(storage: &S, file: &S::File, dir: Dir, name: &str) -> Result<(), FatalError> {
     file.sync_data()
         .map_err(|source| FatalError::new(format!("sync of {}", storage.describe(dir, name)), source))
 }
 
-/// Syncs a directory; the error names it.
+/// Syncs a directory. The error includes the path.
 pub fn sync_directory<S: Storage>(storage: &S, dir: Dir) -> Result<(), FatalError> {
     storage.sync_dir(dir).map_err(|source| {
         FatalError::new(
@@ -100,8 +99,7 @@ pub fn sync_directory<S: Storage>(storage: &S, dir: Dir) -> Result<(), FatalErro
     })
 }
 
-/// Puts `bytes` under `name` by way of `temporary`; durable when it returns. After `Retry` the old file stands and the
-/// temporary is gone, or is overwritten by the next attempt.
+/// Atomically and durably replaces `name` with `bytes`. After `Retry` the old file is unchanged.
 pub fn replace_file<S: Storage>(
     storage: &S,
     dir: Dir,
@@ -111,7 +109,7 @@ pub fn replace_file<S: Storage>(
 ) -> Result<(), WriteError> {
     let file = storage.create(dir, temporary).map_err(WriteError::Retry)?;
     if let Err(error) = write_all_at(&file, 0, bytes) {
-        // Half a temporary on a full disk would hold on to space that others wait for.
+        // Release the space of the partial file.
         let _ = storage.remove(dir, temporary);
         return Err(WriteError::Retry(error));
     }
@@ -121,7 +119,7 @@ pub fn replace_file<S: Storage>(
     Ok(())
 }
 
-/// A length as a file position; no platform has a `usize` above 64 bits.
+/// Converts a length to a file offset.
 pub(crate) fn widen(length: usize) -> u64 {
     u64::try_from(length).expect("usize has at most 64 bits")
 }

@@ -1,18 +1,14 @@
-//! Everything the log does to a disk, as one trait with two implementations.
+//! The file system interface of the log, with a real and a simulated implementation.
 //!
-//! Vocabulary: a *directory* is one of the four in [`Dir`], relative to the data directory; a *name* is a plain file name
-//! in it. A file's bytes are durable after a successful [`StorageFile::sync_data`]; a name (created, renamed, removed) is
-//! durable after a successful [`Storage::sync_dir`] of its directory. Neither implies the other.
+//! A file is addressed by a [`Dir`] and a name. Its contents are durable after [`StorageFile::sync_data`]. Its
+//! creation, rename or removal is durable after [`Storage::sync_dir`]. Neither implies the other.
 //!
-//! Invariants
-//! * Nothing in this crate touches a disk except through this trait, so that the simulated disk sees every operation that
-//!   the real one would.
-//! * Every call says what happened: an error is passed on, never swallowed and never repeated here. In particular a failed
-//!   sync is not repeated by anybody: the kernel may have marked the pages clean, and a second sync would succeed without
-//!   having written them.
+//! # Invariants
 //!
-//! Deliberately absent: file descriptors, paths (except in messages), buffering, O_DIRECT, memory maps, file times. The
-//! idioms that need several calls in the right order are in [`durable`].
+//! * All file I/O of this crate goes through these traits, so the simulated disk sees every operation.
+//! * Implementations return every error and never retry. A retried sync could succeed without writing the data.
+//!
+//! There is no buffering, direct I/O or memory mapping. [`durable`] has the helpers that combine several calls.
 
 use std::io;
 
@@ -27,16 +23,16 @@ pub use disk::{DiskFile, DiskStorage};
 pub enum Dir {
     /// The data directory itself: the control file.
     Root,
-    /// Segments, spares, what recovery cut.
+    /// Segments, spares and cut files.
     Wal,
     /// Snapshots.
     Snap,
-    /// Tails that were given up after a failover.
+    /// Log that was abandoned after a failover.
     Diverged,
 }
 
 impl Dir {
-    /// All of them, parents first.
+    /// All directories, parents first.
     pub const ALL: [Dir; 4] = [Dir::Root, Dir::Wal, Dir::Snap, Dir::Diverged];
 
     /// The path below the data directory; empty for [`Dir::Root`].
@@ -49,7 +45,7 @@ impl Dir {
         }
     }
 
-    /// `wal/NAME`, or `NAME` in the data directory: how messages name a file when no full path is known.
+    /// The path of `name` relative to the data directory, such as `wal/NAME`.
     pub fn join(self, name: &str) -> String {
         match self {
             Dir::Root => name.to_owned(),
@@ -58,14 +54,14 @@ impl Dir {
     }
 }
 
-/// A disk with one data directory on it. Clones are handles to the same directory.
+/// One data directory. Clones refer to the same directory.
 pub trait Storage: Clone + Send + Sync + 'static {
     /// An open file.
     type File: StorageFile;
 
-    /// The names in `dir`, sorted (of files and directories alike); a missing directory is an empty list.
+    /// Returns the sorted entries of `dir`, including subdirectories. A missing directory is empty.
     fn list(&self, dir: Dir) -> io::Result<Vec<String>>;
-    /// Whether `dir` has this name, whatever it stands for: also a link that leads nowhere.
+    /// Whether `dir` has an entry of this name, even a dangling symlink.
     fn has_name(&self, dir: Dir, name: &str) -> io::Result<bool> {
         Ok(self.list(dir)?.iter().any(|found| found == name))
     }
@@ -73,36 +69,35 @@ pub trait Storage: Clone + Send + Sync + 'static {
     fn open(&self, dir: Dir, name: &str) -> io::Result<Self::File>;
     /// Opens an existing file for reading and writing.
     fn open_write(&self, dir: Dir, name: &str) -> io::Result<Self::File>;
-    /// Makes a new, empty file for reading and writing. What has that name goes: a file (whoever has it open, or under another
-    /// name, keeps it), a link, an empty directory.
+    /// Creates an empty file for reading and writing. First unlinks any file, symlink or empty directory of that name.
     fn create(&self, dir: Dir, name: &str) -> io::Result<Self::File>;
-    /// Gives a file another name in the same directory; a file that has that name is replaced.
+    /// Renames a file within `dir`, replacing any file named `to`.
     fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()>;
-    /// Removes a name, be it that of a file, a link or an empty directory.
+    /// Removes a file, a symlink or an empty directory.
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()>;
-    /// Whether a name is that of a regular file which no other name leads to, so that writing into it changes nothing else.
-    fn is_own(&self, dir: Dir, name: &str) -> io::Result<bool> {
+    /// Whether the entry is a regular file with exactly one hard link. Writing to such a file changes no other file.
+    fn is_unshared(&self, dir: Dir, name: &str) -> io::Result<bool> {
         let _ = (dir, name);
         Ok(true)
     }
-    /// What is under a name that [`Storage::remove`] could not remove, in words; nothing when it could, or when there is none.
+    /// Explains why [`Storage::remove`] would fail. Returns `None` if the entry is removable or missing.
     fn obstacle(&self, dir: Dir, name: &str) -> io::Result<Option<String>> {
         let _ = (dir, name);
         Ok(None)
     }
-    /// Makes the names in `dir` durable. An error means that the process has to end.
+    /// Makes the entries of `dir` durable. An error is fatal.
     fn sync_dir(&self, dir: Dir) -> io::Result<()>;
-    /// Makes the directory; fine when it is there. Its own name is durable after a sync of [`Dir::Root`].
+    /// Creates `dir` if it is missing. It is durable after a sync of [`Dir::Root`].
     fn create_dir(&self, dir: Dir) -> io::Result<()>;
-    /// Whether the open `file` is still what the data directory has under this name, with at least so many bytes. Somebody who
-    /// removes, replaces or cuts files of a running server takes away what it has told.
+    /// Whether `name` still refers to the open `file`, and the file has at least `bytes` bytes. Detects files that were
+    /// removed, replaced or truncated under a running server.
     fn is_still_linked(&self, dir: Dir, name: &str, file: &Self::File, bytes: u64) -> io::Result<bool> {
         let _ = (dir, name, file, bytes);
         Ok(true)
     }
-    /// Bytes that an unprivileged process may still write where the log is.
+    /// The free space for an unprivileged process on the file system of the log.
     fn available_bytes(&self) -> io::Result<u64>;
-    /// The file's path for messages. No other use.
+    /// The path of a file, for messages only.
     fn describe(&self, dir: Dir, name: &str) -> String;
 }
 
@@ -114,14 +109,14 @@ pub trait StorageFile: Send + Sync + 'static {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Reads up to `buf.len()` bytes at `offset`; fewer is no error, 0 is the end of the file.
+    /// Reads up to `buf.len()` bytes at `offset`. The read may be short; 0 means end of file.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize>;
-    /// Writes up to `buf.len()` bytes at `offset`, returns how many; fewer is no error.
+    /// Writes up to `buf.len()` bytes at `offset` and returns the count. The write may be short.
     fn write_at(&self, offset: u64, buf: &[u8]) -> io::Result<usize>;
-    /// Makes the bytes and the length durable. An error means that the process has to end.
+    /// Makes the contents and the length durable. An error is fatal.
     fn sync_data(&self) -> io::Result<()>;
-    /// As [`StorageFile::sync_data`], and the file's other metadata.
+    /// Like [`StorageFile::sync_data`], but includes all metadata.
     fn sync_all(&self) -> io::Result<()>;
-    /// Cuts the file, or makes it longer with zeros (a hole, not reserved space).
+    /// Truncates the file, or extends it with a hole. A hole reserves no space.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
 }

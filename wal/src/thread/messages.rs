@@ -11,53 +11,53 @@ pub enum Policy {
     Always,
     /// At most 500 ms after a write.
     Everysec,
-    /// When the kernel likes; at rotations, seals and the end all the same.
+    /// Only at rotations, seals, shutdown and [`Job::Sync`].
     No,
 }
 
-/// What the core loop asks for. Jobs are done in order.
+/// A request from the core loop. Jobs run in order.
 #[derive(Debug)]
 pub enum Job {
-    /// Write this group, and sync it as the policy says.
+    /// Write the group, and sync it according to the policy.
     Group(Group),
-    /// Write a seal after what was written, and sync it.
+    /// Append a seal and sync it.
     Seal(Seal),
     /// Sync now.
     Sync,
-    /// Sync as this policy says from here on; what is written and not synced is synced at once.
+    /// Change the policy, and sync any unsynced records now.
     Policy(Policy),
     /// Sync, seal, sync, clean mark; the last job.
     ShutDown,
 }
 
-/// What the wal thread reports.
+/// A report to the core loop.
 #[derive(Debug)]
 pub enum WalEvent {
-    /// The log got further.
+    /// A group was written, or the log was synced.
     Progress {
-        /// The lsn that the kernel has.
+        /// The end lsn of the data passed to the kernel.
         written: Lsn,
-        /// The lsn that the disk has.
+        /// The end lsn of the durable data.
         synced: Lsn,
-        /// The group's buffer, to be filled again; none when a sync alone is reported.
+        /// The group's buffer, for reuse. `None` if the event reports only a sync.
         buffer: Option<Vec<u8>>,
-        /// How long the sync took, in microseconds, when there was one.
+        /// The duration of the sync in microseconds, if there was one.
         sync_usec: Option<u64>,
-        /// Records of the group, 0 for a sync alone.
+        /// The number of records in the group; 0 if the event reports only a sync.
         records: u32,
     },
     /// A seal is on disk.
     Sealed {
-        /// The lsn that the disk has.
+        /// The end lsn of the durable data.
         synced: Lsn,
     },
-    /// A write failed and is being repeated.
+    /// A write failed and is being retried.
     Stalled {
-        /// What the disk said.
+        /// The error message.
         reason: String,
     },
-    /// The write that had failed has succeeded.
+    /// The retried write succeeded.
     Resumed,
-    /// The answer to [`Job::ShutDown`]: the clean mark is set, or why not. The last event.
+    /// The result of [`Job::ShutDown`], and the last event. `Ok` means that the clean mark is durable.
     Closed(Result<(), String>),
 }

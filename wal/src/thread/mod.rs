@@ -1,18 +1,16 @@
-//! The wal thread: one blocking thread that writes and syncs, so that the thread that decides never waits for a disk.
+//! The wal thread: writes and syncs the log, so that the core thread never blocks on the disk.
 //!
 //! ```text
 //! core loop ── Job ──▶ wal thread ── WalEvent ──▶ core loop
 //!   (two group buffers are swapped: one is being filled while the other is being written)
 //! ```
 //!
-//! The policy says when to sync: `always` before a group's [`WalEvent::Progress`], `everysec` 500 ms after the first write that
-//! is not synced, `no` only when told. A seal is synced at once in all of them.
+//! The [`Policy`] determines when groups are synced. A seal is synced immediately under every policy.
 //!
-//! When a write fails, nothing is lost: the same group is written again every 50 ms while later jobs wait in the channel
-//! ([`WalEvent::Stalled`], then [`WalEvent::Resumed`]); after 10 s the process has to end. When a sync fails it has to end at
-//! once: `fatal` is called, and no event comes after it.
+//! A failed write is retried every 50 ms while later jobs wait ([`WalEvent::Stalled`], then [`WalEvent::Resumed`]). A
+//! full disk is retried without limit. Any other error becomes fatal after 10 s. A failed sync is fatal immediately.
 //!
-//! Deliberately absent: what the policy means for replies (the barrier's), and retries of syncs (nobody may).
+//! The engine's barrier decides when replies may be sent.
 
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -36,41 +34,40 @@ pub struct WalThread {
 }
 
 impl WalThread {
-    /// Starts the thread. `events` is called on it for every report; `fatal` once, with the reason, when the process must
-    /// end, and nothing is called after it.
+    /// Starts the thread. Both callbacks run on it. `fatal` is called if the process must exit, and no event follows.
     pub fn spawn<S: Storage>(
         writer: LogWriter<S>,
         policy: Policy,
         events: impl Fn(WalEvent) + Send + 'static,
         fatal: impl FnOnce(String) + Send + 'static,
     ) -> io::Result<WalThread> {
-        let (jobs, inbox) = channel();
+        let (jobs, receiver) = channel();
         let thread = std::thread::Builder::new().name("wal".into()).spawn(move || {
             let start = Instant::now();
             let worker = Worker::new(writer, policy, move || start.elapsed());
-            if let Err(reason) = run(worker, &inbox, &events) {
+            if let Err(reason) = run(worker, &receiver, &events) {
                 fatal(reason);
             }
         })?;
         Ok(WalThread { jobs, thread })
     }
 
-    /// Hands over a job. Without effect once the thread has ended, which it has reported.
+    /// Queues a job. Does nothing if the thread has exited.
     pub fn send(&self, job: Job) {
         let _ = self.jobs.send(job);
     }
 
-    /// Waits until the jobs that were sent are done and the thread has ended.
+    /// Waits until all queued jobs are done and the thread has exited.
     pub fn join(self) {
         drop(self.jobs);
-        // A panic of the thread has been printed; there is nothing to add here.
+        // The panic hook has already reported any panic.
         let _ = self.thread.join();
     }
 }
 
 fn run<S: Storage, C: Fn() -> Duration>(
     mut worker: Worker<S, C>,
-    inbox: &Receiver<Job>,
+    receiver: &Receiver<Job>,
     events: &dyn Fn(WalEvent),
 ) -> Result<(), String> {
     loop {
@@ -80,8 +77,8 @@ fn run<S: Storage, C: Fn() -> Duration>(
             std::thread::sleep(wait.unwrap_or(STALL_STEP));
         } else {
             let job = match wait {
-                Some(wait) => inbox.recv_timeout(wait),
-                None => inbox.recv().map_err(|_| RecvTimeoutError::Disconnected),
+                Some(wait) => receiver.recv_timeout(wait),
+                None => receiver.recv().map_err(|_| RecvTimeoutError::Disconnected),
             };
             match job {
                 Ok(job) => worker.handle(job, events)?,

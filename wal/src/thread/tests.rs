@@ -1,4 +1,4 @@
-//! The thread with real load: two buffers that go round, and its end.
+//! Tests with a real wal thread.
 
 use std::cell::RefCell;
 use std::sync::mpsc;
@@ -10,15 +10,14 @@ use super::*;
 use crate::batch::Placement;
 use crate::storage::sim::SimDisk;
 use crate::storage::{Dir, DiskStorage};
-use crate::testing::{TestLog, see_log};
+use crate::testing::{TestLog, parse_log};
 
-/// Goal: with two buffers going round under load, every record arrives once and in order, over many segments. Method:
-/// the core's loop on this thread, the real wal thread beside it, a report for every group.
+/// Acts as the core loop, with two alternating buffers. Checks that every record is reported once and in order.
 fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
     let TestLog {
         writer,
         mut batch,
-        mut keeper,
+        mut housekeeper,
         ..
     } = TestLog::create(storage);
     let (sender, events) = mpsc::channel();
@@ -45,7 +44,7 @@ fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
                 Err(crate::batch::NotReserved::NeedsSpare { bytes }) => {
                     let spare = RefCell::new(None);
                     let made = |event| drop(spare.replace(Some(event)));
-                    keeper
+                    housekeeper
                         .handle(crate::housekeeping::Task::MakeSpare { bytes }, &made)
                         .unwrap();
                     match spare.into_inner() {
@@ -93,11 +92,11 @@ fn run_under_load<S: Storage>(storage: &S, policy: Policy, records: u64) {
 }
 
 #[test]
-fn two_buffers_go_round_under_load() {
+fn double_buffering_loses_no_record() {
     for policy in [Policy::Always, Policy::Everysec, Policy::No] {
         let disk = SimDisk::new();
         run_under_load(&disk.storage(), policy, 4000);
-        let log = see_log(&disk);
+        let log = parse_log(&disk);
         assert!(log.len() > 10);
         let ends: Vec<Lsn> = log
             .iter()
@@ -125,12 +124,12 @@ fn the_real_disk_under_load() {
 }
 
 #[test]
-fn a_thread_whose_sync_fails_says_so_once_and_ends() {
+fn a_failed_sync_is_reported_once_and_stops_the_thread() {
     let disk = SimDisk::new();
     let TestLog {
         writer, mut batch, ..
     } = TestLog::create(&disk.storage());
-    let (sender, said) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let events = sender.clone();
     let wal = WalThread::spawn(
         writer,
@@ -143,9 +142,9 @@ fn a_thread_whose_sync_fails_says_so_once_and_ends() {
     batch.append(UnixMs::new(1), 0, &Record::Clock);
     disk.fail_sync_at(1, 0);
     wal.send(Job::Group(batch.take(Vec::new()).unwrap()));
-    let words: Vec<String> = said.iter().collect();
-    assert_eq!(words.len(), 1, "{words:?}");
-    assert!(words[0].starts_with("fatal: sync of wal/"), "{words:?}");
+    let messages: Vec<String> = receiver.iter().collect();
+    assert_eq!(messages.len(), 1, "{messages:?}");
+    assert!(messages[0].starts_with("fatal: sync of wal/"), "{messages:?}");
     wal.send(Job::Sync);
     wal.join();
 }

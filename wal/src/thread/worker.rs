@@ -1,4 +1,4 @@
-//! The wal thread's decisions, with the clock as an input: what to do with a job, and what is due when nothing comes.
+//! The logic of the wal thread. The clock is a parameter, so tests control the timers.
 
 use std::io;
 use std::time::Duration;
@@ -9,21 +9,21 @@ use crate::error::{WriteError, is_disk_full};
 use crate::storage::Storage;
 use crate::writer::LogWriter;
 
-/// `everysec` syncs so long after the first write that is not synced: contract §2 promises a sync at least every 500 ms.
+/// Under `everysec`, the delay between the first unsynced write and its sync.
 pub const SYNC_INTERVAL: Duration = Duration::from_millis(500);
-/// A failed write is repeated after this time.
+/// The interval between retries of a failed write.
 pub const STALL_STEP: Duration = Duration::from_millis(50);
-/// A disk that takes nothing for so long ends the process.
+/// A write that keeps failing for this long is fatal, unless the cause is a full disk.
 pub const STALL_MAX: Duration = Duration::from_secs(10);
 
-/// The state of the wal thread. `clock` says the time since any fixed moment.
+/// The state of the wal thread. `clock` returns monotonic time.
 pub struct Worker<S: Storage, C> {
     writer: LogWriter<S>,
     policy: Policy,
     clock: C,
     /// The job whose write failed.
     stalled: Option<Stalled>,
-    /// When the oldest write was made that is not synced; kept for `everysec`.
+    /// Under `everysec`, the time of the oldest unsynced write.
     unsynced_since: Option<Duration>,
     closed: bool,
 }
@@ -32,11 +32,11 @@ struct Stalled {
     job: Job,
     /// The start of the [`STALL_MAX`] period.
     since: Duration,
-    again_at: Duration,
+    retry_at: Duration,
 }
 
 impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
-    /// A worker with nothing to do.
+    /// Creates an idle worker.
     pub fn new(writer: LogWriter<S>, policy: Policy, clock: C) -> Self {
         Worker {
             writer,
@@ -48,10 +48,10 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         }
     }
 
-    /// How long [`Worker::tick`] may be put off; none = until the next job.
+    /// The time until [`Worker::tick`] is due, or `None` if no timer is running.
     pub fn wait(&self) -> Option<Duration> {
         let now = (self.clock)();
-        let retry = self.stalled.as_ref().map(|stalled| stalled.again_at);
+        let retry = self.stalled.as_ref().map(|stalled| stalled.retry_at);
         let sync = self.sync_due();
         let next = match (retry, sync) {
             (Some(retry), Some(sync)) => Some(retry.min(sync)),
@@ -60,22 +60,22 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         next.map(|at| at.saturating_sub(now))
     }
 
-    /// Whether a write is being repeated; no job may be given meanwhile.
+    /// Whether a write is being retried. [`Worker::handle`] must not be called meanwhile.
     pub fn is_stalled(&self) -> bool {
         self.stalled.is_some()
     }
 
-    /// Whether the last job has been answered.
+    /// Whether [`Job::ShutDown`] has run.
     pub fn is_closed(&self) -> bool {
         self.closed
     }
 
-    /// The log that it writes.
+    /// The underlying writer.
     pub fn writer(&self) -> &LogWriter<S> {
         &self.writer
     }
 
-    /// Does a job. An error is the reason why the process must end.
+    /// Runs a job. An error means that the process must exit.
     pub fn handle(&mut self, job: Job, events: &dyn Fn(WalEvent)) -> Result<(), String> {
         assert!(
             self.stalled.is_none(),
@@ -85,7 +85,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         self.attempt(job, None, events)
     }
 
-    /// Does what is due by now: the sync of `everysec`, the repetition of a failed write.
+    /// Runs the expired timers: the `everysec` sync and the retry of a failed write.
     pub fn tick(&mut self, events: &dyn Fn(WalEvent)) -> Result<(), String> {
         let now = (self.clock)();
         if self.sync_due().is_some_and(|due| due <= now) {
@@ -94,7 +94,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         let due = self
             .stalled
             .as_ref()
-            .is_some_and(|stalled| stalled.again_at <= now);
+            .is_some_and(|stalled| stalled.retry_at <= now);
         match self.stalled.take_if(|_| due) {
             Some(stalled) => self.attempt(stalled.job, Some(stalled.since), events),
             None => Ok(()),
@@ -105,7 +105,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         self.unsynced_since.map(|since| since + SYNC_INTERVAL)
     }
 
-    /// Tries a job; `since` says when it failed first.
+    /// Attempts a job. `since` is set on a retry.
     fn attempt(
         &mut self,
         mut job: Job,
@@ -119,7 +119,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
             Job::ShutDown => {
                 self.closed = true;
                 match self.writer.shut_down() {
-                    // The server is leaving: it says what went wrong instead of waiting for the disk.
+                    // A shutdown reports the error instead of retrying.
                     Err(WriteError::Retry(error)) => {
                         events(WalEvent::Closed(Err(error.to_string())));
                         return Ok(());
@@ -141,7 +141,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
             Job::Sync => self.sync(events),
             Job::Policy(policy) => {
                 self.policy = policy;
-                // How old it is nobody knows: under `no` it is not noted. Under `always` there is none.
+                // Policy `no` does not track the age of unsynced data, so it may already be overdue.
                 if self.writer.synced() < self.writer.written() {
                     self.sync(events)?;
                 }
@@ -160,7 +160,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         }
     }
 
-    /// A seal stands after what it witnesses: that is synced first, then the seal.
+    /// Syncs first, so that the seal's synced mark covers the last group.
     fn seal(&mut self) -> Result<(), WriteError> {
         self.writer.sync()?;
         self.writer.seal()?;
@@ -171,7 +171,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
 
     fn written(&mut self, group: Group, events: &dyn Fn(WalEvent)) -> Result<(), String> {
         let sync_usec = match self.policy {
-            // What follows is with this thread already, and nothing is told before its sync.
+            // The next group is already queued. Its sync covers this one, and replies wait for it.
             Policy::Always if group.followed => None,
             Policy::Always => Some(self.timed_sync()?),
             Policy::Everysec | Policy::No => {
@@ -233,7 +233,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
             ));
         }
         if since.is_none() {
-            // Groups before this one may be written and wait for the sync that this one would have brought.
+            // Earlier groups may have deferred their sync to this one.
             if self.policy == Policy::Always && self.writer.synced() < self.writer.written() {
                 self.sync(events)?;
             }
@@ -244,7 +244,7 @@ impl<S: Storage, C: Fn() -> Duration> Worker<S, C> {
         self.stalled = Some(Stalled {
             job,
             since: first,
-            again_at: now + STALL_STEP,
+            retry_at: now + STALL_STEP,
         });
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A disk that is full, fails or stops while the log is being written.
+//! The writer on a full, failing or crashing disk.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::segment::create_segment;
 use crate::storage::Dir;
 use crate::storage::sim::{SimDisk, SimStorage};
-use crate::testing::{CLUSTER, NODE, SEGMENT_BYTES, TestLog, see_control, see_log};
+use crate::testing::{CLUSTER, NODE, SEGMENT_BYTES, TestLog, parse_control, parse_log};
 
 fn new_log() -> (SimDisk, TestLog<SimStorage>) {
     let disk = SimDisk::new();
@@ -19,7 +19,7 @@ fn is_fatal<T: std::fmt::Debug>(result: &Result<T, WriteError>) -> bool {
 }
 
 #[test]
-fn a_failed_write_moves_nothing_and_the_same_group_comes_again() {
+fn a_failed_write_keeps_the_position_and_can_be_retried() {
     let (disk, mut log) = new_log();
     log.write(10).unwrap();
     disk.short_writes(7);
@@ -33,25 +33,28 @@ fn a_failed_write_moves_nothing_and_the_same_group_comes_again() {
     }
     disk.heal_writes();
     log.writer.write(&mut group).unwrap();
-    let seen = see_log(&disk).remove(0).1.unwrap();
-    assert_eq!((seen.end, seen.frames.len(), seen.zeros), (group.end, 3, true));
+    let parsed = parse_log(&disk).remove(0).1.unwrap();
+    assert_eq!(
+        (parsed.end, parsed.frames.len(), parsed.zeros),
+        (group.end, 3, true)
+    );
 }
 
 #[test]
-fn a_full_disk_hinders_neither_a_rotation_nor_a_clean_end() {
+fn rotations_and_shutdown_succeed_on_a_full_disk() {
     let (disk, mut log) = new_log();
     log.fill();
     log.make_spare(SEGMENT_BYTES);
     disk.set_space(Some(0));
     log.write(100).unwrap();
     log.write(3950).unwrap();
-    assert_eq!(see_log(&disk).len(), 3);
+    assert_eq!(parse_log(&disk).len(), 3);
     log.writer.shut_down().unwrap();
-    assert_eq!(see_control(&disk).clean_end, Some(log.writer.written()));
+    assert_eq!(parse_control(&disk).clean_end, Some(log.writer.written()));
 }
 
 #[test]
-fn a_rotation_without_space_for_the_control_file_goes_on_where_it_stopped() {
+fn a_rotation_resumes_after_a_failed_control_update() {
     let (disk, mut log) = new_log();
     log.fill();
     // The write of the segment header succeeds.
@@ -59,8 +62,8 @@ fn a_rotation_without_space_for_the_control_file_goes_on_where_it_stopped() {
     let mut group = log.group(100);
     for _ in 0..3 {
         assert!(matches!(log.writer.write(&mut group), Err(WriteError::Retry(_))));
-        assert_eq!(see_control(&disk).newest_segment, Some(Lsn::ZERO));
-        let (_, newest) = see_log(&disk).pop().unwrap();
+        assert_eq!(parse_control(&disk).newest_segment, Some(Lsn::ZERO));
+        let (_, newest) = parse_log(&disk).pop().unwrap();
         assert!(
             newest.unwrap().frames.is_empty(),
             "no frame before the control file names its segment"
@@ -68,14 +71,14 @@ fn a_rotation_without_space_for_the_control_file_goes_on_where_it_stopped() {
     }
     disk.heal_writes();
     log.writer.write(&mut group).unwrap();
-    let seen = see_log(&disk);
-    assert_eq!(seen.len(), 2);
-    assert_eq!(seen[1].1.as_ref().unwrap().end, group.end);
-    assert_eq!(see_control(&disk).newest_segment, Some(group.first));
+    let parsed = parse_log(&disk);
+    assert_eq!(parsed.len(), 2);
+    assert_eq!(parsed[1].1.as_ref().unwrap().end, group.end);
+    assert_eq!(parse_control(&disk).newest_segment, Some(group.first));
 }
 
-/// Goal: whatever moment a crash or power loss picks in a rotation, a successor's header on disk means that the
-/// predecessor is whole, and a frame in the newest segment means that the control file names it.
+/// After a crash at any step, a segment with a successor is complete. If the new segment has a frame, the control file
+/// records that segment.
 #[test]
 fn a_rotation_may_be_interrupted_anywhere() {
     let prepared = || {
@@ -108,11 +111,11 @@ fn a_rotation_may_be_interrupted_anywhere() {
                 2 => after.power_loss(&mut |_| usize::MAX),
                 _ => after.power_loss_seeded(seed),
             }
-            let seen = see_log(&after);
-            let old = seen[0].1.as_ref().unwrap();
-            if let Some((first, newest)) = seen.get(1) {
+            let parsed = parse_log(&after);
+            let old = parsed[0].1.as_ref().unwrap();
+            if let Some((first, newest)) = parsed.get(1) {
                 renamed += 1;
-                let newest = newest.as_ref().expect("a segment gets its name with its header");
+                let newest = newest.as_ref().expect("the header is synced before the rename");
                 assert_eq!(
                     (*first, old.end, newest.header.first_lsn),
                     (filled, filled, filled)
@@ -120,15 +123,15 @@ fn a_rotation_may_be_interrupted_anywhere() {
                 let before = newest.header.predecessor.unwrap();
                 assert_eq!((before.end_lsn, before.crc), (old.end, old.crc));
                 if !newest.frames.is_empty() || !newest.zeros {
-                    assert_eq!(see_control(&after).newest_segment, Some(filled));
+                    assert_eq!(parse_control(&after).newest_segment, Some(filled));
                 }
                 assert!(!done || newest.end == group.end);
             } else {
                 assert!(!done, "a finished rotation is never lost");
                 assert_eq!(
-                    see_control(&after).newest_segment,
+                    parse_control(&after).newest_segment,
                     Some(Lsn::ZERO),
-                    "control names what is there"
+                    "the control file records an existing segment"
                 );
             }
         }
@@ -136,9 +139,9 @@ fn a_rotation_may_be_interrupted_anywhere() {
     assert!(renamed > 100);
 }
 
-/// Goal: wherever a sync fails, the caller learns that it is the end, and nothing is called synced or written after it.
+/// After the failure, the writer does no I/O and its positions do not advance.
 #[test]
-fn a_failed_sync_anywhere_is_the_end() {
+fn every_failed_sync_is_fatal() {
     let mut failed = 0;
     for nth in 1.. {
         let (disk, mut log) = new_log();
@@ -146,7 +149,7 @@ fn a_failed_sync_anywhere_is_the_end() {
         log.make_spare(SEGMENT_BYTES);
         log.make_spare(SEGMENT_BYTES);
         disk.fail_sync_at(nth, nth);
-        let mut life = || -> Result<(), WriteError> {
+        let mut workload = || -> Result<(), WriteError> {
             log.writer.sync()?;
             log.write(10)?;
             log.writer.sync()?;
@@ -155,7 +158,7 @@ fn a_failed_sync_anywhere_is_the_end() {
             log.write(3000)?;
             log.writer.shut_down()
         };
-        let result = life();
+        let result = workload();
         if result.is_ok() {
             break;
         }
@@ -163,25 +166,25 @@ fn a_failed_sync_anywhere_is_the_end() {
         assert!(is_fatal(&result), "sync {nth}: {result:?}");
         let (written, synced) = (log.writer.written(), log.writer.synced());
         disk.start_trace();
-        assert!(log.writer.sync().is_err(), "nobody may retry");
+        assert!(log.writer.sync().is_err(), "a sync must not be retried");
         assert!(is_fatal(&log.writer.seal()) && is_fatal(&log.writer.shut_down()));
         assert_eq!(
             (log.writer.written(), log.writer.synced(), disk.trace()),
             (written, synced, Vec::new())
         );
         disk.power_loss(&mut |_| 0);
-        let (_, newest) = see_log(&disk).pop().unwrap();
+        let (_, newest) = parse_log(&disk).pop().unwrap();
         assert!(
             newest.unwrap().end >= synced,
-            "sync {nth}: what was called synced is on the disk"
+            "sync {nth}: data reported as synced must be durable"
         );
     }
-    assert!(failed >= 10, "{failed} places were tried");
+    assert!(failed >= 10, "only {failed} syncs were tested");
 }
 
-/// Goal: a first segment is there whole or not at all, whatever interrupts its making; on a full disk nothing is left.
+/// A crash leaves a complete segment or no segment. A full disk leaves no file.
 #[test]
-fn a_segment_is_made_whole_or_not_at_all() {
+fn segment_creation_is_atomic() {
     let header = SegmentHeader {
         node: NODE,
         cluster: CLUSTER,
@@ -199,7 +202,7 @@ fn a_segment_is_made_whole_or_not_at_all() {
         for seed in 0..30 {
             let after = SimDisk::from_image(&disk.image());
             after.power_loss_seeded(seed);
-            match see_log(&after).pop() {
+            match parse_log(&after).pop() {
                 None => assert!(!done),
                 Some((_, segment)) => {
                     let segment = segment.expect("a named segment has its header");

@@ -1,10 +1,10 @@
-//! What is on disk, and in which order it got there.
+//! The bytes that the writer produces, and the order of its writes and syncs.
 
 use super::*;
 use crate::batch::SEGMENT_BYTES_DEFAULT;
 use crate::storage::sim::{SimDisk, SimStorage};
 use crate::storage::{Dir, DiskStorage};
-use crate::testing::{CLUSTER, EPOCH, NODE, SEGMENT_BYTES, TestLog, see_control, see_log, see_segment};
+use crate::testing::{CLUSTER, EPOCH, NODE, SEGMENT_BYTES, TestLog, parse_control, parse_log, parse_segment};
 
 fn new_log() -> (SimDisk, TestLog<SimStorage>) {
     let disk = SimDisk::new();
@@ -12,8 +12,8 @@ fn new_log() -> (SimDisk, TestLog<SimStorage>) {
     (disk, log)
 }
 
-/// Everything the writer does in a life: groups, a rotation, a seal, a clean end.
-fn a_short_life<S: Storage>(log: &mut TestLog<S>) {
+/// Writes groups and a seal, rotates once and shuts down.
+fn write_sample_log<S: Storage>(log: &mut TestLog<S>) {
     log.write(5).unwrap();
     log.writer.sync().unwrap();
     log.write(0).unwrap();
@@ -27,10 +27,10 @@ fn a_short_life<S: Storage>(log: &mut TestLog<S>) {
 }
 
 #[test]
-fn the_bytes_of_a_log_are_pinned() {
+fn segments_match_the_golden_bytes() {
     let (disk, mut log) = new_log();
-    a_short_life(&mut log);
-    let golden = include_str!("../../testdata/short-life.hex");
+    write_sample_log(&mut log);
+    let golden = include_str!("../../testdata/sample-log.hex");
     let mut expected = golden
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'));
@@ -59,8 +59,8 @@ fn the_real_disk_gets_the_same_bytes_as_the_simulated_one() {
     let path = directory.path().join("made/on/the/way");
     let mut real = TestLog::create(&DiskStorage::create(&path).unwrap());
     let (disk, mut simulated) = new_log();
-    a_short_life(&mut real);
-    a_short_life(&mut simulated);
+    write_sample_log(&mut real);
+    write_sample_log(&mut simulated);
     for ((dir, name), bytes) in disk.contents() {
         let real = std::fs::read(path.join(dir.path()).join(&name)).unwrap();
         assert_eq!(real, bytes, "{}", dir.join(&name));
@@ -73,7 +73,7 @@ fn the_real_disk_gets_the_same_bytes_as_the_simulated_one() {
 }
 
 #[test]
-fn a_frame_s_mark_is_what_was_written_when_the_last_sync_was_called() {
+fn the_synced_mark_is_the_written_lsn_at_the_last_sync() {
     let (disk, mut log) = new_log();
     let mut ends = vec![Lsn::ZERO];
     for _ in 0..4 {
@@ -84,8 +84,8 @@ fn a_frame_s_mark_is_what_was_written_when_the_last_sync_was_called() {
     log.write(10).unwrap();
     log.write(10).unwrap();
     let marks = |disk: &SimDisk| -> Vec<Lsn> {
-        let (_, seen) = see_log(disk).remove(0);
-        seen.unwrap().frames.iter().map(|frame| frame.synced).collect()
+        let (_, parsed) = parse_log(disk).remove(0);
+        parsed.unwrap().frames.iter().map(|frame| frame.synced).collect()
     };
     assert_eq!(
         marks(&disk),
@@ -94,40 +94,44 @@ fn a_frame_s_mark_is_what_was_written_when_the_last_sync_was_called() {
 }
 
 #[test]
-fn a_rotation_leaves_a_chain_and_combined_checksums_are_those_of_the_bytes() {
+fn each_segment_header_holds_the_end_and_crc_of_its_predecessor() {
     let (disk, mut log) = new_log();
     for round in 0..40 {
         log.write(round * 37).unwrap();
     }
-    let seen = see_log(&disk);
-    assert!(seen.len() > 3);
+    let parsed = parse_log(&disk);
+    assert!(parsed.len() > 3);
     let mut previous: Option<(Lsn, Lsn, u32)> = None;
-    for (first, segment) in seen {
+    for (first, segment) in parsed {
         let segment = segment.unwrap();
         assert_eq!(segment.header.first_lsn, first);
         assert_eq!((segment.header.node, segment.header.cluster), (NODE, CLUSTER));
         assert!(segment.zeros);
-        let said = segment
+        let recorded = segment
             .header
             .predecessor
             .map(|before| (before.first_lsn, before.end_lsn, before.crc));
-        assert_eq!(said, previous);
+        assert_eq!(recorded, previous);
         assert_eq!(
             segment.header.epoch,
-            if said.is_none() { Epoch::default() } else { EPOCH }
+            if recorded.is_none() {
+                Epoch::default()
+            } else {
+                EPOCH
+            }
         );
         previous = Some((first, segment.end, segment.crc));
     }
     assert_eq!(previous.unwrap().1, log.writer.written());
     assert_eq!(
-        see_control(&disk).newest_segment,
+        parse_control(&disk).newest_segment,
         previous.map(|(first, ..)| first)
     );
 }
 
 #[test]
-fn records_around_the_segment_s_size_get_segments_of_their_own_size() {
-    // The last two just fill an ordinary segment, and just do not.
+fn oversized_records_get_larger_segments() {
+    // The last two sizes fill a regular segment exactly, and exceed it by one byte.
     for record_bytes in [8191, 8192, 8193, 3 * 8192, 4096 - 64, 4096 - 63] {
         let value_bytes = record_bytes - 43;
         let (disk, mut log) = new_log();
@@ -135,14 +139,14 @@ fn records_around_the_segment_s_size_get_segments_of_their_own_size() {
         log.write(value_bytes).unwrap();
         log.write(1).unwrap();
         log.writer.shut_down().unwrap();
-        let last = see_log(&disk).pop().unwrap().1.unwrap();
+        let last = parse_log(&disk).pop().unwrap().1.unwrap();
         assert_eq!(last.end, log.batch.appended(), "{record_bytes}");
         assert!(last.zeros && last.frames.last().unwrap().seal);
     }
 }
 
 #[test]
-fn positions_beyond_32_and_63_bits_are_ordinary() {
+fn lsns_can_cross_32_and_63_bits() {
     for start in [u64::from(u32::MAX) - 3000, (1 << 63) - 3000] {
         let disk = SimDisk::new();
         let mut log = TestLog::create_at(&disk.storage(), Lsn::new(start));
@@ -150,20 +154,20 @@ fn positions_beyond_32_and_63_bits_are_ordinary() {
             log.write(2500).unwrap();
         }
         log.writer.shut_down().unwrap();
-        let seen = see_log(&disk);
-        assert_eq!(seen.len(), 4);
-        let ends: Vec<Lsn> = seen
+        let parsed = parse_log(&disk);
+        assert_eq!(parsed.len(), 4);
+        let ends: Vec<Lsn> = parsed
             .iter()
             .map(|(_, segment)| segment.as_ref().unwrap().end)
             .collect();
         let expected = (1..=4).map(|records| Lsn::new(start + records * 2543));
         assert_eq!(ends, expected.collect::<Vec<_>>());
-        assert_eq!(see_control(&disk).clean_end, ends.last().copied());
+        assert_eq!(parse_control(&disk).clean_end, ends.last().copied());
     }
 }
 
 #[test]
-fn a_segment_without_records_is_made_longer_in_synced_zeros() {
+fn an_empty_segment_is_extended_and_synced_before_its_first_frame() {
     let (disk, mut log) = new_log();
     let mut group = log.group(20_000);
     disk.start_trace();
@@ -178,13 +182,13 @@ fn a_segment_without_records_is_made_longer_in_synced_zeros() {
         .position(|line| line.ends_with(&format!("4096+{}", group.bytes.len())))
         .unwrap();
     assert!(grown < written, "{trace:?}");
-    let seen = see_log(&disk);
-    assert_eq!(seen.len(), 1);
-    assert_eq!(seen[0].1.as_ref().unwrap().end, group.end);
+    let parsed = parse_log(&disk);
+    assert_eq!(parsed.len(), 1);
+    assert_eq!(parsed[0].1.as_ref().unwrap().end, group.end);
 }
 
 #[test]
-fn a_seal_is_synced_before_the_next_frame_and_at_once_at_the_end() {
+fn a_seal_is_written_once_and_synced_before_the_next_frame() {
     let (disk, mut log) = new_log();
     log.write(1).unwrap();
     log.writer.sync().unwrap();
@@ -195,7 +199,7 @@ fn a_seal_is_synced_before_the_next_frame_and_at_once_at_the_end() {
     disk.start_trace();
     log.writer.write(&mut group).unwrap();
     assert!(disk.trace()[0].starts_with("sync wal/"), "{:?}", disk.trace());
-    let frames = see_log(&disk).remove(0).1.unwrap().frames;
+    let frames = parse_log(&disk).remove(0).1.unwrap().frames;
     let seals: Vec<bool> = frames.iter().map(|frame| frame.seal).collect();
     assert_eq!(seals, [false, true, false]);
     assert_eq!(frames[1].synced, frames[1].lsn);
@@ -222,7 +226,7 @@ fn the_clean_mark_is_set_after_the_synced_seal_and_cleared_before_the_next_frame
         .unwrap();
     assert!(seal < sync && sync < mark, "{trace:?}");
     disk.power_loss(&mut |_| 0);
-    assert_eq!(see_control(&disk).clean_end, Some(log.writer.written()));
+    assert_eq!(parse_control(&disk).clean_end, Some(log.writer.written()));
 
     let (disk, mut log) = new_log();
     log.write(1).unwrap();
@@ -237,11 +241,11 @@ fn the_clean_mark_is_set_after_the_synced_seal_and_cleared_before_the_next_frame
         .position(|line| line.starts_with("write wal/"))
         .unwrap();
     assert!(mark < frame, "{trace:?}");
-    assert_eq!(see_control(&disk).clean_end, None);
+    assert_eq!(parse_control(&disk).clean_end, None);
 }
 
 #[test]
-fn a_missing_or_short_segment_is_no_log_to_go_on_with() {
+fn resume_fails_on_a_missing_or_short_segment() {
     let (disk, log) = new_log();
     drop(log);
     let name = "00000000000000000000.wal";
@@ -262,7 +266,7 @@ fn a_missing_or_short_segment_is_no_log_to_go_on_with() {
         epoch: EPOCH,
     };
     let resume = |disk: &SimDisk, segment_bytes| {
-        let control = ControlFile::adopt(disk.storage(), see_control(disk));
+        let control = ControlFile::adopt(disk.storage(), parse_control(disk));
         let params = WriterParams {
             node: NODE,
             cluster: CLUSTER,
@@ -278,7 +282,7 @@ fn a_missing_or_short_segment_is_no_log_to_go_on_with() {
     assert!(resume(&disk, SEGMENT_BYTES).is_ok());
     assert!(resume(&disk, SEGMENT_BYTES_DEFAULT).is_err());
     assert!(
-        see_segment(&disk.bytes(Dir::Wal, name).unwrap())
+        parse_segment(&disk.bytes(Dir::Wal, name).unwrap())
             .unwrap()
             .frames
             .is_empty()

@@ -1,11 +1,11 @@
-//! Goal: whatever is done to the bytes of a small log, a start either refuses and changes nothing, or has every record
-//! that anything intact still promises, byte for byte.
+//! Goal: after any damage, a start either refuses without changes or recovers every record that is provably durable.
 //!
-//! Method: exhaustive. Every byte is a place to cut, to flip, to zero from; every sector is zeroed; every subset of the
-//! unsynced pages of the last groups is lost; lengths in headers take the values that break readers. A sample of the
-//! damaged logs goes through three rounds of start, write less, crash.
+//! Method: truncate, flip and zero a small log at every byte and sector, and insert extreme lengths. Lose every subset
+//! of the unsynced pages. A sample of the damaged logs also goes through three restarts.
 
-use crate::node::{Node, Policy, Read, Truth, begin, begin_key, complete, highest_promise, judge_disk};
+use crate::node::{
+    Model, Node, Policy, Recovered, begin, begin_key, complete, provably_durable_lsn, verify_disk,
+};
 
 use idem_protocol::control::{ControlCopy, SLOT_BYTES};
 use idem_protocol::wal::{FrameHeader, SegmentHeader};
@@ -13,25 +13,23 @@ use idem_wal::recovery::Row;
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::{Image, SimDisk, Unsynced};
 
-/// A log of two segments in its last state before the machine stops.
-fn log(policy: Policy, sealed: bool, groups: u64) -> (SimDisk, Truth) {
+/// A log of `groups` groups, just before a crash.
+fn log(policy: Policy, sealed: bool, groups: u64) -> (SimDisk, Model) {
     let disk = SimDisk::with_page_bytes(512);
-    let mut truth = Truth::default();
-    let Ok(mut node) = Node::start(&disk, policy, 7) else {
-        panic!("a new directory starts")
-    };
-    node.note_start(&mut truth, &disk);
+    let mut model = Model::default();
+    let mut node = Node::start(&disk, policy, 7).unwrap();
+    node.note_start(&mut model, &disk);
     for number in 0..groups {
         let key = begin_key(number, 40);
         let result = vec![b'r'; usize::try_from(number % 7 * 30).unwrap()];
-        node.group(&mut truth, &[begin(&key), complete(&key, &result)])
-            .unwrap_or_else(|end| panic!("{end:?}"));
+        node.group(&mut model, &[begin(&key), complete(&key, &result)])
+            .unwrap();
     }
     if sealed {
-        node.seal(&mut truth).unwrap_or_else(|end| panic!("{end:?}"));
+        node.seal(&mut model).unwrap();
     }
     drop(node);
-    (disk, truth)
+    (disk, model)
 }
 
 fn newest(disk: &SimDisk) -> String {
@@ -41,29 +39,34 @@ fn newest(disk: &SimDisk) -> String {
         .unwrap()
 }
 
-/// The rule, for one damaged disk.
-fn check(what: &dyn Fn() -> String, disk: &SimDisk, truth: &Truth) -> Row {
+/// Checks the goal for one damaged disk.
+fn check(what: &dyn Fn() -> String, disk: &SimDisk, model: &Model) -> Row {
     let before = disk.contents();
-    let mut read = Read::default();
-    let report = judge_disk(disk, &mut read);
-    assert_eq!(disk.contents(), before, "{}: judging changed something", what());
+    let mut read = Recovered::default();
+    let report = verify_disk(disk, &mut read);
+    assert_eq!(
+        disk.contents(),
+        before,
+        "{}: verification changed the disk",
+        what()
+    );
     if report.row.refuses() {
         return report.row;
     }
     for (lsn, bytes) in &read.records {
-        assert_eq!(truth.records.get(lsn), Some(bytes), "{}: record {lsn}", what());
+        assert_eq!(model.records.get(lsn), Some(bytes), "{}: record {lsn}", what());
     }
-    let below = truth.records.range(..report.end_lsn).count();
+    let below = model.records.range(..report.end_lsn).count();
     assert_eq!(
         below,
         read.records.len(),
         "{}: records are missing below the end",
         what()
     );
-    let known_durable_lsn = highest_promise(disk);
+    let known_durable_lsn = provably_durable_lsn(disk);
     assert!(
         known_durable_lsn <= report.end_lsn,
-        "{}: {:?} at {}, {known_durable_lsn} is promised",
+        "{}: {:?} at {}, but the log was durable up to {known_durable_lsn}",
         what(),
         report.row,
         report.end_lsn
@@ -71,9 +74,9 @@ fn check(what: &dyn Fn() -> String, disk: &SimDisk, truth: &Truth) -> Row {
     report.row
 }
 
-/// Start, write less, crash, three times: what a cut left behind never comes back.
-fn rounds(what: &dyn Fn() -> String, disk: &SimDisk, truth: &Truth) {
-    let mut truth = truth.clone();
+/// Starts, writes a short record and crashes, three times. Truncated data must never reappear.
+fn check_restarts(what: &dyn Fn() -> String, disk: &SimDisk, model: &Model) {
+    let mut model = model.clone();
     for round in 0..3u64 {
         let before = disk.contents();
         let mut node = match Node::start(disk, Policy::Always, round) {
@@ -84,9 +87,9 @@ fn rounds(what: &dyn Fn() -> String, disk: &SimDisk, truth: &Truth) {
                 return;
             }
         };
-        node.note_start(&mut truth, disk);
+        node.note_start(&mut model, disk);
         let key = begin_key(round, 3);
-        node.group(&mut truth, &[begin(&key)])
+        node.group(&mut model, &[begin(&key)])
             .unwrap_or_else(|end| panic!("{}: {end:?}", what()));
         drop(node);
         if round % 2 == 0 {
@@ -94,21 +97,21 @@ fn rounds(what: &dyn Fn() -> String, disk: &SimDisk, truth: &Truth) {
         } else {
             disk.power_loss(&mut |_| 0);
         }
-        let mut read = Read::default();
-        let report = judge_disk(disk, &mut read);
+        let mut read = Recovered::default();
+        let report = verify_disk(disk, &mut read);
         assert!(
             !report.row.refuses(),
             "{} round {round}: {:#?}",
             what(),
             report.findings
         );
-        assert_eq!(read.records, truth.records, "{} round {round}", what());
+        assert_eq!(read.records, model.records, "{} round {round}", what());
     }
 }
 
 fn each(
     image: &Image,
-    truth: &Truth,
+    model: &Model,
     what: &str,
     count: usize,
     step: usize,
@@ -118,27 +121,27 @@ fn each(
         .map(|index| {
             let disk = SimDisk::from_image(image);
             damage(&disk, index);
-            let words = || format!("{what} {index}");
-            let row = check(&words, &disk, truth);
+            let label = || format!("{what} {index}");
+            let row = check(&label, &disk, model);
             if index % step == 0 {
-                rounds(&words, &disk, truth);
+                check_restarts(&label, &disk, model);
             }
             row
         })
         .collect()
 }
 
-fn logs() -> Vec<(String, SimDisk, Truth)> {
+fn logs() -> Vec<(String, SimDisk, Model)> {
     let mut all = Vec::new();
     for (policy, sealed) in [
         (Policy::Always, false),
         (Policy::Always, true),
         (Policy::No, false),
     ] {
-        let (disk, truth) = log(policy, sealed, 7);
+        let (disk, model) = log(policy, sealed, 7);
         disk.settle();
         disk.kill();
-        all.push((format!("{policy:?}, sealed {sealed}:"), disk, truth));
+        all.push((format!("{policy:?}, sealed {sealed}:"), disk, model));
     }
     all
 }
@@ -152,17 +155,24 @@ fn used(disk: &SimDisk, name: &str) -> usize {
 }
 
 #[test]
-fn cut_at_every_byte() {
-    for (what, disk, truth) in logs() {
+fn truncate_at_every_byte() {
+    for (what, disk, model) in logs() {
         let (name, image) = (newest(&disk), disk.image());
         let used = used(&disk, &name) + 16;
-        each(&image, &truth, &format!("{what} cut to"), used, 61, |disk, at| {
-            disk.truncate(Dir::Wal, &name, at);
-        });
-        // A torn write in a file that was zero-filled ahead: the rest reads as zeros.
         each(
             &image,
-            &truth,
+            &model,
+            &format!("{what} truncated to"),
+            used,
+            61,
+            |disk, at| {
+                disk.truncate(Dir::Wal, &name, at);
+            },
+        );
+        // A torn write into a zero-filled file.
+        each(
+            &image,
+            &model,
             &format!("{what} zeros from"),
             used,
             61,
@@ -175,7 +185,7 @@ fn cut_at_every_byte() {
 
 #[test]
 fn flip_a_bit_of_every_byte() {
-    for (what, disk, truth) in logs() {
+    for (what, disk, model) in logs() {
         let image = disk.image();
         for name in disk
             .names(Dir::Wal)
@@ -185,7 +195,7 @@ fn flip_a_bit_of_every_byte() {
             let used = used(&disk, &name) + 64;
             each(
                 &image,
-                &truth,
+                &model,
                 &format!("{what} flip in {name} at"),
                 used,
                 97,
@@ -202,7 +212,7 @@ fn flip_a_bit_of_every_byte() {
             (&[SLOT_BYTES], 9, Row::B),
         ] {
             let what = format!("{what} flip in the control copies at {slots:?}, case");
-            let rows = each(&image, &truth, &what, bits / stride, 211, |disk, index| {
+            let rows = each(&image, &model, &what, bits / stride, 211, |disk, index| {
                 let bit = index * stride;
                 for slot in slots {
                     disk.flip(Dir::Root, "control", slot + bit / 8, 1 << (bit % 8));
@@ -215,7 +225,7 @@ fn flip_a_bit_of_every_byte() {
 
 #[test]
 fn flip_every_bit_of_every_frame_header() {
-    for (what, disk, truth) in logs() {
+    for (what, disk, model) in logs() {
         let (name, image) = (newest(&disk), disk.image());
         let bytes = disk.bytes(Dir::Wal, &name).unwrap();
         let salt = SegmentHeader::decode(&bytes).unwrap().salt;
@@ -226,7 +236,7 @@ fn flip_every_bit_of_every_frame_header() {
         for at in headers {
             each(
                 &image,
-                &truth,
+                &model,
                 &format!("{what} header at {at}, bit"),
                 32 * 8,
                 101,
@@ -240,7 +250,7 @@ fn flip_every_bit_of_every_frame_header() {
 
 #[test]
 fn zero_every_sector_and_every_run_of_sectors() {
-    for (what, disk, truth) in logs() {
+    for (what, disk, model) in logs() {
         let image = disk.image();
         for name in disk
             .names(Dir::Wal)
@@ -251,7 +261,7 @@ fn zero_every_sector_and_every_run_of_sectors() {
             for run in 1..=sectors {
                 each(
                     &image,
-                    &truth,
+                    &model,
                     &format!("{what} {run} zero sectors of {name} from"),
                     sectors,
                     7,
@@ -269,7 +279,7 @@ fn zero_every_sector_and_every_run_of_sectors() {
 
 #[test]
 fn append_zeros_and_junk() {
-    for (what, disk, truth) in logs() {
+    for (what, disk, model) in logs() {
         let image = disk.image();
         for name in disk
             .names(Dir::Wal)
@@ -280,7 +290,7 @@ fn append_zeros_and_junk() {
             for byte in [0, 0xA5] {
                 each(
                     &image,
-                    &truth,
+                    &model,
                     &format!("{what} {byte:#x} after {name}, length"),
                     lengths.len(),
                     3,
@@ -294,8 +304,8 @@ fn append_zeros_and_junk() {
 }
 
 #[test]
-fn lengths_that_break_readers_in_records_and_frames() {
-    for (what, disk, truth) in logs() {
+fn extreme_lengths_in_records_and_frames() {
+    for (what, disk, model) in logs() {
         let image = disk.image();
         for name in disk
             .names(Dir::Wal)
@@ -305,14 +315,14 @@ fn lengths_that_break_readers_in_records_and_frames() {
             let bytes = disk.bytes(Dir::Wal, &name).unwrap();
             let left = u32::try_from(bytes.len()).unwrap();
             let lengths = [0, 1, left - 1, left, left + 1, 1 << 31, u32::MAX];
-            // Every aligned place, so every length field of every header among them.
-            let places = (4096..used(&disk, &name)).step_by(4).count();
+            // Overwrite every aligned word, which includes the length fields.
+            let word_count = (4096..used(&disk, &name)).step_by(4).count();
             for length in lengths {
                 each(
                     &image,
-                    &truth,
+                    &model,
                     &format!("{what} length {length} in {name}, word"),
-                    places,
+                    word_count,
                     149,
                     |disk, location| {
                         disk.overwrite(Dir::Wal, &name, 4096 + location * 4, &u32::to_le_bytes(length));
@@ -326,7 +336,7 @@ fn lengths_that_break_readers_in_records_and_frames() {
 #[test]
 fn every_subset_of_the_unsynced_pages() {
     for groups in 1..6 {
-        let (disk, truth) = log(Policy::No, false, groups);
+        let (disk, model) = log(Policy::No, false, groups);
         let pages = disk.unsynced().len().min(10);
         let image = disk.image();
         for subset in 0..1usize << pages {
@@ -337,16 +347,20 @@ fn every_subset_of_the_unsynced_pages() {
                 index += 1;
                 if kept { what.versions() } else { 0 }
             });
-            let words = || format!("{groups} groups, pages {subset:b}");
-            let row = check(&words, &disk, &truth);
-            assert!(!row.refuses(), "{}: a power loss is no damage, {row:?}", words());
+            let label = || format!("{groups} groups, pages {subset:b}");
+            let row = check(&label, &disk, &model);
             assert!(
-                judge_disk(&disk, &mut Read::default()).end_lsn >= truth.power,
+                !row.refuses(),
+                "{}: a power loss must not cause a refusal, {row:?}",
+                label()
+            );
+            assert!(
+                verify_disk(&disk, &mut Recovered::default()).end_lsn >= model.survives_power_loss,
                 "{}",
-                words()
+                label()
             );
             if subset % 17 == 0 {
-                rounds(&words, &disk, &truth);
+                check_restarts(&label, &disk, &model);
             }
         }
     }
@@ -354,7 +368,7 @@ fn every_subset_of_the_unsynced_pages() {
 
 #[test]
 fn sizes_around_a_segment() {
-    // Records of the segment's capacity −1, =, +1 and three times it, and an end that is a segment's beginning.
+    // Sizes around the segment capacity, with and without the 64 bytes of frame header and seal.
     let capacity = usize::try_from(crate::node::SEGMENT_BYTES).unwrap() - 4096;
     for size in [
         capacity - 65,
@@ -366,32 +380,29 @@ fn sizes_around_a_segment() {
         capacity * 3,
     ] {
         let disk = SimDisk::new();
-        let mut truth = Truth::default();
-        let Ok(mut node) = Node::start(&disk, Policy::Always, 7) else {
-            panic!("a new directory starts")
-        };
-        node.note_start(&mut truth, &disk);
+        let mut model = Model::default();
+        let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+        node.note_start(&mut model, &disk);
         for number in 0..3 {
             let key = begin_key(number, 0);
             let empty = complete(&key, b"").encoded_len();
             let result = vec![b'x'; size - usize::try_from(empty).unwrap()];
             let record = complete(&key, &result);
             assert_eq!(record.encoded_len(), size as u64);
-            node.group(&mut truth, &[record])
-                .unwrap_or_else(|end| panic!("{end:?}"));
+            node.group(&mut model, &[record]).unwrap();
         }
         drop(node);
         disk.power_loss(&mut |_| 0);
-        let words = || format!("records of {size} bytes");
-        assert_eq!(check(&words, &disk, &truth), Row::B, "{}", words());
-        rounds(&words, &disk, &truth);
+        let label = || format!("records of {size} bytes");
+        assert_eq!(check(&label, &disk, &model), Row::B, "{}", label());
+        check_restarts(&label, &disk, &model);
     }
 }
 
 #[test]
-fn a_second_failed_start_finds_what_the_first_one_left() {
-    // A start that crashes after any number of operations, in a log that is cut, leaves nothing that the next one refuses.
-    let (disk, truth) = log(Policy::No, false, 7);
+fn a_crash_during_recovery_is_recoverable() {
+    // The first start truncates a tail, and crashes after each possible number of operations.
+    let (disk, model) = log(Policy::No, false, 7);
     disk.settle();
     disk.kill();
     let name = newest(&disk);
@@ -401,18 +412,18 @@ fn a_second_failed_start_finds_what_the_first_one_left() {
     for operations in 0..200 {
         for keep in [0, usize::MAX] {
             let disk = SimDisk::from_image(&image);
-            let end = judge_disk(&disk, &mut Read::default()).end_lsn;
+            let end = verify_disk(&disk, &mut Recovered::default()).end_lsn;
             disk.crash_after(operations);
             let crashed = Node::start(&disk, Policy::Always, 3).is_err();
             disk.power_loss(&mut |_| keep);
-            let mut read = Read::default();
-            let report = judge_disk(&disk, &mut read);
+            let mut read = Recovered::default();
+            let report = verify_disk(&disk, &mut read);
             assert!(
                 !report.row.refuses(),
                 "after {operations}: {:#?}",
                 report.findings
             );
-            for (lsn, bytes) in truth.records.range(..end) {
+            for (lsn, bytes) in model.records.range(..end) {
                 assert_eq!(read.records.get(lsn), Some(bytes), "after {operations}");
             }
             if !crashed {

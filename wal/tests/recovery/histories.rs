@@ -1,18 +1,19 @@
-//! Goal: no history of crashes is refused or loses what was promised, and no damage is passed over in silence.
+//! Goal: crashes never cause a refusal or lose acknowledged data, and provable data loss is always reported.
 //!
-//! Method: seeded histories of a node on the simulated disk (kills between any two operations, power losses that keep any
-//! unsynced pages and names, failing syncs whose pages may be dropped), through the real verdict, opening, writer and
-//! housekeeping. After every fault the verdict is compared with what an onlooker knows. `IDEM_HISTORIES=n` runs more of
-//! them; a failure prints its seed and the steps.
+//! Method: seeded histories of kills, power losses, failed syncs and corruption on the simulated disk. After each fault
+//! the verdict is compared with the model. `IDEM_HISTORIES=n` sets the number of histories. A failure prints its seed
+//! and steps.
 
-use crate::node::{End, Node, Policy, Read, Truth, begin, begin_key, complete, highest_promise, judge_disk};
+use crate::node::{
+    Model, Node, Policy, Recovered, StepError, begin, begin_key, complete, provably_durable_lsn, verify_disk,
+};
 use idem_protocol::Lsn;
 use idem_protocol::wal::Opcode;
 use idem_wal::recovery::{LogReport, Row};
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::{SimDisk, SplitMix};
 
-/// Torn sectors are seen with pages of this size.
+/// Sector-sized pages, so that small frames can tear.
 const PAGE_BYTES: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,30 +22,30 @@ struct Faults {
     syncs: bool,
     /// Durable bytes may change.
     rot: bool,
-    /// Directory syncs do nothing: the broken disk that these histories have to notice.
+    /// Directory syncs do nothing. The histories must detect this sabotage.
     no_directory_sync: bool,
 }
 
-struct Story {
+struct History {
     disk: SimDisk,
-    truth: Truth,
-    chance: SplitMix,
+    model: Model,
+    rng: SplitMix,
     steps: Vec<String>,
     policy: Policy,
     sync_failed: bool,
     rows: Vec<char>,
-    /// Where starts found the log's end.
+    /// The lsns at which a start may have written an EpochStart.
     starts: std::collections::BTreeSet<Lsn>,
 }
 
-impl Story {
-    fn new(seed: u64) -> Story {
-        let mut chance = SplitMix(seed);
-        let policy = [Policy::Always, Policy::Everysec, Policy::No][chance.below(3)];
-        Story {
+impl History {
+    fn new(seed: u64) -> History {
+        let mut rng = SplitMix(seed);
+        let policy = [Policy::Always, Policy::Everysec, Policy::No][rng.below(3)];
+        History {
             disk: SimDisk::with_page_bytes(PAGE_BYTES),
-            truth: Truth::default(),
-            chance,
+            model: Model::default(),
+            rng,
             steps: vec![format!("{policy:?}")],
             policy,
             sync_failed: false,
@@ -57,25 +58,25 @@ impl Story {
         self.steps.push(step.into());
     }
 
-    /// One life of a process: from its start to whatever ends it.
-    fn life(&mut self) -> Result<(), End> {
-        let seed = self.chance.next_u64();
+    /// Runs one process, from its start until it stops or fails.
+    fn run_process(&mut self) -> Result<(), StepError> {
+        let seed = self.rng.next_u64();
         let mut node = Node::start(&self.disk, self.policy, seed)?;
         self.note(format!("serving at {}", node.batch.appended()));
-        node.note_start(&mut self.truth, &self.disk);
-        let steps = [8, 16, 40][self.chance.below(3)];
-        for _ in 0..self.chance.below(steps) {
-            node.time += self.chance.below(3) as u64;
-            match self.chance.below(100) {
+        node.note_start(&mut self.model, &self.disk);
+        let steps = [8, 16, 40][self.rng.below(3)];
+        for _ in 0..self.rng.below(steps) {
+            node.time += self.rng.below(3) as u64;
+            match self.rng.below(100) {
                 0..55 => {
-                    let count = [1, 1, 1, 2, 3, 5, 14][self.chance.below(7)];
+                    let count = [1, 1, 1, 2, 3, 5, 14][self.rng.below(7)];
                     let keys: Vec<Vec<u8>> = (0..count)
                         .map(|_| {
-                            let number = self.chance.next_u64() % 1000;
-                            begin_key(number, [0, 8, 20, 300, 600][self.chance.below(5)])
+                            let number = self.rng.next_u64() % 1000;
+                            begin_key(number, [0, 8, 20, 300, 600][self.rng.below(5)])
                         })
                         .collect();
-                    let done = self.chance.below(2) == 0;
+                    let done = self.rng.below(2) == 0;
                     let records: Vec<_> = keys
                         .iter()
                         .map(|key| {
@@ -87,15 +88,15 @@ impl Story {
                         })
                         .collect();
                     let from = node.batch.appended();
-                    node.group(&mut self.truth, &records)?;
+                    node.group(&mut self.model, &records)?;
                     self.note(format!("group {from}..{} of {count}", node.writer.written()));
                 }
                 55..68 => {
-                    node.seal(&mut self.truth)?;
+                    node.seal(&mut self.model)?;
                     self.note("seal");
                 }
                 68..80 if self.policy == Policy::Everysec => {
-                    node.sync(&mut self.truth)?;
+                    node.sync(&mut self.model)?;
                     self.note(format!("synced {}", node.writer.synced()));
                 }
                 80..84 => {
@@ -103,36 +104,36 @@ impl Story {
                     self.note("spare");
                 }
                 _ => {
-                    node.snapshot_step(&mut self.truth)?;
+                    node.snapshot_step()?;
                     self.note("snapshot step");
                 }
             }
         }
-        if self.chance.below(4) == 0 {
-            node.shut_down(&mut self.truth)?;
+        if self.rng.below(4) == 0 {
+            node.shut_down(&mut self.model)?;
             self.note("clean shutdown");
         }
         Ok(())
     }
 
-    fn fault(&mut self, end: &Result<(), End>) {
-        if matches!(end, Err(End::SyncFailed)) {
+    fn fault(&mut self, end: &Result<(), StepError>) {
+        if matches!(end, Err(StepError::SyncFailed)) {
             self.sync_failed = true;
             self.note("a sync failed, the process ends");
         }
-        if self.chance.below(2) == 0 {
-            let seed = self.chance.next_u64();
+        if self.rng.below(2) == 0 {
+            let seed = self.rng.next_u64();
             self.disk.power_loss_seeded(seed);
-            self.truth.kill = self.truth.power;
+            self.model.survives_kill = self.model.survives_power_loss;
             self.note("-- power loss");
         } else {
             self.disk.kill();
             self.note("-- kill");
-            if self.sync_failed && self.chance.below(2) == 0 {
-                let percent = [30, 100][self.chance.below(2)];
-                let seed = self.chance.next_u64();
+            if self.sync_failed && self.rng.below(2) == 0 {
+                let percent = [30, 100][self.rng.below(2)];
+                let seed = self.rng.next_u64();
                 if self.disk.evict(percent, seed) > 0 {
-                    self.truth.kill = self.truth.power;
+                    self.model.survives_kill = self.model.survives_power_loss;
                     self.note("   clean pages dropped");
                 }
             }
@@ -142,7 +143,7 @@ impl Story {
     /// Changes durable bytes of one file.
     fn rot(&mut self) -> bool {
         self.disk.power_loss(&mut |_| 0);
-        self.truth.kill = self.truth.power;
+        self.model.survives_kill = self.model.survives_power_loss;
         let mut files: Vec<(Dir, String)> = vec![(Dir::Root, "control".into())];
         for dir in [Dir::Wal, Dir::Snap] {
             let wanted = |name: &String| name.ends_with(".wal") || name.ends_with(".snap");
@@ -154,7 +155,7 @@ impl Story {
                     .map(|name| (dir, name)),
             );
         }
-        let (dir, name) = files[self.chance.below(files.len())].clone();
+        let (dir, name) = files[self.rng.below(files.len())].clone();
         let Some(bytes) = self.disk.bytes(dir, &name) else {
             return false;
         };
@@ -165,10 +166,10 @@ impl Story {
         if used == 0 {
             return false;
         }
-        let at = self.chance.below(used);
-        let what = match self.chance.below(5) {
+        let at = self.rng.below(used);
+        let what = match self.rng.below(5) {
             0 | 1 => {
-                let mask = 1 << self.chance.below(8);
+                let mask = 1 << self.rng.below(8);
                 self.disk.flip(dir, &name, at, mask);
                 format!("bit flipped at {at}")
             }
@@ -182,7 +183,7 @@ impl Story {
             }
             3 => {
                 self.disk.truncate(dir, &name, at);
-                format!("cut to {at}")
+                format!("truncated to {at}")
             }
             _ => {
                 self.disk.remove(dir, &name);
@@ -194,18 +195,23 @@ impl Story {
     }
 }
 
-fn check_verdict(story: &mut Story, report: &LogReport, read: &Read, rotten: bool) -> Result<(), String> {
-    let floor = story.truth.kill;
+fn check_verdict(
+    history: &mut History,
+    report: &LogReport,
+    read: &Recovered,
+    corrupted: bool,
+) -> Result<(), String> {
+    let floor = history.model.survives_kill;
     let row = report.row;
     if row == Row::New {
         return if floor > Lsn::ZERO {
-            Err(format!("taken as new, {floor} was promised"))
+            Err(format!("classified as new, but {floor} was acknowledged"))
         } else {
             Ok(())
         };
     }
     if row.refuses() {
-        return if rotten {
+        return if corrupted {
             Ok(())
         } else {
             Err(format!("refused: {:?}", report.findings))
@@ -213,28 +219,28 @@ fn check_verdict(story: &mut Story, report: &LogReport, read: &Read, rotten: boo
     }
     for (lsn, bytes) in &read.records {
         let is_epoch_start = bytes[22] == Opcode::EpochStart.to_byte();
-        if is_epoch_start && story.starts.contains(lsn) && story.truth.records.get(lsn) != Some(bytes) {
-            // A start that did not live to tell opened its epoch here.
-            story.truth.cut(*lsn);
-            story.truth.records.insert(*lsn, bytes.clone());
+        if is_epoch_start && history.starts.contains(lsn) && history.model.records.get(lsn) != Some(bytes) {
+            // A start wrote this EpochStart and crashed before the model was updated.
+            history.model.truncate(*lsn);
+            history.model.records.insert(*lsn, bytes.clone());
         }
-        if story.truth.records.get(lsn) != Some(bytes) {
+        if history.model.records.get(lsn) != Some(bytes) {
             return Err(format!(
                 "the record at {lsn} is not the one that was last written there"
             ));
         }
     }
-    if report.end_lsn < floor && !rotten {
+    if report.end_lsn < floor && !corrupted {
         return Err(format!(
-            "row {row:?} ends at {}, {floor} was promised",
+            "row {row:?} ends at {}, but {floor} was acknowledged",
             report.end_lsn
         ));
     }
     if report.end_lsn < floor {
-        let known_durable_lsn = highest_promise(&story.disk);
+        let known_durable_lsn = provably_durable_lsn(&history.disk);
         if known_durable_lsn > report.end_lsn {
             return Err(format!(
-                "row {row:?} ends at {}, and {known_durable_lsn} is promised",
+                "row {row:?} ends at {}, but {known_durable_lsn} is provably durable",
                 report.end_lsn
             ));
         }
@@ -243,63 +249,64 @@ fn check_verdict(story: &mut Story, report: &LogReport, read: &Read, rotten: boo
 }
 
 fn run(seed: u64, faults: Faults) -> Result<Vec<char>, String> {
-    let mut story = Story::new(seed);
-    let told = |story: &Story, error: String| {
+    let mut history = History::new(seed);
+    let with_steps = |history: &History, error: String| {
         format!(
             "seed {seed} {faults:?}: {error}\n  {}\n",
-            story.steps.join("\n  ")
+            history.steps.join("\n  ")
         )
     };
-    let rounds = 2 + story.chance.below(5);
-    let mut rotten = false;
+    let rounds = 2 + history.rng.below(5);
+    let mut corrupted = false;
     for _ in 0..rounds {
         if faults.no_directory_sync {
-            story.disk.ignore_directory_syncs();
+            history.disk.ignore_directory_syncs();
         }
-        let mut read = Read::default();
-        let before = story.disk.contents();
-        let report = judge_disk(&story.disk, &mut read);
-        story.rows.push(report.letter());
-        story.starts.insert(report.end_lsn);
-        story.note(format!("row {} at {}", report.letter(), report.end_lsn));
-        check_verdict(&mut story, &report, &read, rotten).map_err(|error| told(&story, error))?;
-        if story.disk.contents() != before {
-            return Err(told(&story, "judging changed the directory".into()));
+        let mut read = Recovered::default();
+        let before = history.disk.contents();
+        let report = verify_disk(&history.disk, &mut read);
+        history.rows.push(report.letter());
+        history.starts.insert(report.end_lsn);
+        history.note(format!("row {} at {}", report.letter(), report.end_lsn));
+        check_verdict(&mut history, &report, &read, corrupted)
+            .map_err(|error| with_steps(&history, error))?;
+        if history.disk.contents() != before {
+            return Err(with_steps(&history, "verification changed the directory".into()));
         }
-        if rotten && !report.row.refuses() {
-            return Ok(story.rows);
+        if corrupted && !report.row.refuses() {
+            return Ok(history.rows);
         }
-        if !rotten {
-            if story.chance.below(2) == 0 {
+        if !corrupted {
+            if history.rng.below(2) == 0 {
                 // Creating the control file alone takes 256 page writes.
                 let range = if report.row == Row::New { 500 } else { 240 };
-                let operations = story.chance.below(range) as u64;
-                story.disk.crash_after(operations);
+                let operations = history.rng.below(range) as u64;
+                history.disk.crash_after(operations);
             }
-            if faults.syncs && story.chance.below(3) == 0 {
-                let (nth, chance) = (1 + story.chance.below(18) as u64, story.chance.next_u64());
-                story.disk.fail_sync_at(nth, chance);
+            if faults.syncs && history.rng.below(3) == 0 {
+                let (nth, rng) = (1 + history.rng.below(18) as u64, history.rng.next_u64());
+                history.disk.fail_sync_at(nth, rng);
             }
         }
-        let end = story.life();
+        let end = history.run_process();
         match &end {
-            Err(End::Refused) => {
-                let unchanged = story.disk.contents() == before;
+            Err(StepError::Refused) => {
+                let unchanged = history.disk.contents() == before;
                 return if unchanged {
-                    Ok(story.rows)
+                    Ok(history.rows)
                 } else {
-                    Err(told(&story, "a refusal changed the directory".into()))
+                    Err(with_steps(&history, "a refusal changed the directory".into()))
                 };
             }
-            Err(End::Disk(error)) => return Err(told(&story, format!("unexpected: {error}"))),
+            Err(StepError::Disk(error)) => return Err(with_steps(&history, format!("unexpected: {error}"))),
             _ => {}
         }
-        story.fault(&end);
-        if faults.rot && story.chance.below(3) == 0 {
-            rotten = story.rot();
+        history.fault(&end);
+        if faults.rot && history.rng.below(3) == 0 {
+            corrupted = history.rot();
         }
     }
-    Ok(story.rows)
+    Ok(history.rows)
 }
 
 fn histories() -> u64 {
@@ -320,7 +327,7 @@ fn sweep(from: u64, faults: Faults) -> std::collections::BTreeMap<char, u64> {
 }
 
 #[test]
-fn crashes_are_never_refused_and_lose_nothing_that_was_promised() {
+fn crashes_cause_no_refusal_and_lose_no_acknowledged_data() {
     let rows = sweep(
         0,
         Faults {
@@ -338,7 +345,7 @@ fn crashes_are_never_refused_and_lose_nothing_that_was_promised() {
 }
 
 #[test]
-fn failing_syncs_are_never_refused_and_lose_nothing_that_was_promised() {
+fn failed_syncs_cause_no_refusal_and_lose_no_acknowledged_data() {
     sweep(
         1_000_000,
         Faults {
@@ -350,7 +357,7 @@ fn failing_syncs_are_never_refused_and_lose_nothing_that_was_promised() {
 }
 
 #[test]
-fn damage_is_never_passed_over_while_anything_intact_promises_what_is_gone() {
+fn provable_data_loss_is_always_reported() {
     let rows = sweep(
         2_000_000,
         Faults {
@@ -368,14 +375,14 @@ fn damage_is_never_passed_over_while_anything_intact_promises_what_is_gone() {
 }
 
 #[test]
-fn a_disk_whose_directory_syncs_do_nothing_is_noticed() {
+fn missing_directory_syncs_are_detected() {
     let faults = Faults {
         syncs: false,
         rot: false,
         no_directory_sync: true,
     };
     let caught = (3_000_000..3_000_000 + histories()).any(|seed| run(seed, faults).is_err());
-    assert!(caught, "the histories above prove nothing about directory syncs");
+    assert!(caught, "the histories must depend on directory syncs");
 }
 
 #[test]

@@ -1,6 +1,6 @@
-//! Small real logs, ways to look into them and to damage them, and the one check.
+//! Small logs, helpers to inspect and damage them, and the shared check of a verdict.
 
-use crate::node::{Node, Policy, Read, Truth, begin, begin_key, judge_disk};
+use crate::node::{Model, Node, Policy, Recovered, begin, begin_key, verify_disk};
 use idem_protocol::Lsn;
 use idem_protocol::UnixMs;
 use idem_protocol::control::Control;
@@ -9,50 +9,43 @@ use idem_wal::recovery::Row;
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimDisk;
 
-/// A log with three segments, written under `always`; closed cleanly when asked for.
-pub(crate) fn log(clean: bool) -> (SimDisk, Truth) {
+/// A log of several segments, written under `always`. `clean` adds a clean shutdown.
+pub(crate) fn log(clean: bool) -> (SimDisk, Model) {
     let disk = SimDisk::new();
-    let mut truth = Truth::default();
-    let Ok(mut node) = Node::start(&disk, Policy::Always, 7) else {
-        panic!("a new directory starts")
-    };
-    node.note_start(&mut truth, &disk);
+    let mut model = Model::default();
+    let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+    node.note_start(&mut model, &disk);
     for number in 0..45 {
         let key = begin_key(number, 10);
-        node.group(&mut truth, &[begin(&key), begin(&key)])
-            .unwrap_or_else(|end| panic!("{end:?}"));
+        node.group(&mut model, &[begin(&key), begin(&key)]).unwrap();
     }
     if clean {
-        node.shut_down(&mut truth).unwrap_or_else(|end| panic!("{end:?}"));
+        node.shut_down(&mut model).unwrap();
     }
     drop(node);
     disk.settle();
     disk.kill();
-    (disk, truth)
+    (disk, model)
 }
 
-/// As [`log`], with two published snapshots, and each group later than the one before.
-pub(crate) fn log_with_snapshots() -> (SimDisk, Truth) {
+/// Like [`log`], with two published snapshots and increasing record times.
+pub(crate) fn log_with_snapshots() -> (SimDisk, Model) {
     let disk = SimDisk::new();
-    let mut truth = Truth::default();
-    let Ok(mut node) = Node::start(&disk, Policy::Always, 7) else {
-        panic!("a new directory starts")
-    };
-    node.note_start(&mut truth, &disk);
+    let mut model = Model::default();
+    let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+    node.note_start(&mut model, &disk);
     for number in 0..45 {
         node.time += 1;
         let key = begin_key(number, 10);
-        node.group(&mut truth, &[begin(&key), begin(&key)])
-            .unwrap_or_else(|end| panic!("{end:?}"));
+        node.group(&mut model, &[begin(&key), begin(&key)]).unwrap();
         if (23..26).contains(&number) || (33..36).contains(&number) {
-            node.snapshot_step(&mut truth)
-                .unwrap_or_else(|end| panic!("{end:?}"));
+            node.snapshot_step().unwrap();
         }
     }
     drop(node);
     disk.settle();
     disk.kill();
-    (disk, truth)
+    (disk, model)
 }
 
 pub(crate) fn segments(disk: &SimDisk) -> Vec<String> {
@@ -73,7 +66,7 @@ pub(crate) fn header(disk: &SimDisk, name: &str) -> SegmentHeader {
     SegmentHeader::decode(&disk.bytes(Dir::Wal, name).unwrap()).unwrap()
 }
 
-/// Offset, header and length of each frame in a segment.
+/// The offset and header of each frame in a segment.
 pub(crate) fn frames(disk: &SimDisk, name: &str) -> Vec<(usize, FrameHeader)> {
     let bytes = disk.bytes(Dir::Wal, name).unwrap();
     let salt = header(disk, name).salt;
@@ -86,7 +79,7 @@ pub(crate) fn frames(disk: &SimDisk, name: &str) -> Vec<(usize, FrameHeader)> {
     found
 }
 
-/// Writes a frame of one record at `at`, with a header of its own choice.
+/// Writes a frame with an arbitrary header at offset `at`.
 pub(crate) fn put_frame(disk: &SimDisk, name: &str, at: usize, frame: FrameHeader, payload: &[u8]) {
     let mut bytes = frame.encode(header(disk, name).salt).to_vec();
     bytes.extend_from_slice(payload);
@@ -99,7 +92,7 @@ pub(crate) fn record(lsn: Lsn, time: u64) -> Vec<u8> {
     bytes
 }
 
-/// A frame of these record bytes behind the last one of the log.
+/// Appends a frame to the log. `change` can modify its header.
 pub(crate) fn append_frame(disk: &SimDisk, payload: &[u8], change: impl FnOnce(&mut FrameHeader)) {
     let name = segments(disk).pop().unwrap();
     let (at, last) = *frames(disk, &name).last().unwrap();
@@ -122,7 +115,7 @@ pub(crate) fn append_frame(disk: &SimDisk, payload: &[u8], change: impl FnOnce(&
 }
 
 pub(crate) fn end(disk: &SimDisk) -> Lsn {
-    judge_disk(disk, &mut Read::default()).end_lsn
+    verify_disk(disk, &mut Recovered::default()).end_lsn
 }
 
 pub(crate) fn set_control(disk: &SimDisk, change: impl FnOnce(&mut Control)) {
@@ -131,14 +124,13 @@ pub(crate) fn set_control(disk: &SimDisk, change: impl FnOnce(&mut Control)) {
     disk.change(Dir::Root, "control", |bytes| *bytes = control.encode());
 }
 
-/// Judges, compares the letter, and sees what the server then does: a refusal changes nothing, anything else starts and
-/// has everything below the end that was judged.
-pub(crate) fn expect(what: &str, disk: &SimDisk, truth: &Truth, row: Row) {
+/// Checks the row, then starts a node. A refusal must change nothing. A start must recover every record below L.
+pub(crate) fn expect(what: &str, disk: &SimDisk, model: &Model, row: Row) {
     let before = disk.contents();
-    let mut read = Read::default();
-    let report = judge_disk(disk, &mut read);
+    let mut read = Recovered::default();
+    let report = verify_disk(disk, &mut read);
     assert_eq!(report.row, row, "{what}: {:#?}", report.findings);
-    assert_eq!(disk.contents(), before, "{what}: judging changed something");
+    assert_eq!(disk.contents(), before, "{what}: verification changed the disk");
     if row.refuses() || row.truncates() {
         assert!(report.reasons().next().is_some(), "{what}: no reason is given");
     }
@@ -148,7 +140,7 @@ pub(crate) fn expect(what: &str, disk: &SimDisk, truth: &Truth, row: Row) {
         assert_eq!(disk.contents(), before, "{what}: a refusal changed something");
         return;
     }
-    for (lsn, bytes) in truth.records.range(..report.end_lsn) {
+    for (lsn, bytes) in model.records.range(..report.end_lsn) {
         if report
             .snapshot
             .as_ref()
@@ -157,10 +149,10 @@ pub(crate) fn expect(what: &str, disk: &SimDisk, truth: &Truth, row: Row) {
             assert_eq!(read.records.get(lsn), Some(bytes), "{what}: record {lsn}");
         }
     }
-    // Whatever a start cut or wrote again, a second one finds a whole log.
+    // The next start must find a clean log.
     drop(started);
     disk.kill();
-    let again = judge_disk(disk, &mut Read::default());
+    let again = verify_disk(disk, &mut Recovered::default());
     assert!(
         matches!(again.row, Row::A | Row::B),
         "{what}: after the start {:?} {:#?}",
@@ -168,7 +160,7 @@ pub(crate) fn expect(what: &str, disk: &SimDisk, truth: &Truth, row: Row) {
         again.findings
     );
     disk.power_loss(&mut |_| 0);
-    let again = judge_disk(disk, &mut Read::default());
+    let again = verify_disk(disk, &mut Recovered::default());
     assert!(
         matches!(again.row, Row::A | Row::B),
         "{what}: after a power loss {:?} {:#?}",
@@ -179,9 +171,9 @@ pub(crate) fn expect(what: &str, disk: &SimDisk, truth: &Truth, row: Row) {
 }
 
 pub(crate) fn case(what: &str, clean: bool, row: Row, damage: impl FnOnce(&SimDisk)) {
-    let (disk, truth) = log(clean);
+    let (disk, model) = log(clean);
     damage(&disk);
-    expect(what, &disk, &truth, row);
+    expect(what, &disk, &model, row);
 }
 
 pub(crate) fn newest(disk: &SimDisk) -> String {

@@ -1,7 +1,6 @@
-//! A node without threads, sockets or commands, for histories on the simulated disk: it starts through the real verdict
-//! and the real opening, and writes through the real batch, writer and housekeeper.
+//! A test node on the simulated disk. It uses the real recovery, batch, writer and housekeeper, without threads.
 //!
-//! [`Truth`] is kept apart from it and never looks at the disk: what was written where, and what was promised to whom.
+//! [`Model`] is the model that recovery is compared with: the records written and the lsns acknowledged.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,19 +21,19 @@ use idem_wal::storage::Dir;
 use idem_wal::storage::sim::{SimDisk, SimStorage, SplitMix, is_crash};
 use idem_wal::writer::LogWriter;
 
-/// Segments of so many bytes, header included: a handful of groups.
+/// A segment length that fits a few groups.
 pub(crate) const SEGMENT_BYTES: u64 = 4096 + 2048;
 
-/// Everything that a start read.
+/// Collects the data that recovery delivers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Read {
+pub(crate) struct Recovered {
     pub(crate) records: BTreeMap<Lsn, Vec<u8>>,
     pub(crate) items: u64,
 }
 
-impl Sink for Read {
+impl Sink for Recovered {
     fn reset(&mut self) {
-        *self = Read::default();
+        *self = Recovered::default();
     }
 
     fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &Record<'_>) {
@@ -46,25 +45,25 @@ impl Sink for Read {
     }
 }
 
-/// What was written and promised, as somebody outside of the machine knows it.
+/// The written and acknowledged records, as a client would know them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Truth {
+pub(crate) struct Model {
     /// The record last written at each lsn.
     pub(crate) records: BTreeMap<Lsn, Vec<u8>>,
-    /// What a kill must not take: replies were given for it.
-    pub(crate) kill: Lsn,
-    /// What a power loss must not take.
-    pub(crate) power: Lsn,
+    /// The log must survive a kill up to this lsn.
+    pub(crate) survives_kill: Lsn,
+    /// The log must survive a power loss up to this lsn.
+    pub(crate) survives_power_loss: Lsn,
 }
 
-impl Truth {
-    /// A start went on at `end`: what was beyond it is no longer part of the history.
-    pub(crate) fn cut(&mut self, end: Lsn) {
+impl Model {
+    /// Drops the records from `end` on, after a start resumed there.
+    pub(crate) fn truncate(&mut self, end: Lsn) {
         self.records.split_off(&end);
     }
 }
 
-/// When replies are given.
+/// The sync policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Policy {
     Always,
@@ -72,25 +71,25 @@ pub(crate) enum Policy {
     No,
 }
 
-/// Why a step did not happen.
+/// Why a step failed.
 #[derive(Debug)]
-pub(crate) enum End {
+pub(crate) enum StepError {
     /// The machine stopped.
     Crash,
     /// A sync failed: the process ended.
     SyncFailed,
-    /// The start refused.
+    /// Recovery refused the directory.
     Refused,
-    /// The disk said something else.
+    /// Any other I/O error.
     Disk(String),
 }
 
-fn end_of(error: WriteError) -> End {
+fn step_error(error: WriteError) -> StepError {
     match error {
-        WriteError::Retry(error) if is_crash(&error) => End::Crash,
-        WriteError::Retry(error) => End::Disk(error.to_string()),
-        WriteError::Fatal(fatal) if is_crash(&fatal.source) => End::Crash,
-        WriteError::Fatal(_) => End::SyncFailed,
+        WriteError::Retry(error) if is_crash(&error) => StepError::Crash,
+        WriteError::Retry(error) => StepError::Disk(error.to_string()),
+        WriteError::Fatal(fatal) if is_crash(&fatal.source) => StepError::Crash,
+        WriteError::Fatal(_) => StepError::SyncFailed,
     }
 }
 
@@ -98,7 +97,7 @@ pub(crate) struct Node {
     pub(crate) writer: LogWriter<SimStorage>,
     pub(crate) batch: Batch,
     pub(crate) control: ControlFile<SimStorage>,
-    pub(crate) keeper: Housekeeper<SimStorage>,
+    pub(crate) housekeeper: Housekeeper<SimStorage>,
     pub(crate) policy: Policy,
     pub(crate) report: LogReport,
     pub(crate) time: u64,
@@ -107,18 +106,18 @@ pub(crate) struct Node {
     finished: Option<idem_wal::snapshot::FinishedSnapshot>,
 }
 
-/// Different bytes at every call, the same for one seed.
+/// A deterministic source of random bytes.
 pub(crate) fn entropy(seed: u64) -> Box<dyn FnMut() -> [u8; 16] + Send> {
-    let mut chance = SplitMix(seed);
+    let mut rng = SplitMix(seed);
     Box::new(move || {
         let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&chance.next_u64().to_le_bytes());
-        bytes[8..].copy_from_slice(&chance.next_u64().to_le_bytes());
+        bytes[..8].copy_from_slice(&rng.next_u64().to_le_bytes());
+        bytes[8..].copy_from_slice(&rng.next_u64().to_le_bytes());
         bytes
     })
 }
 
-pub(crate) fn judge_disk(disk: &SimDisk, read: &mut Read) -> LogReport {
+pub(crate) fn verify_disk(disk: &SimDisk, read: &mut Recovered) -> LogReport {
     let options = VerifyOptions {
         retain_tail: true,
         all_snapshots: true,
@@ -128,19 +127,19 @@ pub(crate) fn judge_disk(disk: &SimDisk, read: &mut Read) -> LogReport {
 }
 
 impl Node {
-    pub(crate) fn start(disk: &SimDisk, policy: Policy, seed: u64) -> Result<Node, End> {
+    pub(crate) fn start(disk: &SimDisk, policy: Policy, seed: u64) -> Result<Node, StepError> {
         let storage = disk.storage();
-        let mut read = Read::default();
+        let mut read = Recovered::default();
         let options = VerifyOptions {
             retain_tail: true,
             ..VerifyOptions::default()
         };
         let report = verify_log(&storage, &options, &mut read);
         if disk.is_crashed() {
-            return Err(End::Crash);
+            return Err(StepError::Crash);
         }
         if !report.verdict.starts() {
-            return Err(End::Refused);
+            return Err(StepError::Refused);
         }
         let params = OpenParams {
             now: UnixMs::new(1_000),
@@ -149,11 +148,11 @@ impl Node {
         };
         let opened = open(&storage, report.clone(), params).map_err(|error| match error {
             OpenError::Io { source, .. } | OpenError::NoSpace { source, .. } if is_crash(&source) => {
-                End::Crash
+                StepError::Crash
             }
-            OpenError::Fatal(fatal) if is_crash(&fatal.source) => End::Crash,
-            OpenError::Fatal(_) => End::SyncFailed,
-            other => End::Disk(other.to_string()),
+            OpenError::Fatal(fatal) if is_crash(&fatal.source) => StepError::Crash,
+            OpenError::Fatal(_) => StepError::SyncFailed,
+            other => StepError::Disk(other.to_string()),
         })?;
         let Opened {
             writer,
@@ -166,12 +165,12 @@ impl Node {
             keep_bytes: 0,
             first_spare: batch.next_spare_number(),
         };
-        let keeper = Housekeeper::new(storage.clone(), control.clone(), params);
+        let housekeeper = Housekeeper::new(storage.clone(), control.clone(), params);
         Ok(Node {
             writer,
             batch,
             control,
-            keeper,
+            housekeeper,
             policy,
             report,
             time: log_time.get(),
@@ -181,47 +180,51 @@ impl Node {
         })
     }
 
-    /// The records of the epoch's start, for a truth that begins here.
-    pub(crate) fn note_start(&self, truth: &mut Truth, disk: &SimDisk) {
-        let mut read = Read::default();
-        judge_disk(disk, &mut read);
-        truth.cut(self.report.end_lsn);
-        truth.records.extend(read.records);
-        truth.kill = self.batch.appended();
-        truth.power = self.batch.appended();
+    /// Updates the model with the recovered log and the new EpochStart.
+    pub(crate) fn note_start(&self, model: &mut Model, disk: &SimDisk) {
+        let mut read = Recovered::default();
+        verify_disk(disk, &mut read);
+        model.truncate(self.report.end_lsn);
+        model.records.extend(read.records);
+        model.survives_kill = self.batch.appended();
+        model.survives_power_loss = self.batch.appended();
     }
 
-    fn fetch_spare(&mut self, bytes: u64) -> Result<(), End> {
+    fn fetch_spare(&mut self, bytes: u64) -> Result<(), StepError> {
         let events = RefCell::new(Vec::new());
-        let result = self.keeper.handle(Task::MakeSpare { bytes }, &|event| {
+        let result = self.housekeeper.handle(Task::MakeSpare { bytes }, &|event| {
             events.borrow_mut().push(event)
         });
         let crashed = self.storage.is_crashed();
         if result.is_err() {
-            return Err(if crashed { End::Crash } else { End::SyncFailed });
+            return Err(if crashed {
+                StepError::Crash
+            } else {
+                StepError::SyncFailed
+            });
         }
         for event in events.into_inner() {
             match event {
                 TaskEvent::SpareReady(spare) => self.batch.spare_ready(spare),
-                _ if crashed => return Err(End::Crash),
-                other => return Err(End::Disk(format!("{other:?}"))),
+                _ if crashed => return Err(StepError::Crash),
+                other => return Err(StepError::Disk(format!("{other:?}"))),
             }
         }
         Ok(())
     }
 
-    fn make_room(&mut self, bytes: u64) -> Result<(), End> {
+    fn make_room(&mut self, bytes: u64) -> Result<(), StepError> {
         while let Err(refused) = self.batch.reserve(bytes) {
             match refused {
                 NotReserved::NeedsSpare { bytes } => self.fetch_spare(bytes)?,
-                NotReserved::GroupFull => unreachable!("groups are handed over at once"),
+                NotReserved::GroupFull => unreachable!("each group is written immediately"),
             }
         }
         Ok(())
     }
 
-    /// One group of these records; replies are given as the policy says.
-    pub(crate) fn group(&mut self, truth: &mut Truth, records: &[Record<'_>]) -> Result<(), End> {
+    /// Writes one group and acknowledges it according to the policy.
+    pub(crate) fn group(&mut self, model: &mut Model, records: &[Record<'_>]) -> Result<(), StepError> {
         let bytes = records.iter().map(Record::encoded_len).sum();
         self.make_room(bytes)?;
         for record in records {
@@ -229,56 +232,56 @@ impl Node {
             let mut encoded = Vec::new();
             record.encode(lsn, UnixMs::new(self.time), 0, &mut encoded);
             self.batch.append(UnixMs::new(self.time), 0, record);
-            truth.records.insert(lsn, encoded);
+            model.records.insert(lsn, encoded);
         }
         let mut group = self.batch.take(Vec::new()).expect("records were appended");
         self.write(&mut group)?;
         if self.policy == Policy::Always {
-            self.sync(truth)?;
+            self.sync(model)?;
         }
-        truth.kill = self.writer.written();
+        model.survives_kill = self.writer.written();
         Ok(())
     }
 
-    fn write(&mut self, group: &mut Group) -> Result<(), End> {
-        self.writer.write(group).map_err(end_of)
+    fn write(&mut self, group: &mut Group) -> Result<(), StepError> {
+        self.writer.write(group).map_err(step_error)
     }
 
-    pub(crate) fn sync(&mut self, truth: &mut Truth) -> Result<(), End> {
-        let synced = self.writer.sync().map_err(|fatal| end_of(fatal.into()))?;
-        truth.power = truth.power.max(synced);
+    pub(crate) fn sync(&mut self, model: &mut Model) -> Result<(), StepError> {
+        let synced = self.writer.sync().map_err(|fatal| step_error(fatal.into()))?;
+        model.survives_power_loss = model.survives_power_loss.max(synced);
         Ok(())
     }
 
-    /// One ordinary spare ahead of use, when one is wanted.
-    pub(crate) fn spare(&mut self) -> Result<(), End> {
+    /// Creates a spare if the batch wants one.
+    pub(crate) fn spare(&mut self) -> Result<(), StepError> {
         self.batch
             .wants_spare()
             .map_or(Ok(()), |bytes| self.fetch_spare(bytes))
     }
 
-    /// A seal after the last record, as the policy has it.
-    pub(crate) fn seal(&mut self, truth: &mut Truth) -> Result<(), End> {
+    /// Writes a seal if the policy has idle seals.
+    pub(crate) fn seal(&mut self, model: &mut Model) -> Result<(), StepError> {
         match self.policy {
             Policy::No => return Ok(()),
-            Policy::Everysec => self.sync(truth)?,
+            Policy::Everysec => self.sync(model)?,
             Policy::Always => {}
         }
         if self.batch.take_seal().is_some() {
-            self.writer.seal().map_err(end_of)?;
-            self.sync(truth)?;
+            self.writer.seal().map_err(step_error)?;
+            self.sync(model)?;
         }
         Ok(())
     }
 
-    pub(crate) fn shut_down(&mut self, truth: &mut Truth) -> Result<(), End> {
-        self.writer.shut_down().map_err(end_of)?;
-        truth.power = truth.power.max(self.writer.synced());
+    pub(crate) fn shut_down(&mut self, model: &mut Model) -> Result<(), StepError> {
+        self.writer.shut_down().map_err(step_error)?;
+        model.survives_power_loss = model.survives_power_loss.max(self.writer.synced());
         Ok(())
     }
 
-    /// One step of a snapshot: begun, written, published.
-    pub(crate) fn snapshot_step(&mut self, truth: &mut Truth) -> Result<(), End> {
+    /// Runs the next of a snapshot's three steps: begin, write, publish.
+    pub(crate) fn snapshot_step(&mut self) -> Result<(), StepError> {
         if let Some(finished) = self.finished.take() {
             if self.writer.synced() < finished.end {
                 self.finished = Some(finished);
@@ -290,21 +293,21 @@ impl Node {
                 end: finished.end,
             };
             let failed = RefCell::new(false);
-            let result = self.keeper.handle(task, &|event| {
+            let result = self.housekeeper.handle(task, &|event| {
                 *failed.borrow_mut() |=
                     matches!(event, TaskEvent::Failed { .. } | TaskEvent::SnapshotFailed { .. });
             });
             if self.storage.is_crashed() {
-                return Err(End::Crash);
+                return Err(StepError::Crash);
             }
             assert!(!failed.into_inner(), "publishing fails only when the disk does");
-            return result.map_err(|_| End::SyncFailed);
+            return result.map_err(|_| StepError::SyncFailed);
         }
         let failed = |error: std::io::Error| {
             if is_crash(&error) {
-                End::Crash
+                StepError::Crash
             } else {
-                End::Disk(error.to_string())
+                StepError::Disk(error.to_string())
             }
         };
         let Some((start, mut writer)) = self.snapshot.take() else {
@@ -329,7 +332,7 @@ impl Node {
             fields: Pairs::from(&fields[..]),
         };
         hash.encode(self.batch.appended(), now, 0, &mut items);
-        writer.items(&items).map_err(end_of)?;
+        writer.items(&items).map_err(step_error)?;
         let known = self.control.read();
         let trailer = SnapshotTrailer {
             end_lsn: self.batch.appended(),
@@ -339,13 +342,12 @@ impl Node {
             history: known.history,
             databases: vec![(0, 2)],
         };
-        self.finished = Some(writer.finish(&trailer).map_err(end_of)?);
-        let _ = truth;
+        self.finished = Some(writer.finish(&trailer).map_err(step_error)?);
         Ok(())
     }
 }
 
-/// A pending IDEM record under `key`, `filler` bytes of key beyond the number.
+/// A numbered key, padded with `filler` bytes.
 pub(crate) fn begin_key(number: u64, filler: usize) -> Vec<u8> {
     let mut key = format!("key-{number}-").into_bytes();
     key.resize(key.len() + filler, b'x');
@@ -365,7 +367,7 @@ pub(crate) fn begin(key: &[u8]) -> Record<'_> {
     }
 }
 
-/// The same transition, completed.
+/// The record of a COMPLETE.
 pub(crate) fn complete<'a>(key: &'a [u8], result: &'a [u8]) -> Record<'a> {
     Record::IdempotencyPut {
         key,
@@ -379,9 +381,8 @@ pub(crate) fn complete<'a>(key: &'a [u8], result: &'a [u8]) -> Record<'a> {
     }
 }
 
-/// The highest position that anything intact on the disk promises, found by looking at every byte: slow, and apart from
-/// the code that it checks.
-pub(crate) fn highest_promise(disk: &SimDisk) -> Lsn {
+/// The highest lsn that any intact data proves durable. A brute-force search, independent of the recovery code.
+pub(crate) fn provably_durable_lsn(disk: &SimDisk) -> Lsn {
     let mut highest = Lsn::ZERO;
     for name in disk
         .names(Dir::Wal)
@@ -413,7 +414,7 @@ pub(crate) fn highest_promise(disk: &SimDisk) -> Lsn {
         {
             continue;
         }
-        // The file is undamaged, so the mark can be searched from the front: no item has that length.
+        // No item has the trailer mark as its length, so a forward search finds the trailer.
         let mark = (44..bytes.len() - 8).find(|at| {
             let word = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().unwrap());
             word(*at) == u32::MAX && *at + 8 + word(*at + 4) as usize == bytes.len()

@@ -1,6 +1,6 @@
-//! Rows with which it does not: F, G, H, I, J.
+//! The rows that refuse a start: F, G, H, I, J.
 
-use crate::node::{Node, Policy, Read, judge_disk};
+use crate::node::{Node, Policy, Recovered, verify_disk};
 use idem_protocol::Lsn;
 use idem_protocol::control::{ControlCopy, SLOT_BYTES};
 use idem_protocol::snapshot::SNAPSHOT_HEADER_BYTES;
@@ -13,16 +13,11 @@ use idem_wal::storage::sim::SimDisk;
 use crate::logs::*;
 
 #[test]
-fn f_what_is_gone_was_promised() {
-    case(
-        "a bit in a group that a later one vouches for",
-        false,
-        Row::F,
-        |disk| {
-            let (at, _) = frames(disk, &newest(disk))[1];
-            disk.flip(Dir::Wal, &newest(disk), at + 50, 1);
-        },
-    );
+fn f_durable_data_is_damaged() {
+    case("a bit flip below a later synced mark", false, Row::F, |disk| {
+        let (at, _) = frames(disk, &newest(disk))[1];
+        disk.flip(Dir::Wal, &newest(disk), at + 50, 1);
+    });
     case("the header of such a group is zeroed", false, Row::F, |disk| {
         let (at, _) = frames(disk, &newest(disk))[1];
         disk.overwrite(Dir::Wal, &newest(disk), at, &[0; 32]);
@@ -32,7 +27,7 @@ fn f_what_is_gone_was_promised() {
         let (at, _) = *frames(disk, &first).last().unwrap();
         disk.flip(Dir::Wal, &first, at + 50, 1);
     });
-    case("the clean mark promises more", true, Row::F, |disk| {
+    case("the clean mark is above L", true, Row::F, |disk| {
         let name = newest(disk);
         let frames = frames(disk, &name);
         // The last group and the seal behind it read as zeros.
@@ -40,7 +35,7 @@ fn f_what_is_gone_was_promised() {
         let length = used(disk) - at;
         disk.overwrite(Dir::Wal, &name, at, &vec![0; length]);
     });
-    case("the history of epochs promises more", false, Row::F, |disk| {
+    case("an epoch in the history starts above L", false, Row::F, |disk| {
         let end = end(disk);
         set_control(disk, |control| {
             let mut entry = control.history[0];
@@ -56,7 +51,7 @@ fn f_what_is_gone_was_promised() {
             disk.overwrite(Dir::Wal, &newest(disk), 0, &[0; 4096]);
         },
     );
-    case("the successor vouches for other bytes", false, Row::F, |disk| {
+    case("the successor records a different CRC", false, Row::F, |disk| {
         let name = newest(disk);
         let mut header = header(disk, &name);
         header.predecessor.as_mut().unwrap().crc ^= 1;
@@ -75,22 +70,22 @@ fn f_what_is_gone_was_promised() {
         };
         put_frame(disk, &newest(disk), at, frame, &payload);
     });
-    let (disk, truth) = log_with_snapshots();
+    let (disk, model) = log_with_snapshots();
     let name = newest(&disk);
     let from = frames(&disk, &name).first().map_or(4096, |(at, _)| *at);
     disk.change(Dir::Wal, &name, |bytes| bytes[from..].fill(0));
-    let row = judge_disk(&disk, &mut Read::default()).row;
+    let row = verify_disk(&disk, &mut Recovered::default()).row;
     if row != Row::F {
-        // The snapshot ends before the newest segment: damage what it vouches for instead.
+        // The snapshot ends before the newest segment, so damage the previous segment instead.
         let before = segments(&disk).into_iter().nth_back(1).unwrap();
         let (at, _) = *frames(&disk, &before).last().unwrap();
         disk.flip(Dir::Wal, &before, at + 40, 1);
     }
-    expect("a snapshot promises more", &disk, &truth, Row::F);
+    expect("a snapshot ends above L", &disk, &model, Row::F);
 }
 
 #[test]
-fn g_something_is_missing() {
+fn g_a_required_file_is_missing() {
     case("a segment in the middle", false, Row::G, |disk| {
         let names = segments(disk);
         assert!(names.len() >= 3, "{names:?}");
@@ -113,7 +108,7 @@ fn g_something_is_missing() {
     });
     for length in [0, 1, 15, 100] {
         case(
-            &format!("the control file is cut to {length} bytes"),
+            &format!("the control file is truncated to {length} bytes"),
             false,
             Row::G,
             |disk| {
@@ -134,12 +129,12 @@ fn g_something_is_missing() {
         let names = segments(disk);
         disk.swap(Dir::Wal, &names[0], &names[1]);
     });
-    case("a name that is none", false, Row::G, |disk| {
+    case("an invalid segment name", false, Row::G, |disk| {
         disk.put(Dir::Wal, "backup.wal", b"");
     });
     for length in [0, 1, 4095] {
         case(
-            &format!("a middle segment is cut to {length} bytes"),
+            &format!("a middle segment is truncated to {length} bytes"),
             false,
             Row::G,
             |disk| {
@@ -148,10 +143,10 @@ fn g_something_is_missing() {
             },
         );
     }
-    let (disk, truth) = log_with_snapshots();
+    let (disk, model) = log_with_snapshots();
     assert!(
         !segments(&disk).contains(&segment_name(Lsn::ZERO)),
-        "the log was cleaned behind its snapshots"
+        "retention removed the first segment"
     );
     for name in snapshots(&disk) {
         disk.remove(Dir::Snap, &name);
@@ -159,7 +154,7 @@ fn g_something_is_missing() {
     expect(
         "a log that begins above 0, without a snapshot",
         &disk,
-        &truth,
+        &model,
         Row::G,
     );
 }
@@ -207,38 +202,37 @@ fn h_foreign_or_newer() {
         payload[4..8].copy_from_slice(&crc.to_le_bytes());
         append_frame(disk, &payload, |_| {});
     });
-    let (disk, truth) = log_with_snapshots();
+    let (disk, model) = log_with_snapshots();
     let name = snapshots(&disk)[0].clone();
     disk.change(Dir::Snap, &name, |bytes| {
         bytes[16] ^= 1;
         let crc = crc32fast::hash(&bytes[..SNAPSHOT_HEADER_BYTES - 4]);
         bytes[SNAPSHOT_HEADER_BYTES - 4..SNAPSHOT_HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     });
-    expect("another cluster's snapshot", &disk, &truth, Row::H);
+    expect("another cluster's snapshot", &disk, &model, Row::H);
 }
 
 #[test]
 fn i_a_read_fails() {
     let unreadable = |dir: Dir, pick: fn(&SimDisk) -> String| {
-        let (disk, truth) = log(false);
+        let (disk, _) = log(false);
         let name = pick(&disk);
         disk.fail_reads(dir, &name);
-        let report = judge_disk(&disk, &mut Read::default());
+        let report = verify_disk(&disk, &mut Recovered::default());
         assert_eq!(report.row, Row::I, "{name}: {:#?}", report.findings);
         assert_eq!(report.verdict, Verdict::IoError);
         assert!(Node::start(&disk, Policy::Always, 1).is_err());
-        let _ = truth;
     };
     unreadable(Dir::Root, |_| "control".to_owned());
     unreadable(Dir::Wal, newest);
     unreadable(Dir::Wal, |disk| segments(disk)[0].clone());
     let (disk, _) = log(false);
     disk.fail_list(Dir::Wal);
-    assert_eq!(judge_disk(&disk, &mut Read::default()).row, Row::I);
+    assert_eq!(verify_disk(&disk, &mut Recovered::default()).row, Row::I);
 }
 
 #[test]
-fn j_undamaged_and_impossible() {
+fn j_valid_checksums_with_contradictory_contents() {
     case("an lsn gap", false, Row::J, |disk| {
         let payload = record(end(disk).plus(8), 5_000);
         append_frame(disk, &payload, |frame| frame.lsn = frame.lsn.plus(8));
@@ -326,12 +320,12 @@ fn g_the_mark_of_a_change_that_is_not_finished() {
         };
         case("a mark and a tail that would be cut", false, Row::G, cut);
         // Another reason stays the verdict, and the mark is said beside it.
-        let (disk, truth) = log(false);
+        let (disk, model) = log(false);
         disk.put(Dir::Root, mark, b"");
         let (at, _) = frames(&disk, &newest(&disk))[1];
         disk.flip(Dir::Wal, &newest(&disk), at + 50, 1);
-        expect("a mark and rot", &disk, &truth, Row::F);
-        let report = judge_disk(&disk, &mut Read::default());
+        expect("a mark and rot", &disk, &model, Row::F);
+        let report = verify_disk(&disk, &mut Recovered::default());
         let beside = report
             .findings
             .iter()
@@ -343,35 +337,35 @@ fn g_the_mark_of_a_change_that_is_not_finished() {
         // A directory with nothing but a mark is not new.
         let disk = SimDisk::new();
         disk.put(Dir::Root, mark, b"");
-        assert_eq!(judge_disk(&disk, &mut Read::default()).row, Row::G);
+        assert_eq!(verify_disk(&disk, &mut Recovered::default()).row, Row::G);
     }
 }
 
-/// The file that is named is the one to replace: the segment before it is whole, and what follows was not read.
+/// The finding must point to the file that the operator has to replace, not to its intact predecessor.
 #[test]
-fn f_a_lost_header_is_a_finding_of_its_own_segment() {
+fn f_a_destroyed_header_is_reported_for_its_own_segment() {
     let zeros: &[(usize, &[u8])] = &[(0, &[0; 4096])];
     let bits: &[(usize, &[u8])] = &[(60, b"?"), (2108, b"?")];
     for (what, changes) in [("zeros", zeros), ("a byte of each copy", bits)] {
         for lost in [0, 1] {
-            for known_durable_lsn in [false, true] {
-                let what = format!("{what}, segment {lost}, a promise beside the log: {known_durable_lsn}");
-                let (disk, truth) = log(false);
+            for with_evidence in [false, true] {
+                let what = format!("{what}, segment {lost}, evidence in control: {with_evidence}");
+                let (disk, model) = log(false);
                 let names = segments(&disk);
                 let (name, end) = (names[lost].clone(), end(&disk));
                 let first = header(&disk, &name).first_lsn;
                 for (at, bytes) in changes {
                     disk.overwrite(Dir::Wal, &name, *at, bytes);
                 }
-                if known_durable_lsn {
+                if with_evidence {
                     set_control(&disk, |control| {
                         let mut entry = control.history[0];
                         entry.first_lsn = end;
                         control.history.push(entry);
                     });
                 }
-                expect(&what, &disk, &truth, Row::F);
-                let report = judge_disk(&disk, &mut Read::default());
+                expect(&what, &disk, &model, Row::F);
+                let report = verify_disk(&disk, &mut Recovered::default());
                 assert_eq!(report.end_lsn, first, "{what}");
                 for reason in report.reasons() {
                     let location = reason.location.as_ref().unwrap();

@@ -1,26 +1,22 @@
-//! Goal: a start that cannot have the space it needs says for what and how many bytes, and leaves the log as it was; with
-//! space it starts. A live directory is vouched for up to what a sync had covered, and no further.
+//! Starts on a full disk, sparse files, and live directories.
 //!
-//! Method: a log that needs a copy, a control file and a segment, with so many bytes of free space.
+//! A start without enough space must report the bytes it needs and leave the log unchanged.
 
-use crate::node::{Node, Policy, Read, Truth, begin, begin_key, entropy, judge_disk};
+use crate::node::{Model, Node, Policy, Recovered, begin, begin_key, entropy, verify_disk};
 use idem_protocol::UnixMs;
 use idem_wal::recovery::{NullSink, OpenError, OpenParams, Row, Verdict, VerifyOptions, open, verify_log};
 use idem_wal::storage::sim::{SimDisk, SplitMix};
 use idem_wal::storage::{Dir, DiskStorage};
 
-/// A log whose newest segment is nearly full, with junk of `junk` bytes behind it.
+/// A log whose only segment is nearly full, followed by `junk` bytes of junk.
 fn full_log(junk: usize) -> SimDisk {
     let disk = SimDisk::new();
-    let mut truth = Truth::default();
-    let Ok(mut node) = Node::start(&disk, Policy::Always, 7) else {
-        panic!("a new directory starts")
-    };
-    node.note_start(&mut truth, &disk);
-    // The segment takes 2048 bytes: EpochStart's 112, then this, then neither a further record nor its seal.
+    let mut model = Model::default();
+    let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+    node.note_start(&mut model, &disk);
+    // After this record, another EpochStart does not fit the segment.
     let key = begin_key(1, 1_750);
-    node.group(&mut truth, &[begin(&key)])
-        .unwrap_or_else(|end| panic!("{end:?}"));
+    node.group(&mut model, &[begin(&key)]).unwrap();
     drop(node);
     let name = disk
         .names(Dir::Wal)
@@ -29,12 +25,12 @@ fn full_log(junk: usize) -> SimDisk {
         .unwrap();
     let bytes = disk.bytes(Dir::Wal, &name).unwrap();
     let used = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
-    let mut chance = SplitMix(3);
+    let mut rng = SplitMix(3);
     disk.change(Dir::Wal, &name, |bytes| {
         let at = used.next_multiple_of(8);
         bytes.resize(bytes.len().max(at + junk), 0);
         for byte in &mut bytes[at..at + junk] {
-            *byte = 1 + u8::try_from(chance.below(200)).unwrap();
+            *byte = 1 + u8::try_from(rng.below(200)).unwrap();
         }
     });
     disk.settle();
@@ -58,7 +54,7 @@ fn open_disk(disk: &SimDisk) -> Result<(), OpenError> {
 }
 
 #[test]
-fn without_space_nothing_changes_and_the_bytes_are_named() {
+fn a_start_without_space_reports_the_bytes_and_changes_nothing() {
     for junk in [0, 100] {
         let image = full_log(junk).image();
         let mut started = false;
@@ -70,11 +66,11 @@ fn without_space_nothing_changes_and_the_bytes_are_named() {
             match open_disk(&disk) {
                 Ok(()) => started = true,
                 Err(OpenError::NoSpace { what, bytes, .. }) => {
-                    assert!(!started, "{space} bytes are too few, fewer were enough");
-                    assert!(bytes > 0, "{what} names no bytes");
+                    assert!(!started, "failed with {space} bytes after succeeding with fewer");
+                    assert!(bytes > 0, "{what}: the error must report a size");
                     refusals.insert(what);
                     let mut after = disk.contents();
-                    // Removing leftovers is all that a start may have done.
+                    // A failed start may create or remove spares.
                     before.retain(|(_, name), _| !name.starts_with("spare-"));
                     after.retain(|(_, name), _| !name.starts_with("spare-"));
                     assert_eq!(after, before, "junk {junk}, {space} bytes of space");
@@ -82,8 +78,8 @@ fn without_space_nothing_changes_and_the_bytes_are_named() {
                 Err(other) => panic!("junk {junk}, {space} bytes of space: {other}"),
             }
         }
-        assert!(started, "with enough space it starts");
-        assert!(!refusals.is_empty(), "without any it does not");
+        assert!(started, "the start must succeed with enough space");
+        assert!(!refusals.is_empty(), "the start must fail without space");
     }
 }
 
@@ -105,19 +101,19 @@ fn a_start_on_a_full_disk_reuses_its_spares() {
                 .any(|line| line.starts_with("create wal/spare"))
         );
         assert_eq!(node.batch.spares(), spares_left);
-        let mut truth = Truth::default();
+        let mut model = Model::default();
         for _ in 0..=spares_left {
-            node.group(&mut truth, &[begin(&begin_key(2, 1_500))]).unwrap();
+            node.group(&mut model, &[begin(&begin_key(2, 1_500))]).unwrap();
         }
-        node.shut_down(&mut truth).unwrap();
+        node.shut_down(&mut model).unwrap();
         disk.power_loss(&mut |_| 0);
-        let report = judge_disk(&disk, &mut Read::default());
-        assert_eq!((report.row, report.end_lsn), (Row::A, truth.power));
+        let report = verify_disk(&disk, &mut Recovered::default());
+        assert_eq!((report.row, report.end_lsn), (Row::A, model.survives_power_loss));
     }
 }
 
 #[test]
-fn a_new_directory_without_space_names_the_bytes() {
+fn a_new_directory_without_space_reports_the_bytes() {
     let disk = SimDisk::new();
     disk.set_space(Some(1000));
     assert!(
@@ -129,32 +125,29 @@ fn a_new_directory_without_space_names_the_bytes() {
 }
 
 #[test]
-fn a_live_directory_is_vouched_for_up_to_the_newest_mark() {
+fn a_live_verdict_ends_at_the_newest_synced_mark() {
     let disk = SimDisk::new();
-    let mut truth = Truth::default();
-    let Ok(mut node) = Node::start(&disk, Policy::No, 7) else {
-        panic!("a new directory starts")
-    };
-    node.note_start(&mut truth, &disk);
+    let mut model = Model::default();
+    let mut node = Node::start(&disk, Policy::No, 7).unwrap();
+    node.note_start(&mut model, &disk);
     let options = VerifyOptions {
         live: true,
         ..VerifyOptions::default()
     };
     for number in 0..40 {
         let key = begin_key(number, 10);
-        node.group(&mut truth, &[begin(&key)])
-            .unwrap_or_else(|end| panic!("{end:?}"));
+        node.group(&mut model, &[begin(&key)]).unwrap();
         if number % 5 == 0 {
-            node.sync(&mut truth).unwrap_or_else(|end| panic!("{end:?}"));
+            node.sync(&mut model).unwrap();
         }
         let report = verify_log(&disk.storage(), &options, &mut NullSink);
         assert!(report.live);
         assert_eq!(report.verdict, Verdict::Clean);
         assert!(
             report.end_lsn <= node.writer.synced(),
-            "only what a sync covered is vouched for"
+            "the verdict must not cover unsynced records"
         );
-        // A torn write in progress is no finding.
+        // A write in progress is not a finding.
         let name = disk
             .names(Dir::Wal)
             .into_iter()
@@ -174,14 +167,14 @@ fn a_live_directory_is_vouched_for_up_to_the_newest_mark() {
             assert!(torn.reasons().next().is_none());
         }
     }
-    // Damage below the newest mark is damage, live or not.
+    // Damage below the newest synced mark is reported in a live directory too.
     let name = disk.names(Dir::Wal)[0].clone();
     disk.flip(Dir::Wal, &name, 4096 + 60, 1);
     assert_eq!(verify_log(&disk.storage(), &options, &mut NullSink).row, Row::F);
-    assert_eq!(judge_disk(&disk, &mut Read::default()).row, Row::F);
+    assert_eq!(verify_disk(&disk, &mut Recovered::default()).row, Row::F);
 }
 
-/// Of a sparse segment with junk far behind its end, the copy has the same bytes and takes up as little.
+/// The segment has junk far after L, with holes in between.
 #[test]
 fn the_copy_of_a_sparse_tail_is_sparse() {
     use std::os::unix::fs::{FileExt, MetadataExt};
@@ -228,6 +221,6 @@ fn the_copy_of_a_sparse_tail_is_sparse() {
     expected[at(BYTES - 4)..].copy_from_slice(b"junk");
     expected[at(BYTES / 2)..at(BYTES / 2 + 10)].copy_from_slice(b"more of it");
     assert!(bytes == expected);
-    let held = std::fs::metadata(&copy).unwrap().blocks() * 512;
-    assert!(held < 1 << 20, "{held}");
+    let allocated = std::fs::metadata(&copy).unwrap().blocks() * 512;
+    assert!(allocated < 1 << 20, "{allocated}");
 }

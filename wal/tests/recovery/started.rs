@@ -1,6 +1,6 @@
-//! Rows with which a server starts: A, B, C, D, E, a newest segment that was never born, and a new directory.
+//! The rows that allow a start: A to E, an uninitialized newest segment (K), and a new directory.
 
-use crate::node::{Node, Policy, Truth, begin_key, complete};
+use crate::node::{Model, Node, Policy, begin_key, complete};
 use idem_protocol::wal::{FrameHeader, Salt, segment_name};
 use idem_wal::reader::{SegmentReader, Step};
 use idem_wal::recovery::Row;
@@ -16,12 +16,12 @@ fn a_and_b_nothing_follows_the_end() {
     case("a tail of zeros was added", false, Row::B, |disk| {
         disk.append(Dir::Wal, &newest(disk), &vec![0; 4 << 20]);
     });
-    case("the zeros behind the log are gone", false, Row::B, |disk| {
+    case("the trailing zeros are truncated", false, Row::B, |disk| {
         let used = used(disk);
         disk.truncate(Dir::Wal, &newest(disk), used);
     });
     case(
-        "the last group, not witnessed, reads as zeros",
+        "the last group is zeroed, with no evidence for it",
         false,
         Row::B,
         |disk| {
@@ -37,9 +37,9 @@ fn a_and_b_nothing_follows_the_end() {
 }
 
 #[test]
-fn new_a_directory_that_was_being_made() {
+fn new_an_empty_or_partly_created_directory() {
     let empty = SimDisk::new();
-    expect("an empty directory", &empty, &Truth::default(), Row::New);
+    expect("an empty directory", &empty, &Model::default(), Row::New);
     let (disk, _) = log(false);
     let names = segments(&disk);
     for name in &names[1..] {
@@ -52,14 +52,14 @@ fn new_a_directory_that_was_being_made() {
     expect(
         "only the segment of lsn 0 with zeros",
         &disk,
-        &Truth::default(),
+        &Model::default(),
         Row::New,
     );
     assert!(!disk.names(Dir::Wal).contains(&"spare-3".to_owned()));
 }
 
 #[test]
-fn c_something_follows_a_clean_end() {
+fn c_junk_after_a_clean_shutdown() {
     case("one byte after a clean shutdown", true, Row::C, |disk| {
         let at = used(disk);
         disk.overwrite(Dir::Wal, &newest(disk), at + 3, b"x");
@@ -70,26 +70,23 @@ fn c_something_follows_a_clean_end() {
 }
 
 #[test]
-fn d_later_frames_promise_nothing_that_is_gone() {
-    // Two groups after the last sync, the first of them torn: its successor's mark does not cover it.
+fn d_later_frames_do_not_prove_a_loss() {
+    // The groups are unsynced, so the last frame's synced mark does not cover the torn one.
     let disk = SimDisk::new();
-    let mut truth = Truth::default();
-    let Ok(mut node) = Node::start(&disk, Policy::No, 7) else {
-        panic!("a new directory starts")
-    };
-    node.note_start(&mut truth, &disk);
+    let mut model = Model::default();
+    let mut node = Node::start(&disk, Policy::No, 7).unwrap();
+    node.note_start(&mut model, &disk);
     for number in 0..3 {
         let key = begin_key(number, 10);
         // The trailing zeros belong to the frame, so the cut file must keep them.
-        node.group(&mut truth, &[complete(&key, &[0; 100])])
-            .unwrap_or_else(|end| panic!("{end:?}"));
+        node.group(&mut model, &[complete(&key, &[0; 100])]).unwrap();
     }
     drop(node);
     disk.settle();
     disk.kill();
     let (at, torn) = frames(&disk, &newest(&disk))[2];
     disk.flip(Dir::Wal, &newest(&disk), at + 40, 1);
-    expect("a torn group before a complete one", &disk, &truth, Row::D);
+    expect("a torn group before a complete one", &disk, &model, Row::D);
 
     // The cut file reads like a segment that starts at L.
     let name = disk.names(Dir::Wal).pop().unwrap();
@@ -100,12 +97,12 @@ fn d_later_frames_promise_nothing_that_is_gone() {
     );
     let mut reader = SegmentReader::new(disk.storage().open(Dir::Wal, &name).unwrap(), cut).unwrap();
     assert!(reader.skip_damage().unwrap());
-    let last = truth.records.values().next_back().unwrap();
+    let last = model.records.values().next_back().unwrap();
     assert!(matches!(reader.next_frame().unwrap(), Step::Frame(frame) if frame.payload == last));
 }
 
 #[test]
-fn e_junk_that_nothing_vouches_for() {
+fn e_junk_without_durability_evidence() {
     case("one junk byte after the log", false, Row::E, |disk| {
         let at = used(disk);
         disk.overwrite(Dir::Wal, &newest(disk), at + 100, b"x");
@@ -140,15 +137,15 @@ fn e_junk_that_nothing_vouches_for() {
 }
 
 #[test]
-fn k_a_newest_segment_that_was_never_born() {
+fn k_an_uninitialized_newest_segment() {
     for length in [0, 1, 4095, 6144] {
-        let (disk, truth) = log(false);
+        let (disk, model) = log(false);
         let name = segment_name(end(&disk));
         disk.put(Dir::Wal, &name, &vec![0; length]);
         expect(
-            &format!("an unborn segment of {length} bytes"),
+            &format!("an uninitialized segment of {length} bytes"),
             &disk,
-            &truth,
+            &model,
             Row::B,
         );
         assert!(!disk.names(Dir::Wal).contains(&name), "it was moved aside");
@@ -159,26 +156,31 @@ fn k_a_newest_segment_that_was_never_born() {
             .count();
         assert_eq!(aside, 1);
     }
-    let (disk, truth) = log(true);
+    let (disk, model) = log(true);
     disk.put(Dir::Wal, &segment_name(end(&disk)), b"IDEMWAL1 half a header");
-    expect("half a header and nothing after it", &disk, &truth, Row::A);
+    expect("half a header and nothing after it", &disk, &model, Row::A);
 }
 
 #[test]
-fn a_file_that_ends_within_the_zeros_after_its_last_group() {
+fn a_file_may_end_inside_the_padding_of_its_last_group() {
     for clean in [false, true] {
-        let (whole, truth) = log(clean);
+        let (whole, model) = log(clean);
         let name = newest(&whole);
         let groups = frames(&whole, &name);
         let (at, group) = *groups.iter().rfind(|(_, frame)| frame.count > 0).unwrap();
         let end = at + usize::try_from(group.frame_bytes()).unwrap();
         let used = at + 32 + usize::try_from(group.payload_bytes).unwrap();
-        assert!(used < end, "the last group has such zeros");
+        assert!(used < end, "the last group has padding");
         for length in used..=end {
             let disk = SimDisk::from_image(&whole.image());
             disk.truncate(Dir::Wal, &name, length);
             let row = if clean { Row::A } else { Row::B };
-            expect(&format!("cut to {length} of {end} bytes"), &disk, &truth, row);
+            expect(
+                &format!("truncated to {length} of {end} bytes"),
+                &disk,
+                &model,
+                row,
+            );
         }
     }
 }

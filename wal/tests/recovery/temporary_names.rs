@@ -1,7 +1,6 @@
-//! Goal: what stands under the name of a temporary file neither keeps a server from starting nor is written into, as far as it
-//! can be taken away; and where it cannot, the verdict says so before the start does.
+//! Unexpected entries under temporary names, on the real file system.
 //!
-//! Method: a log on the real disk, each of the names, each kind of thing under it, one start.
+//! A start removes them and never writes through them. The verdict warns about an entry that cannot be removed.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -12,7 +11,7 @@ use idem_protocol::UnixMs;
 use idem_wal::recovery::{FindingKind, NullSink, OpenParams, Row, VerifyOptions, open, verify_log};
 use idem_wal::storage::DiskStorage;
 
-/// Every name that a start clears, or writes into.
+/// The temporary names that a start cleans up.
 const NAMES: [&str; 5] = [
     "control.tmp",
     "wal/new.tmp",
@@ -21,14 +20,12 @@ const NAMES: [&str; 5] = [
     "snap/00000000000000000009.tmp",
 ];
 
-/// Puts something under a name; beside it is the file of somebody else.
+/// Creates an entry at the first path. Links point to the unrelated file at the second path.
 type Put = fn(&Path, &Path);
 
 const REMOVABLE: [(&str, Put); 5] = [
-    ("a link", |name, victim| symlink(victim, name).unwrap()),
-    ("a second name", |name, victim| {
-        fs::hard_link(victim, name).unwrap()
-    }),
+    ("a symlink", |name, victim| symlink(victim, name).unwrap()),
+    ("a hard link", |name, victim| fs::hard_link(victim, name).unwrap()),
     ("a FIFO", |name, _| {
         let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
         rustix::fs::mknodat(rustix::fs::CWD, name, rustix::fs::FileType::Fifo, mode, 0).unwrap();
@@ -37,7 +34,7 @@ const REMOVABLE: [(&str, Put); 5] = [
     ("an empty directory", |name, _| fs::create_dir(name).unwrap()),
 ];
 
-/// One start; what the verdict names beside the log, and what became of it.
+/// Starts once. Returns the warnings and the result of opening the log.
 fn start(path: &Path, expected: Row, seed: u8) -> (Vec<String>, Result<(), String>) {
     let storage = DiskStorage::open(path).unwrap();
     let options = VerifyOptions {
@@ -46,13 +43,13 @@ fn start(path: &Path, expected: Row, seed: u8) -> (Vec<String>, Result<(), Strin
     };
     let report = verify_log(&storage, &options, &mut NullSink);
     assert_eq!(report.row, expected);
-    let beside = report
+    let warnings = report
         .findings
         .iter()
         .filter(|finding| finding.kind == FindingKind::Warning)
         .map(|finding| {
-            let place = finding.location.as_ref().unwrap();
-            format!("{}: {}", place.dir.join(&place.name), finding.message)
+            let location = finding.location.as_ref().unwrap();
+            format!("{}: {}", location.dir.join(&location.name), finding.message)
         })
         .collect();
     let mut count = 0;
@@ -65,10 +62,10 @@ fn start(path: &Path, expected: Row, seed: u8) -> (Vec<String>, Result<(), Strin
         }),
     };
     let opened = open(&storage, report, params);
-    (beside, opened.map(drop).map_err(|error| error.to_string()))
+    (warnings, opened.map(drop).map_err(|error| error.to_string()))
 }
 
-/// A log that was written, in a directory with a short path: a socket needs one.
+/// Creates a log. The path is short because socket paths have a length limit.
 fn log() -> tempfile::TempDir {
     let directory = tempfile::Builder::new().prefix("w").tempdir().unwrap();
     fs::create_dir(directory.path().join("data")).unwrap();
@@ -84,7 +81,7 @@ fn clear(path: &Path) {
 }
 
 #[test]
-fn what_can_be_taken_away_is_and_nothing_else_is_written() {
+fn removable_entries_are_removed_without_writing_through_them() {
     let directory = log();
     let (data, victim) = (directory.path().join("data"), directory.path().join("victim"));
     // As long as a segment, so that a link to it looks like a reusable spare.
@@ -106,16 +103,22 @@ fn what_can_be_taken_away_is_and_nothing_else_is_written() {
 }
 
 #[test]
-fn a_directory_with_something_in_it_is_named_by_the_verdict_and_by_the_start() {
+fn a_non_empty_directory_causes_a_warning_and_a_failed_start() {
     for name in NAMES {
         let directory = log();
         let data = directory.path().join("data");
         clear(&data.join(name));
         fs::create_dir_all(data.join(name).join("kept")).unwrap();
-        let (beside, started) = start(&data, Row::B, 1);
-        assert!(beside.len() == 1 && beside[0].starts_with(name), "{beside:?}");
-        assert!(beside[0].contains("a directory that is not empty"), "{beside:?}");
-        assert!(beside[0].contains("a start fails"), "{beside:?}");
+        let (warnings, started) = start(&data, Row::B, 1);
+        assert!(
+            warnings.len() == 1 && warnings[0].starts_with(name),
+            "{warnings:?}"
+        );
+        assert!(
+            warnings[0].contains("a directory that is not empty"),
+            "{warnings:?}"
+        );
+        assert!(warnings[0].contains("a start fails"), "{warnings:?}");
         let error = started.unwrap_err();
         assert!(
             error.contains(name) && error.contains("not empty"),
@@ -126,11 +129,11 @@ fn a_directory_with_something_in_it_is_named_by_the_verdict_and_by_the_start() {
 }
 
 #[test]
-fn a_new_directory_is_no_exception() {
+fn the_same_rules_apply_to_a_new_directory() {
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir_all(directory.path().join("wal/new.tmp/kept")).unwrap();
-    let (beside, started) = start(directory.path(), Row::New, 1);
-    assert_eq!(beside.len(), 1);
+    let (warnings, started) = start(directory.path(), Row::New, 1);
+    assert_eq!(warnings.len(), 1);
     assert!(started.unwrap_err().contains("wal/new.tmp"));
     fs::remove_dir(directory.path().join("wal/new.tmp/kept")).unwrap();
     assert_eq!(start(directory.path(), Row::New, 1), (vec![], Ok(())));

@@ -1,6 +1,6 @@
-//! The time that a verdict names is that of the place it names, whatever is damaged and whatever vouches for more.
+//! `log_time` in a report is the time at `end_lsn`, also for damaged and live logs.
 
-use crate::node::{Node, Policy, Truth, begin, begin_key};
+use crate::node::{Model, Node, Policy, begin, begin_key};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::{LogReader, LogStep, frame_records};
 use idem_wal::recovery::{LogReport, NullSink, VerifyOptions, verify_log};
@@ -32,14 +32,14 @@ fn check(what: &str, report: &LogReport, first: Lsn, ends: &[(Lsn, UnixMs)]) {
 }
 
 #[test]
-fn it_is_the_time_of_the_last_record_before_the_damage() {
+fn log_time_is_the_time_of_the_last_record_before_the_damage() {
     let (whole, _) = log_with_snapshots();
     let ends = ends(&whole);
-    let sound = verify_log(&whole.storage(), &VerifyOptions::default(), &mut NullSink);
-    let (first, snapshot) = (sound.segments[0].first, sound.snapshot.clone().unwrap());
-    check("undamaged", &sound, first, &ends);
+    let intact = verify_log(&whole.storage(), &VerifyOptions::default(), &mut NullSink);
+    let (first, snapshot) = (intact.segments[0].first, intact.snapshot.clone().unwrap());
+    check("undamaged", &intact, first, &ends);
     let mut below = 0;
-    for name in sound.segments.iter().map(|segment| &segment.name) {
+    for name in intact.segments.iter().map(|segment| &segment.name) {
         for (at, frame) in frames(&whole, name) {
             let disk = SimDisk::from_image(&whole.image());
             disk.flip(Dir::Wal, name, at + 4, 1);
@@ -48,17 +48,15 @@ fn it_is_the_time_of_the_last_record_before_the_damage() {
             below += u32::from(frame.lsn < snapshot.end);
         }
     }
-    assert!(below > 0, "some of it lies below the end of the snapshot");
+    assert!(below > 0, "some damage must be below the end of the snapshot");
 }
 
 #[test]
-fn of_a_live_directory_it_is_the_time_of_what_is_vouched_for() {
+fn log_time_of_a_live_directory_excludes_unsynced_records() {
     let disk = SimDisk::new();
-    let mut truth = Truth::default();
-    let Ok(mut node) = Node::start(&disk, Policy::No, 7) else {
-        panic!("a new directory starts")
-    };
-    node.note_start(&mut truth, &disk);
+    let mut model = Model::default();
+    let mut node = Node::start(&disk, Policy::No, 7).unwrap();
+    node.note_start(&mut model, &disk);
     let options = VerifyOptions {
         live: true,
         ..VerifyOptions::default()
@@ -66,10 +64,9 @@ fn of_a_live_directory_it_is_the_time_of_what_is_vouched_for() {
     let mut behind = 0;
     for number in 0..30 {
         node.time += 1;
-        node.group(&mut truth, &[begin(&begin_key(number, 10))])
-            .unwrap_or_else(|end| panic!("{end:?}"));
+        node.group(&mut model, &[begin(&begin_key(number, 10))]).unwrap();
         if number % 7 == 0 {
-            node.sync(&mut truth).unwrap_or_else(|end| panic!("{end:?}"));
+            node.sync(&mut model).unwrap();
         }
         let (report, ends) = (verify_log(&disk.storage(), &options, &mut NullSink), ends(&disk));
         check(&number.to_string(), &report, Lsn::ZERO, &ends);

@@ -1,6 +1,6 @@
-//! What stands beside a verdict: snapshots, header copies, leftovers, copies of what was cut.
+//! Problems that do not change the verdict: damaged snapshots and redundant copies, leftovers, and cut files.
 
-use crate::node::{Node, Policy, Read, Truth, begin, begin_key, judge_disk};
+use crate::node::{Model, Node, Policy, Recovered, begin, begin_key, verify_disk};
 use idem_protocol::Epoch;
 use idem_protocol::control::{Control, SLOT_BYTES};
 use idem_wal::recovery::{FindingKind, Row};
@@ -21,11 +21,11 @@ fn a_damaged_snapshot_falls_back_to_the_other_one() {
         ("a half", |bytes| bytes.truncate(bytes.len() / 2)),
         ("one byte too many", |bytes| bytes.push(0)),
     ] {
-        let (disk, truth) = log_with_snapshots();
+        let (disk, model) = log_with_snapshots();
         let names = snapshots(&disk);
         assert_eq!(names.len(), 2);
         disk.change(Dir::Snap, &names[1], damage);
-        let report = judge_disk(&disk, &mut Read::default());
+        let report = verify_disk(&disk, &mut Recovered::default());
         assert_eq!(
             report.snapshot.as_ref().map(|used| used.name.clone()),
             Some(names[0].clone()),
@@ -37,15 +37,15 @@ fn a_damaged_snapshot_falls_back_to_the_other_one() {
                 .iter()
                 .any(|finding| finding.kind == FindingKind::Warning)
         );
-        expect(&format!("{what} of the newer snapshot"), &disk, &truth, Row::B);
+        expect(&format!("{what} of the newer snapshot"), &disk, &model, Row::B);
     }
 }
 
 #[test]
 fn a_snapshot_of_another_history_is_not_used() {
-    let (disk, truth) = log_with_snapshots();
+    let (disk, model) = log_with_snapshots();
     let name = snapshots(&disk)[1].clone();
-    // The CRC of the record at its end, in an otherwise undamaged file: what a log that was cut and went on looks like.
+    // Change the end CRC in the trailer and fix the file CRC. This imitates a log that diverged from the snapshot.
     disk.change(Dir::Snap, &name, |bytes| {
         let word = |bytes: &[u8], at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().unwrap());
         let trailer = (44..bytes.len() - 8)
@@ -56,16 +56,16 @@ fn a_snapshot_of_another_history_is_not_used() {
         let crc = crc32fast::hash(&bytes[..length]);
         bytes[length..].copy_from_slice(&crc.to_le_bytes());
     });
-    let report = judge_disk(&disk, &mut Read::default());
+    let report = verify_disk(&disk, &mut Recovered::default());
     assert_ne!(report.snapshot.as_ref().map(|used| used.name.clone()), Some(name));
-    expect("a contradicted snapshot", &disk, &truth, Row::B);
+    expect("a contradicted snapshot", &disk, &model, Row::B);
 }
 
 #[test]
-fn a_newest_segment_that_was_cut_short_is_named() {
-    // What the rows make of it is in the table; that the file is too short for what was written is said in any case.
-    let named = |disk: &SimDisk| {
-        let findings = judge_disk(disk, &mut Read::default()).findings;
+fn a_truncated_newest_segment_causes_a_warning() {
+    // The warning does not depend on the row.
+    let warns = |disk: &SimDisk| {
+        let findings = verify_disk(disk, &mut Recovered::default()).findings;
         let mut short = findings
             .iter()
             .filter(|finding| finding.message.contains("is truncated"));
@@ -75,41 +75,37 @@ fn a_newest_segment_that_was_cut_short_is_named() {
     };
     for clean in [false, true] {
         let (disk, _) = log(clean);
-        assert!(!named(&disk), "a whole file");
+        assert!(!warns(&disk), "a whole file");
         for (at, frame) in frames(&disk, &newest(&disk)) {
             let end = at + usize::try_from(frame.frame_bytes()).unwrap();
             for length in [at + 32, end, end + 8] {
                 let cut = SimDisk::from_image(&disk.image());
                 cut.truncate(Dir::Wal, &newest(&disk), length);
-                // Behind a seal the file may end; a seal is whole with its header.
-                assert_eq!(named(&cut), !frame.seal, "frame at {at}, cut to {length}");
+                // A file may end directly after a seal, which is only a header.
+                assert_eq!(warns(&cut), !frame.seal, "frame at {at}, cut to {length}");
             }
         }
     }
 }
 
 #[test]
-fn a_gap_below_the_snapshot_is_named() {
+fn a_gap_below_the_snapshot_causes_a_warning() {
     let disk = SimDisk::new();
-    let mut truth = Truth::default();
-    let Ok(mut node) = Node::start(&disk, Policy::Always, 7) else {
-        panic!("a new directory starts")
-    };
-    node.note_start(&mut truth, &disk);
+    let mut model = Model::default();
+    let mut node = Node::start(&disk, Policy::Always, 7).unwrap();
+    node.note_start(&mut model, &disk);
     for number in 0..80 {
         let key = begin_key(number, 10);
-        node.group(&mut truth, &[begin(&key), begin(&key)])
-            .unwrap_or_else(|end| panic!("{end:?}"));
+        node.group(&mut model, &[begin(&key), begin(&key)]).unwrap();
     }
     for _ in 0..3 {
-        node.snapshot_step(&mut truth)
-            .unwrap_or_else(|end| panic!("{end:?}"));
+        node.snapshot_step().unwrap();
     }
     drop(node);
     disk.settle();
     disk.kill();
     let gap = |disk: &SimDisk| {
-        let report = judge_disk(disk, &mut Read::default());
+        let report = verify_disk(disk, &mut Recovered::default());
         let found = report
             .findings
             .iter()
@@ -118,7 +114,12 @@ fn a_gap_below_the_snapshot_is_named() {
     };
     assert!(segments(&disk).len() > 3, "{:?}", segments(&disk));
     assert_eq!(gap(&disk), (Row::B, false));
-    assert!(judge_disk(&disk, &mut Read::default()).skipped_segments.len() >= 2);
+    assert!(
+        verify_disk(&disk, &mut Recovered::default())
+            .skipped_segments
+            .len()
+            >= 2
+    );
     disk.remove(Dir::Wal, &segments(&disk)[1]);
     assert_eq!(gap(&disk), (Row::B, true));
 }
@@ -126,16 +127,16 @@ fn a_gap_below_the_snapshot_is_named() {
 #[test]
 fn one_good_header_copy_is_enough() {
     for copy in [0, 2048] {
-        let (disk, truth) = log(false);
+        let (disk, model) = log(false);
         disk.flip(Dir::Wal, &newest(&disk), copy + 60, 1);
-        let report = judge_disk(&disk, &mut Read::default());
+        let report = verify_disk(&disk, &mut Recovered::default());
         assert!(
             report
                 .findings
                 .iter()
                 .any(|finding| finding.kind == FindingKind::Warning)
         );
-        expect("one bad header copy", &disk, &truth, Row::B);
+        expect("one bad header copy", &disk, &model, Row::B);
     }
 }
 
@@ -147,19 +148,19 @@ fn one_valid_control_copy_is_enough_and_a_start_repairs_the_other() {
         |file| file.truncate(1000),
     ];
     for damage in damages {
-        let (disk, truth) = log(true);
+        let (disk, model) = log(true);
         disk.change(Dir::Root, "control", damage);
-        let findings = judge_disk(&disk, &mut Read::default()).findings;
+        let findings = verify_disk(&disk, &mut Recovered::default()).findings;
         assert!(matches!(&findings[..], [only] if only.kind == FindingKind::Warning));
-        expect("one damaged control copy", &disk, &truth, Row::A);
-        assert_eq!(judge_disk(&disk, &mut Read::default()).findings, []);
+        expect("one damaged control copy", &disk, &model, Row::A);
+        assert_eq!(verify_disk(&disk, &mut Recovered::default()).findings, []);
         assert_eq!(disk.bytes(Dir::Root, "control").unwrap().len(), 2 * SLOT_BYTES);
     }
 }
 
 #[test]
-fn leftovers_of_every_temporary_name_are_removed_and_never_used() {
-    let (disk, truth) = log(false);
+fn leftovers_are_removed_or_zeroed() {
+    let (disk, model) = log(false);
     let valid = disk.bytes(Dir::Wal, &newest(&disk)).unwrap();
     for content in [Vec::new(), vec![1; 100], valid] {
         for (dir, name) in [
@@ -171,7 +172,7 @@ fn leftovers_of_every_temporary_name_are_removed_and_never_used() {
         ] {
             disk.put(dir, name, &content);
         }
-        expect("leftovers", &disk, &truth, Row::B);
+        expect("leftovers", &disk, &model, Row::B);
         let left: Vec<_> = disk
             .contents()
             .into_iter()
@@ -184,12 +185,12 @@ fn leftovers_of_every_temporary_name_are_removed_and_never_used() {
 }
 
 #[test]
-fn the_seventeenth_cut_removes_the_oldest_copy() {
-    let (disk, truth) = log(false);
+fn at_most_sixteen_cut_files_are_kept() {
+    let (disk, model) = log(false);
     for _ in 0..20 {
         let at = used(&disk);
         disk.overwrite(Dir::Wal, &newest(&disk), at, b"junk");
-        expect("junk", &disk, &truth, Row::E);
+        expect("junk", &disk, &model, Row::E);
     }
     let cuts = disk
         .names(Dir::Wal)
@@ -200,10 +201,10 @@ fn the_seventeenth_cut_removes_the_oldest_copy() {
 }
 
 #[test]
-fn a_log_whose_epoch_was_not_noted_yet_knows_it_from_its_record() {
-    let (disk, truth) = log(false);
+fn a_missing_history_entry_is_recovered_from_the_log() {
+    let (disk, model) = log(false);
     set_control(&disk, |control| control.history.clear());
-    expect("an epoch without its history entry", &disk, &truth, Row::B);
+    expect("an epoch without its history entry", &disk, &model, Row::B);
     let control = Control::decode(&disk.bytes(Dir::Root, "control").unwrap()).unwrap();
     let numbers: Vec<u64> = control.history.iter().map(|entry| entry.epoch.number).collect();
     assert_eq!(numbers, [1, 2]);

@@ -1,8 +1,7 @@
-//! Looking again at the end of a log, for a reader that follows it.
+//! Polls the end of a log, for tools that follow it.
 //!
-//! A log does not only grow. A start of the server cuts what was not whole; going back to another history or a repair
-//! writes segments anew under the same names. So the segment is opened again by its name each time, and has to hold what was
-//! read of it.
+//! A restart can truncate the log, and an operator can replace its files. Each poll therefore reopens the segment by
+//! name and checks that it still contains the last frame read.
 
 use std::io;
 
@@ -12,20 +11,19 @@ use super::{LogReader, Shared};
 use crate::reader::HeaderPage;
 use crate::storage::{Dir, Storage};
 
-/// Whether the log still is the one that was read.
+/// Whether the data already read is still part of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refresh {
-    /// It is: the next step goes on where the last one ended.
+    /// The reader can continue.
     Unchanged,
-    /// The place that was read up to is gone, or is another one now. A new reader has to look how much is left.
+    /// The log was truncated or replaced. The caller needs a new reader.
     Changed,
 }
 
 impl<S: Storage> LogReader<S> {
-    /// To be called after an end, before the next step: what was read ahead is forgotten, and what the newest segment's name
-    /// leads to is compared with what was read.
+    /// Discards buffered data and revalidates the current segment. Call it after an end step.
     pub fn refresh(&mut self) -> io::Result<Refresh> {
-        // What was opened for later may have got another name since, and its name another file.
+        // The prefetched file may have been renamed or replaced.
         self.next = None;
         let Some(current) = self.current.as_mut() else {
             self.list()?;
@@ -34,22 +32,22 @@ impl<S: Storage> LogReader<S> {
         let names = self.storage.list(Dir::Wal)?;
         let firsts = || names.iter().filter_map(|name| parse_segment_name(name));
         if !firsts().any(|first| first == current.first) {
-            // The oldest ones are removed first, and never the newest: anything else is no retention.
+            // Retention removes the oldest segments first and never the newest. Any other removal changes the log.
             let is_oldest = firsts().all(|first| first > current.first);
-            if !is_oldest || names.is_empty() || firsts().next().is_none() {
+            if !is_oldest || firsts().next().is_none() {
                 return Ok(Refresh::Changed);
             }
-            current.reader.renew()?;
+            current.reader.discard_buffer()?;
             return Ok(Refresh::Unchanged);
         }
         let file = match self.storage.open(Dir::Wal, &segment_name(current.first)) {
             Ok(file) => Shared(std::sync::Arc::new(file)),
-            // Removed a moment ago; the next look knows more.
+            // The file was removed after the listing. The next poll classifies the removal.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Refresh::Unchanged),
             Err(error) => return Err(error),
         };
         let is_same = HeaderPage::read(&file)?.header() == Ok(*current.reader.header())
-            && current.reader.is_continued_by(&file)?;
+            && current.reader.has_last_frame_in(&file)?;
         if !is_same {
             return Ok(Refresh::Changed);
         }

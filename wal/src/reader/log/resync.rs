@@ -1,7 +1,6 @@
-//! Going on behind a place that is no frame, for somebody who wants to see what is left of a damaged log.
+//! Continues reading after damage. Only tools use this; the server refuses a damaged log.
 //!
-//! Nothing here judges, and nothing that serves data reads this way: a server refuses such a log. Each range that is passed
-//! over is named, so that what is read and what is not add up.
+//! Every skipped range is reported, so the records and the gaps together cover the log.
 
 use std::io;
 
@@ -9,77 +8,78 @@ use idem_protocol::Lsn;
 use idem_protocol::wal::{HeaderError, segment_name};
 
 use super::LogReader;
-use crate::reader::segment::is_possible;
+use crate::reader::segment::has_plausible_length;
 use crate::reader::{Frame, FrameError, HeaderPage, Step};
 use crate::storage::{Storage, StorageFile};
 
-/// What was passed over.
+/// A skipped range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     /// Name of the segment.
     pub file: String,
-    /// Where the range begins in it.
+    /// The start offset in the file.
     pub offset: u64,
-    /// Where it ends; the same as its begin where a range of the log is in no file.
+    /// The end offset. It equals `offset` if lsns are missing but no bytes were skipped.
     pub end: u64,
-    /// The lsn at its begin.
+    /// The lsn at the start.
     pub from: Lsn,
-    /// The lsn from which the log goes on; below `from` when the log goes back.
+    /// The lsn at which reading continues. It is below `from` if segments overlap.
     pub to: Lsn,
-    /// What is there instead of a frame; `None` for a header page that is no header, and for what cannot be read.
+    /// Why there is no frame. `None` for an invalid segment header or a read error.
     pub stop: Option<FrameError>,
-    /// What the system said of the first bytes in it that it does not hand over.
+    /// The first read error in the range.
     pub error: Option<String>,
 }
 
-/// A range that the system does not hand over.
+/// A range that was skipped because of read errors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unreadable {
     /// The range.
     pub gap: Gap,
-    /// Whether something follows; else the log was read to its end, as far as it can be.
+    /// Whether more log follows the range.
     pub follows: bool,
 }
 
-/// How reading goes on after an end.
+/// The result of [`LogReader::skip_damage`].
 #[derive(Debug)]
 pub enum Resync<'a> {
-    /// At another place.
+    /// Reading continues after this gap.
     Gap(Gap),
-    /// With a frame whose header is good, and its records are not all.
+    /// Reading continues after this frame, which has a valid header and damaged records.
     DamagedFrame {
         /// Name of the segment.
         file: &'a str,
-        /// The frame; its payload may be cut short by the end of the file.
+        /// The frame. Its payload may be truncated.
         frame: Frame<'a>,
-        /// What was wrong with it.
+        /// The damage.
         stop: FrameError,
     },
-    /// At the same place: a writer has finished there meanwhile.
+    /// A writer has changed this position meanwhile. Read it again.
     Retry,
-    /// Not at all: no frame follows.
+    /// No frame follows.
     End,
 }
 
 impl<S: Storage> LogReader<S> {
-    /// To be called after an end. With `live`, the end of the newest segment may be in the middle of being written: what is
-    /// there is passed only when a later frame stands behind it.
+    /// Skips the damage that caused an end step.
+    ///
+    /// With `live`, the last frame may still be being written. It is skipped only if a later frame or segment exists.
     pub fn skip_damage(&mut self, live: bool) -> io::Result<Resync<'_>> {
         if self.current.is_none() {
-            return Ok(self.pass_segment()?.map_or(Resync::End, Resync::Gap));
+            return Ok(self.skip_damaged_segment()?.map_or(Resync::End, Resync::Gap));
         }
         let next = self.next.as_ref().map(|next| next.first);
-        let current = self.current.as_mut().expect("looked at above");
+        let current = self.current.as_mut().expect("checked above");
         let (offset, lsn) = (current.reader.offset(), current.reader.lsn());
-        let (later, error) = current.reader.search_what_can_be_read();
+        let (later, error) = current.reader.search_readable();
         let error = error.map(|error| error.to_string());
-        current.reader.go_to(offset, lsn)?;
-        // Frames are written one after another. When a later one stands, or a later segment, this place is finished; what was
-        // seen of it may be from before.
+        current.reader.seek(offset, lsn)?;
+        // Reread after the search. If a later frame exists, the writer has finished this one, and the earlier read may
+        // be stale.
         let stop = match current.reader.next_frame()? {
             Step::Invalid(stop) => stop,
             Step::Frame(_) => {
-                current.reader.go_to(offset, lsn)?;
+                current.reader.seek(offset, lsn)?;
                 return Ok(Resync::Retry);
             }
         };
@@ -98,7 +98,7 @@ impl<S: Storage> LogReader<S> {
         let here = match stop {
             FrameError::Payload(header, _)
             | FrameError::PayloadOutsideFile(header)
-            | FrameError::LsnGap(header) => is_possible(&header).then_some(header.lsn),
+            | FrameError::LsnGap(header) => has_plausible_length(&header).then_some(header.lsn),
             FrameError::EndOfFile | FrameError::NoHeader => None,
         };
         if let Some(ahead) = here.filter(|here| *here > lsn) {
@@ -106,13 +106,13 @@ impl<S: Storage> LogReader<S> {
                 error: None,
                 ..gap(offset, ahead)
             };
-            current.reader.go_to(offset, ahead)?;
+            current.reader.seek(offset, ahead)?;
             return Ok(Resync::Gap(gap));
         }
         if here != Some(lsn) {
             if let Some((at, header)) = later {
                 let gap = gap(at, header.lsn);
-                current.reader.go_to(at, header.lsn)?;
+                current.reader.seek(at, header.lsn)?;
                 return Ok(Resync::Gap(gap));
             }
             let Some(next) = next else {
@@ -130,23 +130,23 @@ impl<S: Storage> LogReader<S> {
                 frame,
                 stop,
             },
-            // It was there a moment ago.
+            // The header changed between two reads.
             None => Resync::Retry,
         })
     }
 
-    /// Passes the segment that cannot be entered, when another one follows. One of a newer format is not damaged.
-    fn pass_segment(&mut self) -> io::Result<Option<Gap>> {
+    /// Skips a segment with a damaged header if another segment follows. A newer format is never skipped.
+    fn skip_damaged_segment(&mut self) -> io::Result<Option<Gap>> {
         let Some(bad) = self.next.take() else {
             return Ok(None);
         };
         let page = HeaderPage::read(&bad.file)?.header();
-        if page != Err(HeaderError::Damaged) || self.left.is_empty() {
+        if page != Err(HeaderError::Damaged) || self.unopened.is_empty() {
             self.next = Some(bad);
             return Ok(None);
         }
         self.from = bad.first;
-        self.look_ahead()?;
+        self.prefetch_next()?;
         let Some(next) = self.next.as_ref().map(|next| next.first) else {
             self.next = Some(bad);
             return Ok(None);
@@ -163,9 +163,8 @@ impl<S: Storage> LogReader<S> {
         }))
     }
 
-    /// To be called after a step or a look past damage failed with an error of the system: goes on behind what cannot be
-    /// read, within the segment where a later frame can be, else with the next segment. Nothing when it is no part of the log
-    /// that cannot be read (the list of segments), or when it can be now.
+    /// Skips the range that caused the read `error`, up to the next readable frame or the next segment. Returns `None`
+    /// if the read now succeeds, or if no segment caused the error.
     pub fn skip_unreadable(&mut self, error: &io::Error) -> io::Result<Option<Unreadable>> {
         let error = Some(error.to_string());
         if let Some(current) = &mut self.current {
@@ -174,14 +173,14 @@ impl<S: Storage> LogReader<S> {
                 .reader
                 .next_frame()
                 .map(|step| matches!(step, Step::Frame(_)));
-            current.reader.go_to(offset, lsn)?;
+            current.reader.seek(offset, lsn)?;
             if matches!(here, Ok(true)) {
                 return Ok(None);
             }
-            if here.is_ok() && self.look_ahead().is_err() {
-                return Ok(self.leave_out(lsn, error));
+            if here.is_ok() && self.prefetch_next().is_err() {
+                return Ok(self.skip_unreadable_segment(lsn, error));
             }
-            let current = self.current.as_mut().expect("looked at above");
+            let current = self.current.as_mut().expect("checked above");
             let (name, end) = (current.name.clone(), current.reader.file_bytes().max(offset));
             let gap = |end: u64, to: Lsn| Gap {
                 file: name,
@@ -192,15 +191,15 @@ impl<S: Storage> LogReader<S> {
                 stop: None,
                 error,
             };
-            if let (Some((at, header)), _) = current.reader.search_what_can_be_read() {
-                current.reader.go_to(at, header.lsn)?;
+            if let (Some((at, header)), _) = current.reader.search_readable() {
+                current.reader.seek(at, header.lsn)?;
                 return Ok(Some(Unreadable {
                     gap: gap(at, header.lsn),
                     follows: true,
                 }));
             }
             let next = self.next.as_ref().map(|next| next.first);
-            let next = next.or(self.left.last().copied());
+            let next = next.or(self.unopened.last().copied());
             if let Some(next) = next {
                 self.from = next;
                 self.current = None;
@@ -211,22 +210,22 @@ impl<S: Storage> LogReader<S> {
             }));
         }
         let from = self.next.as_ref().map(|next| next.first);
-        Ok(match from.or(self.left.last().copied()) {
-            Some(from) => self.leave_out(from, error),
+        Ok(match from.or(self.unopened.last().copied()) {
+            Some(from) => self.skip_unreadable_segment(from, error),
             None => None,
         })
     }
 
-    /// Leaves out the segment that comes next, with what is missing of the log from `from` on.
-    fn leave_out(&mut self, from: Lsn, error: Option<String>) -> Option<Unreadable> {
+    /// Skips the next segment, and reports a gap that starts at lsn `from`.
+    fn skip_unreadable_segment(&mut self, from: Lsn, error: Option<String>) -> Option<Unreadable> {
         let next = self.next.take();
         let first = match &next {
             Some(next) => next.first,
-            None => self.left.pop()?,
+            None => self.unopened.pop()?,
         };
         let end = next.and_then(|next| next.file.len().ok()).unwrap_or(0);
         self.unreadable.push(first);
-        let follows = self.left.last().copied();
+        let follows = self.unopened.last().copied();
         self.current = None;
         self.from = follows.unwrap_or(first);
         Some(Unreadable {

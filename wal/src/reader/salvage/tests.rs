@@ -1,4 +1,4 @@
-//! Every way to spoil a small frame: whatever is not spoilt is found, and the rest is named without a gap.
+//! Damages a small frame at every byte. Intact records must be found, and the rest reported as damaged.
 
 use idem_protocol::wal::{RECORD_HEADER_BYTES, Record};
 use idem_protocol::{Deadline, UnixMs};
@@ -31,8 +31,8 @@ fn frame() -> (FrameHeader, Vec<u8>, Vec<usize>) {
     (header, payload, begins)
 }
 
-/// The offsets of the good records, after checking that the pieces add up.
-fn good(header: &FrameHeader, payload: &[u8]) -> (Vec<usize>, Vec<DamagedRange>) {
+/// Returns the offsets of the valid records and the damaged ranges. Checks that they cover the payload.
+fn split(header: &FrameHeader, payload: &[u8]) -> (Vec<usize>, Vec<DamagedRange>) {
     let (mut at, mut records, mut bad) = (0, Vec::new(), Vec::new());
     let mut lsn = header.lsn;
     for piece in salvage(header, payload) {
@@ -58,15 +58,15 @@ fn good(header: &FrameHeader, payload: &[u8]) -> (Vec<usize>, Vec<DamagedRange>)
 }
 
 #[test]
-fn one_wrong_byte_costs_one_record() {
+fn one_corrupt_byte_loses_one_record() {
     let (header, payload, begins) = frame();
-    assert_eq!(good(&header, &payload), (begins.clone(), Vec::new()));
+    assert_eq!(split(&header, &payload), (begins.clone(), Vec::new()));
     for at in 0..payload.len() {
         for mask in [1, 0x80, 0xff] {
-            let mut spoilt = payload.clone();
-            spoilt[at] ^= mask;
+            let mut corrupt = payload.clone();
+            corrupt[at] ^= mask;
             let hit = begins.iter().rposition(|begin| *begin <= at).unwrap();
-            let (records, bad) = good(&header, &spoilt);
+            let (records, bad) = split(&header, &corrupt);
             let mut expected = begins.clone();
             expected.remove(hit);
             assert_eq!(records, expected, "byte {at} ^ {mask:02x}");
@@ -77,10 +77,10 @@ fn one_wrong_byte_costs_one_record() {
 }
 
 #[test]
-fn a_payload_that_ends_early_keeps_its_whole_records() {
+fn a_truncated_payload_keeps_its_complete_records() {
     let (header, payload, begins) = frame();
     for length in 0..payload.len() {
-        let (records, bad) = good(&header, &payload[..length]);
+        let (records, bad) = split(&header, &payload[..length]);
         let ends = begins.iter().copied().skip(1).chain([header_bytes(&header)]);
         let whole = ends.filter(|end| *end <= length).count();
         assert_eq!(records, begins[..whole], "{length} bytes");
@@ -93,22 +93,22 @@ fn header_bytes(header: &FrameHeader) -> usize {
 }
 
 #[test]
-fn an_undamaged_record_of_another_place_is_none() {
+fn a_record_with_the_wrong_lsn_is_rejected() {
     let (header, mut payload, begins) = frame();
     let second = payload[begins[1]..begins[2]].to_vec();
     let mut moved = second.clone();
     moved.extend_from_slice(&payload[..begins[1]]);
     moved.extend_from_slice(&payload[begins[2]..]);
     std::mem::swap(&mut payload, &mut moved);
-    let (records, bad) = good(&header, &payload);
+    let (records, bad) = split(&header, &payload);
     assert_eq!(records, begins[2..]);
     assert_eq!((bad.len(), bad[0].error), (1, None));
     assert_eq!((bad[0].offset, bad[0].end), (0, begins[2]));
 }
 
 #[test]
-fn what_looks_like_records_everywhere_is_not_checked_for_ever() {
-    // Each byte could begin a record by its lsn's low byte; none is good, and each claims all that follows.
+fn work_on_false_candidates_is_bounded() {
+    // Each fake header has the right lsn and a wrong CRC, and declares the rest of the payload as its body.
     let bytes = 1 << 16;
     let header = FrameHeader {
         payload_bytes: bytes,
@@ -118,11 +118,11 @@ fn what_looks_like_records_everywhere_is_not_checked_for_ever() {
     let bytes = usize::try_from(bytes).unwrap();
     let mut payload = vec![0; bytes];
     for at in (0..bytes - RECORD_HEADER_BYTES).step_by(RECORD_HEADER_BYTES) {
-        let claimed = u32::try_from(bytes - at - RECORD_HEADER_BYTES).unwrap();
-        payload[at..at + 4].copy_from_slice(&claimed.to_le_bytes());
+        let declared = u32::try_from(bytes - at - RECORD_HEADER_BYTES).unwrap();
+        payload[at..at + 4].copy_from_slice(&declared.to_le_bytes());
         let lsn = FIRST.plus(at as u64).get();
         payload[at + 8..at + 16].copy_from_slice(&lsn.to_le_bytes());
     }
-    let (records, bad) = good(&header, &payload);
+    let (records, bad) = split(&header, &payload);
     assert_eq!((records.len(), bad.len()), (0, 1));
 }

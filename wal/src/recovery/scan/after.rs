@@ -4,27 +4,27 @@ use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::wal::FRAME_HEADER_BYTES;
 
-use super::state::{Pass, Reached};
+use super::state::{Scan, ScanEnd};
 use crate::control::CONTROL_NAME;
 use crate::reader::{FrameError, SegmentReader};
 use crate::recovery::cases::{CleanMark, Row};
-use crate::recovery::evidence::{self, After};
+use crate::recovery::evidence::{self, AfterEnd};
 use crate::recovery::inventory::Snapshots;
-use crate::recovery::report::{CUT_SHORT, Finding, FindingKind, LogEnd};
+use crate::recovery::report::{Finding, FindingKind, LogEnd, TRUNCATED_SEGMENT};
 use crate::recovery::tail::TailImage;
 use crate::storage::{Dir, Storage};
 
-impl<S: Storage> Pass<'_, S> {
+impl<S: Storage> Scan<'_, S> {
     /// Warns if the newest segment was truncated from outside.
     ///
     /// The server creates a segment at its full length and leaves room for a seal after every group. The recovery table
     /// does not check for this room, but the operator should know when it is missing.
-    pub(super) fn check_length(&mut self, reached: &Reached<S>) {
+    pub(super) fn check_length(&mut self, reached: &ScanEnd<S>) {
         let Some(reader) = &reached.reader else { return };
         let left = reader.file_bytes().saturating_sub(reached.offset);
         let no_room = !reached.last_seal && left < FRAME_HEADER_BYTES as u64;
         if no_room || matches!(reached.stop, Some(FrameError::PayloadOutsideFile(_))) {
-            let finding = Finding::new(FindingKind::Warning, CUT_SHORT);
+            let finding = Finding::new(FindingKind::Warning, TRUNCATED_SEGMENT);
             self.findings.push(
                 finding
                     .at(Dir::Wal, &reached.segment.name, reader.file_bytes())
@@ -34,9 +34,9 @@ impl<S: Storage> Pass<'_, S> {
     }
 
     /// Collects evidence from the bytes after L, the snapshots and the control file.
-    pub(super) fn look_after(
+    pub(super) fn collect_evidence(
         &mut self,
-        mut reached: Reached<S>,
+        mut reached: ScanEnd<S>,
         snapshots: &Snapshots,
         control: Option<&Control>,
     ) -> Option<LogEnd> {
@@ -96,7 +96,7 @@ impl<S: Storage> Pass<'_, S> {
     }
 
     /// Records that `source` proves durability up to `durable_lsn`, which is beyond L.
-    fn note_lost_data(&mut self, reached: &Reached<S>, durable_lsn: Lsn, source: &str) {
+    fn note_lost_data(&mut self, reached: &ScanEnd<S>, durable_lsn: Lsn, source: &str) {
         self.evidence.durable_beyond_end = true;
         let cause = match reached.lost_next {
             Some(_) => "the header of the next segment is damaged".to_owned(),
@@ -114,7 +114,7 @@ impl<S: Storage> Pass<'_, S> {
     }
 
     /// Adds a reason for `row`, located at L.
-    fn reason_at(&mut self, reached: &Reached<S>, row: Row, message: String) -> &mut Finding {
+    fn reason_at(&mut self, reached: &ScanEnd<S>, row: Row, message: String) -> &mut Finding {
         let finding = Finding::reason(row, message);
         let mut finding = finding
             .at(Dir::Wal, &reached.segment.name, reached.offset)
@@ -125,9 +125,9 @@ impl<S: Storage> Pass<'_, S> {
     }
 
     /// Records the data found after L. Returns the highest synced mark there and its source.
-    fn note_after_end(&mut self, reached: &Reached<S>, after: After) -> Option<(Lsn, String)> {
+    fn note_after_end(&mut self, reached: &ScanEnd<S>, after: AfterEnd) -> Option<(Lsn, String)> {
         self.evidence.junk = after.junk;
-        self.evidence.witnesses = after.first.is_some();
+        self.evidence.frames_after_end = after.first.is_some();
         self.evidence.seal_missing = after.begins_at_end;
         let what = describe(&reached.stop);
         if after.begins_at_end {
@@ -178,7 +178,7 @@ impl<S: Storage> Pass<'_, S> {
     /// Builds the state that a writer needs to append at L.
     fn log_end(
         &self,
-        reached: Reached<S>,
+        reached: ScanEnd<S>,
         mut tail: Option<TailImage>,
         known_durable_lsn: Lsn,
     ) -> Option<LogEnd> {
@@ -187,14 +187,14 @@ impl<S: Storage> Pass<'_, S> {
             tail.drop_below(known_durable_lsn);
         }
         // Snapshots and the control file can prove more than the last synced mark.
-        let vouched = self
-            .unvouched
+        let synced_count = self
+            .unsynced
             .partition_point(|frame| frame.end <= known_durable_lsn);
-        let vouched_time = match vouched.checked_sub(1) {
-            Some(last) => self.unvouched[last].time,
-            None => self.vouched_time,
+        let synced_time = match synced_count.checked_sub(1) {
+            Some(last) => self.unsynced[last].time,
+            None => self.synced_time,
         };
-        let unvouched = self.unvouched.iter().skip(vouched);
+        let unsynced = self.unsynced.iter().skip(synced_count);
         Some(LogEnd {
             segment_first: reached.segment.first,
             salt: header.salt,
@@ -205,8 +205,8 @@ impl<S: Storage> Pass<'_, S> {
             last_seal: reached.last_seal,
             last_record_crc: self.last_record_crc,
             epoch: self.epoch,
-            unvouched_records: unvouched.map(|frame| frame.records).sum(),
-            vouched_time,
+            unsynced_records: unsynced.map(|frame| frame.records).sum(),
+            synced_time,
             known_durable_lsn,
             tail,
         })

@@ -5,25 +5,25 @@ use std::io;
 use idem_protocol::Lsn;
 use idem_protocol::wal::SEGMENT_HEADER_BYTES;
 
-use super::state::{Pass, SnapshotEnd};
+use super::state::{Scan, SnapshotEnd};
 use crate::control::CONTROL_NAME;
 use crate::reader::Snapshot;
 use crate::recovery::cases::Row;
-use crate::recovery::inventory::{self, ControlFound, SegmentFile, Snapshots};
+use crate::recovery::inventory::{self, ControlStatus, SegmentFile, Snapshots};
 use crate::recovery::report::{Finding, FindingKind, SkippedSegment};
 use crate::storage::{Dir, Storage};
 
-impl<S: Storage> Pass<'_, S> {
-    pub(super) fn check_control(&mut self, found: &ControlFound) {
+impl<S: Storage> Scan<'_, S> {
+    pub(super) fn check_control(&mut self, found: &ControlStatus) {
         let (row, problem) = match found {
-            ControlFound::Good(_) => return,
-            ControlFound::Missing => (Row::G, "is missing".to_owned()),
-            ControlFound::Damaged => (Row::G, "is damaged in both copies".to_owned()),
-            ControlFound::NewerFormat(format) => (
+            ControlStatus::Valid(_) => return,
+            ControlStatus::Missing => (Row::G, "is missing".to_owned()),
+            ControlStatus::Damaged => (Row::G, "is damaged in both copies".to_owned()),
+            ControlStatus::NewerFormat(format) => (
                 Row::H,
                 format!("has format {format}, newer than this version reads"),
             ),
-            ControlFound::Unreadable(error) => (Row::I, format!("cannot be read: {error}")),
+            ControlStatus::Unreadable(error) => (Row::I, format!("cannot be read: {error}")),
         };
         self.note(Finding::reason(row, format!("the control file {problem}")).at(Dir::Root, CONTROL_NAME, 0));
     }
@@ -69,7 +69,7 @@ impl<S: Storage> Pass<'_, S> {
     ///
     /// If only zeros follow the header page, the segment is uninitialized (row K): it is removed from `segments` and
     /// its name is returned. Otherwise its header was destroyed (row F).
-    pub(super) fn take_unborn(
+    pub(super) fn take_uninitialized(
         &mut self,
         segments: &mut Vec<SegmentFile>,
     ) -> Result<Option<String>, (String, io::Error)> {
@@ -97,8 +97,8 @@ impl<S: Storage> Pass<'_, S> {
         Ok(None)
     }
 
-    pub(super) fn check_newest(&mut self, found: &ControlFound, segments: &[SegmentFile]) {
-        let ControlFound::Good(control) = found else {
+    pub(super) fn check_newest(&mut self, found: &ControlStatus, segments: &[SegmentFile]) {
+        let ControlStatus::Valid(control) = found else {
             return;
         };
         let Some(named) = control.newest_segment else {
@@ -126,7 +126,7 @@ impl<S: Storage> Pass<'_, S> {
         for (index, segment) in segments.iter().enumerate() {
             let (bytes, header) = (segment.file_bytes(), segment.header());
             // No evidence flag is needed: reading stops at or before this segment, which has a successor, so row F
-            // applies. `take_unborn` has already reported the newest segment.
+            // applies. `take_uninitialized` has already reported the newest segment.
             if segment.has_lost_header() && index + 1 < segments.len() {
                 let message = "both copies of the segment header (offsets 0 and 2048) are damaged; the log cannot be read from here on";
                 self.findings.push(header_lost(segment, message));
@@ -179,9 +179,9 @@ impl<S: Storage> Pass<'_, S> {
 
     /// Warns about gaps among the segments below the base snapshot, using only their headers. The last element of
     /// `kept` is the first segment that the scan reads.
-    pub(super) fn check_kept(&mut self, kept: &[SegmentFile]) {
+    pub(super) fn check_skipped(&mut self, kept: &[SegmentFile]) {
         let below = kept.len().saturating_sub(1);
-        self.unjudged.extend(unread(kept).take(below));
+        self.skipped.extend(unread(kept).take(below));
         for pair in kept.windows(2) {
             let [before, segment] = pair else { continue };
             let named = segment.header().and_then(|header| header.predecessor);
@@ -204,7 +204,7 @@ impl<S: Storage> Pass<'_, S> {
             let trailer = &snapshot.trailer;
             // If the snapshot ends where the first segment starts, its last record is not read. The epoch in the
             // segment header is compared instead.
-            let agreed = trailer.end_lsn < first.first
+            let matches_log = trailer.end_lsn < first.first
                 || trailer.end_lsn == first.first
                     && (trailer.end_lsn == Lsn::ZERO
                         || header_epoch.is_none_or(|epoch| epoch == trailer.epoch));
@@ -213,7 +213,7 @@ impl<S: Storage> Pass<'_, S> {
                 end: trailer.end_lsn,
                 crc: trailer.end_crc,
                 used,
-                agreed,
+                matches_log,
             });
         };
         if let Some(used) = &snapshots.used {

@@ -6,7 +6,7 @@ use idem_protocol::wal::{BodyError, Opcode, Predecessor, RawRecord, Record, scan
 use idem_protocol::{HistoryEntry, Lsn};
 
 use super::checks::unread;
-use super::state::{Pass, Reached, Unvouched};
+use super::state::{Scan, ScanEnd, UnsyncedFrame};
 use crate::reader::{Frame, FrameError, SegmentReader, Step};
 use crate::recovery::cases::Row;
 use crate::recovery::inventory::SegmentFile;
@@ -15,14 +15,14 @@ use crate::recovery::sink::{RecordLocation, Sink};
 use crate::recovery::tail::TailImage;
 use crate::storage::{Dir, Storage};
 
-impl<S: Storage> Pass<'_, S> {
+impl<S: Storage> Scan<'_, S> {
     /// Reads up to L, and passes the records from `start` on to the sink. Returns `None` if a read fails.
     pub(super) fn read_segments(
         &mut self,
         segments: Vec<SegmentFile>,
         start: Lsn,
         sink: &mut dyn Sink,
-    ) -> Option<Reached<S>> {
+    ) -> Option<ScanEnd<S>> {
         if let Some(header) = segments[0].header() {
             self.epoch = header.epoch;
         }
@@ -31,7 +31,7 @@ impl<S: Storage> Pass<'_, S> {
         loop {
             let segment = segments.next().expect("the loop returns at the newest segment");
             let next = segments.peek();
-            let mut reached = Reached {
+            let mut reached = ScanEnd {
                 lsn: segment.first,
                 segment,
                 reader: None,
@@ -63,7 +63,7 @@ impl<S: Storage> Pass<'_, S> {
     }
 
     /// Advances `reached` past the valid frames of its segment. Does nothing if the segment has no valid header.
-    fn read_segment(&mut self, reached: &mut Reached<S>, start: Lsn, sink: &mut dyn Sink) -> io::Result<()> {
+    fn read_segment(&mut self, reached: &mut ScanEnd<S>, start: Lsn, sink: &mut dyn Sink) -> io::Result<()> {
         let segment = &reached.segment;
         if let Err(error) = &segment.read {
             return Err(io::Error::other(error.clone()));
@@ -112,7 +112,7 @@ impl<S: Storage> Pass<'_, S> {
     }
 
     /// Compares a segment with the header of its successor. Returns true if the log continues in the successor.
-    fn check_segment_end(&mut self, reached: &Reached<S>, expected: Predecessor) -> bool {
+    fn check_segment_end(&mut self, reached: &ScanEnd<S>, expected: Predecessor) -> bool {
         let (name, lsn, end) = (&reached.segment.name, reached.lsn, expected.end_lsn);
         if expected.first_lsn != reached.segment.first {
             return false;
@@ -154,8 +154,8 @@ impl<S: Storage> Pass<'_, S> {
             contradiction("the frame is a seal with records or a group without records".into());
         }
         self.mark = previous.max(mark);
-        while let Some(frame) = self.unvouched.pop_front_if(|frame| frame.end <= self.mark) {
-            self.vouched_time = frame.time;
+        while let Some(frame) = self.unsynced.pop_front_if(|frame| frame.end <= self.mark) {
+            self.synced_time = frame.time;
         }
         sink.frame(RecordLocation { file, offset }, header);
         for (at, raw) in scan::records(frame.payload) {
@@ -164,7 +164,7 @@ impl<S: Storage> Pass<'_, S> {
         }
         self.read_to = header.end().unwrap_or(Lsn::MAX);
         if self.options.live {
-            self.unvouched.push_back(Unvouched {
+            self.unsynced.push_back(UnsyncedFrame {
                 end: self.read_to,
                 records: u64::from(header.count),
                 time: self.read_time,
@@ -186,7 +186,7 @@ impl<S: Storage> Pass<'_, S> {
         self.records += 1;
         self.last_record_crc = raw.crc;
         for end in self.ends.iter_mut().filter(|end| end.end == raw.end()) {
-            end.agreed = end.crc == raw.crc;
+            end.matches_log = end.crc == raw.crc;
         }
         match raw.decode() {
             Ok(record) => {

@@ -1,6 +1,6 @@
 //! One scan of a data directory, from the control file to the bytes after L.
 //!
-//! [`Pass::run`] lists the files (`inventory`), checks that they are consistent (`checks`), and reads the frames up to L
+//! [`Scan::run`] lists the files (`inventory`), checks that they are consistent (`checks`), and reads the frames up to L
 //! (`frames`). It then collects the durability evidence (`after`) and selects the row.
 
 mod after;
@@ -10,10 +10,10 @@ mod state;
 
 use idem_protocol::{ClusterId, Lsn};
 
-pub(super) use self::state::Pass;
-use self::state::Reached;
+pub(super) use self::state::Scan;
+use self::state::ScanEnd;
 use super::cases::Row;
-use super::inventory::{self, ControlFound, SegmentFile, Snapshots};
+use super::inventory::{self, ControlStatus, SegmentFile, Snapshots};
 use super::report::{Finding, FindingKind, LogEnd, LogReport, SnapshotSummary};
 use super::sink::Sink;
 use crate::reader::snapshot;
@@ -26,7 +26,7 @@ pub(super) enum Outcome {
     SnapshotContradicted(Lsn),
 }
 
-impl<S: Storage> Pass<'_, S> {
+impl<S: Storage> Scan<'_, S> {
     pub(super) fn run(mut self, sink: &mut dyn Sink) -> Outcome {
         let control = inventory::read_control(self.storage, &mut self.findings);
         let in_dir = |dir: Dir| move |error| (dir, error);
@@ -63,20 +63,22 @@ impl<S: Storage> Pass<'_, S> {
         let identity = inventory::identity(&control, &segments);
         self.check_headers(&segments, identity);
         let snapshots = self.load_snapshots(&starts, identity.map(|(_, cluster)| cluster), sink);
-        let aside = self.take_unborn(&mut segments).unwrap_or_else(|(name, error)| {
-            self.read_failed("the newest segment", Dir::Wal, &name, &error);
-            None
-        });
+        let uninitialized = self
+            .take_uninitialized(&mut segments)
+            .unwrap_or_else(|(name, error)| {
+                self.read_failed("the newest segment", Dir::Wal, &name, &error);
+                None
+            });
         self.check_newest(&control, &segments);
         let reached = self.scan_log(segments, &snapshots, sink);
         if let Some(reached) = &reached
             && let Some(base) = self.ends.iter().find(|end| end.used)
-            && !base.agreed
+            && !base.matches_log
             && base.end <= reached.lsn
         {
             return Outcome::SnapshotContradicted(base.start);
         }
-        self.finish(&control, snapshots, reached, aside)
+        self.finish(&control, snapshots, reached, uninitialized)
     }
 
     fn load_snapshots(
@@ -107,7 +109,7 @@ impl<S: Storage> Pass<'_, S> {
         mut segments: Vec<SegmentFile>,
         snapshots: &Snapshots,
         sink: &mut dyn Sink,
-    ) -> Option<Reached<S>> {
+    ) -> Option<ScanEnd<S>> {
         if segments.is_empty() {
             self.note(Finding::reason(Row::G, "the log has no segments"));
             return None;
@@ -116,7 +118,7 @@ impl<S: Storage> Pass<'_, S> {
         let first_needed = segments
             .partition_point(|segment| segment.first <= start)
             .saturating_sub(1);
-        self.check_kept(&segments[..=first_needed]);
+        self.check_skipped(&segments[..=first_needed]);
         let needed = segments.split_off(first_needed);
         for segment in &needed {
             if let Err(error) = &segment.read {
@@ -130,13 +132,13 @@ impl<S: Storage> Pass<'_, S> {
 
     fn finish(
         mut self,
-        found: &ControlFound,
+        found: &ControlStatus,
         snapshots: Snapshots,
-        reached: Option<Reached<S>>,
-        aside: Option<String>,
+        reached: Option<ScanEnd<S>>,
+        uninitialized: Option<String>,
     ) -> Outcome {
         let control = match found {
-            ControlFound::Good(control) => Some(control.as_ref().clone()),
+            ControlStatus::Valid(control) => Some(control.as_ref().clone()),
             _ => None,
         };
         let lsn = match &reached {
@@ -144,11 +146,11 @@ impl<S: Storage> Pass<'_, S> {
             // A read failed, or there is no segment.
             None => self.read_to.max(snapshots.start_lsn()),
         };
-        let end = reached.and_then(|reached| self.look_after(reached, &snapshots, control.as_ref()));
+        let end = reached.and_then(|reached| self.collect_evidence(reached, &snapshots, control.as_ref()));
         for stale in self
             .ends
             .iter()
-            .filter(|end| !end.used && !end.agreed && end.end <= lsn)
+            .filter(|end| !end.used && !end.matches_log && end.end <= lsn)
         {
             let name = idem_protocol::wal::snapshot_name(stale.start);
             let finding = Finding::new(
@@ -160,7 +162,7 @@ impl<S: Storage> Pass<'_, S> {
         let row = self.evidence.classify();
         let mut report = self.report(row, end, lsn);
         report.control = control;
-        report.aside = aside;
+        report.uninitialized = uninitialized;
         report.snapshot = snapshots.used.map(|used| SnapshotSummary {
             name: used.name,
             start: used.header.start_lsn,
@@ -183,7 +185,7 @@ impl<S: Storage> Pass<'_, S> {
             end_lsn,
             log_time: self.read_time.max(base_time.unwrap_or_default()),
             records: self.records,
-            skipped_segments: self.unjudged,
+            skipped_segments: self.skipped,
             unread_segments: self.unread.into(),
             findings,
             segments: self.segments,
@@ -191,7 +193,7 @@ impl<S: Storage> Pass<'_, S> {
             snapshot: None,
             epochs: self.epochs,
             end,
-            aside: None,
+            uninitialized: None,
         }
     }
 }

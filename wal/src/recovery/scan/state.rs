@@ -14,7 +14,7 @@ use crate::recovery::target::RecoveryTarget;
 use crate::storage::{Dir, Storage};
 
 /// The state of one scan.
-pub(in crate::recovery) struct Pass<'a, S: Storage> {
+pub(in crate::recovery) struct Scan<'a, S: Storage> {
     pub(super) storage: &'a S,
     pub(super) options: &'a VerifyOptions,
     pub(super) until: RecoveryTarget,
@@ -25,13 +25,13 @@ pub(in crate::recovery) struct Pass<'a, S: Storage> {
     pub(super) epochs: Vec<HistoryEntry>,
     pub(super) records: u64,
     /// Segments wholly below the base snapshot.
-    pub(super) unjudged: Vec<SkippedSegment>,
+    pub(super) skipped: Vec<SkippedSegment>,
     /// Segments that the scan has not read yet.
     pub(super) unread: VecDeque<SkippedSegment>,
     /// Live directories only: the frames above the highest synced mark so far.
-    pub(super) unvouched: VecDeque<Unvouched>,
+    pub(super) unsynced: VecDeque<UnsyncedFrame>,
     /// Live directories only: the time of the newest record below that mark.
-    pub(super) vouched_time: UnixMs,
+    pub(super) synced_time: UnixMs,
     /// The end lsn of the last valid frame.
     pub(super) read_to: Lsn,
     pub(super) read_time: UnixMs,
@@ -50,11 +50,11 @@ pub(super) struct SnapshotEnd {
     pub(super) end: Lsn,
     pub(super) crc: u32,
     pub(super) used: bool,
-    pub(super) agreed: bool,
+    pub(super) matches_log: bool,
 }
 
 /// A frame that no synced mark covers yet.
-pub(super) struct Unvouched {
+pub(super) struct UnsyncedFrame {
     pub(super) end: Lsn,
     pub(super) records: u64,
     /// The time of its last record.
@@ -62,7 +62,7 @@ pub(super) struct Unvouched {
 }
 
 /// The position L, where reading stopped.
-pub(super) struct Reached<S: Storage> {
+pub(super) struct ScanEnd<S: Storage> {
     pub(super) segment: SegmentFile,
     pub(super) reader: Option<SegmentReader<S::File>>,
     pub(super) offset: u64,
@@ -76,14 +76,14 @@ pub(super) struct Reached<S: Storage> {
     pub(super) tail: Option<TailImage>,
 }
 
-impl<'a, S: Storage> Pass<'a, S> {
+impl<'a, S: Storage> Scan<'a, S> {
     pub(in crate::recovery) fn new(
         storage: &'a S,
         options: &'a VerifyOptions,
         until: RecoveryTarget,
         excluded: &'a [Lsn],
     ) -> Self {
-        Pass {
+        Scan {
             storage,
             options,
             until,
@@ -93,10 +93,10 @@ impl<'a, S: Storage> Pass<'a, S> {
             segments: Vec::new(),
             epochs: Vec::new(),
             records: 0,
-            unjudged: Vec::new(),
+            skipped: Vec::new(),
             unread: VecDeque::new(),
-            unvouched: VecDeque::new(),
-            vouched_time: UnixMs::ZERO,
+            unsynced: VecDeque::new(),
+            synced_time: UnixMs::ZERO,
             read_to: Lsn::ZERO,
             read_time: UnixMs::ZERO,
             base: None,

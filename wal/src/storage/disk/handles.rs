@@ -1,14 +1,10 @@
-//! Descriptors of the directories, opened once.
+//! Cached directory descriptors.
 //!
-//! Everything is named relative to them: a data directory that is moved, or a link that is pointed elsewhere, while a server
-//! runs takes the server along and never shows it somebody else's files. And a sync of a directory needs no new descriptor,
-//! so that it cannot fail for want of one.
+//! Files are opened relative to these descriptors. A running server therefore keeps its files if the data directory is
+//! moved or a symlink to it changes. A directory sync also cannot fail for lack of descriptors.
 //!
-//! The data directory's own is there from the beginning. One below it is opened when it is needed first, and again when
-//! the directory was removed meanwhile, or when who uses it has seen another one in its place. Never so the log's: a server
-//! whose log was taken away must not go on in another one.
-//!
-//! Deliberately absent: the path, except for messages, and what is done with a descriptor.
+//! A subdirectory is opened on first use, and reopened if it was removed or replaced. `wal` is never reopened, because
+//! the server must not continue in a different log.
 
 use std::fs::File;
 use std::io;
@@ -19,13 +15,13 @@ use rustix::fs::{Mode, OFlags, openat};
 
 use crate::storage::Dir;
 
-/// Those of one data directory.
+/// The descriptors of one data directory.
 #[derive(Debug)]
 pub(super) struct Handles {
-    /// As it was given: for messages only.
+    /// Used only in messages.
     pub(super) path: PathBuf,
     pub(super) root: File,
-    below: Mutex<[Option<Arc<File>>; 3]>,
+    subdirs: Mutex<[Option<Arc<File>>; 3]>,
 }
 
 impl Handles {
@@ -33,57 +29,56 @@ impl Handles {
         Handles {
             path: path.to_owned(),
             root,
-            below: Mutex::default(),
+            subdirs: Mutex::default(),
         }
     }
 
-    /// Does something with the descriptor of a directory, which is opened now if it has not been before. One that was
-    /// removed meanwhile and made again is found again.
+    /// Runs `call` with the descriptor of `dir`. Retries once if a directory other than `wal` was removed and
+    /// recreated.
     pub(super) fn with<T>(&self, dir: Dir, call: impl Fn(&File) -> io::Result<T>) -> io::Result<T> {
         let Some(index) = index_of(dir) else {
             return call(&self.root);
         };
-        let directory = self.below(dir, index)?;
+        let directory = self.subdir(dir, index)?;
         match call(&directory) {
-            // Not so the log's own: a server whose log was taken away must not go on in another one.
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound && dir != Dir::Wal && is_removed(&directory) =>
             {
                 self.forget(index, &directory);
-                call(&*self.below(dir, index)?)
+                call(&*self.subdir(dir, index)?)
             }
             other => other,
         }
     }
 
-    /// Opens it by its name again when it is needed next.
+    /// Drops the cached descriptor, so that the next use reopens the directory.
     pub(super) fn forget_directory(&self, dir: Dir) {
         if let Some(index) = index_of(dir) {
-            let mut below = self.below.lock().unwrap_or_else(PoisonError::into_inner);
-            below[index] = None;
+            let mut subdirs = self.subdirs.lock().unwrap_or_else(PoisonError::into_inner);
+            subdirs[index] = None;
         }
     }
 
     fn forget(&self, index: usize, removed: &Arc<File>) {
-        let mut below = self.below.lock().unwrap_or_else(PoisonError::into_inner);
-        below[index].take_if(|known| Arc::ptr_eq(known, removed));
+        let mut subdirs = self.subdirs.lock().unwrap_or_else(PoisonError::into_inner);
+        subdirs[index].take_if(|known| Arc::ptr_eq(known, removed));
     }
 
-    fn below(&self, dir: Dir, index: usize) -> io::Result<Arc<File>> {
-        // Held for a moment only: calls that wait for the disk are made on a handle of their own.
-        let mut below = self.below.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = &below[index] {
+    fn subdir(&self, dir: Dir, index: usize) -> io::Result<Arc<File>> {
+        // Callers get a clone, so the lock is not held during their I/O.
+        let mut subdirs = self.subdirs.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = &subdirs[index] {
             return Ok(Arc::clone(known));
         }
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let opened = openat(&self.root, dir.path(), flags, Mode::empty())?;
         let file = Arc::new(File::from(opened));
-        below[index] = Some(Arc::clone(&file));
+        subdirs[index] = Some(Arc::clone(&file));
         Ok(file)
     }
 }
 
-/// The place in [`Handles::below`]; none for the data directory itself.
+/// The index in [`Handles::subdirs`], or `None` for the data directory.
 const fn index_of(dir: Dir) -> Option<usize> {
     match dir {
         Dir::Root => None,
@@ -93,7 +88,7 @@ const fn index_of(dir: Dir) -> Option<usize> {
     }
 }
 
-/// Whether no name leads to a directory any more.
+/// Whether the directory was unlinked.
 fn is_removed(directory: &File) -> bool {
     use std::os::unix::fs::MetadataExt;
     directory.metadata().is_ok_and(|metadata| metadata.nlink() == 0)

@@ -1,11 +1,10 @@
-//! Opening what has to be a plain file.
+//! Opens and creates regular files safely.
 //!
-//! A FIFO under the name of a segment would keep whoever opens it waiting for a writer that never comes, and a device would
-//! answer with bytes that are no log's. So whatever is no regular file is refused, in words, by every open of this disk. A
-//! link is followed: what it leads to counts.
+//! Opening a FIFO would block, and a device would return arbitrary bytes. [`open_regular`] therefore rejects all other
+//! file types. It follows symlinks.
 //!
-//! Making one is another matter: a link, or a second name, under the name of a temporary leads to a file that belongs to
-//! somebody else. So a new file is always one of its own, and what has its name goes first ([`create_regular`]).
+//! A symlink or hard link under a temporary name could lead to an unrelated file. [`create_regular`] therefore unlinks
+//! an existing entry instead of writing through it.
 
 use std::fs::File;
 use std::io;
@@ -15,14 +14,14 @@ use std::path::Path;
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, fstat, open, openat, statat, unlinkat};
 use rustix::io::Errno;
 
-/// Opens `name` in `directory` when it is a regular file. Never waits.
+/// Opens `name` if it is a regular file. Never blocks on a FIFO.
 pub(super) fn open_regular(directory: impl AsFd, name: &str, flags: OFlags) -> io::Result<(File, Stat)> {
-    // Looked at first: opening alone can do something to a device, and says little of a socket. What cannot be looked at is
-    // left to the open itself, which knows why.
+    // Check first: opening a device can have side effects, and opening a socket gives an unclear error. If the stat
+    // fails, the open reports the cause.
     if let Ok(stat) = statat(&directory, name, AtFlags::empty()) {
         check(&stat)?;
     }
-    // The name may lead elsewhere by now. To a regular file the flags mean nothing.
+    // The entry may have changed since the check. NONBLOCK and NOCTTY do not affect regular files.
     let flags = flags | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
     let file = File::from(openat(&directory, name, flags, Mode::empty())?);
     let stat = fstat(&file)?;
@@ -30,14 +29,13 @@ pub(super) fn open_regular(directory: impl AsFd, name: &str, flags: OFlags) -> i
     Ok((file, stat))
 }
 
-/// Makes a new, empty file; whatever has its name goes, be it a link, a FIFO or an empty directory. Never follows a link,
-/// never writes over a file that another name leads to.
+/// Creates an empty file. First unlinks any existing entry except a non-empty directory.
 pub(super) fn create_regular(directory: impl AsFd, name: &str, mode: Mode) -> io::Result<(File, Stat)> {
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     let opened = match openat(&directory, name, flags, mode) {
         Err(Errno::EXIST) => {
             remove(&directory, name)?;
-            // Once: somebody who puts it there again and again is told.
+            // Retry only once, in case another process keeps recreating the entry.
             openat(&directory, name, flags, mode)
         }
         other => other,
@@ -47,10 +45,10 @@ pub(super) fn create_regular(directory: impl AsFd, name: &str, mode: Mode) -> io
     Ok((file, stat))
 }
 
-/// Takes a name away, of whatever it is; of a directory only when that is empty.
+/// Removes any entry except a non-empty directory.
 pub(super) fn remove(directory: impl AsFd, name: &str) -> io::Result<()> {
     match unlinkat(&directory, name, AtFlags::empty()) {
-        // Which of the two it is for a directory depends on the system.
+        // The error for a directory depends on the operating system.
         Err(Errno::ISDIR | Errno::PERM) if is_directory(&directory, name)? => {}
         other => return Ok(other?),
     }
@@ -62,13 +60,13 @@ pub(super) fn remove(directory: impl AsFd, name: &str) -> io::Result<()> {
     }
 }
 
-/// Whether a name leads to a regular file that no other name leads to. A link is none.
-pub(super) fn is_own(directory: impl AsFd, name: &str) -> io::Result<bool> {
+/// Whether the entry is a regular file with one hard link. Does not follow symlinks.
+pub(super) fn is_unshared(directory: impl AsFd, name: &str) -> io::Result<bool> {
     let stat = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
     Ok(FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile && stat.st_nlink == 1)
 }
 
-/// Why [`remove`] could not take a name away, as far as looking tells; nothing when it could, or when there is none.
+/// Explains why [`remove`] would fail. Returns `None` if the entry is removable or missing.
 pub(super) fn obstacle(directory: impl AsFd, name: &str) -> io::Result<Option<String>> {
     match is_directory(&directory, name) {
         Ok(true) => {}
@@ -77,8 +75,8 @@ pub(super) fn obstacle(directory: impl AsFd, name: &str) -> io::Result<Option<St
         Err(error) => return Err(error),
     }
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let below = openat(&directory, name, flags, Mode::empty())?;
-    for entry in rustix::fs::Dir::read_from(below)? {
+    let subdir = openat(&directory, name, flags, Mode::empty())?;
+    for entry in rustix::fs::Dir::read_from(subdir)? {
         if !matches!(entry?.file_name().to_bytes(), b"." | b"..") {
             return Ok(Some(NOT_EMPTY.to_owned()));
         }
@@ -86,7 +84,6 @@ pub(super) fn obstacle(directory: impl AsFd, name: &str) -> io::Result<Option<St
     Ok(None)
 }
 
-/// What is said of a directory in the way of a file.
 const NOT_EMPTY: &str = "it is a directory that is not empty";
 
 fn is_directory(directory: impl AsFd, name: &str) -> io::Result<bool> {
@@ -94,13 +91,13 @@ fn is_directory(directory: impl AsFd, name: &str) -> io::Result<bool> {
     Ok(FileType::from_raw_mode(stat.st_mode) == FileType::Directory)
 }
 
-/// Opens a directory by its path. Never waits, whatever is there.
+/// Opens a directory. Never blocks on a FIFO.
 pub(crate) fn open_directory(path: &Path) -> io::Result<File> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     Ok(File::from(open(path, flags, Mode::empty())?))
 }
 
-/// An error in words for whatever is no regular file.
+/// Rejects anything but a regular file, with the file type in the message.
 fn check(stat: &Stat) -> io::Result<()> {
     let (kind, what) = match FileType::from_raw_mode(stat.st_mode) {
         FileType::RegularFile => return Ok(()),
@@ -108,7 +105,7 @@ fn check(stat: &Stat) -> io::Result<()> {
         FileType::Fifo => (io::ErrorKind::InvalidInput, "a FIFO"),
         FileType::Socket => (io::ErrorKind::InvalidInput, "a socket"),
         FileType::CharacterDevice | FileType::BlockDevice => (io::ErrorKind::InvalidInput, "a device"),
-        FileType::Symlink | FileType::Unknown => (io::ErrorKind::InvalidInput, "of no known kind"),
+        FileType::Symlink | FileType::Unknown => (io::ErrorKind::InvalidInput, "of an unknown type"),
     };
     Err(io::Error::new(
         kind,

@@ -2,7 +2,7 @@ use super::*;
 use crate::storage::durable::{read_all, replace_file, write_all_at, zero_fill};
 
 #[test]
-fn files_and_names_do_what_the_trait_says() {
+fn basic_file_and_directory_operations() {
     let directory = tempfile::tempdir().unwrap();
     let storage = DiskStorage::open(directory.path()).unwrap();
     storage.create_dir(Dir::Wal).unwrap();
@@ -35,7 +35,7 @@ fn files_and_names_do_what_the_trait_says() {
 }
 
 #[test]
-fn after_a_failed_sync_no_handle_changes_anything() {
+fn a_failed_sync_blocks_changes_through_all_handles() {
     let directory = tempfile::tempdir().unwrap();
     let storage = DiskStorage::open(directory.path()).unwrap();
     let other = storage.clone();
@@ -58,31 +58,31 @@ fn after_a_failed_sync_no_handle_changes_anything() {
 }
 
 #[test]
-fn a_file_that_was_taken_away_is_noticed() {
+fn a_removed_or_replaced_file_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let storage = DiskStorage::open(directory.path()).unwrap();
     storage.create_dir(Dir::Wal).unwrap();
     let file = storage.create(Dir::Wal, "a").unwrap();
     let (wal, aside) = (directory.path().join("wal"), directory.path().join("aside"));
-    let in_place = || storage.is_still_linked(Dir::Wal, "a", &file, 3).unwrap();
-    assert!(!in_place(), "it is too short");
+    let is_linked = || storage.is_still_linked(Dir::Wal, "a", &file, 3).unwrap();
+    assert!(!is_linked(), "it is too short");
     file.write_at(0, b"abc").unwrap();
-    assert!(in_place());
-    // The directory moved, a copy in its place, and everything back again.
+    assert!(is_linked());
+    // Move the directory, replace it with a copy, then move it back.
     std::fs::rename(&wal, &aside).unwrap();
-    assert!(!in_place());
+    assert!(!is_linked());
     std::fs::create_dir(&wal).unwrap();
     std::fs::copy(aside.join("a"), wal.join("a")).unwrap();
-    assert!(!in_place());
+    assert!(!is_linked());
     std::fs::remove_dir_all(&wal).unwrap();
     std::fs::rename(&aside, &wal).unwrap();
-    assert!(in_place());
+    assert!(is_linked());
     std::fs::remove_file(wal.join("a")).unwrap();
-    assert!(!in_place());
+    assert!(!is_linked());
 }
 
 #[test]
-fn what_is_no_directory_is_refused() {
+fn a_file_is_rejected_where_a_directory_is_expected() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("file");
     std::fs::write(&file, b"").unwrap();
@@ -95,7 +95,7 @@ fn what_is_no_directory_is_refused() {
     assert!(storage.create_dir(Dir::Wal).is_err());
     assert!(
         storage.list(Dir::Wal).is_err(),
-        "a file in the way is no empty directory"
+        "a file must not be listed as an empty directory"
     );
 }
 
@@ -104,13 +104,13 @@ fn what_is_no_directory_is_refused() {
 fn the_sabotaged_disk_syncs_no_directory() {
     let directory = tempfile::tempdir().unwrap();
     let mut storage = DiskStorage::open(directory.path()).unwrap();
-    assert!(storage.sync_dir(Dir::Wal).is_err(), "there is none");
+    assert!(storage.sync_dir(Dir::Wal).is_err(), "the directory is missing");
     storage.set_sabotage_no_directory_sync();
     assert!(storage.clone().sync_dir(Dir::Wal).is_ok());
 }
 
 #[test]
-fn what_is_no_regular_file_is_refused_in_words_and_keeps_nobody_waiting() {
+fn special_files_are_rejected_without_blocking() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
     let storage = DiskStorage::open(path).unwrap();
@@ -145,7 +145,7 @@ fn what_is_no_regular_file_is_refused_in_words_and_keeps_nobody_waiting() {
         let as_directory = DiskStorage::open(&path.join(name));
         assert_eq!(as_directory.is_ok(), name == "directory", "{name}");
     }
-    // A link to a file is a file.
+    // A symlink to a regular file is accepted.
     fs::write(path.join("file"), b"abc").unwrap();
     std::os::unix::fs::symlink("file", path.join("to-file")).unwrap();
     let file = Storage::open(&storage, Dir::Root, "to-file").unwrap();
@@ -155,12 +155,12 @@ fn what_is_no_regular_file_is_refused_in_words_and_keeps_nobody_waiting() {
 }
 
 #[test]
-fn a_new_file_is_one_of_its_own_whatever_has_its_name() {
+fn create_never_writes_through_an_existing_entry() {
     let directory = tempfile::Builder::new().prefix("w").tempdir().unwrap();
     let path = directory.path();
     let storage = DiskStorage::open(path).unwrap();
     let victim = path.join("victim");
-    fs::write(&victim, b"somebody else's").unwrap();
+    fs::write(&victim, b"unrelated").unwrap();
     type Put = fn(&Path, &Path);
     let kinds: [(&str, Put); 8] = [
         ("nothing", |_, _| {}),
@@ -168,12 +168,10 @@ fn a_new_file_is_one_of_its_own_whatever_has_its_name() {
         ("a link to a file", |name, victim| {
             std::os::unix::fs::symlink(victim, name).unwrap()
         }),
-        ("a link to nothing", |name, _| {
+        ("a dangling symlink", |name, _| {
             std::os::unix::fs::symlink("missing", name).unwrap()
         }),
-        ("a second name", |name, victim| {
-            fs::hard_link(victim, name).unwrap()
-        }),
+        ("a hard link", |name, victim| fs::hard_link(victim, name).unwrap()),
         ("a FIFO", |name, _| {
             let mode = Mode::RUSR | Mode::WUSR;
             rustix::fs::mknodat(rustix::fs::CWD, name, rustix::fs::FileType::Fifo, mode, 0).unwrap()
@@ -185,15 +183,15 @@ fn a_new_file_is_one_of_its_own_whatever_has_its_name() {
     ];
     for (kind, put) in kinds {
         put(&path.join("a"), &victim);
-        let is_own = storage.is_own(Dir::Root, "a").ok();
+        let is_unshared = storage.is_unshared(Dir::Root, "a").ok();
         let expected = (kind != "nothing").then_some(kind == "a file");
-        assert_eq!(is_own, expected, "{kind}");
+        assert_eq!(is_unshared, expected, "{kind}");
         assert_eq!(storage.obstacle(Dir::Root, "a").unwrap(), None, "{kind}");
         let file = storage.create(Dir::Root, "a").unwrap();
         file.write_at(0, b"new").unwrap();
         assert_eq!(fs::read(path.join("a")).unwrap(), b"new", "{kind}");
-        assert!(storage.is_own(Dir::Root, "a").unwrap(), "{kind}");
-        assert_eq!(fs::read(&victim).unwrap(), b"somebody else's", "{kind}");
+        assert!(storage.is_unshared(Dir::Root, "a").unwrap(), "{kind}");
+        assert_eq!(fs::read(&victim).unwrap(), b"unrelated", "{kind}");
         assert!(!path.join("missing").exists(), "{kind}");
         storage.remove(Dir::Root, "a").unwrap();
         put(&path.join("a"), &victim);
@@ -202,15 +200,15 @@ fn a_new_file_is_one_of_its_own_whatever_has_its_name() {
         assert_eq!(removed, expected, "{kind}");
         assert_eq!(storage.list(Dir::Root).unwrap(), ["victim"], "{kind}");
     }
-    // What is in a directory is nobody's to throw away.
+    // A non-empty directory is never removed.
     fs::create_dir_all(path.join("a/b")).unwrap();
-    let words = storage.obstacle(Dir::Root, "a").unwrap().unwrap();
-    assert_eq!(words, "it is a directory that is not empty");
+    let message = storage.obstacle(Dir::Root, "a").unwrap().unwrap();
+    assert_eq!(message, "it is a directory that is not empty");
     for failed in [
         storage.create(Dir::Root, "a").map(drop),
         storage.remove(Dir::Root, "a"),
     ] {
-        assert_eq!(failed.unwrap_err().to_string(), words);
+        assert_eq!(failed.unwrap_err().to_string(), message);
     }
     assert!(path.join("a/b").exists());
 }

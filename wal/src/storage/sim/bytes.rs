@@ -1,4 +1,4 @@
-//! Direct access for tests: reading, making and damaging files without a process. Changes hit cache and medium alike.
+//! Direct file access for tests. Changes apply to both the volatile and the durable state.
 
 use super::super::Dir;
 use super::SimDisk;
@@ -16,8 +16,7 @@ impl SimDisk {
         self.machine().platter.list(dir)
     }
 
-    /// Makes or replaces a file, durably; its directory is made when it is missing. Everything else unsynced becomes
-    /// durable too.
+    /// Creates or replaces a file, and creates its directory if needed. Also makes all other unsynced changes durable.
     pub fn put(&self, dir: Dir, name: &str, bytes: &[u8]) {
         let mut machine = self.machine();
         machine.platter.make_dir(dir);
@@ -31,7 +30,7 @@ impl SimDisk {
         machine.platter.settle();
     }
 
-    /// Makes all that is unsynced durable.
+    /// Makes all unsynced changes durable.
     pub fn settle(&self) {
         self.machine().platter.settle();
     }
@@ -48,7 +47,7 @@ impl SimDisk {
         hit
     }
 
-    /// Writes over a file's bytes; it grows when they reach beyond its end.
+    /// Overwrites bytes, and extends the file if needed.
     pub fn overwrite(&self, dir: Dir, name: &str, offset: usize, bytes: &[u8]) -> bool {
         self.change(dir, name, |file| {
             let end = offset + bytes.len();
@@ -59,7 +58,7 @@ impl SimDisk {
         })
     }
 
-    /// Cuts a file to `length` bytes; nothing happens to a shorter one.
+    /// Truncates a file to at most `length` bytes.
     pub fn truncate(&self, dir: Dir, name: &str, length: usize) -> bool {
         self.change(dir, name, |bytes| bytes.truncate(length))
     }
@@ -82,7 +81,7 @@ impl SimDisk {
         removed
     }
 
-    /// Gives a file another name, durably.
+    /// Renames a file durably.
     pub fn rename(&self, dir: Dir, from: &str, to: &str) -> bool {
         let mut machine = self.machine();
         let renamed = machine.platter.rename(dir, from, to).is_ok();
@@ -90,7 +89,7 @@ impl SimDisk {
         renamed
     }
 
-    /// Swaps the bytes of two files. False, and nothing happens, when one is missing.
+    /// Swaps the contents of two files. Returns false if either is missing.
     pub fn swap(&self, dir: Dir, left: &str, right: &str) -> bool {
         let (Some(left_bytes), Some(right_bytes)) = (self.bytes(dir, left), self.bytes(dir, right)) else {
             return false;

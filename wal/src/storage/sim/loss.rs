@@ -1,11 +1,11 @@
-//! What a power loss and an eviction leave of the platter: every unsynced thing is asked about, one by one.
+//! The effects of a power loss and of page cache eviction.
 
 use super::super::Dir;
 use super::super::durable::widen;
 use super::platter::{NameOp, Platter, apply_names};
 use std::sync::Arc;
 
-/// One thing that is not yet durable, as [`super::SimDisk::power_loss`] asks about it.
+/// A change that [`super::SimDisk::power_loss`] can lose.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unsynced {
     /// A dirty page.
@@ -14,29 +14,29 @@ pub enum Unsynced {
         file: String,
         /// The page's number.
         page: u64,
-        /// How many contents it had since the last successful sync.
+        /// The number of versions since the last successful sync.
         versions: usize,
     },
-    /// A file that was cut.
-    Cut {
+    /// A truncation.
+    Truncation {
         /// The file's newest name.
         file: String,
-        /// To how many bytes.
+        /// The new length.
         bytes: usize,
     },
     /// A directory operation.
     Name {
-        /// In words: `wal/new.tmp -> wal/….wal`.
+        /// A description, such as `create wal/new.tmp`.
         operation: String,
     },
 }
 
 impl Unsynced {
-    /// How many answers other than "lost" there are.
+    /// The number of versions that can survive.
     pub fn versions(&self) -> usize {
         match self {
             Unsynced::Page { versions, .. } => *versions,
-            Unsynced::Cut { .. } | Unsynced::Name { .. } => 1,
+            Unsynced::Truncation { .. } | Unsynced::Name { .. } => 1,
         }
     }
 }
@@ -45,8 +45,8 @@ impl Platter {
     pub(super) fn unsynced(&self) -> Vec<Unsynced> {
         let mut all = Vec::new();
         for file in self.files.values() {
-            if let Some(bytes) = file.cut {
-                all.push(Unsynced::Cut {
+            if let Some(bytes) = file.truncated_to {
+                all.push(Unsynced::Truncation {
                     file: file.label.clone(),
                     bytes,
                 });
@@ -62,7 +62,7 @@ impl Platter {
         }
         for (dir, names) in &self.dirs {
             all.extend(names.unsynced.iter().map(|op| Unsynced::Name {
-                operation: op.words(*dir),
+                operation: op.describe(*dir),
             }));
         }
         all
@@ -72,8 +72,8 @@ impl Platter {
         let page_bytes = self.page_bytes;
         for file in self.files.values_mut() {
             let file = Arc::make_mut(file);
-            if let Some(bytes) = file.cut.take()
-                && keep(&Unsynced::Cut {
+            if let Some(bytes) = file.truncated_to.take()
+                && keep(&Unsynced::Truncation {
                     file: file.label.clone(),
                     bytes,
                 }) > 0
@@ -81,12 +81,12 @@ impl Platter {
                 file.durable.truncate(bytes);
             }
             for (page, versions) in std::mem::take(&mut file.dirty) {
-                let asked = Unsynced::Page {
+                let change = Unsynced::Page {
                     file: file.label.clone(),
                     page: widen(page),
                     versions: versions.len(),
                 };
-                let kept = keep(&asked).min(versions.len());
+                let kept = keep(&change).min(versions.len());
                 if let Some(version) = kept.checked_sub(1).and_then(|index| versions.get(index)) {
                     file.persist(page, page_bytes, version);
                 }
@@ -97,7 +97,7 @@ impl Platter {
             let unsynced = std::mem::take(&mut self.names_mut(dir).unsynced);
             for op in unsynced {
                 if keep(&Unsynced::Name {
-                    operation: op.words(dir),
+                    operation: op.describe(dir),
                 }) == 0
                 {
                     continue;
@@ -109,7 +109,7 @@ impl Platter {
             }
         }
         for names in self.dirs.values_mut() {
-            // A directory whose own name is lost takes its files with it.
+            // Losing a directory's entry loses its files.
             if !names.exists_durably {
                 names.durable.clear();
             }
@@ -146,7 +146,7 @@ impl Platter {
 }
 
 impl NameOp {
-    fn words(&self, dir: Dir) -> String {
+    fn describe(&self, dir: Dir) -> String {
         match self {
             NameOp::Make(made) => format!("make {}", made.path()),
             NameOp::Names(changes) => match changes.as_slice() {

@@ -1,30 +1,37 @@
-//! A simulated disk. This page is the fault model: what the log has to survive, and what it may rely on.
+//! A simulated disk. This page defines the fault model that the log must survive.
 //!
-//! Vocabulary: a file has *volatile* bytes (the kernel's cache, what reads return) and *durable* bytes (the medium), both
-//! in pages (4096 bytes unless told otherwise). A write makes its pages *dirty*, one after the other: each is one
-//! operation. A directory has volatile and durable names, and the operations between them. A *boot* is one life of a
-//! process: [`SimDisk`] is the hardware that a test holds, [`SimStorage`] is what one process sees of it.
+//! A file has *volatile* contents (the page cache, which reads return) and *durable* contents. A write dirties its
+//! pages one at a time, and each page counts as one operation. Directory entries are also volatile until they are
+//! synced.
 //!
-//! What can happen
-//! * **Kill** ([`SimDisk::kill`]): the volatile state stays. Together with [`SimDisk::crash_after`] a kill falls between
-//!   any two operations, and so between any two pages of one write.
-//! * **Power loss** ([`SimDisk::power_loss`]): every dirty page independently becomes its durable content or any content
-//!   that it had since the last successful sync; any subset of the unsynced directory operations survives, in order (a
-//!   rename is one operation, a new file and the directory made for it are two).
-//! * **A failed sync** ([`SimDisk::fail_sync_at`]): the pages are marked clean although some never reached the medium. A
-//!   later sync does not write them and succeeds. A clean page may be dropped from the cache ([`SimDisk::evict`]) and then
-//!   reads as what the medium has. A failed sync of a directory leaves its operations unsynced.
-//! * **A failed read** of a chosen file or directory ([`SimDisk::fail_reads`], [`SimDisk::fail_list`]).
-//! * **No space** ([`SimDisk::set_space`]): writes that make files longer are short, then fail; removing files gives space
-//!   back. Writing inside a file's length needs none. **Failing and short writes** ([`SimDisk::fail_writes`],
-//!   [`SimDisk::short_writes`]), **failing renames** ([`SimDisk::fail_renames`]): a directory may need a block too.
-//! * **Rot**: a test changes bytes and names directly ([`SimDisk::flip`] and its siblings), volatile and durable alike.
+//! A test holds the [`SimDisk`]. A [`SimStorage`] is the view of one process, and a *boot* is the lifetime of that
+//! process.
 //!
-//! What cannot happen: a page is torn inside (choose a smaller page to see that), a successful sync that lies, writes that
-//! reach another file, a name that points to no file.
+//! # Possible faults
 //!
-//! A crash is an error of its own kind ([`is_crash`]) that every later call of the same boot answers too, so that the
-//! process under test stops like one that was killed. Everything is deterministic: chance enters by seeds only.
+//! * **Kill** ([`SimDisk::kill`]): the volatile state survives. [`SimDisk::crash_after`] stops the process between any
+//!   two operations, including two pages of one write.
+//! * **Power loss** ([`SimDisk::power_loss`]): each dirty page independently keeps its durable content or any version
+//!   since the last successful sync. Any subset of the unsynced directory operations survives, in order. A rename is
+//!   atomic.
+//! * **Failed sync** ([`SimDisk::fail_sync_at`]): all pages are marked clean, but only some become durable. A later
+//!   sync succeeds without writing them. After [`SimDisk::evict`], such a page reads as its durable content. A failed
+//!   directory sync leaves its operations unsynced.
+//! * **Failed read** of a file or directory ([`SimDisk::fail_reads`], [`SimDisk::fail_list`]).
+//! * **Full disk** ([`SimDisk::set_space`]): a write that extends a file is short, then fails. Overwriting needs no
+//!   space, and removing a file frees its space.
+//! * **Failed or short writes, failed renames** ([`SimDisk::fail_writes`], [`SimDisk::short_writes`],
+//!   [`SimDisk::fail_renames`]).
+//! * **Corruption** ([`SimDisk::flip`] and related methods): a test changes the volatile and the durable state
+//!   directly.
+//!
+//! # Not modeled
+//!
+//! Tearing within a page (use smaller pages instead), a successful sync that skips dirty pages, misdirected writes, and
+//! dangling directory entries.
+//!
+//! After a crash, every call of the same boot returns an error that [`is_crash`] recognizes. All randomness comes from
+//! seeds.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -41,7 +48,7 @@ pub use loss::Unsynced;
 use platter::Platter;
 pub use process::{SimFile, SimStorage};
 
-/// The page size unless told otherwise.
+/// The default page size.
 pub const PAGE_BYTES: usize = 4096;
 
 /// The hardware: a disk that outlives the processes using it. Clones are handles to the same disk.
@@ -52,15 +59,15 @@ pub struct SimDisk(Arc<Mutex<Machine>>);
 #[derive(Clone, Debug)]
 pub struct Image(Platter);
 
-/// The disk and what is going to go wrong with it.
+/// The disk state and the injected faults.
 #[derive(Debug)]
 struct Machine {
     platter: Platter,
     faults: Faults,
-    /// Which life of a process may use the disk; handles of an earlier one answer as crashed.
+    /// The current boot. Handles from earlier boots return a crash error.
     boot: u64,
     crashed: bool,
-    /// Changing operations since the disk was made or restored.
+    /// The number of mutating operations since the disk was created or restored.
     operations: u64,
     trace: Option<Vec<String>>,
 }
@@ -69,7 +76,7 @@ struct Machine {
 struct Faults {
     /// The operations that still succeed before the crash.
     crash_after: Option<u64>,
-    /// The syncs left up to the failing one.
+    /// Counts down to the sync that fails.
     fail_sync_in: Option<u64>,
     /// The writes that still succeed, and the error of all later ones.
     fail_writes: Option<(u64, io::ErrorKind)>,
@@ -82,12 +89,12 @@ struct Faults {
     seed: u64,
 }
 
-/// What a crashed disk answers; see [`is_crash`].
+/// The error after a crash; see [`is_crash`].
 #[derive(Debug, thiserror::Error)]
 #[error("the simulated machine has stopped")]
 struct Crashed;
 
-/// Whether an error is the simulated end of the process.
+/// Whether the error is a simulated crash.
 pub fn is_crash(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<Crashed>())
 }
@@ -96,7 +103,7 @@ fn crash() -> io::Error {
     io::Error::other(Crashed)
 }
 
-/// The input/output error of a broken medium, as the kernel reports it.
+/// EIO, as the kernel reports it for a failing device.
 fn broken() -> io::Error {
     rustix::io::Errno::IO.into()
 }
@@ -113,12 +120,12 @@ impl SimDisk {
         SimDisk::with_page_bytes(PAGE_BYTES)
     }
 
-    /// As [`SimDisk::new`], with pages of another size (at least 1): 512 shows torn sectors.
+    /// Like [`SimDisk::new`], with another page size (at least 1). Use 512 to tear writes at sector boundaries.
     pub fn with_page_bytes(page_bytes: usize) -> SimDisk {
         SimDisk::from_image(&Image(Platter::new(page_bytes)))
     }
 
-    /// A disk of its own with the state of `image`, without faults.
+    /// Creates an independent disk from `image`, without faults.
     pub fn from_image(image: &Image) -> SimDisk {
         SimDisk(Arc::new(Mutex::new(Machine {
             platter: image.0.clone(),
@@ -130,7 +137,7 @@ impl SimDisk {
         })))
     }
 
-    /// What the process of the present boot sees.
+    /// The storage for the process of the current boot.
     pub fn storage(&self) -> SimStorage {
         SimStorage::new(self.clone(), self.machine().boot)
     }
@@ -140,7 +147,7 @@ impl SimDisk {
         Image(self.machine().platter.clone())
     }
 
-    /// Takes the state of `image` and begins a new boot without faults, with the count of operations at 0.
+    /// Resets the disk to `image` and starts a new boot. Clears the faults and the operation count.
     pub fn restore(&self, image: &Image) {
         let mut machine = self.machine();
         machine.platter = image.0.clone();
@@ -149,17 +156,17 @@ impl SimDisk {
         machine.next_boot();
     }
 
-    /// All files with their volatile bytes: two disks with equal contents look the same to a process.
+    /// The volatile contents of all files.
     pub fn contents(&self) -> BTreeMap<(Dir, String), Vec<u8>> {
         self.machine().platter.contents()
     }
 
-    /// Changing operations so far: creations, pages written, syncs, renames, removals, lengths set.
+    /// The number of mutating operations so far: creations, page writes, syncs, renames, removals and length changes.
     pub fn operations(&self) -> u64 {
         self.machine().operations
     }
 
-    /// Lets `operations` more operations succeed; the next one, and every call after it, answers a crash.
+    /// Lets `operations` more operations succeed, then crashes.
     pub fn crash_after(&self, operations: u64) {
         self.machine().faults.crash_after = Some(operations);
     }
@@ -169,8 +176,8 @@ impl SimDisk {
         self.machine().crashed
     }
 
-    /// Makes the `nth` sync from now (1 is the next, of files and directories alike) fail. `seed` decides which of the
-    /// pages reach the medium all the same.
+    /// Fails the `nth` file or directory sync from now; 1 is the next. `seed` selects the pages that still become
+    /// durable.
     pub fn fail_sync_at(&self, nth: u64, seed: u64) {
         let mut machine = self.machine();
         machine.faults.fail_sync_in = Some(nth.max(1));
@@ -213,7 +220,7 @@ impl SimDisk {
         self.machine().faults.unreadable.push((dir, None));
     }
 
-    /// The bytes by which files may still grow; none = no limit.
+    /// Limits the total growth of files to `bytes`. `None` removes the limit.
     pub fn set_space(&self, bytes: Option<u64>) {
         self.machine().faults.space = bytes;
     }
@@ -223,59 +230,61 @@ impl SimDisk {
         self.machine().faults.no_directory_sync = true;
     }
 
-    /// Begins (or begins again) to note the operations, as words: `write wal/new.tmp 0+4096`, `sync wal/…`, `sync dir wal`,
-    /// `rename wal/a b`, `create …`, `remove …`.
+    /// Starts a new trace of operations, with lines such as `write wal/new.tmp 0+4096`, `sync dir wal` and `rename
+    /// wal/a b`.
     pub fn start_trace(&self) {
         self.machine().trace = Some(Vec::new());
     }
 
-    /// What was noted since [`SimDisk::start_trace`].
+    /// The operations since [`SimDisk::start_trace`].
     pub fn trace(&self) -> Vec<String> {
         self.machine().trace.clone().unwrap_or_default()
     }
 
-    /// The process ends and the kernel lives on: a new boot that sees the volatile state.
+    /// Kills the process and starts a new boot. The volatile state survives.
     pub fn kill(&self) {
         self.machine().next_boot();
     }
 
-    /// What a power loss would have to decide about, in the order in which it asks.
+    /// All unsynced changes, in the order in which [`SimDisk::power_loss`] visits them.
     pub fn unsynced(&self) -> Vec<Unsynced> {
         self.machine().platter.unsynced()
     }
 
-    /// The power goes off and comes back. `keep` is asked once for each of [`SimDisk::unsynced`]: 0 = lost; otherwise the
-    /// content number 1 (oldest) to [`Unsynced::versions`] (newest; anything above means the newest too).
+    /// Simulates a power loss and starts a new boot.
+    ///
+    /// `keep` selects the surviving version of each unsynced change. 0 loses the change, and 1 is the oldest version.
+    /// [`Unsynced::versions`] or more is the newest.
     pub fn power_loss(&self, keep: &mut dyn FnMut(&Unsynced) -> usize) {
         let mut machine = self.machine();
         machine.platter.power_loss(keep);
         machine.next_boot();
     }
 
-    /// A power loss with chance from `seed`: nothing, everything or some of it is kept.
+    /// A power loss that keeps none, some or all of the unsynced changes, depending on `seed`.
     pub fn power_loss_seeded(&self, seed: u64) {
-        let mut chance = SplitMix(seed);
-        let mut percent = [0, 20, 50, 80, 100][chance.below(5)];
-        let names = [0, 50, 100][chance.below(3)];
+        let mut rng = SplitMix(seed);
+        let mut percent = [0, 20, 50, 80, 100][rng.below(5)];
+        let names = [0, 50, 100][rng.below(3)];
         self.power_loss(&mut |what| {
             if let Unsynced::Name { .. } = what {
                 percent = names;
             }
-            if chance.below(100) >= percent {
+            if rng.below(100) >= percent {
                 0
-            } else if chance.below(100) < 70 {
+            } else if rng.below(100) < 70 {
                 usize::MAX
             } else {
-                1 + chance.below(what.versions())
+                1 + rng.below(what.versions())
             }
         });
     }
 
-    /// Drops clean pages from the cache, each with a chance of `percent`; only those differ afterwards that a failed sync
-    /// marked clean without writing them. Returns how many changed.
+    /// Evicts each clean page with probability `percent`. Returns the number of pages whose content changed, which
+    /// happens only after a failed sync.
     pub fn evict(&self, percent: usize, seed: u64) -> usize {
-        let mut chance = SplitMix(seed);
-        self.machine().platter.evict(&mut |_| chance.below(100) < percent)
+        let mut rng = SplitMix(seed);
+        self.machine().platter.evict(&mut |_| rng.below(100) < percent)
     }
 
     fn machine(&self) -> MutexGuard<'_, Machine> {
@@ -293,7 +302,7 @@ impl Machine {
         self.platter.forget_unreachable();
     }
 
-    /// Counts one changing operation, or crashes before it.
+    /// Counts one mutating operation, or crashes before it.
     fn tick(&mut self) -> io::Result<()> {
         if let Some(left) = &mut self.faults.crash_after {
             if *left == 0 {
@@ -306,13 +315,13 @@ impl Machine {
         Ok(())
     }
 
-    fn note(&mut self, words: impl FnOnce() -> String) {
+    fn note(&mut self, describe: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
-            trace.push(words());
+            trace.push(describe());
         }
     }
 
-    /// Whether the sync that is being made is the one that fails.
+    /// Counts a sync and returns true if it must fail.
     fn sync_fails(&mut self) -> bool {
         match &mut self.faults.fail_sync_in {
             Some(1) => {
@@ -328,7 +337,7 @@ impl Machine {
     }
 }
 
-/// Small seeded chance (SplitMix64, Steele et al. 2014): the same seed gives the same disk everywhere.
+/// A small, portable random number generator (SplitMix64, Steele et al. 2014).
 #[derive(Clone, Debug)]
 pub struct SplitMix(pub u64);
 

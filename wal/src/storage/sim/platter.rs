@@ -1,4 +1,4 @@
-//! Pages and names, volatile and durable, without any notion of processes or faults.
+//! The volatile and durable state of files and directories. This layer has no processes or fault injection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,19 +13,19 @@ pub(super) type FileId = u64;
 pub(super) struct Inode {
     pub(super) volatile: Vec<u8>,
     pub(super) durable: Vec<u8>,
-    /// Per dirty page the contents since the last successful sync, oldest first.
+    /// The versions of each dirty page since the last successful sync, oldest first.
     pub(super) dirty: BTreeMap<usize, Vec<Arc<[u8]>>>,
-    /// The shortest length since the last sync, when the file was cut.
-    pub(super) cut: Option<usize>,
+    /// The shortest length since the last sync, if the file was truncated.
+    pub(super) truncated_to: Option<usize>,
     /// The newest name, for messages.
     pub(super) label: String,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum NameOp {
-    /// Names given and taken at once; none = the name is gone.
+    /// An atomic change of directory entries. `None` removes the entry.
     Names(Vec<(String, Option<FileId>)>),
-    /// A directory of the data directory.
+    /// The creation of a subdirectory.
     Make(Dir),
 }
 
@@ -109,7 +109,7 @@ impl Platter {
             .ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    // --- names
+    // Directory entries
 
     pub(super) fn list(&self, dir: Dir) -> Vec<String> {
         let mut names: Vec<String> = self.names(dir).volatile.keys().cloned().collect();
@@ -189,7 +189,7 @@ impl Platter {
         }
     }
 
-    // --- bytes
+    // File contents
 
     /// Where the page that holds `offset` ends.
     pub(super) fn page_end(&self, offset: usize) -> usize {
@@ -221,7 +221,10 @@ impl Platter {
         file.volatile.resize(bytes, 0);
         if bytes < old {
             file.dirty.retain(|page, _| page * page_bytes < bytes);
-            file.cut = Some(file.cut.map_or(bytes, |cut| cut.min(bytes)));
+            file.truncated_to = Some(
+                file.truncated_to
+                    .map_or(bytes, |truncated_to| truncated_to.min(bytes)),
+            );
             if !bytes.is_multiple_of(page_bytes) {
                 // The page at the new end is shorter from now on.
                 file.touch(bytes / page_bytes, page_bytes);
@@ -239,16 +242,16 @@ impl Platter {
     }
 
     /// Marks every page clean, whether or not it reaches the medium.
-    pub(super) fn sync_file_badly(&mut self, id: FileId, seed: u64) -> io::Result<()> {
-        let mut chance = SplitMix(seed);
-        self.sync_pages(id, &mut || chance.below(100) < 30)
+    pub(super) fn fail_sync(&mut self, id: FileId, seed: u64) -> io::Result<()> {
+        let mut rng = SplitMix(seed);
+        self.sync_pages(id, &mut || rng.below(100) < 30)
     }
 
     fn sync_pages(&mut self, id: FileId, reaches: &mut dyn FnMut() -> bool) -> io::Result<()> {
         let page_bytes = self.page_bytes;
         let file = self.file_mut(id)?;
-        if let Some(cut) = file.cut.take() {
-            file.durable.truncate(cut);
+        if let Some(truncated_to) = file.truncated_to.take() {
+            file.durable.truncate(truncated_to);
         }
         for (page, versions) in std::mem::take(&mut file.dirty) {
             if let Some(newest) = versions.last()
@@ -260,7 +263,7 @@ impl Platter {
         Ok(())
     }
 
-    // --- what a test does
+    // Direct access for tests
 
     pub(super) fn contents(&self) -> BTreeMap<(Dir, String), Vec<u8>> {
         let mut all = BTreeMap::new();
@@ -274,7 +277,7 @@ impl Platter {
         all
     }
 
-    /// Changes a file's bytes on the medium and in the cache at once; what was dirty is clean.
+    /// Changes the volatile and the durable contents together, and marks all pages clean.
     pub(super) fn rot(&mut self, dir: Dir, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> bool {
         let Ok(id) = self.find(dir, name) else {
             return false;
@@ -283,7 +286,7 @@ impl Platter {
         change(&mut file.volatile);
         file.durable = file.volatile.clone();
         file.dirty.clear();
-        file.cut = None;
+        file.truncated_to = None;
         true
     }
 
@@ -293,14 +296,14 @@ impl Platter {
             let file = Arc::make_mut(file);
             file.durable = file.volatile.clone();
             file.dirty.clear();
-            file.cut = None;
+            file.truncated_to = None;
         }
         for dir in Dir::ALL {
             self.sync_dir(dir);
         }
     }
 
-    /// Frees the files that no name leads to any more; their processes are gone.
+    /// Frees unlinked files. No process has them open at the start of a boot.
     pub(super) fn forget_unreachable(&mut self) {
         let mut reachable = BTreeSet::new();
         for names in self.dirs.values() {

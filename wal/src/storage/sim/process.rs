@@ -1,4 +1,4 @@
-//! What one process sees of the simulated disk: the storage trait, with the faults in front of the platter.
+//! The storage traits for the simulated disk. This layer injects the faults.
 
 use std::io;
 use std::sync::MutexGuard;
@@ -29,7 +29,7 @@ impl SimStorage {
         SimStorage { disk, boot }
     }
 
-    /// The hardware below.
+    /// The underlying disk.
     pub fn disk(&self) -> &SimDisk {
         &self.disk
     }
@@ -40,7 +40,7 @@ impl SimStorage {
         machine.crashed || machine.boot != self.boot
     }
 
-    /// The machine, as long as this process lives.
+    /// Locks the machine, or fails if this process has crashed.
     fn alive(&self) -> io::Result<MutexGuard<'_, Machine>> {
         let machine = self.disk.machine();
         if machine.crashed || machine.boot != self.boot {
@@ -60,7 +60,7 @@ impl SimStorage {
 }
 
 impl Machine {
-    /// Gives back the space of a file that is about to lose this name.
+    /// Frees the space of a file that is about to be removed or replaced.
     fn release(&mut self, dir: Dir, name: &str) {
         let Ok(id) = self.platter.find(dir, name) else {
             return;
@@ -124,7 +124,7 @@ impl Storage for SimStorage {
         Ok(())
     }
 
-    fn is_own(&self, dir: Dir, name: &str) -> io::Result<bool> {
+    fn is_unshared(&self, dir: Dir, name: &str) -> io::Result<bool> {
         // A power loss that keeps only the second of two renames leaves a file with two names.
         let platter = &self.alive()?.platter;
         let id = platter.find(dir, name)?;
@@ -181,7 +181,7 @@ impl SimFile {
         machine.note(|| format!("sync {label}"));
         if machine.sync_fails() {
             let seed = machine.faults.seed;
-            machine.platter.sync_file_badly(self.id, seed)?;
+            machine.platter.fail_sync(self.id, seed)?;
             return Err(broken());
         }
         machine.platter.sync_file(self.id)

@@ -1,4 +1,4 @@
-//! The disk keeps to its fault model: everything the module doc promises, one behaviour a test.
+//! One test for each rule of the fault model.
 
 use super::super::durable::{read_all, replace_file, write_all_at, zero_fill};
 use super::super::{Storage, StorageFile};
@@ -72,7 +72,7 @@ fn names_are_durable_only_after_a_directory_sync_and_a_rename_is_one_operation()
 }
 
 #[test]
-fn a_directory_whose_name_is_lost_takes_its_files_with_it() {
+fn losing_a_directory_entry_loses_its_files() {
     let disk = SimDisk::new();
     let storage = disk.storage();
     storage.create_dir(Dir::Snap).unwrap();
@@ -85,7 +85,7 @@ fn a_directory_whose_name_is_lost_takes_its_files_with_it() {
 }
 
 #[test]
-fn a_crash_falls_between_two_pages_and_stops_the_process_for_good() {
+fn a_crash_can_split_a_write_and_fails_all_later_calls() {
     let (disk, storage) = small();
     let file = storage.create(Dir::Wal, "a").unwrap();
     disk.crash_after(2);
@@ -123,7 +123,7 @@ fn a_failed_sync_marks_pages_clean_that_never_reached_the_medium() {
 }
 
 #[test]
-fn no_space_is_a_short_write_then_an_error_and_comes_back_with_removed_files() {
+fn a_full_disk_gives_a_short_write_then_an_error_until_files_are_removed() {
     let (disk, storage) = small();
     disk.set_space(Some(6));
     let file = storage.create(Dir::Wal, "a").unwrap();
@@ -142,7 +142,7 @@ fn no_space_is_a_short_write_then_an_error_and_comes_back_with_removed_files() {
 }
 
 #[test]
-fn reads_lists_and_writes_fail_where_told() {
+fn injected_read_list_and_write_faults() {
     let (disk, storage) = small();
     let file = storage.create(Dir::Wal, "a").unwrap();
     disk.short_writes(3);
@@ -181,7 +181,7 @@ fn growing_with_a_gap_reads_as_zeros_and_images_are_independent() {
 }
 
 #[test]
-fn a_cut_file_keeps_its_length_once_synced() {
+fn a_truncation_is_durable_after_a_sync() {
     for synced in [false, true] {
         let (disk, storage) = small();
         let file = storage.create(Dir::Wal, "a").unwrap();
@@ -228,7 +228,7 @@ fn replacing_a_file_leaves_the_old_or_the_new_one_at_every_crash() {
 }
 
 #[test]
-fn replacing_on_a_full_disk_keeps_the_old_file_and_gives_the_space_back() {
+fn replacing_on_a_full_disk_keeps_the_old_file_and_leaks_no_space() {
     let (disk, storage) = small();
     replace_file(&storage, Dir::Root, "control", "control.tmp", &page(1)).unwrap();
     disk.set_space(Some(5));

@@ -1,4 +1,4 @@
-//! A small log spoilt at every byte: the records that are read and the ranges that are named make up the whole log.
+//! Reads damaged logs, and checks that the records and the reported gaps cover the whole log.
 
 use idem_protocol::wal::{SEGMENT_HEADER_BYTES, segment_name};
 
@@ -7,20 +7,20 @@ use crate::reader::log::LogStep;
 use crate::reader::{Salvaged, frame_records, salvage};
 use crate::storage::sim::{SimDisk, SimStorage};
 use crate::storage::{Dir, Storage};
-use crate::testing::{TestLog, see_log};
+use crate::testing::{TestLog, parse_log};
 
-/// What came of reading to the end past all damage.
+/// The result of reading past all damage.
 #[derive(Debug, Default)]
 struct Read {
-    /// Begin and end of each record.
+    /// The lsn range of each record.
     records: Vec<(Lsn, Lsn)>,
-    /// Begin and end of each range that was passed over.
+    /// The lsn range of each gap.
     gaps: Vec<(Lsn, Lsn)>,
 }
 
 impl Read {
-    /// Checks that both together leave nothing out from 0 on, and tell of nothing twice; returns the end.
-    fn check_sum(&self, what: &str) -> Lsn {
+    /// Checks that records and gaps are contiguous from lsn 0, and returns the end.
+    fn check_coverage(&self, what: &str) -> Lsn {
         let mut all: Vec<_> = self.records.iter().chain(&self.gaps).copied().collect();
         all.sort_unstable();
         all.iter().fold(Lsn::ZERO, |at, (from, to)| {
@@ -45,7 +45,7 @@ fn read(storage: &SimStorage, live: bool) -> Read {
         }
         match reader.skip_damage(live).unwrap() {
             Resync::End => return read,
-            Resync::Retry => panic!("nobody writes here"),
+            Resync::Retry => panic!("there is no writer"),
             Resync::Gap(gap) => read.gaps.push((gap.from, gap.to)),
             Resync::DamagedFrame { frame, .. } => {
                 for piece in salvage(&frame.header, frame.payload) {
@@ -59,20 +59,20 @@ fn read(storage: &SimStorage, live: bool) -> Read {
     }
 }
 
-/// Three segments, each of two groups but the last, which has three.
-fn world() -> (SimDisk, Lsn, usize) {
+/// Three segments with two, two and three groups. Also returns the end lsn and the number of groups.
+fn sample_log() -> (SimDisk, Lsn, usize) {
     let disk = SimDisk::new();
     let mut log = TestLog::create(&disk.storage());
     for value_bytes in [2000, 1000, 2001, 1001, 2002, 30, 10] {
         log.write(value_bytes).unwrap();
     }
-    let segments = see_log(&disk);
+    let segments = parse_log(&disk);
     assert_eq!(segments.len(), 3);
     let end = segments.last().unwrap().1.as_ref().unwrap().end;
     (disk, end, 7)
 }
 
-/// Spoils a copy of the log's bytes in one place and puts them back afterwards.
+/// Runs `check` while `bytes` overwrite the file at offset `at`.
 fn with_change(disk: &SimDisk, name: &str, at: u64, bytes: &[u8], check: impl FnOnce(&SimStorage)) {
     let storage = disk.storage();
     let file = storage.open_write(Dir::Wal, name).unwrap();
@@ -84,11 +84,11 @@ fn with_change(disk: &SimDisk, name: &str, at: u64, bytes: &[u8], check: impl Fn
 }
 
 #[test]
-fn what_is_read_and_what_is_not_make_up_the_log() {
-    let (disk, end, groups) = world();
+fn records_and_gaps_cover_the_log() {
+    let (disk, end, groups) = sample_log();
     let whole = read(&disk.storage(), false);
     assert_eq!((whole.records.len(), whole.gaps.len()), (groups, 0));
-    for (first, seen) in see_log(&disk) {
+    for (first, seen) in parse_log(&disk) {
         let name = segment_name(first);
         let seen = seen.unwrap();
         let is_newest = seen.end == end;
@@ -104,8 +104,8 @@ fn what_is_read_and_what_is_not_make_up_the_log() {
             with_change(&disk, &name, at, &[byte[0] ^ 0x10], |storage| {
                 let read = read(storage, false);
                 let what = format!("{name} offset {at}");
-                let reached = read.check_sum(&what);
-                // A bad header of the very last group: nothing follows that could tell of it.
+                let reached = read.check_coverage(&what);
+                // A damaged header of the last group yields no gap, because no frame follows it.
                 let lost = groups - read.records.len();
                 assert!(lost <= 1, "{what}: {read:?}");
                 assert!(reached == end || is_newest && lost == 1, "{what}: {read:?}");
@@ -116,36 +116,36 @@ fn what_is_read_and_what_is_not_make_up_the_log() {
 }
 
 #[test]
-fn a_segment_without_a_header_and_one_that_is_missing_are_passed() {
-    let (disk, end, groups) = world();
-    let segments = see_log(&disk);
+fn headerless_and_missing_segments_are_skipped() {
+    let (disk, end, groups) = sample_log();
+    let segments = parse_log(&disk);
     let middle = segments[1].0;
     let name = segment_name(middle);
     with_change(&disk, &name, 0, &[0; SEGMENT_HEADER_BYTES], |storage| {
         let read = read(storage, false);
-        assert_eq!(read.check_sum("no header"), end);
+        assert_eq!(read.check_coverage("no header"), end);
         assert_eq!(
             (read.gaps, read.records.len()),
             (vec![(middle, segments[2].0)], groups - 2)
         );
     });
-    // The first one, too: reading begins there.
+    // The same for the segment where reading starts.
     let first = segment_name(Lsn::ZERO);
     with_change(&disk, &first, 0, &[0; SEGMENT_HEADER_BYTES], |storage| {
         let read = read(storage, false);
-        assert_eq!(read.check_sum("no first header"), end);
+        assert_eq!(read.check_coverage("no first header"), end);
         assert_eq!(read.gaps, [(Lsn::ZERO, middle)]);
     });
     disk.storage().remove(Dir::Wal, &name).unwrap();
     let read = read(&disk.storage(), false);
-    assert_eq!(read.check_sum("missing"), end);
+    assert_eq!(read.check_coverage("missing"), end);
     assert_eq!(read.gaps, [(middle, segments[2].0)]);
 }
 
 #[test]
-fn the_end_of_a_live_log_is_passed_only_when_a_later_group_stands() {
-    let (disk, _, groups) = world();
-    let (first, seen) = see_log(&disk).pop().unwrap();
+fn damage_in_a_live_log_is_skipped_only_if_a_frame_follows() {
+    let (disk, _, groups) = sample_log();
+    let (first, seen) = parse_log(&disk).pop().unwrap();
     let name = segment_name(first);
     let offsets: Vec<u64> = seen
         .unwrap()
@@ -157,7 +157,7 @@ fn the_end_of_a_live_log_is_passed_only_when_a_later_group_stands() {
             Some(here)
         })
         .collect();
-    // In the first record of a group.
+    // Offset 50 is in the first record of a group.
     for (index, offset) in offsets.iter().enumerate() {
         with_change(&disk, &name, offset + 50, &[0xee; 4], |storage| {
             let is_last = index + 1 == offsets.len();
@@ -173,12 +173,12 @@ fn the_end_of_a_live_log_is_passed_only_when_a_later_group_stands() {
 }
 
 #[test]
-fn a_newer_format_is_not_passed() {
-    let (disk, ..) = world();
-    let segments = see_log(&disk);
+fn a_newer_format_is_not_skipped() {
+    let (disk, ..) = sample_log();
+    let segments = parse_log(&disk);
     let header = segments[1].1.as_ref().unwrap().header;
     let mut copy = header.encode();
-    // The format, and the checksum of bytes 0 to 99.
+    // Change the format version and fix the CRC.
     copy[8] = 200;
     let crc = crc32fast::hash(&copy[..100]).to_le_bytes();
     copy[100..104].copy_from_slice(&crc);
@@ -187,14 +187,17 @@ fn a_newer_format_is_not_passed() {
     page[2048..2048 + 104].copy_from_slice(&copy[..104]);
     with_change(&disk, &segment_name(segments[1].0), 0, &page, |storage| {
         let read = read(storage, false);
-        assert_eq!((read.check_sum("newer"), read.gaps.len()), (segments[1].0, 0));
+        assert_eq!(
+            (read.check_coverage("newer"), read.gaps.len()),
+            (segments[1].0, 0)
+        );
     });
 }
 
 #[test]
-fn what_cannot_be_read_is_passed_segment_by_segment() {
-    let (disk, end, _) = world();
-    let names: Vec<(Lsn, String)> = see_log(&disk)
+fn unreadable_segments_are_skipped() {
+    let (disk, end, _) = sample_log();
+    let names: Vec<(Lsn, String)> = parse_log(&disk)
         .iter()
         .map(|(first, _)| (*first, segment_name(*first)))
         .collect();
@@ -219,14 +222,14 @@ fn what_cannot_be_read_is_passed_segment_by_segment() {
                 Ok(LogStep::Removed { .. }) => panic!("nothing is removed here"),
                 Ok(LogStep::End { .. }) => break,
                 Err(error) => {
-                    let passed = reader.skip_unreadable(&error).unwrap().unwrap();
-                    assert!(passed.gap.error.is_some());
-                    files.push(passed.gap.file.clone());
-                    if passed.gap.from < passed.gap.to {
-                        read.gaps.push((passed.gap.from, passed.gap.to));
+                    let skipped = reader.skip_unreadable(&error).unwrap().unwrap();
+                    assert!(skipped.gap.error.is_some());
+                    files.push(skipped.gap.file.clone());
+                    if skipped.gap.from < skipped.gap.to {
+                        read.gaps.push((skipped.gap.from, skipped.gap.to));
                     }
-                    assert_eq!(passed.follows, passed.gap.file != names[names.len() - 1].1);
-                    if !passed.follows {
+                    assert_eq!(skipped.follows, skipped.gap.file != names[names.len() - 1].1);
+                    if !skipped.follows {
                         break;
                     }
                 }
@@ -242,6 +245,6 @@ fn what_cannot_be_read_is_passed_segment_by_segment() {
         } else {
             end
         };
-        assert_eq!(read.check_sum(&format!("{mask:b}")), last);
+        assert_eq!(read.check_coverage(&format!("{mask:b}")), last);
     }
 }

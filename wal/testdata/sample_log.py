@@ -1,6 +1,6 @@
-"""Writes short-life.hex beside this file: the bytes of a small log, computed from the format's description alone.
+"""Writes sample-log.hex beside this file: the bytes of a small log, computed from the format's description alone.
 
-It shares no code with the product. Run it again only when the format changes: python3 short_life.py
+It shares no code with the product. Run it again only when the format changes: python3 sample_log.py
 """
 import pathlib
 import struct
@@ -67,8 +67,8 @@ def main():
         frame(b, ends[4], ends[4], [], seal=True),
     ]
     out = [
-        "# The two segments of the short life in src/writer/tests.rs, made by short_life.py. A line is bytes in hex; a",
-        "# number before it says how often they come.",
+        "# The two segments of the sample log in src/writer/tests.rs, made by sample_log.py. A line is bytes in hex; a",
+        "# leading number is a repeat count.",
         "",
     ]
     for name, parts in ((0, first), (ends[3], second)):
@@ -76,7 +76,7 @@ def main():
         out.append("%020d.wal" % name)
         for part in parts:
             out.extend(lines(part))
-    pathlib.Path(__file__).with_name("short-life.hex").write_text("\n".join(out) + "\n")
+    pathlib.Path(__file__).with_name("sample-log.hex").write_text("\n".join(out) + "\n")
 
 
 main()
