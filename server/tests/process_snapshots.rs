@@ -122,7 +122,7 @@ fn a_failed_removal_does_not_fail_the_snapshot() {
     std::fs::create_dir_all(oldest.join("kept")).unwrap();
     client.check("SET k x", "+OK\r\n");
     client.check("SAVE", "+OK\r\n");
-    server.logged("ERROR removing what is no longer needed");
+    server.logged("ERROR removing obsolete snapshots and segments");
     assert_eq!(client.info("rdb_last_bgsave_status"), "ok");
     assert_eq!(client.info("rdb_saves"), "3");
     server.terminate().check(0, &["the log is clean"]);

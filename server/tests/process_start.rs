@@ -259,7 +259,7 @@ fn the_server_exits_when_its_log_is_replaced() {
         1,
         &[
             "FATAL",
-            "removed, replaced or cut while the server was writing it",
+            "removed, replaced or truncated while the server was writing it",
         ],
     );
     let server = Server::start(dir.path(), &[]);
@@ -280,7 +280,9 @@ fn the_server_exits_at_rotation_when_the_previous_segment_is_missing() {
     std::fs::rename(&segment, &aside).unwrap();
     set(&mut client, 700_000);
     assert_eq!(client.rest(), b"", "the write is not acknowledged");
-    server.wait().check(1, &["FATAL", "removed, replaced or cut"]);
+    server
+        .wait()
+        .check(1, &["FATAL", "removed, replaced or truncated"]);
     std::fs::rename(&aside, &segment).unwrap();
     let server = Server::start(dir.path(), &[]);
     server.connect().check("STRLEN k", ":600000\r\n");
@@ -299,7 +301,9 @@ fn the_server_exits_when_its_log_is_truncated() {
     segment.set_len(8192).unwrap();
     client.send(b"SET after 1\r\n");
     assert_eq!(client.rest(), b"", "the write is not acknowledged");
-    server.wait().check(1, &["FATAL", "removed, replaced or cut"]);
+    server
+        .wait()
+        .check(1, &["FATAL", "removed, replaced or truncated"]);
 }
 
 /// The commands span many reads and time slices.

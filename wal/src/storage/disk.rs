@@ -15,14 +15,12 @@ use rustix::fs::{AtFlags, Mode, OFlags, Stat, StatxFlags, makedev, mkdirat, rena
 use rustix::io::Errno;
 
 use self::handles::Handles;
-use self::owner::Owner;
 use self::regular::open_regular;
 use super::{Dir, Storage, StorageFile};
 
 pub(crate) use self::regular::open_directory;
 
 mod handles;
-mod owner;
 mod regular;
 
 /// A flag that the first failed sync sets, shared by all handles of a directory.
@@ -53,8 +51,6 @@ impl SyncFailed {
 pub struct DiskStorage {
     handles: Arc<Handles>,
     sync_failed: SyncFailed,
-    /// Whom files in the data directory itself are given to when they are opened for writing.
-    owner: Option<Owner>,
     #[cfg(feature = "sabotage")]
     no_directory_sync: bool,
 }
@@ -75,7 +71,6 @@ impl DiskStorage {
         DiskStorage {
             handles: Arc::new(Handles::new(path, root)),
             sync_failed: SyncFailed::default(),
-            owner: None,
             #[cfg(feature = "sabotage")]
             no_directory_sync: false,
         }
@@ -104,17 +99,6 @@ impl DiskStorage {
         DiskStorage::open(path)
     }
 
-    /// A handle for tools that root may run: every file in the data directory itself (not directory it) that is opened for
-    /// writing through it belongs from then on to whom the directory belongs, with the permissions that the file `like` has
-    /// now.
-    ///
-    /// # Errors
-    /// The directory cannot be looked at.
-    pub fn for_owner(mut self, like: &str) -> io::Result<DiskStorage> {
-        self.owner = Some(Owner::of(&self.handles.root, like)?);
-        Ok(self)
-    }
-
     /// The path that the directory was opened with.
     pub fn root(&self) -> &Path {
         &self.handles.path
@@ -130,17 +114,7 @@ impl DiskStorage {
         let opened = self
             .handles
             .with(dir, |directory| open_regular(directory, name, flags))?;
-        if flags.contains(OFlags::RDWR) {
-            self.give(dir, &opened);
-        }
         Ok(self.file(opened))
-    }
-
-    /// To whom it is for, before anything is written.
-    fn give(&self, dir: Dir, (file, stat): &(File, Stat)) {
-        if let Some(owner) = self.owner.filter(|_| dir == Dir::Root) {
-            owner.give(file, stat);
-        }
     }
 
     fn file(&self, (file, stat): (File, Stat)) -> DiskFile {
@@ -242,7 +216,6 @@ impl Storage for DiskStorage {
         let made = self
             .handles
             .with(dir, |directory| regular::create_regular(directory, name, mode))?;
-        self.give(dir, &made);
         Ok(self.file(made))
     }
 
