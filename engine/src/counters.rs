@@ -1,34 +1,35 @@
-//! What a node counts. All of it restarts at zero with the process.
+//! Statistics counters for INFO. They are not persisted.
 
-/// Totals since the start.
+use idem_protocol::resp::encode::Reply;
+
+/// Totals since startup or the last `CONFIG RESETSTAT`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Commands answered, refused ones included. A command that waits for log space counts once, when it is answered.
+    /// Commands processed, including rejected ones. A retried command counts once.
     pub commands: u64,
-    /// Replies that were errors, by their codes.
+    /// Error replies by code.
     pub errors: ErrorCounts,
-    /// Entries whose memory was given back after their deadline.
+    /// Expired entries removed from memory.
     pub expired_keys: u64,
     /// Keys deleted to make room.
     pub evicted_keys: u64,
-    /// BEGIN answered `acquired`.
+    /// BEGIN replied `acquired`.
     pub idem_acquired: u64,
-    /// BEGIN answered `pending`.
+    /// BEGIN replied `pending`.
     pub idem_pending: u64,
-    /// BEGIN answered `conflict`.
+    /// BEGIN replied `conflict`.
     pub idem_conflict: u64,
-    /// BEGIN answered `completed`.
+    /// BEGIN replied `completed`.
     pub idem_replayed: u64,
     /// COMPLETE stored a result; a repeated COMPLETE that finds it stored is not counted again.
     pub idem_completed: u64,
     /// ABORT removed a record.
     pub idem_aborted: u64,
-    /// COMPLETE answered `0`.
+    /// COMPLETE replied `0`.
     pub idem_refused_complete: u64,
 }
 
-/// The codes that errors begin with here, in the order in which INFO shows them; `ERR` is also everything else's. A text
-/// may hold bytes of a client, but its first word never does: the set is closed, and what is counted is bounded by it.
+/// The error codes in INFO order. Unknown codes count as `ERR`, so clients cannot grow the set.
 pub const ERROR_CODES: [&str; 7] = [
     "ERR",
     "EXECABORT",
@@ -44,25 +45,33 @@ pub const ERROR_CODES: [&str; 7] = [
 pub struct ErrorCode(usize);
 
 impl ErrorCode {
-    /// The code of an error, from its whole text.
+    /// The code of `reply` if it is an error.
+    pub fn of_reply(reply: &Reply<'_>) -> Option<ErrorCode> {
+        match reply {
+            Reply::Error(text) => Some(ErrorCode::of(text)),
+            _ => None,
+        }
+    }
+
+    /// Extracts the code from an error message.
     pub fn of(text: &str) -> ErrorCode {
         let word = text.split(' ').next().unwrap_or(text);
-        let place = ERROR_CODES.iter().position(|code| *code == word);
-        ErrorCode(place.unwrap_or(0))
+        let index = ERROR_CODES.iter().position(|code| *code == word);
+        ErrorCode(index.unwrap_or(0))
     }
 }
 
-/// How often a reply was an error of each code.
+/// The number of error replies per code.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ErrorCounts([u64; ERROR_CODES.len()]);
 
 impl ErrorCounts {
-    /// Counts one.
+    /// Increments the count for `code`.
     pub fn count(&mut self, code: ErrorCode) {
         self.0[code.0] += 1;
     }
 
-    /// Code and count of those that there were.
+    /// The codes with a nonzero count.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
         ERROR_CODES
             .into_iter()
@@ -70,46 +79,54 @@ impl ErrorCounts {
             .filter(|(_, count)| *count > 0)
     }
 
-    /// All together.
+    /// The sum over all codes.
     pub fn total(&self) -> u64 {
         self.0.iter().sum()
     }
 }
 
-/// How an IDEM command ended: the one thing that a decision wants counted.
+/// The IDEM counter that a decision increments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Tally {
+pub enum IdemMetric {
     /// Nothing to count.
     #[default]
     None,
-    /// BEGIN answered `acquired`.
+    /// BEGIN replied `acquired`.
     Acquired,
-    /// BEGIN answered `pending`.
+    /// BEGIN replied `pending`.
     Pending,
-    /// BEGIN answered `conflict`.
+    /// BEGIN replied `conflict`.
     Conflict,
-    /// BEGIN answered `completed`.
+    /// BEGIN replied `completed`.
     Replayed,
     /// COMPLETE stored a result.
     Completed,
     /// ABORT removed a record.
     Aborted,
-    /// COMPLETE answered `0`.
+    /// COMPLETE replied `0`.
     RefusedComplete,
 }
 
 impl Counters {
-    /// Counts one outcome.
-    pub fn count(&mut self, tally: Tally) {
-        let counter = match tally {
-            Tally::None => return,
-            Tally::Acquired => &mut self.idem_acquired,
-            Tally::Pending => &mut self.idem_pending,
-            Tally::Conflict => &mut self.idem_conflict,
-            Tally::Replayed => &mut self.idem_replayed,
-            Tally::Completed => &mut self.idem_completed,
-            Tally::Aborted => &mut self.idem_aborted,
-            Tally::RefusedComplete => &mut self.idem_refused_complete,
+    /// Counts a processed command and its error, if any.
+    pub(crate) fn count_command(&mut self, error: Option<ErrorCode>) {
+        self.commands += 1;
+        if let Some(code) = error {
+            self.errors.count(code);
+        }
+    }
+
+    /// Increments the counter for `metric`.
+    pub fn count(&mut self, metric: IdemMetric) {
+        let counter = match metric {
+            IdemMetric::None => return,
+            IdemMetric::Acquired => &mut self.idem_acquired,
+            IdemMetric::Pending => &mut self.idem_pending,
+            IdemMetric::Conflict => &mut self.idem_conflict,
+            IdemMetric::Replayed => &mut self.idem_replayed,
+            IdemMetric::Completed => &mut self.idem_completed,
+            IdemMetric::Aborted => &mut self.idem_aborted,
+            IdemMetric::RefusedComplete => &mut self.idem_refused_complete,
         };
         *counter += 1;
     }

@@ -1,43 +1,46 @@
-//! What a node needs of the log, and nothing more.
+//! The node's interface to the log.
 //!
-//! The log is handed in with each command, so that a node can be driven by the real batch, by a simulated disk or by a
-//! vector in a test. Placement, groups, frames and syncs are behind this trait.
+//! The caller passes the log with each command, so tests can use a simulated disk or a vector. The trait hides
+//! segments, frames and syncs.
 
 use idem_protocol::wal::Record;
 use idem_protocol::{Lsn, UnixMs};
 
-/// Whether bytes of records may be appended now.
+/// The result of [`Log::reserve`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reservation {
     /// [`Log::append`] of these bytes cannot fail.
     Granted,
-    /// Space is being made, or the open group is full: the command is decided again after the next event of the log.
+    /// A spare segment is being prepared, or the open group is full. Retry after the next log event.
     Wait,
-    /// There is no space and none is coming soon: the command answers `MISCONF`.
+    /// The disk is full. Writes get `MISCONF`.
     NoSpace,
 }
 
 /// The appending side of a log, as one shard sees it.
 pub trait Log {
-    /// Sets `record_bytes` (headers of the records included) aside for the records of **one** command, which then land
-    /// in one group: all of them survive a crash, or none. A new reservation replaces one that was not used.
+    /// Reserves `record_bytes`, including record headers, in the open commit group. The node may append less. A new
+    /// reservation replaces the rest of the previous one.
     fn reserve(&mut self, record_bytes: u64) -> Reservation;
 
-    /// Closes the open group, so that what is reserved next begins one of its own. False when too many closed groups wait
-    /// for the disk: the command is decided again after the next event of the log. A log without groups has nothing to do.
+    /// Closes the open commit group, so that the next record starts a new one. Returns false if too many closed groups
+    /// wait for the disk; retry after the next log event.
     fn close_group(&mut self) -> bool {
         true
     }
 
-    /// Appends a record inside the reservation and answers its end. `time` never goes back. Asserts both.
+    /// Appends a record and returns its end lsn.
+    ///
+    /// # Panics
+    /// If the record exceeds the reservation, or `time` is before the previous record's time.
     fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn;
 
     /// The end of the last record appended.
     fn appended(&self) -> Lsn;
 
-    /// False while nothing at all can be written: every decision then looks at the state as of the log's time, so that
-    /// a time to live that was read does not run on while what it belongs to cannot end. A log may leave this at true
-    /// and refuse reservations only; what is answered then differs in times left, never in what is there.
+    /// False while the log is stalled. The node then decides at the log time, so TTLs stop counting down while keys
+    /// cannot expire. A log may always return true and only refuse reservations. That changes the reported TTLs, but
+    /// not which keys exist.
     fn can_write(&self) -> bool {
         true
     }

@@ -8,7 +8,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use idem_engine::{Durability, Facts, Log, Node, NodeConfig, Outcome, Reservation, ServerFacts, Session};
+use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Session};
 use idem_protocol::resp::Args;
 use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs};
@@ -54,22 +54,6 @@ impl Log for NullLog {
     }
 }
 
-struct NoFacts;
-
-impl Facts for NoFacts {
-    fn info(&self) -> ServerFacts {
-        ServerFacts::default()
-    }
-
-    fn last_save(&self) -> u64 {
-        0
-    }
-
-    fn snapshot_running(&self) -> bool {
-        false
-    }
-}
-
 #[test]
 fn probes_allocate_nothing() {
     let mut node = Node::new(NodeConfig {
@@ -82,19 +66,19 @@ fn probes_allocate_nothing() {
     });
     node.open(Lsn::ZERO, UnixMs::new(1000), Epoch::default());
     let mut log = NullLog(0);
-    let mut session = Session::new(1);
+    let mut session = Session::default();
     // The output buffer has room, as a connection's has after its first replies.
     let mut out = Vec::with_capacity(1 << 20);
     let result = vec![b'r'; 4096];
     let mut run = |arguments: &[&[u8]], now: u64, out: &mut Vec<u8>| {
         node.execute(
             &mut session,
-            Args::from(arguments),
-            UnixMs::new(now),
+            Request::resolve(Args::from(arguments), UnixMs::new(now)).unwrap(),
             &mut log,
-            &NoFacts,
+            &mut NoHost,
             out,
         )
+        .unwrap();
     };
     for key in 0..5000_u32 {
         let key = key.to_string();
@@ -126,7 +110,7 @@ fn probes_allocate_nothing() {
     out.clear();
 
     // Each is a whole command: lookup, decision, reply, counters.
-    let probes: [(&[&[u8]], &[u8]); 20] = [
+    let probes: [(&[&[u8]], &[u8]); 19] = [
         (
             &[b"IDEM", b"0", b"BEGIN", b"fingerprint", b"other", b"5"],
             b"*1\r\n$7\r\npending\r\n",
@@ -167,17 +151,15 @@ fn probes_allocate_nothing() {
         (&[b"PTTL", b"0"], b":"),
         (&[b"ONCE", b"once", b"5"], b":0\r\n"),
         (&[b"LIMIT", b"limit", b"1", b"5"], b"$-1\r\n"),
-        (&[b"PING"], b"+PONG\r\n"),
     ];
     for (arguments, reply) in probes {
         let before = ALLOCATIONS.load(Ordering::Relaxed);
-        let outcome = run(arguments, 1020, &mut out);
+        run(arguments, 1020, &mut out);
         let allocated = ALLOCATIONS.load(Ordering::Relaxed) - before;
         let name = arguments
             .iter()
             .map(|argument| argument.escape_ascii().to_string())
             .collect::<Vec<_>>();
-        assert!(matches!(outcome, Outcome::Reply { .. }));
         assert!(out.starts_with(reply), "{name:?} answered {}", out.escape_ascii());
         assert_eq!(allocated, 0, "{name:?}");
         out.clear();

@@ -2,7 +2,7 @@
 
 #![cfg(feature = "sabotage")]
 
-use idem_engine::{Durability, Facts, Log, Node, NodeConfig, Reservation, Sabotage, ServerFacts, Session};
+use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Sabotage, Session};
 use idem_protocol::resp::Args;
 use idem_protocol::wal::{Opcode, Record};
 use idem_protocol::{Epoch, Lsn, UnixMs};
@@ -25,22 +25,6 @@ impl Log for OpcodeLog {
     }
 }
 
-struct NoFacts;
-
-impl Facts for NoFacts {
-    fn info(&self) -> ServerFacts {
-        ServerFacts::default()
-    }
-
-    fn last_save(&self) -> u64 {
-        0
-    }
-
-    fn snapshot_running(&self) -> bool {
-        false
-    }
-}
-
 fn run_begin(sabotage: Sabotage) -> (Node, OpcodeLog) {
     let mut node = Node::new(NodeConfig {
         databases: 16,
@@ -54,13 +38,13 @@ fn run_begin(sabotage: Sabotage) -> (Node, OpcodeLog) {
     let arguments: [&[u8]; 6] = [b"IDEM", b"k", b"BEGIN", b"f", b"a", b"1000"];
     let args = Args::from(&arguments);
     node.execute(
-        &mut Session::new(1),
-        args,
-        UnixMs::new(1000),
+        &mut Session::default(),
+        Request::resolve(args, UnixMs::new(1000)).expect("a valid command"),
         &mut log,
-        &NoFacts,
+        &mut NoHost,
         &mut Vec::new(),
-    );
+    )
+    .expect("the log has room");
     (node, log)
 }
 

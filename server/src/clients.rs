@@ -1,21 +1,18 @@
-//! All connections of a shard: how many, how much memory, who waits for what.
+//! All clients of a shard: their buffer memory and their wait lists.
 //!
-//! Times are looked at once a second for all peers together ([`Clients::sweep`]): no timer per connection.
+//! [`Clients::sweep`] checks all timeouts once a second, so connections need no timers.
 //!
-//! Sizes are kept in order, so that the largest is found without a look at the others: at the limit of all buffers
-//! together every further read asks for it, and ten thousand clients that stay there would otherwise cost everybody a
-//! look at ten thousand.
+//! Clients are indexed by buffer size. At `client-buffers-total`, every read needs the largest client, and a linear
+//! search over ten thousand clients would be too slow.
 
-mod mail;
-
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use idem_engine::ClientFacts;
 use idem_protocol::lsn::Lsn;
 
 use crate::client::{Client, DropReason, Endpoint};
+use crate::pubsub::queue::{PubSubQueue, WakeList};
 
 /// All connections of a shard.
 pub struct Clients {
@@ -23,31 +20,28 @@ pub struct Clients {
     next_id: u64,
     buffers_total: usize,
     buffers_limit: usize,
-    /// Buffers of those that stay, as `(not spared, bytes, id)`; who has none is not in it. The last is the first to go.
+    /// `(evictable, bytes, id)` of clients that have buffers and are not yet evicted. The last entry is evicted first.
     by_size: BTreeSet<(bool, usize, u64)>,
     /// Sum of `by_size`.
-    staying_bytes: usize,
-    /// Peers whose oldest reply waits for the barrier; each at most once (`Client::waits_for`).
+    retained_bytes: usize,
+    /// Clients whose oldest reply waits for the barrier. `Client::waits_for` prevents duplicates.
     barrier_waiters: Vec<Rc<Client>>,
-    /// How many they were when the barrier last let somebody go.
+    /// The length of `barrier_waiters` before the barrier last released a client.
     barrier_waiters_before: usize,
-    /// Such peers with subscriptions: what waits there are messages, and a thousand of these are no sign that a thousand
-    /// commands are still to come.
-    barrier_listeners: Vec<Rc<Client>>,
-    /// Peers who got messages and are to be woken, in this order; each at most once (`Client::called`).
-    mail: VecDeque<Rc<Client>>,
-    /// How many were ever put on that list.
-    mail_called: u64,
-    /// Peers whose next command waits for the log: for space, or for the open group to leave.
+    /// Subscribers that wait for the barrier. They send no follow-up commands, so group gathering must not count them.
+    barrier_subscribers: Vec<Rc<Client>>,
+    /// Subscribers with new messages. `Client::wake_scheduled` prevents duplicates.
+    pub wake_list: WakeList,
+    /// Clients whose next command waits for log space or for the open group to be submitted.
     log_waiters: Vec<Rc<Client>>,
-    /// Peers whose next command is held by a pause, by their places.
-    held: BTreeMap<u64, Rc<Client>>,
-    /// Places given out on both lists.
+    /// Clients blocked by `CLIENT PAUSE`, by ticket.
+    paused: BTreeMap<u64, Rc<Client>>,
+    /// The last ticket issued.
     tickets: u64,
 }
 
 impl Clients {
-    /// No peers; their buffers may take `buffers_limit` bytes together.
+    /// Creates an empty set. `buffers_limit` is `client-buffers-total` in bytes.
     pub fn new(buffers_limit: usize) -> Clients {
         Clients {
             all: BTreeMap::new(),
@@ -55,14 +49,13 @@ impl Clients {
             buffers_total: 0,
             buffers_limit,
             by_size: BTreeSet::new(),
-            staying_bytes: 0,
+            retained_bytes: 0,
             barrier_waiters: Vec::new(),
-            barrier_listeners: Vec::new(),
+            barrier_subscribers: Vec::new(),
             barrier_waiters_before: 0,
-            mail: VecDeque::new(),
-            mail_called: 0,
+            wake_list: WakeList::default(),
             log_waiters: Vec::new(),
-            held: BTreeMap::new(),
+            paused: BTreeMap::new(),
             tickets: 0,
         }
     }
@@ -72,12 +65,12 @@ impl Clients {
         self.all.len()
     }
 
-    /// Whether there is none.
+    /// Whether no client is connected.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
-    /// The connection of that number.
+    /// Looks up a client by id.
     pub fn get(&self, id: u64) -> Option<&Rc<Client>> {
         self.all.get(&id)
     }
@@ -87,24 +80,23 @@ impl Clients {
         self.buffers_total
     }
 
-    /// Whether the buffers are over their limit all the same, because those that were marked have not gone yet. Until they
-    /// have, which is as soon as their tasks have run, nobody should make more: marks alone hold no memory back, and ten
-    /// thousand connections can be ready at the same time.
+    /// Whether evicted clients still hold memory above the limit. They free it when their tasks next run. Until then,
+    /// no connection may grow its buffers: thousands of other tasks could run first.
     pub fn are_over_limit(&self) -> bool {
         self.buffers_total > self.buffers_limit
     }
 
     /// Number of connections with replies that wait for the barrier.
     pub fn waiting_for_barrier(&self) -> usize {
-        self.barrier_waiters.len() + self.barrier_listeners.len()
+        self.barrier_waiters.len() + self.barrier_subscribers.len()
     }
 
     /// Number of connections whose next command waits for the log or for the end of a pause (INFO's `blocked_clients`).
-    pub fn waiting_for_log(&self) -> usize {
-        self.log_waiters.len() + self.held.len()
+    pub fn blocked_count(&self) -> usize {
+        self.log_waiters.len() + self.paused.len()
     }
 
-    /// Takes up a connection.
+    /// Registers a new connection.
     pub fn add(&mut self, endpoint: impl Into<Endpoint>, now: Instant) -> Rc<Client> {
         let client = Rc::new(Client::new(self.next_id, endpoint.into(), now));
         self.next_id += 1;
@@ -112,113 +104,138 @@ impl Clients {
         client
     }
 
-    /// Forgets a connection.
+    /// Removes a client and its wait list entries.
     pub fn remove(&mut self, client: &Rc<Client>) {
         self.set_buffers(client, 0, 0);
         self.all.remove(&client.id);
         if client.waits_for.take().is_some() {
             self.barrier_waiters.retain(|waiter| waiter.id != client.id);
-            self.barrier_listeners.retain(|waiter| waiter.id != client.id);
+            self.barrier_subscribers.retain(|waiter| waiter.id != client.id);
         }
-        if client.held.take() {
-            self.held.remove(&client.ticket.get());
+        if client.paused.take() {
+            self.paused.remove(&client.ticket.get());
         }
         if client.waits_for_log.take() {
             self.log_waiters.retain(|waiter| waiter.id != client.id);
         }
     }
 
-    /// Notes the memory of a peer's buffers. When it grew and all together are over the limit, those with the largest
-    /// are marked to be dropped until the others are within it (the peer itself may be one of them, or none).
+    /// Records a client's buffer sizes. If the total grows beyond the limit, the largest clients are evicted. That may
+    /// include this one.
     pub fn set_buffers(&mut self, client: &Client, input_bytes: usize, output_bytes: usize) {
         let (before, after) = (
             client.set_buffers(input_bytes, output_bytes),
             input_bytes + output_bytes,
         );
         self.buffers_total = self.buffers_total - before + after;
-        if client.leaves.get() {
+        if client.evicted.get() {
             return;
         }
-        let goes_first = !client.spared.get();
+        let evictable = !client.no_evict.get();
         if before > 0 {
-            self.by_size.remove(&(goes_first, before, client.id));
+            self.by_size.remove(&(evictable, before, client.id));
         }
         if after > 0 {
-            self.by_size.insert((goes_first, after, client.id));
+            self.by_size.insert((evictable, after, client.id));
         }
-        self.staying_bytes = self.staying_bytes - before + after;
+        self.retained_bytes = self.retained_bytes - before + after;
         if after > before {
             self.drop_largest();
         }
     }
 
-    /// Whether the peer is to go only when nobody else is left to go (`CLIENT NO-EVICT`). The bound on all buffers together
-    /// holds in any case.
-    pub fn spare(&mut self, client: &Client, spared: bool) {
-        if client.spared.get() == spared {
+    /// Sets `CLIENT NO-EVICT`. Such clients are evicted last, but `client-buffers-total` still applies to them.
+    pub fn set_no_evict(&mut self, client: &Client, no_evict: bool) {
+        if client.no_evict.get() == no_evict {
             return;
         }
-        client.spared.set(spared);
+        client.no_evict.set(no_evict);
         let bytes = client.buffers_bytes();
-        if self.by_size.remove(&(spared, bytes, client.id)) {
-            self.by_size.insert((!spared, bytes, client.id));
+        if self.by_size.remove(&(no_evict, bytes, client.id)) {
+            self.by_size.insert((!no_evict, bytes, client.id));
         }
     }
 
-    /// Marks the connection of that number, when there is one.
-    pub fn kill(&self, id: u64) {
-        if let Some(client) = self.all.get(&id) {
-            client.disconnect(DropReason::Killed);
-        }
+    /// The clients that are not marked for disconnection, in id order. `only` restricts the result to one id.
+    pub fn active(&self, only: Option<u64>) -> impl Iterator<Item = &Client> {
+        let ids = only.map_or(0..=u64::MAX, |id| id..=id);
+        self.all
+            .range(ids)
+            .map(|(_, client)| &**client)
+            .filter(|client| client.dropped().is_none())
     }
 
-    /// Calls `each` with what there is to know of each connection, or of the one of the id `only`, in rising order. Those
-    /// that are marked to be dropped are left out: they only have not noticed yet.
-    pub fn visit(&self, only: Option<u64>, each: &mut dyn FnMut(&ClientFacts<'_>)) {
-        let now = Instant::now();
-        let mut visit = |client: &Client| {
-            if client.dropped().is_none() {
-                let session = client.session.try_borrow().ok();
-                each(&client.facts(session.as_deref(), now));
+    /// Queues a message for a subscriber and schedules its wake-up. Returns the bytes charged. A subscriber whose queue
+    /// exceeds `bytes_max` is disconnected.
+    pub fn deliver(&mut self, client: &Client, frame: &Rc<[u8]>, lsn: Lsn, bytes_max: usize) -> usize {
+        if client.dropped().is_some() {
+            return 0;
+        }
+        let cost = PubSubQueue::cost(frame.len());
+        client.messages.push(frame, lsn);
+        if client.messages.bytes() > bytes_max {
+            client.messages.clear();
+            client.disconnect(DropReason::OutputLimit);
+            return cost;
+        }
+        self.set_buffers(client, client.input_bytes.get(), client.output_bytes.get() + cost);
+        if !client.wake_scheduled.replace(true) {
+            self.wake_list.push(client.id);
+        }
+        cost
+    }
+
+    /// Wakes one batch of subscribers. Returns true if more remain.
+    pub fn wake_subscribers(&mut self) -> bool {
+        self.wake_list.wake_batch(|id| {
+            if let Some(client) = self.all.get(&id) {
+                client.wake_scheduled.set(false);
+                client.wake();
             }
-        };
-        match only {
-            Some(id) => self.all.get(&id).into_iter().for_each(|client| visit(client)),
-            None => self.all.values().for_each(|client| visit(client)),
-        }
+        })
     }
 
-    /// Another limit for all buffers together, in bytes. When they are over it, those with the largest are marked.
+    /// The message bytes that a publisher may queue for this many subscribers before it yields.
+    ///
+    /// The budget amortizes each subscriber's system call. It is also a small fraction of the free buffer memory.
+    /// Otherwise, consecutive publishers could reach the limit before any subscriber has had a chance to read.
+    pub fn publish_budget(&self, subscribers: usize) -> usize {
+        const BYTES_MIN: usize = 256 << 10;
+        const BYTES_PER_SUBSCRIBER: usize = 16 << 10;
+        let free = self.buffers_limit.saturating_sub(self.buffers_total);
+        subscribers
+            .saturating_mul(BYTES_PER_SUBSCRIBER)
+            .max(BYTES_MIN)
+            .min(free / 64)
+    }
+
+    /// Changes `client-buffers-total`, in bytes, and evicts clients if necessary.
     pub fn set_buffers_limit(&mut self, bytes: usize) {
         self.buffers_limit = bytes;
         self.drop_largest();
     }
 
-    /// Marks the largest until those that stay are within the limit. Each peer is marked once, so that all these calls
-    /// together cost no more than there are connections.
+    /// Evicts the largest clients until the rest are within the limit.
     fn drop_largest(&mut self) {
-        while self.staying_bytes > self.buffers_limit {
+        while self.retained_bytes > self.buffers_limit {
             let (_, bytes, id) = self
                 .by_size
                 .pop_last()
-                .expect("a sum above a limit has a part above 0");
-            self.staying_bytes -= bytes;
-            let largest = self
-                .all
-                .get(&id)
-                .expect("who is removed has given up its buffers before");
-            // One that is on its way out for another reason keeps that reason; its memory goes with it all the same.
-            largest.leaves.set(true);
-            largest.inbox.clear();
+                .expect("a positive total has at least one client");
+            self.retained_bytes -= bytes;
+            let largest = self.all.get(&id).expect("a removed client is not in by_size");
+            // A client that is already marked keeps its first reason.
+            largest.evicted.set(true);
+            largest.messages.clear();
             largest.disconnect(DropReason::BuffersTotal);
         }
     }
 
-    /// The peer's oldest reply waits until the barrier has passed `lsn`.
+    /// Registers the client to be woken when the barrier reaches `lsn`.
     pub fn wait_for_barrier(&mut self, client: &Rc<Client>, lsn: Lsn) {
         if client.waits_for.replace(Some(lsn)).is_none() {
             let list = if client.is_subscribed() {
-                &mut self.barrier_listeners
+                &mut self.barrier_subscribers
             } else {
                 &mut self.barrier_waiters
             };
@@ -226,7 +243,7 @@ impl Clients {
         }
     }
 
-    /// Wakes those whose oldest reply the barrier has passed.
+    /// Wakes the clients whose oldest reply the barrier has released.
     pub fn barrier_moved(&mut self, barrier: Lsn) {
         let before = self.barrier_waiters.len();
         let waits = |client: &Rc<Client>| {
@@ -238,54 +255,54 @@ impl Clients {
             waits
         };
         self.barrier_waiters.retain(waits);
-        self.barrier_listeners.retain(waits);
+        self.barrier_subscribers.retain(waits);
         if self.barrier_waiters.len() < before {
             self.barrier_waiters_before = before;
         }
     }
 
-    /// Whether at least half as many wait for the barrier as did before it last let somebody go. With clients that send
-    /// when they are answered, the other half is still to come.
+    /// Whether at least half as many clients wait for the barrier as before its last release. Group gathering stops at
+    /// this point.
     pub fn half_waits_for_barrier(&self) -> bool {
         self.barrier_waiters.len() * 2 >= self.barrier_waiters_before
     }
 
-    /// The peer's next command waits for the log; `again` when it waited before. A command that was decided in vain keeps
-    /// its place, so that a client with many such commands cannot keep another one's only command waiting.
-    pub fn wait_for_log(&mut self, client: &Rc<Client>, again: bool) {
-        if client.held.take() {
-            self.held.remove(&client.ticket.get());
+    /// Registers the client to be woken at the next log event. A retried command keeps its position, so that a busy
+    /// client cannot starve it.
+    pub fn wait_for_log(&mut self, client: &Rc<Client>, is_retry: bool) {
+        if client.paused.take() {
+            self.paused.remove(&client.ticket.get());
         }
-        self.give_ticket(client, again);
+        self.give_ticket(client, is_retry);
         if !client.waits_for_log.replace(true) {
             self.log_waiters.push(Rc::clone(client));
         }
     }
 
-    fn give_ticket(&mut self, client: &Client, again: bool) {
-        if !again {
+    fn give_ticket(&mut self, client: &Client, is_retry: bool) {
+        if !is_retry {
             self.tickets += 1;
             client.ticket.set(self.tickets);
         }
     }
 
-    /// The peer's next command is held by a pause; `again` as for the log. Once is enough, however often it is tried.
-    pub fn hold(&mut self, client: &Rc<Client>, again: bool) {
-        if !client.held.replace(true) {
-            self.give_ticket(client, again);
-            self.held.insert(client.ticket.get(), Rc::clone(client));
+    /// Registers the client to be woken when the pause ends. A retried command keeps its position.
+    pub fn wait_for_unpause(&mut self, client: &Rc<Client>, is_retry: bool) {
+        if !client.paused.replace(true) {
+            self.give_ticket(client, is_retry);
+            self.paused.insert(client.ticket.get(), Rc::clone(client));
         }
     }
 
-    /// The pause is over: whoever was held decides again, in the order in which they began to wait.
+    /// Wakes the paused clients in arrival order.
     pub fn resume(&mut self) {
-        for client in std::mem::take(&mut self.held).into_values() {
-            client.held.set(false);
+        for client in std::mem::take(&mut self.paused).into_values() {
+            client.paused.set(false);
             client.wake();
         }
     }
 
-    /// The log changed: whoever waits for it decides again, in the order in which they began to wait.
+    /// Wakes the clients that wait for the log, in arrival order.
     pub fn log_moved(&mut self) {
         self.log_waiters.sort_by_key(|client| client.ticket.get());
         for client in self.log_waiters.drain(..) {
@@ -294,7 +311,7 @@ impl Clients {
         }
     }
 
-    /// Marks those to be dropped whose time is up.
+    /// Disconnects the clients that have timed out.
     pub fn sweep(&self, now: Instant, idle_after: Duration) {
         for client in self.all.values() {
             if let Some(reason) = client.overdue(now, idle_after) {
@@ -303,14 +320,14 @@ impl Clients {
         }
     }
 
-    /// Lets every connection look again.
+    /// Wakes every client.
     pub fn wake_all(&self) {
         for client in self.all.values() {
             client.wake();
         }
     }
 
-    /// Ends every connection.
+    /// Disconnects every client.
     pub fn drop_all(&self, reason: DropReason) {
         for client in self.all.values() {
             client.disconnect(reason);

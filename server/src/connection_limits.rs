@@ -1,18 +1,18 @@
-//! Every open socket of a client has a place, and there are only so many places.
+//! Limits the number of open client sockets.
 //!
-//! A socket is a file descriptor, and descriptors are what the log needs too: for its next segment, a snapshot, the control
-//! file, directory syncs. Clients that could use them all up would stop the log, and with it the server. So each socket is
-//! counted in one of three uses, each with a bound, from the moment it is accepted until it is closed:
+//! The log needs file descriptors for segments, snapshots and directory syncs. Clients that used up all descriptors would
+//! stop the server. Each socket therefore holds a permit from one of three pools until it is closed:
 //!
 //! ```text
-//!   accepted ─▶ served ──(closed for what it sent)──▶ lingering ─▶ closed
+//!   accepted ─▶ served ──(QUIT, protocol error)──▶ lingering ─▶ closed
 //!         └──▶ refused ─▶ closed
 //! ```
 //!
-//! Invariants
-//! * served + lingering + refused stays within [`Bounds`] (once those who were there when they became less have gone), and those leave [`RESERVED`] descriptors to everything else.
-//! * A socket without a place is closed at once. It is the listener's between two statements, and nobody's after that.
-//! * A [`Socket`] closes before its place is free again.
+//! # Invariants
+//!
+//! * The [`Bounds`] of the pools leave [`RESERVED`] descriptors free. Lowering a bound closes no socket.
+//! * A socket that gets no permit is closed immediately.
+//! * A [`Socket`] closes before it releases its permit.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -20,23 +20,21 @@ use std::rc::Rc;
 use rustix::process::{Resource, getrlimit};
 use tokio::net::TcpStream;
 
-/// Descriptors that are not clients': standard streams, the listener, the runtime's own, and above all the log's
-/// (segment, spare, control file, snapshot, directories). About twenty are in use at the same time; the rest is for what
-/// the process was started with.
+/// Descriptors reserved for the log, the listener, the runtime and the standard streams. About twenty are in use at a
+/// time. The rest covers inherited descriptors.
 pub const RESERVED: usize = 64;
 
-/// Sockets that linger, and sockets that are refused, at one time: each lasts half a second at most, and a courtesy to
-/// clients that made a mistake is not worth more.
+/// Maximum lingering sockets, and maximum refused sockets. Each stays open for at most half a second.
 const CLOSING_MAX: usize = 32;
 
-/// How many sockets may be open at the same time, by use.
+/// The size of each pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// Clients; at least 1.
     pub served: usize,
-    /// Connections that were closed for what they sent and are given time to read why.
+    /// Closing connections whose clients get time to read the last reply.
     pub lingering: usize,
-    /// Connections that are being told that there are too many.
+    /// Connections that are receiving the `maxclients` error.
     pub refused: usize,
 }
 
@@ -44,7 +42,7 @@ impl Bounds {
     /// The bounds for `maxclients`, or for as many clients as fit when the process may open only `descriptors` files.
     pub fn within(descriptors: usize, maxclients: usize) -> Bounds {
         let room = descriptors.saturating_sub(RESERVED);
-        // Where there is little room, most of it is for those who are served.
+        // With few descriptors, served clients get at least half.
         let closing = (room / 4).min(CLOSING_MAX);
         Bounds {
             served: maxclients.min(room - 2 * closing).max(1),
@@ -53,19 +51,18 @@ impl Bounds {
         }
     }
 
-    /// Descriptors that `maxclients` clients need in all.
+    /// The total descriptors that the process needs for `maxclients`.
     pub fn descriptors_for(maxclients: usize) -> usize {
         maxclients.saturating_add(2 * CLOSING_MAX + RESERVED)
     }
 }
 
-/// How many files this process may open now; `usize::MAX` when there is no limit.
+/// The process's open file limit, or `usize::MAX` if it is unlimited.
 pub fn descriptors_allowed() -> usize {
     let limit = getrlimit(Resource::Nofile).current;
     limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
-/// One use: how many sockets have it, how many may.
 struct Pool {
     taken: Rc<Cell<usize>>,
     bound: Cell<usize>,
@@ -88,25 +85,25 @@ impl Pool {
     }
 }
 
-/// One socket's part of the count, until it is dropped.
+/// One slot of a pool, released on drop.
 struct Permit(Rc<Cell<usize>>);
 
 impl Drop for Permit {
     fn drop(&mut self) {
         let taken = self.0.get();
-        assert!(taken > 0, "a place that was never taken is given back");
+        assert!(taken > 0, "released more permits than were taken");
         self.0.set(taken - 1);
     }
 }
 
-/// An open socket with its place.
+/// An open socket with its permit.
 pub struct Socket {
-    /// Declared first and so closed first: its place must not be free while the descriptor is still in use.
+    /// Declared first, so that it closes before the permit is released.
     pub stream: TcpStream,
     _permit: Permit,
 }
 
-/// All places of a shard. See the module.
+/// The three permit pools of a shard.
 pub struct ConnectionLimits {
     served: Pool,
     lingering: Pool,
@@ -114,7 +111,7 @@ pub struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    /// All free.
+    /// Creates pools with all permits free.
     pub fn new(bounds: Bounds) -> ConnectionLimits {
         ConnectionLimits {
             served: Pool::new(bounds.served),
@@ -123,17 +120,17 @@ impl ConnectionLimits {
         }
     }
 
-    /// Other bounds from now on. Those who have a place keep it, also where it is one too many.
+    /// Resizes the pools. Existing permits stay valid.
     pub fn set_bounds(&self, bounds: Bounds) {
         self.served.bound.set(bounds.served);
         self.lingering.bound.set(bounds.lingering);
         self.refused.bound.set(bounds.refused);
     }
 
-    /// A place for a client; the socket comes back when all are taken.
+    /// Takes a permit to serve a client.
     ///
     /// # Errors
-    /// `maxclients` are connected.
+    /// Returns the stream if `maxclients` is reached.
     pub fn serve(&self, stream: TcpStream) -> Result<Socket, TcpStream> {
         match self.served.take() {
             Some(permit) => Ok(Socket {
@@ -144,7 +141,7 @@ impl ConnectionLimits {
         }
     }
 
-    /// A place for one that is to be told that there are too many; closed at once when there are too many of these, too.
+    /// Takes a permit to send the `maxclients` error. Closes the stream if no permit is free.
     pub fn refuse(&self, stream: TcpStream) -> Option<Socket> {
         self.refused.take().map(|permit| Socket {
             stream,
@@ -152,7 +149,7 @@ impl ConnectionLimits {
         })
     }
 
-    /// From a client's place, which is free then, to one of those that linger; closed at once when all of them are taken.
+    /// Exchanges a client's permit for a lingering permit. Closes the socket if no permit is free.
     pub fn linger(&self, socket: Socket) -> Option<Socket> {
         self.lingering.take().map(|permit| Socket {
             stream: socket.stream,
@@ -166,7 +163,7 @@ mod tests {
     use super::{Bounds, CLOSING_MAX, Pool, RESERVED};
 
     #[test]
-    fn sockets_never_reach_into_what_is_reserved() {
+    fn sockets_never_use_reserved_descriptors() {
         for descriptors in 0..3000 {
             for maxclients in [1, 2, 50, 900, 10_000] {
                 let bounds = Bounds::within(descriptors, maxclients);
@@ -176,14 +173,14 @@ mod tests {
                     all <= descriptors.saturating_sub(RESERVED).max(1),
                     "{bounds:?} within {descriptors}"
                 );
-                // What was lowered once stays as it is: it is computed at the start and again when serving begins.
+                // Startup computes the bounds twice, so the computation must be idempotent.
                 assert_eq!(Bounds::within(descriptors, bounds.served), bounds);
             }
         }
     }
 
     #[test]
-    fn what_is_asked_for_is_what_is_needed() {
+    fn requested_descriptors_suffice_for_maxclients() {
         for maxclients in [1, 100, 10_000] {
             let enough = Bounds::descriptors_for(maxclients);
             let bounds = Bounds::within(enough, maxclients);
@@ -201,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_free_again_when_it_is_dropped() {
+    fn dropping_a_permit_releases_it() {
         let pool = Pool::new(2);
         let first = pool.take().unwrap();
         let second = pool.take().unwrap();
@@ -212,7 +209,7 @@ mod tests {
         drop((second, third));
         assert_eq!(pool.taken.get(), 0);
         assert!(Pool::new(0).take().is_none());
-        // With a lower bound those who are there stay, and nobody comes until enough have gone.
+        // After the bound is lowered, no permit is issued until enough are released.
         let [first, second] = [(); 2].map(|()| pool.take().unwrap());
         pool.bound.set(1);
         assert!(pool.take().is_none());

@@ -1,44 +1,48 @@
-//! `idemd`, the server: configuration, sockets, the core loop and the threads around it.
+//! `idemd`, the server: configuration, connections, server commands and the core loop.
+//!
+//! A command travels from [`conn`] through [`commands`] to the engine. [`core`] submits its record to the wal thread.
 //!
 //! # Vocabulary
 //!
-//! * **shard**: one thread with one keyspace, one log, one port ([`core::Shard`]).
-//! * **session**: one connection's state as commands see it; its socket and buffers are in [`conn`].
-//! * **core**: everything of a shard that changes, borrowed for a moment by one task at a time.
-//! * **barrier**: the lsn up to which everything is as safe as `appendfsync` promises; replies wait for it.
-//! * **peer**: what the core knows of a connection.
+//! * **shard**: one thread with one keyspace, one log and one port ([`core::Shard`]).
+//! * **core**: the mutable state of a shard. One task at a time borrows it briefly.
+//! * **client**: the state of a connection that the core can see. The socket and buffers stay in [`conn`].
+//! * **barrier**: the lsn up to which the log is as durable as `appendfsync` promises.
 //!
 //! # Invariants
 //!
-//! 1. A reply leaves only when the barrier has passed what it reveals ([`output_buffer`], [`conn`]).
-//! 2. Waiting and changing never mix: the core is never borrowed across an await.
-//! 3. No client waits for another client, and none makes the server hold more memory ([`clients`]) or
-//!    more descriptors ([`connection_limits`]) than its limits say.
-//! 4. A failed sync ends the process at once ([`exit::end_at_once`]).
-//! 5. Nothing on disk is touched before the configuration is known to be good and the port is ours ([`startup`]).
+//! 1. A reply is sent only after the barrier has reached the lsn that it depends on ([`output_buffer`]).
+//! 2. The core is never borrowed across an await.
+//! 3. A slow client blocks no other client. Client memory ([`clients`]) and sockets ([`connection_limits`]) are bounded.
+//! 4. A failed sync ends the process immediately ([`exit`]).
+//! 5. Startup changes nothing on disk until the configuration is valid and the port is bound ([`startup`]).
 //!
 //! # Deliberately absent
 //!
-//! What commands mean (the engine's), bytes on disk and on the wire (the protocol's), recovery (the wal's); globals and
-//! locks (a second shard in the process is a second thread); reading the environment (flags and one file are all).
+//! * Data commands (`idem_engine`), byte formats (`idem_protocol`) and recovery (`idem_wal`).
+//! * Locks and globals. A second shard would be a second thread.
+//! * Environment variables. All options come from flags and one file.
 
 #![forbid(unsafe_code)]
 
 pub mod client;
+pub mod client_state;
 pub mod clients;
 pub mod clock;
+pub mod commands;
 pub mod config;
 pub mod conn;
 pub mod connection_limits;
 pub mod core;
 mod descriptors;
 pub mod exit;
-pub mod inbox;
 pub mod listener;
 pub mod logging;
+pub mod monitoring;
 pub mod output_buffer;
-pub mod postman;
+pub mod pause;
 pub mod procfs;
+pub mod pubsub;
 pub mod query_buffer;
 pub mod shutdown;
 pub mod snapshotter;

@@ -1,7 +1,7 @@
-//! Accepting connections.
+//! Accepts connections.
 //!
-//! The socket is bound early at the start (a port in use must be noticed before anything on disk changes), and listens
-//! only when the server is ready: until then a client is refused by the kernel and not kept waiting through a recovery.
+//! Startup binds the socket early, so that a port conflict is found before the data directory changes. Listening begins
+//! only after recovery. Until then, the kernel refuses clients instead of leaving them waiting.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,28 +17,27 @@ use crate::conn;
 use crate::core::Shard;
 use crate::socket;
 
-/// Connections that the kernel keeps for us between two accepts.
+/// The length of the kernel's accept queue.
 const BACKLOG: i32 = 1024;
 
-/// After an error of `accept` (no more file descriptors, as a rule) nothing is accepted for so long: without the pause
-/// the loop would spin, because the waiting connection stays.
+/// The delay after a failed `accept`, usually for lack of file descriptors. The connection stays queued, so the loop
+/// would otherwise spin.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
-/// A silent peer is asked after so long whether it is still there.
+/// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(300);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(100);
 
-/// A socket that has the address and does not listen yet.
+/// A bound socket that does not listen yet.
 pub struct Bound(Socket);
 
-/// Takes the address.
+/// Binds `address`.
 ///
 /// # Errors
-/// The port is in use, the address is not this machine's, the port is privileged.
+/// The port is in use or privileged, or the address is not local.
 pub fn bind(address: SocketAddr) -> io::Result<Bound> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    // Without it a restart would fail for a minute on the sockets of the last run; a listening socket of another
-    // process is still respected.
+    // Allows a restart while old connections are in TIME_WAIT. Another listener on the port still causes an error.
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
@@ -49,10 +48,10 @@ pub fn bind(address: SocketAddr) -> io::Result<Bound> {
 }
 
 impl Bound {
-    /// The address, with the port that port 0 has become.
+    /// The bound address, including the port chosen for port 0.
     ///
     /// # Errors
-    /// The system does not say.
+    /// The operating system does not report the address.
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.0
             .local_addr()?
@@ -60,10 +59,10 @@ impl Bound {
             .ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
     }
 
-    /// Begins to listen; needs a runtime.
+    /// Starts listening. Requires a tokio runtime.
     ///
     /// # Errors
-    /// Another socket with the same address listens already.
+    /// Another socket already listens on the address.
     pub fn listen(self) -> io::Result<TcpListener> {
         self.0.listen(BACKLOG)?;
         TcpListener::from_std(self.0.into())
@@ -72,7 +71,7 @@ impl Bound {
 
 /// Accepts until the shard stops.
 pub async fn accept(shard: Rc<Shard>, listener: TcpListener) {
-    let mut complained_at = None;
+    let mut logged_at = None;
     loop {
         let accepted = tokio::select! {
             biased;
@@ -80,12 +79,12 @@ pub async fn accept(shard: Rc<Shard>, listener: TcpListener) {
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, address)) => take(&shard, stream, address),
+            Ok((stream, address)) => admit(&shard, stream, address),
             Err(error) => {
                 let now = Instant::now();
-                if complained_at.is_none_or(|at| now.duration_since(at) > Duration::from_secs(1)) {
-                    complained_at = Some(now);
-                    tracing::warn!("a connection could not be accepted: {error}");
+                if logged_at.is_none_or(|at| now.duration_since(at) > Duration::from_secs(1)) {
+                    logged_at = Some(now);
+                    tracing::warn!("cannot accept a connection: {error}");
                 }
                 tokio::time::sleep(ERROR_PAUSE).await;
             }
@@ -93,9 +92,8 @@ pub async fn accept(shard: Rc<Shard>, listener: TcpListener) {
     }
 }
 
-/// Serves it, or tells it that there is no room, or closes it, so that what is open stays within the bounds of
-/// [`connection_limits`](crate::connection_limits).
-fn take(shard: &Rc<Shard>, stream: TcpStream, address: SocketAddr) {
+/// Serves or rejects a new connection according to the [`connection_limits`](crate::connection_limits).
+fn admit(shard: &Rc<Shard>, stream: TcpStream, address: SocketAddr) {
     let mut core = shard.core.borrow_mut();
     let socket = match shard.connection_limits.serve(stream) {
         Ok(socket) => socket,
@@ -109,7 +107,7 @@ fn take(shard: &Rc<Shard>, stream: TcpStream, address: SocketAddr) {
         }
     };
     core.stats.count_accepted();
-    // Replies are small and awaited; a peer that vanished is found out by the kernel. Neither is worth a connection.
+    // Both options are optimizations, so a failure does not close the connection.
     let _ = socket.stream.set_nodelay(true);
     let keepalive = TcpKeepalive::new()
         .with_time(KEEPALIVE_AFTER)

@@ -1,14 +1,12 @@
-//! The replies of one session: encoded, in order, each with the lsn that it reveals.
+//! A connection's encoded replies, each with the lsn that it depends on.
 //!
 //! ```text
 //!   sent │ released │ waiting for the barrier │ being written by the node
 //!        └ front    └ released                └ marked
 //! ```
 //!
-//! A reply leaves only when the barrier has passed its lsn **and** everything before it has left: replies on one
-//! connection keep their order. So what counts for a reply is the largest lsn so far on its connection; marks are kept
-//! with that maximum and are therefore sorted. Errors, misses and protocol errors are replies like any other and take
-//! the same way.
+//! A reply is sent only after the barrier has reached its lsn **and** all earlier replies are sent. Each mark therefore
+//! stores the highest lsn so far, which keeps the marks sorted. Errors and misses follow the same rule.
 
 use std::collections::VecDeque;
 
@@ -17,7 +15,7 @@ use idem_protocol::lsn::Lsn;
 /// An emptied buffer keeps at most this much memory for the next replies.
 const KEPT_BYTES_MAX: usize = 16 << 10;
 
-/// Sent bytes stay at the front until they are so many, or everything was sent: moving the rest is not free.
+/// Sent bytes are not compacted away below this size, because moving the rest costs time.
 const DEAD_BYTES_MAX: usize = 64 << 10;
 
 /// End of the replies that depend on `lsn` and nothing later.
@@ -28,7 +26,7 @@ struct Mark {
     lsn: Lsn,
 }
 
-/// See the module. All indices are into `buffer`; `front ≤ released ≤ marked ≤ buffer.len()`.
+/// The unsent replies of one connection. Its indices satisfy `front ≤ released ≤ marked ≤ buffer.len()`.
 #[derive(Debug, Default)]
 pub struct OutputBuffer {
     buffer: Vec<u8>,
@@ -42,18 +40,18 @@ pub struct OutputBuffer {
 }
 
 impl OutputBuffer {
-    /// Where the next reply is to be appended; what is there already must not be touched. [`OutputBuffer::mark`] follows.
+    /// The buffer for the next reply. The caller may only append, and must call [`OutputBuffer::mark`] afterwards.
     pub fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
 
-    /// What was appended since the last mark depends on `lsn`.
+    /// Marks the bytes appended since the last mark as depending on `lsn`.
     pub fn mark(&mut self, lsn: Lsn) {
         assert!(
             self.marked <= self.buffer.len(),
             "replies already marked were removed"
         );
-        // Also of a reply that is not sent (CLIENT REPLY OFF): what it would have revealed, a later one may.
+        // A suppressed reply (CLIENT REPLY OFF) counts too, because a later reply may imply its result.
         self.highest = self.highest.max(lsn);
         if self.marked == self.buffer.len() {
             return;
@@ -68,13 +66,12 @@ impl OutputBuffer {
         }
     }
 
-    /// The largest position that any reply so far depends on: what this client has been promised.
+    /// The highest lsn that any reply on this connection has depended on.
     pub fn highest(&self) -> Lsn {
         self.highest
     }
 
-    /// Releases what the barrier has passed. A barrier that was lower before takes nothing back: what was released may
-    /// be under way.
+    /// Releases the replies that depend on at most `barrier`. They stay released even if the barrier later decreases.
     pub fn release(&mut self, barrier: Lsn) {
         while let Some(first) = self.marks.front()
             && first.lsn <= barrier
@@ -85,12 +82,12 @@ impl OutputBuffer {
         }
     }
 
-    /// The bytes that may go to the peer now.
+    /// The released bytes that are not sent yet.
     pub fn sendable(&self) -> &[u8] {
         &self.buffer[self.front..self.released]
     }
 
-    /// The first `bytes` of [`OutputBuffer::sendable`] are on their way.
+    /// Removes the first `bytes` of [`OutputBuffer::sendable`].
     pub fn sent(&mut self, bytes: usize) {
         self.front += bytes;
         assert!(self.front <= self.released, "only released bytes can be sent");
@@ -108,7 +105,7 @@ impl OutputBuffer {
         }
     }
 
-    /// The lsn that the first reply waits for, when one waits for the barrier.
+    /// The lsn of the oldest unreleased reply.
     pub fn waits_for(&self) -> Option<Lsn> {
         self.marks.front().map(|mark| mark.lsn)
     }
@@ -118,12 +115,12 @@ impl OutputBuffer {
         self.buffer.len() - self.front
     }
 
-    /// Memory held.
+    /// Allocated bytes.
     pub fn memory_bytes(&self) -> usize {
         self.buffer.capacity() + self.marks.capacity() * size_of::<Mark>()
     }
 
-    /// Nothing waits, nothing is to be sent.
+    /// Whether all replies are sent.
     pub fn is_empty(&self) -> bool {
         self.unsent_bytes() == 0
     }

@@ -1,57 +1,51 @@
-//! `CLIENT PAUSE`: commands that are held back for a while.
+//! The state of `CLIENT PAUSE`.
 //!
-//! A command that is held has not happened: it answers [`Outcome::Held`](crate::Outcome::Held) before anything of it is
-//! decided, and is tried again when the pause ends or is taken back. So a pause decides *when* a command runs and never
-//! what it does; what ended meanwhile has ended, by the same clock as ever.
+//! A paused command has no effect yet. It stays in the query buffer and runs when the pause ends. Keys still expire
+//! during a pause.
 //!
-//! `CLIENT PAUSE` and `CLIENT UNPAUSE` themselves are never held, from no connection: whoever began a pause of all
-//! commands can also end it. (Redis holds them too.)
-//!
-//! Deliberately absent: a clock. `now` comes with each question; the server wakes whoever waits.
+//! Unlike in Redis, `CLIENT PAUSE` and `CLIENT UNPAUSE` are never paused, so an operator can always end a pause.
 
+use idem_engine::Session;
 use idem_protocol::UnixMs;
-use idem_protocol::command::{CommandId, Flags, Route, SubcommandId};
+use idem_protocol::command::{CommandId, Flags, Route, SubcommandId, resolve};
 
-use crate::session::Session;
-
-/// Which commands a pause holds. The later one holds more.
+/// The commands that a pause blocks, ordered from narrow to wide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PauseScope {
-    /// Those that may write, an EXEC with one of them, and PUBLISH.
+    /// Write commands, PUBLISH, and an EXEC that contains one of them.
     Writes,
-    /// All but those that begin and end pauses.
+    /// All commands except `CLIENT PAUSE` and `CLIENT UNPAUSE`.
     All,
 }
 
-/// Whether commands are held, and until when.
+/// The end and scope of the current pause, if any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pause(Option<(UnixMs, PauseScope)>);
 
 impl Pause {
-    /// Holds commands until `until`. Of two pauses the longer time and the larger scope hold, as in Redis; one that has
-    /// passed counts for nothing.
+    /// Starts or extends a pause. As in Redis, overlapping pauses combine to the later end and the wider scope.
     pub fn begin(&mut self, until: UnixMs, scope: PauseScope, now: UnixMs) {
         let running = self.0.filter(|(end, _)| now < *end);
         let (end, before) = running.unwrap_or((until, scope));
         self.0 = Some((end.max(until), before.max(scope))).filter(|(end, _)| now < *end);
     }
 
-    /// Holds nothing any more.
+    /// Ends the pause.
     pub fn end(&mut self) {
         self.0 = None;
     }
 
-    /// When it ends by itself; `None` when there is none. May have passed.
+    /// The end of the pause, which may be in the past.
     pub fn until(&self) -> Option<UnixMs> {
         self.0.map(|(end, _)| end)
     }
 
-    /// Whether a command has to wait; also one that is only to be queued, as in Redis: its EXEC would have to wait anyway.
-    pub fn holds(&self, route: Route, session: &Session, now: UnixMs) -> bool {
+    /// Whether the command must wait. As in Redis, this also applies to a command that MULTI would only queue.
+    pub fn blocks(&self, route: Route, session: &Session, now: UnixMs) -> bool {
         match self.0 {
             Some((end, scope)) if now < end => match scope {
-                PauseScope::All => !is_about_pauses(route),
-                PauseScope::Writes if route.spec.id == CommandId::Exec => session.queued_may_write(),
+                PauseScope::All => !controls_pause(route),
+                PauseScope::Writes if route.spec.id == CommandId::Exec => queue_may_write(session),
                 PauseScope::Writes => may_write(route),
             },
             _ => false,
@@ -59,37 +53,42 @@ impl Pause {
     }
 }
 
-fn is_about_pauses(route: Route) -> bool {
+fn controls_pause(route: Route) -> bool {
     let sub = route.subcommand.map(|sub| sub.id);
     matches!(sub, Some(SubcommandId::ClientPause | SubcommandId::ClientUnpause))
 }
 
-/// What a pause of writes holds, by itself or queued. A message may tell of a write that others cannot see yet.
-pub(crate) fn may_write(route: Route) -> bool {
+fn queue_may_write(session: &Session) -> bool {
+    let queued = session.queued().into_iter().flat_map(|queue| queue.iter());
+    queued.filter_map(|args| resolve(args).ok()).any(may_write)
+}
+
+/// PUBLISH counts as a write, because a message may announce one.
+fn may_write(route: Route) -> bool {
     route.spec.id == CommandId::Publish || route.flags().contains(Flags::WRITE)
 }
 
 #[cfg(test)]
 mod tests {
+    use idem_engine::Session;
     use idem_protocol::UnixMs;
     use idem_protocol::command::resolve;
     use idem_protocol::resp::Args;
 
     use super::{Pause, PauseScope};
-    use crate::session::Session;
 
     fn ms(ms: u64) -> UnixMs {
         UnixMs::new(ms)
     }
 
-    fn held(pause: Pause, line: &str, now: u64) -> bool {
+    fn blocked(pause: Pause, line: &str, now: u64) -> bool {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let route = resolve(Args::from(words.as_slice())).unwrap();
-        pause.holds(route, &Session::new(1), ms(now))
+        pause.blocks(route, &Session::default(), ms(now))
     }
 
     #[test]
-    fn what_is_held() {
+    fn each_scope_blocks_its_commands() {
         let (mut writes, mut all) = (Pause::default(), Pause::default());
         writes.begin(ms(20), PauseScope::Writes, ms(10));
         all.begin(ms(20), PauseScope::All, ms(10));
@@ -106,16 +105,15 @@ mod tests {
             ("CLIENT PAUSE 1", false, false),
             ("client unpause", false, false),
         ] {
-            assert_eq!(held(writes, line, 19), by_writes, "{line}");
-            assert_eq!(held(all, line, 19), by_all, "{line}");
-            assert!(!held(writes, line, 20) && !held(all, line, 20), "{line}");
-            assert!(!held(Pause::default(), line, 19), "{line}");
+            assert_eq!(blocked(writes, line, 19), by_writes, "{line}");
+            assert_eq!(blocked(all, line, 19), by_all, "{line}");
+            assert!(!blocked(writes, line, 20) && !blocked(all, line, 20), "{line}");
+            assert!(!blocked(Pause::default(), line, 19), "{line}");
         }
     }
 
-    /// Every pair of pauses, one after the other.
     #[test]
-    fn the_longer_and_the_larger_win() {
+    fn overlapping_pauses_use_the_later_end_and_the_wider_scope() {
         let scopes = [PauseScope::Writes, PauseScope::All];
         for (first, second) in scopes.iter().flat_map(|a| scopes.map(|b| (*a, b))) {
             for (first_end, second_end) in [(20, 30), (30, 20), (30, 0), (12, 15), (15, 12)] {
@@ -131,18 +129,18 @@ mod tests {
                 let scope = if runs { first.max(second) } else { second };
                 for now in 13..35 {
                     let case = (first, first_end, second, second_end, now);
-                    assert_eq!(held(pause, "SET k v", now), now < end, "{case:?}");
-                    let holds_all = scope == PauseScope::All && now < end;
-                    assert_eq!(held(pause, "GET k", now), holds_all, "{case:?}");
+                    assert_eq!(blocked(pause, "SET k v", now), now < end, "{case:?}");
+                    let blocks_all = scope == PauseScope::All && now < end;
+                    assert_eq!(blocked(pause, "GET k", now), blocks_all, "{case:?}");
                 }
                 pause.end();
-                assert_eq!((pause.until(), held(pause, "SET k v", 13)), (None, false));
+                assert_eq!((pause.until(), blocked(pause, "SET k v", 13)), (None, false));
             }
         }
     }
 
     #[test]
-    fn a_pause_of_no_time_is_none() {
+    fn a_zero_length_pause_has_no_effect() {
         let mut pause = Pause::default();
         pause.begin(ms(10), PauseScope::All, ms(10));
         assert_eq!(pause.until(), None);

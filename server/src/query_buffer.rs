@@ -1,28 +1,27 @@
-//! The read buffer of one connection: grows with what arrived, never by what a client claims will.
+//! A connection's read buffer. It grows with the bytes received, never with a length that the client only declares.
 //!
-//! An idle connection keeps one small buffer: ten thousand of them must not cost what ten busy ones do.
+//! An idle connection keeps a small buffer, so that ten thousand idle clients stay cheap.
 
 use bytes::BufMut;
 
-/// Room made for one read of a connection that sends little.
+/// The read size for a client that sends little.
 const READ_BYTES_MIN: usize = 4 << 10;
 
-/// Room made for one read of a connection that fills what it gets, and the most that one read takes: what is read at once
-/// is looked at at once, and 64 KiB can be nine thousand arguments.
+/// The maximum read size. Each read is parsed without yielding, and 64 KiB can hold nine thousand arguments.
 const READ_BYTES_MAX: usize = 64 << 10;
 
-/// From here on the buffer grows to up to five times what is in it, if the argument is known to be so long. Below, moving
-/// costs nothing, and thousands of clients may hold so much.
+/// Above this size, the buffer may grow fivefold for a long argument. Below it, copying is cheap and doubling wastes
+/// less.
 const LONG_BYTES: usize = 1 << 20;
 
-/// See the module. What has been consumed stays in front of `start` until it is worth moving the rest.
+/// Received bytes that no command has consumed yet.
 #[derive(Debug)]
 pub struct QueryBuffer {
     buffer: Vec<u8>,
     start: usize,
-    /// Room for the next read; follows how much of it is used.
+    /// The size of the next read, adapted to recent reads.
     read_bytes: usize,
-    /// Room that the last read was offered.
+    /// The space offered to the last read.
     offered: usize,
 }
 
@@ -38,7 +37,7 @@ impl Default for QueryBuffer {
 }
 
 impl QueryBuffer {
-    /// What arrived and is not consumed.
+    /// The unconsumed bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.buffer[self.start..]
     }
@@ -48,7 +47,7 @@ impl QueryBuffer {
         self.start += count;
         assert!(
             self.start <= self.buffer.len(),
-            "only what arrived can be consumed"
+            "consumed more bytes than were received"
         );
         if self.start == self.buffer.len() {
             self.buffer.clear();
@@ -57,9 +56,8 @@ impl QueryBuffer {
         }
     }
 
-    /// Room for the next read, behind what is there. `missing`: how many more bytes the unfinished command is known to
-    /// have, 1 when nothing is known. A client chose that number: it only keeps the room from growing beyond what is
-    /// needed, and what is made at once is never more than four times what has arrived.
+    /// Returns space for the next read. `missing` is the number of bytes that the incomplete command still needs, or 1
+    /// if unknown. The client controls that number, so one step adds at most four times the bytes received.
     pub fn room(&mut self, missing: usize) -> impl BufMut + '_ {
         if self.start > 0 && self.start >= self.buffer.len() / 2 {
             self.buffer.drain(..self.start);
@@ -67,9 +65,8 @@ impl QueryBuffer {
         }
         let length = self.buffer.len();
         if self.buffer.capacity() - length < missing.clamp(1, self.read_bytes / 2) {
-            // All that is there is moved when the buffer grows, and others wait meanwhile. Doubling keeps that in
-            // proportion to what arrived. What is long goes to a quarter of its size, then to all of it: less is moved,
-            // less at once, and it ends in a buffer of its size.
+            // Growing copies the buffer and blocks other clients. A short buffer doubles. A long argument grows to a
+            // quarter of its size and then to its exact size, which copies less.
             let more = if length < LONG_BYTES {
                 length
             } else if missing <= length.saturating_mul(4) {
@@ -84,7 +81,7 @@ impl QueryBuffer {
         (&mut self.buffer).limit(self.offered)
     }
 
-    /// The last read brought so many bytes: the next one is offered more, or less.
+    /// Adapts the next read size to the `count` bytes just read.
     pub fn note_read(&mut self, count: usize) {
         if count >= self.offered {
             self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
@@ -93,7 +90,7 @@ impl QueryBuffer {
         }
     }
 
-    /// Memory held.
+    /// Allocated bytes.
     pub fn memory_bytes(&self) -> usize {
         self.buffer.capacity()
     }
@@ -104,10 +101,10 @@ mod tests {
     use super::{LONG_BYTES, QueryBuffer, READ_BYTES_MAX, READ_BYTES_MIN};
     use bytes::BufMut;
 
-    /// Puts as many bytes as there is room for, up to `most`; how many these were.
-    fn fill(input: &mut QueryBuffer, missing: usize, most: usize) -> usize {
+    /// Simulates one read of at most `max` bytes and returns its size.
+    fn fill(input: &mut QueryBuffer, missing: usize, max: usize) -> usize {
         let mut room = input.room(missing);
-        let count = room.remaining_mut().min(most);
+        let count = room.remaining_mut().min(max);
         room.put_bytes(7, count);
         drop(room);
         input.note_read(count);
@@ -139,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_follows_what_arrived() {
+    fn memory_is_proportional_to_received_bytes() {
         let mut input = QueryBuffer::default();
         let (mut moves, mut memory) = (0, 0);
         for _ in 0..4000 {
@@ -166,7 +163,7 @@ mod tests {
         assert!(input.memory_bytes() <= READ_BYTES_MIN * 2);
     }
 
-    /// Sixteen MiB that were announced: never more than five times what arrived, and in the end just them.
+    /// The buffer also never exceeds five times the bytes received.
     #[test]
     fn an_announced_argument_ends_in_a_buffer_of_its_size() {
         const ALL: usize = (16 << 20) + 40;

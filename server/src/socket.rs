@@ -1,7 +1,6 @@
-//! What the server does to a client's socket, beside reading: sending, refusing, closing.
+//! Writes to client sockets and closes them.
 //!
-//! [`send`] is the only function that writes to one, and it is given a [`OutputBuffer`]: nothing that the barrier has not released
-//! can leave.
+//! Only [`send`] writes to a socket. It takes an [`OutputBuffer`], so no byte can bypass the barrier.
 
 use std::io;
 use std::time::Duration;
@@ -15,15 +14,14 @@ use tokio::net::TcpStream;
 use crate::connection_limits::Socket;
 use crate::output_buffer::OutputBuffer;
 
-/// How long a connection that is being closed after an error still takes (and drops) what its client sends. Without
-/// it the kernel would reset the connection, and the client might never read why.
+/// How long a closing connection discards input. Unread input would cause a TCP reset, and the client might lose the
+/// last reply.
 const LINGER: Duration = Duration::from_millis(500);
 
-/// Bytes dropped while lingering.
+/// Maximum bytes discarded while lingering.
 const LINGER_BYTES_MAX: usize = 4 << 20;
 
-/// Gives the socket what is released, as much as it takes; how many bytes that were. Nothing else in the server writes
-/// to a client's socket.
+/// Writes as many released bytes as the socket accepts, and returns their count.
 pub fn send(stream: &TcpStream, output: &mut OutputBuffer) -> io::Result<usize> {
     let mut sent = 0;
     while !output.sendable().is_empty() {
@@ -41,7 +39,7 @@ pub fn send(stream: &TcpStream, output: &mut OutputBuffer) -> io::Result<usize> 
     Ok(sent)
 }
 
-/// A reply that reveals nothing of its own; it still leaves behind those before it.
+/// Appends a reply that reveals no data. It still waits for earlier replies.
 pub fn append(output: &mut OutputBuffer, protocol: Protocol, reply: &Reply<'_>) {
     encode(reply, protocol, output.buffer());
     output.mark(Lsn::ZERO);
@@ -52,7 +50,7 @@ pub fn append_error(output: &mut OutputBuffer, protocol: Protocol, text: &str) {
     append(output, protocol, &Reply::Error(format!("ERR {text}").into()));
 }
 
-/// Tells a client that there is no room for it, and closes.
+/// Sends the `maxclients` error and closes the socket.
 pub async fn refuse(socket: Socket) {
     let mut output = OutputBuffer::default();
     append_error(&mut output, Protocol::Resp2, "max number of clients reached");
@@ -62,7 +60,7 @@ pub async fn refuse(socket: Socket) {
     }
 }
 
-/// Closes the sending side, then drops what still arrives until the peer closes too, for a short while.
+/// Closes the sending side, then briefly discards input until the client closes too.
 pub async fn linger(mut socket: Socket) {
     let stream = &mut socket.stream;
     let drain = async {
@@ -80,6 +78,6 @@ pub async fn linger(mut socket: Socket) {
         }
         Ok(())
     };
-    // Whatever goes wrong here, the connection is over.
+    // The socket closes next, so errors do not matter.
     let _ = tokio::time::timeout(LINGER, drain).await;
 }

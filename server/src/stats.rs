@@ -1,39 +1,24 @@
-//! The server's half of INFO: numbers about the process, its clients, its syncs.
-//!
-//! `used_memory_rss` is what the operating system gave the process: the question behind it is how much of the machine the
-//! server takes. It is read when INFO asks, from `/proc`; a number that cannot be read is 0. (`used_memory` is the node's:
-//! what counts against `maxmemory`.)
-//!
-//! Sync times and group sizes are over the life of the process.
+//! Statistics about connections, traffic and log syncs. INFO reports them.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hdrhistogram::Histogram;
-use idem_engine::{Changes, ClientFacts, Deed, Facts, ServerFacts};
-use idem_protocol::command::errors::Text;
-use idem_protocol::lsn::Lsn;
 use idem_protocol::{ClusterId, Epoch};
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
 use crate::client::DropReason;
-use crate::clients::Clients;
-use crate::clock::Clock;
-use crate::config::Configuration;
-use crate::descriptors::clients_possible;
-use crate::procfs::{cpu_seconds, memory, operating_system, total_memory};
-use crate::snapshotter::Snapshots;
 
-/// Samples kept for the rates: at one a tick about 1.6 seconds, as in Redis.
+/// Samples kept for the rates. At one per tick they cover about 1.6 seconds, as in Redis.
 const RATE_SAMPLES: usize = 16;
 
-/// Longest sync that is told apart from longer ones, in microseconds: one minute.
+/// The upper bound of the sync histogram: one minute.
 const SYNC_USEC_MAX: u64 = 60_000_000;
 
-/// What is known once, at the start.
+/// Values that are fixed at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
     /// 40 hex digits, new for each process.
@@ -46,16 +31,16 @@ pub struct Identity {
     pub epoch: Epoch,
 }
 
-/// Bytes from and to clients; counted where they move.
+/// Network byte counters.
 #[derive(Debug, Default)]
 pub struct Traffic {
-    /// Received.
+    /// Bytes received from clients.
     pub input: Cell<u64>,
-    /// Sent.
+    /// Bytes sent to clients.
     pub output: Cell<u64>,
 }
 
-/// One look at the totals that rates are made of.
+/// The totals at one instant.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at: Instant,
@@ -64,32 +49,32 @@ struct Sample {
     output: u64,
 }
 
-/// Facts about this process and its log.
+/// The server's statistics.
 pub struct Stats {
-    /// Known at the start.
+    /// Values that are fixed at startup.
     pub identity: Identity,
     /// Shared with the connections.
     pub traffic: Rc<Traffic>,
-    started: Instant,
-    accepted: u64,
-    rejected: u64,
-    query_limit_drops: u64,
-    output_limit_drops: u64,
-    syncs: u64,
+    pub(crate) started: Instant,
+    pub(crate) accepted: u64,
+    pub(crate) rejected: u64,
+    pub(crate) query_limit_drops: u64,
+    pub(crate) output_limit_drops: u64,
+    pub(crate) syncs: u64,
     groups: u64,
     records: u64,
-    /// Those of them that `groups` does not count.
+    /// The value of `records` at the last reset.
     records_before: u64,
-    sync_usec: Histogram<u64>,
+    pub(crate) sync_usec: Histogram<u64>,
     samples: VecDeque<Sample>,
-    log_segments: u64,
-    log_bytes: u64,
-    /// Whether the wal thread cannot write, or no space can be made.
+    pub(crate) log_segments: u64,
+    pub(crate) log_bytes: u64,
+    /// Whether the wal thread is stalled or a spare segment allocation has failed.
     pub log_stalled: bool,
 }
 
 impl Stats {
-    /// A process that has just started.
+    /// Starts all counters at zero.
     pub fn new(identity: Identity) -> Stats {
         Stats {
             identity,
@@ -104,7 +89,7 @@ impl Stats {
             records: 0,
             records_before: 0,
             sync_usec: Histogram::new_with_bounds(1, SYNC_USEC_MAX, 2)
-                .expect("the bounds are in order and 2 is a precision"),
+                .expect("the bounds and the precision are valid"),
             samples: VecDeque::with_capacity(RATE_SAMPLES),
             log_segments: 0,
             log_bytes: 0,
@@ -112,42 +97,41 @@ impl Stats {
         }
     }
 
-    /// A connection was taken up.
+    /// Counts an accepted connection.
     pub fn count_accepted(&mut self) {
         self.accepted += 1;
     }
 
-    /// A connection was refused because of `maxclients`.
+    /// Counts a connection rejected by `maxclients`.
     pub fn count_rejected(&mut self) {
         self.rejected += 1;
     }
 
-    /// A connection was closed for a command over its limit.
+    /// Counts a connection closed by `client-query-buffer-limit`.
     pub fn count_query_limit(&mut self) {
         self.query_limit_drops += 1;
     }
 
-    /// A connection was dropped.
+    /// Counts a dropped client.
     pub fn count_drop(&mut self, reason: DropReason) {
         if reason == DropReason::OutputLimit {
             self.output_limit_drops += 1;
         }
     }
 
-    /// A sync took so long.
+    /// Counts a sync that took `usec` microseconds.
     pub fn count_sync(&mut self, usec: u64) {
         self.syncs += 1;
         self.sync_usec.saturating_record(usec.max(1));
     }
 
-    /// A group of so many records was written.
+    /// Counts a written group and its records.
     pub fn count_group(&mut self, records: u64) {
         self.groups += 1;
         self.records += records;
     }
 
-    /// Totals begin again, and with them averages, times and rates (`CONFIG RESETSTAT`). What is no total stays: how long the
-    /// server runs, and what was written since the last snapshot.
+    /// Resets totals, averages and rates for `CONFIG RESETSTAT`. Gauges are not reset.
     pub fn reset_totals(&mut self) {
         (self.accepted, self.rejected) = (0, 0);
         (self.query_limit_drops, self.output_limit_drops) = (0, 0);
@@ -164,12 +148,17 @@ impl Stats {
         self.records
     }
 
-    /// What the log's directory holds.
+    /// The average number of records per group since the last reset.
+    pub fn group_size_avg(&self) -> f64 {
+        approximate(self.records - self.records_before) / approximate(self.groups.max(1))
+    }
+
+    /// Records the size of the log directory.
     pub fn set_log_size(&mut self, segments: u64, bytes: u64) {
         (self.log_segments, self.log_bytes) = (segments, bytes);
     }
 
-    /// One look at the totals; called about ten times a second.
+    /// Samples the totals for the rates. The core calls this about ten times a second.
     pub fn sample(&mut self, at: Instant, commands: u64) {
         if self.samples.len() == RATE_SAMPLES {
             self.samples.pop_front();
@@ -183,8 +172,8 @@ impl Stats {
         });
     }
 
-    /// Per second over the samples kept: commands, bytes in, bytes out.
-    fn rates(&self) -> (f64, f64, f64) {
+    /// Commands, input bytes and output bytes per second.
+    pub fn rates(&self) -> (f64, f64, f64) {
         let (Some(first), Some(last)) = (self.samples.front(), self.samples.back()) else {
             return (0.0, 0.0, 0.0);
         };
@@ -201,119 +190,10 @@ impl Stats {
     }
 }
 
-/// Everything that INFO looks at, borrowed for one command.
-pub struct ServerInfo<'a> {
-    /// The process and its log.
-    pub stats: &'a Stats,
-    /// The clients.
-    pub clients: &'a Clients,
-    /// The snapshots.
-    pub snapshots: &'a Snapshots,
-    /// The clock.
-    pub clock: &'a Clock,
-    /// The options.
-    pub config: &'a Configuration,
-}
-
-impl Facts for ServerInfo<'_> {
-    fn info(&self) -> ServerFacts {
-        let ServerInfo {
-            stats,
-            clients,
-            snapshots,
-            clock,
-            config,
-        } = self;
-        let memory = memory();
-        let (cpu_user, cpu_sys) = cpu_seconds();
-        let (commands_rate, input_rate, output_rate) = stats.rates();
-        let seconds = |duration: Duration| duration.as_secs();
-        ServerFacts {
-            run_id: stats.identity.run_id.clone(),
-            process_id: std::process::id(),
-            tcp_port: stats.identity.tcp_port,
-            uptime_in_seconds: stats.started.elapsed().as_secs(),
-            os: operating_system(),
-            executable: std::env::current_exe()
-                .map(|path| path.display().to_string())
-                .unwrap_or_default(),
-            config_file: config.file_name(),
-            connected_clients: count(clients.len()),
-            blocked_clients: count(clients.waiting_for_log()),
-            maxclients: count(config.options().maxclients),
-            client_buffers_bytes: count(clients.buffers_bytes()),
-            used_memory_rss: memory.resident,
-            used_memory_rss_peak: memory.peak,
-            total_system_memory: total_memory(),
-            loading: false,
-            clock_ahead_ms: clock.ahead_ms(),
-            changes_since_last_snapshot: stats.records.saturating_sub(snapshots.records_at_last()),
-            last_snapshot_failed: snapshots.last_failed(),
-            last_snapshot_seconds: snapshots.last_took().map(seconds),
-            current_snapshot_seconds: snapshots.running_for().map(seconds),
-            snapshots: snapshots.count(),
-            log_stalled: stats.log_stalled,
-            total_connections_received: stats.accepted,
-            rejected_connections: stats.rejected,
-            instantaneous_ops_per_sec: whole(commands_rate),
-            total_net_input_bytes: stats.traffic.input.get(),
-            total_net_output_bytes: stats.traffic.output.get(),
-            instantaneous_input_kbps: input_rate / 1024.0,
-            instantaneous_output_kbps: output_rate / 1024.0,
-            query_buffer_limit_disconnections: stats.query_limit_drops,
-            output_buffer_limit_disconnections: stats.output_limit_drops,
-            cluster: stats.identity.cluster,
-            used_cpu_sys: cpu_sys,
-            used_cpu_user: cpu_user,
-            wal_segments: stats.log_segments,
-            wal_bytes: stats.log_bytes,
-            wal_syncs: stats.syncs,
-            wal_group_size_avg: if stats.groups == 0 {
-                0.0
-            } else {
-                approximate(stats.records - stats.records_before) / approximate(stats.groups)
-            },
-            wal_sync_usec_p50: stats.sync_usec.value_at_quantile(0.5),
-            wal_sync_usec_p99: stats.sync_usec.value_at_quantile(0.99),
-            wal_sync_usec_max: stats.sync_usec.max(),
-            wal_last_snapshot_lsn: snapshots.last_start().unwrap_or(Lsn::ZERO),
-        }
-    }
-
-    fn last_save(&self) -> u64 {
-        self.snapshots.last_saved_seconds()
-    }
-
-    fn snapshot_running(&self) -> bool {
-        self.snapshots.is_running()
-    }
-
-    fn settings(&self) -> &[(&'static str, String)] {
-        self.config.shown()
-    }
-
-    fn clients(&self, only: Option<u64>, visit: &mut dyn FnMut(&ClientFacts<'_>)) {
-        self.clients.visit(only, visit);
-    }
-
-    fn check_settings(&self, earlier: &[Deed], pairs: &[(&[u8], &[u8])]) -> Result<Changes, Text> {
-        self.config.check(earlier, pairs, &|options| {
-            let possible = clients_possible(options.maxclients);
-            (possible < options.maxclients).then(|| {
-                format!("maxclients: this process may open files for {possible} clients at most (ulimit -n)")
-            })
-        })
-    }
-
-    fn rewrite_config(&self, earlier: &[Deed]) -> Result<(), Text> {
-        self.config.rewrite(earlier)
-    }
-}
-
-/// Segments of the log and the length of all its files; waits for the disk.
+/// Returns the number of segments and the total size of all log files. Blocks on the disk.
 ///
 /// # Errors
-/// The directory cannot be read. A file that is removed meanwhile counts as gone.
+/// The directory cannot be read. Files that are deleted concurrently are skipped.
 pub fn log_size<S: Storage>(storage: &S) -> io::Result<(u64, u64)> {
     let (mut segments, mut bytes) = (0, 0);
     for name in storage.list(Dir::Wal)? {
@@ -329,13 +209,9 @@ pub fn log_size<S: Storage>(storage: &S) -> io::Result<(u64, u64)> {
 pub fn run_id(random: &[u8; 20]) -> String {
     use std::fmt::Write;
     random.iter().fold(String::with_capacity(40), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a string takes every write");
+        write!(text, "{byte:02x}").expect("writing to a String cannot fail");
         text
     })
-}
-
-fn count(number: usize) -> u64 {
-    u64::try_from(number).unwrap_or(u64::MAX)
 }
 
 /// For averages and rates: exact up to 2^53, close enough beyond.
@@ -344,15 +220,9 @@ fn approximate(number: u64) -> f64 {
     number as f64
 }
 
-/// A rate as a whole number; `as` saturates, and rates are not negative.
-#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-fn whole(rate: f64) -> u64 {
-    rate.round() as u64
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Identity, Stats, approximate, run_id, whole};
+    use super::{Identity, Stats, approximate, run_id};
     use std::time::{Duration, Instant};
 
     #[test]
@@ -364,12 +234,12 @@ mod tests {
             stats.sample(start + Duration::from_millis(100) * tick, u64::from(tick) * 50);
         }
         let (commands, input, output) = stats.rates();
-        assert_eq!((whole(commands), whole(input), whole(output)), (500, 1000, 0));
+        assert_eq!([commands, input, output].map(f64::round), [500.0, 1000.0, 0.0]);
         assert_eq!(approximate(3), 3.0);
     }
 
     #[test]
-    fn what_is_no_total_outlives_a_reset() {
+    fn reset_keeps_the_record_count() {
         let mut stats = Stats::new(Identity::default());
         stats.count_accepted();
         stats.count_sync(70);
@@ -381,7 +251,11 @@ mod tests {
             (0, 0, 0)
         );
         assert_eq!(stats.sync_usec.max(), 0);
-        assert_eq!(stats.records(), 10, "the next snapshot still has them to cover");
+        assert_eq!(
+            stats.records(),
+            10,
+            "changes since the last snapshot are not reset"
+        );
         stats.count_group(3);
         assert_eq!((stats.records - stats.records_before, stats.groups), (3, 1));
     }

@@ -1,99 +1,98 @@
-//! How much one connection does before the others have their turn.
+//! Limits the work of one connection before it yields to the other tasks.
 //!
-//! A turn ends when the connection waits, and not with a read: who sends faster than the server reads would otherwise be
-//! read again and again, a hundred times, before anybody else. Within it, a *stretch* is what is executed without
-//! releasing the core.
+//! A *time slice* lasts until the connection waits or yields. It spans several reads, so that a fast sender cannot
+//! monopolize the thread. A *batch* is the commands of a time slice that run within one borrow of the core.
 
 use std::time::Duration;
 
 use crate::clock::boot_time;
 
-/// Commands executed in one turn.
+/// Maximum commands per time slice.
 const COMMANDS_MAX: usize = 128;
-/// Bytes read in one turn, give or take one read.
+/// A time slice ends after the read that reaches this many bytes.
 const READ_BYTES_MAX: usize = 64 << 10;
-/// Bytes of replies made in one stretch, give or take one reply: a few large replies are as much work as many small ones.
+/// A batch ends after the reply that exceeds this many bytes.
 const REPLY_BYTES_MAX: usize = 128 << 10;
-/// Time of one stretch, looked at every few commands: a step of SCAN can be ten thousand times the work of a GET.
+/// Maximum duration of a batch, checked every few commands. One SCAN step can cost as much as ten thousand GETs.
 const TIME_MAX: Duration = Duration::from_millis(1);
 const TIME_EVERY: usize = 4;
-/// Each client that gets a message makes a system call when it has its turn, for one message or for a hundred. A stretch
-/// that calls many may last a little longer, so that it is for more messages …
+/// Extra batch time per woken subscriber. Each wake-up costs a system call, so it should carry several messages.
 const WAKE_COST: Duration = Duration::from_micros(2);
-/// … but no longer than this.
-const LONGER_MAX: Duration = Duration::from_millis(1);
+/// Maximum extra batch time.
+const EXTRA_TIME_MAX: Duration = Duration::from_millis(1);
 
-/// What a connection has done since the others were last served.
+/// A connection's work since it last yielded.
 #[derive(Debug, Default)]
 pub struct TimeSlice {
     commands: usize,
     read_bytes: usize,
 }
 
-/// What it has executed since it borrowed the core.
+/// A connection's work since it borrowed the core.
 #[derive(Debug)]
 pub struct CommandBatch {
-    /// [`boot_time`] then.
+    /// The [`boot_time`] at the start of the batch.
     began: Duration,
     executed: usize,
-    /// Beyond [`TIME_MAX`].
-    longer: Duration,
-    /// The same behind the last command, when it was measured.
+    /// The subscribers that this batch has scheduled for a wake-up.
+    pub subscribers: usize,
+    /// The message bytes that this batch has queued, counted once per receiver.
+    pub message_bytes: usize,
+    /// The [`boot_time`] after the last command, if it was measured.
     measured: Option<Duration>,
 }
 
 impl TimeSlice {
-    /// Others have been served.
+    /// Starts a new time slice.
     pub fn begin(&mut self) {
         *self = TimeSlice::default();
     }
 
-    /// So many bytes were read.
+    /// Counts bytes read.
     pub fn note_read(&mut self, bytes: usize) {
         self.read_bytes += bytes;
     }
 
-    /// Whether nothing more should be read before the others are served.
+    /// Whether the connection must yield before it reads again.
     pub fn has_read_enough(&self) -> bool {
         self.read_bytes >= READ_BYTES_MAX
     }
 
-    /// A command was executed; `measured` is the [`boot_time`] behind it, when that was looked at.
+    /// Counts a command. `measured` is the [`boot_time`] after it, if the stopwatch read the clock.
     pub fn note_command(&mut self, batch: &mut CommandBatch, measured: Option<Duration>) {
         batch.measured = measured;
         self.commands += 1;
         batch.executed += 1;
     }
 
-    /// Whether the others have to be served before the next command. `reply_bytes`: of the replies made in this stretch.
+    /// Whether the connection must yield before its next command. `reply_bytes` is the output of this batch.
     pub fn is_over(&self, batch: &CommandBatch, reply_bytes: usize) -> bool {
-        let looked = batch.measured.is_some();
-        let asks_time = looked || (!batch.is_first() && batch.executed.is_multiple_of(TIME_EVERY));
+        let is_measured = batch.measured.is_some();
+        let checks_time = is_measured || (!batch.is_first() && batch.executed.is_multiple_of(TIME_EVERY));
         let now = || batch.measured.unwrap_or_else(boot_time);
         self.commands >= COMMANDS_MAX
             || reply_bytes > REPLY_BYTES_MAX
-            || (asks_time && now().saturating_sub(batch.began) > TIME_MAX + batch.longer)
+            || (checks_time && now().saturating_sub(batch.began) > TIME_MAX + batch.extra_time())
     }
 }
 
 impl CommandBatch {
-    /// Begins at this [`boot_time`].
+    /// Starts a batch at the given [`boot_time`].
     pub fn begin(boot: Duration) -> CommandBatch {
         CommandBatch {
             began: boot,
             executed: 0,
-            longer: Duration::ZERO,
+            subscribers: 0,
+            message_bytes: 0,
             measured: None,
         }
     }
 
-    /// So many others have something to send now.
-    pub fn note_woken(&mut self, count: usize) {
-        let longer = u32::try_from(count).map_or(LONGER_MAX, |count| count * WAKE_COST);
-        self.longer = (self.longer + longer).min(LONGER_MAX);
+    fn extra_time(&self) -> Duration {
+        (WAKE_COST * u32::try_from(self.subscribers).unwrap_or(u32::MAX)).min(EXTRA_TIME_MAX)
     }
 
-    /// Whether no command has been executed in it.
+    /// Whether the next command is the first of the batch.
     pub fn is_first(&self) -> bool {
         self.executed == 0
     }
@@ -104,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_bound_ends_a_turn() {
+    fn each_limit_ends_the_time_slice() {
         let mut slice = TimeSlice::default();
         let mut batch = CommandBatch::begin(boot_time());
         assert!(!slice.is_over(&batch, REPLY_BYTES_MAX));
@@ -123,14 +122,14 @@ mod tests {
         assert!(!slice.is_over(&measured, 0));
         slice.note_command(&mut measured, Some(batch.began + TIME_MAX * 2));
         assert!(slice.is_over(&measured, 0));
-        // A hundred who have something to read now, and then a million.
-        measured.note_woken(100);
+        // Subscribers extend the batch, up to a limit.
+        measured.subscribers = 100;
         slice.note_command(&mut measured, Some(batch.began + TIME_MAX + WAKE_COST * 100));
         assert!(!slice.is_over(&measured, 0));
-        measured.note_woken(1_000_000);
-        slice.note_command(&mut measured, Some(batch.began + TIME_MAX + LONGER_MAX));
+        measured.subscribers = 1_000_000;
+        slice.note_command(&mut measured, Some(batch.began + TIME_MAX + EXTRA_TIME_MAX));
         assert!(!slice.is_over(&measured, 0));
-        slice.note_command(&mut measured, Some(batch.began + TIME_MAX * 2 + LONGER_MAX));
+        slice.note_command(&mut measured, Some(batch.began + TIME_MAX * 2 + EXTRA_TIME_MAX));
         assert!(slice.is_over(&measured, 0));
         slice.note_read(READ_BYTES_MAX - 1);
         assert!(!slice.has_read_enough());

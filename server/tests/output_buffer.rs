@@ -1,11 +1,5 @@
-//! The reply queue against a naive model: for any sequence of replies, barrier moves and partial sends, what left is
-//! exactly what was written, in order, and never a byte whose lsn, or whose predecessors' lsn, the barrier had not
-//! passed.
-
-#![allow(
-    clippy::unwrap_used,
-    reason = "a helper of tests is a test: what is not so fails it"
-)]
+//! Compares the output buffer with a naive model. Bytes must be sent completely, in order, and never ahead of the
+//! barrier.
 
 use idem_protocol::lsn::Lsn;
 use idem_server::output_buffer::OutputBuffer;
@@ -13,11 +7,11 @@ use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A reply of so many bytes that depends on this lsn; of none, when it is not sent.
+    /// Append a reply. Zero bytes represent a suppressed reply.
     Reply { bytes: usize, lsn: u64 },
-    /// The barrier stands here now (it may also fall).
+    /// Move the barrier, possibly backwards.
     Barrier(u64),
-    /// The socket takes at most so many bytes.
+    /// Send at most this many bytes.
     Send(usize),
 }
 
@@ -77,7 +71,7 @@ proptest! {
 }
 
 #[test]
-fn an_emptied_queue_gives_its_memory_back() {
+fn an_empty_buffer_releases_its_memory() {
     let mut output = OutputBuffer::default();
     output.buffer().extend_from_slice(&vec![0; 8 << 20]);
     output.mark(Lsn::ZERO);

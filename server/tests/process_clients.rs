@@ -141,7 +141,7 @@ fn client_buffers_total_drops_the_largest_client() {
     }
     let line = server.logged("client dropped");
     assert!(
-        line.contains("client-buffers-total") && line.contains("largest"),
+        line.contains("client-buffers-total") && line.contains("used the most memory"),
         "{line}"
     );
     assert_eq!(clients[7].rest(), b"");

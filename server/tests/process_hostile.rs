@@ -175,13 +175,13 @@ fn an_http_request_closes_the_connection_without_running_its_body() {
     ended.check(
         0,
         &[
-            "WARN client dropped: it sent an HTTP request",
+            "WARN client dropped: received an HTTP request",
             "address=127.0.0.1:",
         ],
     );
     let counts = count_lines(
         &ended.stderr,
-        "client dropped: it sent an HTTP request",
+        "client dropped: received an HTTP request",
         "HTTP request: … ",
     );
     assert_eq!(counts.all, requests.len());

@@ -1,13 +1,13 @@
-//! Transactions on a disk that loses things: whatever is cut, torn or not synced, a start finds all of an EXEC or nothing.
+//! After truncation, corruption or power loss, recovery finds all of an EXEC or none of it.
 //!
-//! Method: a node writes through the log's own batch and writer to the simulated disk. Every EXEC puts the same number
-//! under four keys of three kinds, in two databases; between them stand single commands. Then the disk is damaged and the
-//! log is judged and replayed as a start does it. The four keys have to agree, whenever the verdict starts the server.
+//! Method: a node writes to the simulated disk through the real batch and writer. Each EXEC stores one number under
+//! four keys of three types in two databases. The test then damages the disk and recovers. If the verdict allows a
+//! start, the four keys must agree.
 
-#![allow(clippy::unwrap_used, reason = "a wrong test may panic")]
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use idem_engine::keyspace::ValueRef;
-use idem_engine::{Durability, Facts, Log, Node, NodeConfig, Outcome, Reservation, ServerFacts, Session};
+use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Session};
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::resp::Args;
 use idem_protocol::wal::{RawRecord, Record, SEGMENT_HEADER_BYTES};
@@ -20,23 +20,7 @@ use idem_wal::storage::sim::{SimDisk, SimStorage, SplitMix};
 
 const SEGMENT_BYTES: u64 = 4096 + 3072;
 
-struct NoFacts;
-
-impl Facts for NoFacts {
-    fn info(&self) -> ServerFacts {
-        ServerFacts::default()
-    }
-
-    fn last_save(&self) -> u64 {
-        0
-    }
-
-    fn snapshot_running(&self) -> bool {
-        false
-    }
-}
-
-/// The log as the node sees it: spares are made when they are needed.
+/// A log that allocates spare segments on demand.
 struct DiskLog {
     storage: SimStorage,
     batch: Batch,
@@ -85,13 +69,13 @@ fn start(storage: &SimStorage) -> Opened<SimStorage> {
         retain_tail: true,
         ..VerifyOptions::default()
     };
-    let mut chance = SplitMix(7);
+    let mut random = SplitMix(7);
     let params = OpenParams {
         now: UnixMs::new(1_000),
         segment_bytes: SEGMENT_BYTES,
         entropy: Box::new(move || {
             let mut bytes = [0; 16];
-            bytes[..8].copy_from_slice(&chance.next_u64().to_le_bytes());
+            bytes[..8].copy_from_slice(&random.next_u64().to_le_bytes());
             bytes
         }),
     };
@@ -103,7 +87,7 @@ fn start(storage: &SimStorage) -> Opened<SimStorage> {
     .expect("a new directory opens")
 }
 
-/// What a start replays.
+/// Replays recovered records into a node.
 struct Replay(Node);
 
 impl Sink for Replay {
@@ -128,7 +112,7 @@ impl Replay {
         }
     }
 
-    /// The number that the four keys agree about; `None` before the first EXEC.
+    /// The number stored under all four keys, or `None` before the first EXEC. Fails if the keys differ.
     fn number(&self) -> Result<Option<Vec<u8>>, String> {
         let field = match self.0.keyspace().get(0, b"h").map(|entry| entry.value()) {
             Some(ValueRef::Hash(hash)) => hash.get(b"n"),
@@ -151,7 +135,7 @@ impl Replay {
     }
 }
 
-/// A log of `rounds` transactions, `synced` of them synced one by one and the rest only written.
+/// Writes `rounds` transactions and syncs the first `synced` of them.
 fn written(rounds: u32, synced: u32) -> SimDisk {
     let disk = SimDisk::new();
     let storage = disk.storage();
@@ -165,7 +149,7 @@ fn written(rounds: u32, synced: u32) -> SimDisk {
     };
     let mut node = node();
     node.open(log.appended(), UnixMs::new(1_000), writer.epoch());
-    let mut session = Session::new(1);
+    let mut session = Session::default();
     for round in 0..rounds {
         let number = round.to_string();
         let lines = [
@@ -186,15 +170,9 @@ fn written(rounds: u32, synced: u32) -> SimDisk {
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
             let mut out = Vec::new();
             let now = UnixMs::new(1_000 + u64::from(round));
-            let outcome = node.execute(
-                &mut session,
-                Args::from(&words[..]),
-                now,
-                &mut log,
-                &NoFacts,
-                &mut out,
-            );
-            assert!(matches!(outcome, Outcome::Reply { .. }), "{line}");
+            let request = Request::resolve(Args::from(&words[..]), now).unwrap();
+            node.execute(&mut session, request, &mut log, &mut NoHost, &mut out)
+                .expect(&line);
             assert_ne!(out[0], b'-', "{line}: {}", out.escape_ascii());
         }
         let mut group = log.batch.take(Vec::new()).expect("there are records");
@@ -214,11 +192,11 @@ fn newest(disk: &SimDisk) -> String {
     segments.max().expect("there is a segment")
 }
 
-/// Judges what is on the disk; the number, when a start would serve it.
+/// Recovers the stored number. Returns `None` if the server would refuse to start.
 fn found(disk: &SimDisk, what: &str) -> Option<Option<Vec<u8>>> {
     let mut replay = Replay(node());
-    let judgement = verify_log(&disk.storage(), &VerifyOptions::default(), &mut replay);
-    if !judgement.verdict.starts() {
+    let report = verify_log(&disk.storage(), &VerifyOptions::default(), &mut replay);
+    if !report.verdict.starts() {
         return None;
     }
     match replay.number() {
@@ -228,11 +206,11 @@ fn found(disk: &SimDisk, what: &str) -> Option<Option<Vec<u8>>> {
 }
 
 #[test]
-fn cut_at_every_byte() {
+fn truncation_at_every_byte() {
     let disk = written(4, 4);
     disk.settle();
     let (image, name) = (disk.image(), newest(&disk));
-    let length = disk.bytes(Dir::Wal, &name).expect("it is there").len();
+    let length = disk.bytes(Dir::Wal, &name).expect("the segment exists").len();
     let mut numbers = std::collections::BTreeSet::new();
     for cut in SEGMENT_HEADER_BYTES..length {
         for zeros in [false, true] {
@@ -249,11 +227,11 @@ fn cut_at_every_byte() {
 }
 
 #[test]
-fn one_bit_at_every_byte() {
+fn bit_flip_at_every_byte() {
     let disk = written(3, 3);
     disk.settle();
     let (image, name) = (disk.image(), newest(&disk));
-    let length = disk.bytes(Dir::Wal, &name).expect("it is there").len();
+    let length = disk.bytes(Dir::Wal, &name).expect("the segment exists").len();
     for at in 0..length {
         disk.restore(&image);
         disk.flip(Dir::Wal, &name, at, 1 << (at % 8));
@@ -272,7 +250,10 @@ fn power_losses() {
             .unwrap()
             .parse()
             .unwrap();
-        assert!(number >= 4, "what was synced is there, seed {seed}: {number}");
+        assert!(
+            number >= 4,
+            "a synced transaction was lost, seed {seed}: {number}"
+        );
         numbers.insert(number);
     }
     assert!(numbers.len() > 2, "different losses: {numbers:?}");

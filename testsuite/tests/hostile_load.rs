@@ -188,7 +188,7 @@ fn a_client_that_never_reads_buffers_one_reply_and_is_dropped() {
         let timeout = Duration::from_secs(90);
         scenario.wait_with_timeout(timeout, "the clients are dropped", || {
             let log = scenario.server().stderr();
-            let reason = "client dropped: it took none of its replies for 60 seconds";
+            let reason = "client dropped: no replies were read for 60 seconds";
             log.matches(reason).count() == CLIENTS
         });
         scenario.wait_until("their buffers are freed", || {

@@ -1,6 +1,6 @@
-//! `INCR`, `DECR`, `INCRBY`, `DECRBY`: strings that are 64-bit integers in their one spelling.
+//! `INCR`, `DECR`, `INCRBY` and `DECRBY` on strings that hold a canonical 64-bit integer.
 //!
-//! The record is physical: it says the number that results. What had a deadline keeps it.
+//! The record contains the resulting value and the unchanged deadline.
 
 use idem_protocol::Deadline;
 use idem_protocol::command::args::parse_i64;
@@ -8,8 +8,9 @@ use idem_protocol::command::errors;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 
-use super::{Call, Decided, View};
+use super::call::{Call, Decided};
 use crate::decision::Decision;
+use crate::view::View;
 
 pub(super) fn incr<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     add(call, view, 1)
@@ -26,14 +27,14 @@ pub(super) fn incrby<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 
 pub(super) fn decrby<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let decrement = parse_i64(call.arg(2)).ok_or_else(errors::not_an_integer)?;
-    // The smallest integer has no positive counterpart, whatever the key holds.
+    // `i64::MIN` cannot be negated.
     let increment = decrement.checked_neg().ok_or("ERR decrement would overflow")?;
     add(call, view, increment)
 }
 
 fn add<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, increment: i64) -> Decided<'c, 'k> {
     let key = call.arg(1);
-    let found = view.string_until(call.db, key)?;
+    let found = view.string_with_deadline(call.db, key)?;
     let (before, deadline) = match found {
         Some((bytes, deadline)) => (parse_i64(bytes).ok_or_else(errors::not_an_integer)?, deadline),
         None => (0, Deadline::NONE),
@@ -41,7 +42,7 @@ fn add<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, increment: i64) -> Decid
     let after = before
         .checked_add(increment)
         .ok_or("ERR increment or decrement would overflow")?;
-    // An integer has one spelling: the string that is there is the one that would be written.
+    // The stored digits are canonical, so the write would change nothing.
     if found.is_some() && after == before {
         return Ok(Decision::reply(Reply::Int(after)));
     }

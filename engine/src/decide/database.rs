@@ -1,12 +1,23 @@
-//! Commands about whole databases: `DBSIZE`, `FLUSHDB`, `FLUSHALL`, and snapshots: `SAVE`, `BGSAVE`, `LASTSAVE`.
+//! `SELECT`, `DBSIZE`, `FLUSHDB` and `FLUSHALL`.
 
-use idem_protocol::command::args::is;
+use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 
-use super::{Call, Decided, View};
-use crate::decision::{Action, Decision};
+use super::call::{Call, Decided};
+use crate::decision::Decision;
+use crate::session::SessionChange;
+use crate::view::View;
+
+pub(super) fn select<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
+    let number = parse_i64(call.arg(1)).ok_or_else(errors::not_an_integer)?;
+    let db = u8::try_from(number)
+        .ok()
+        .filter(|db| u16::from(*db) < view.databases());
+    let db = db.ok_or_else(errors::database_out_of_range)?;
+    Ok(Decision::session(SessionChange::Select(db)))
+}
 
 pub(super) fn dbsize<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     Ok(Decision::reply(Reply::Int(
@@ -14,62 +25,22 @@ pub(super) fn dbsize<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     )))
 }
 
-/// Written also when the database is empty: the reply then says so, and the record is the cheapest way to wait for
-/// everything before it.
+/// Logs a record even for an empty database. The reply then waits for all earlier records.
 pub(super) fn flushdb<'c: 'k, 'k>(call: Call<'c>) -> Decided<'c, 'k> {
-    mode(call)?;
+    check_flush_mode(call)?;
     Ok(Decision::record(call.db, Record::FlushDb, Reply::Ok))
 }
 
 pub(super) fn flushall<'c: 'k, 'k>(call: Call<'c>) -> Decided<'c, 'k> {
-    mode(call)?;
+    check_flush_mode(call)?;
     Ok(Decision::record(call.db, Record::FlushAll, Reply::Ok))
 }
 
-/// ASYNC and SYNC are taken and mean the same: memory always goes back in small steps.
-fn mode(call: Call<'_>) -> Result<(), Text> {
+/// Accepts ASYNC and SYNC and ignores the difference. Memory is always freed incrementally.
+fn check_flush_mode(call: Call<'_>) -> Result<(), Text> {
     match call.args.get(1) {
         None => Ok(()),
         Some(word) if call.args.len() == 2 && (is(word, "ASYNC") || is(word, "SYNC")) => Ok(()),
         Some(_) => Err(errors::syntax()),
     }
-}
-
-fn already_running() -> Text {
-    "ERR Background save already in progress".into()
-}
-
-/// The server answers when the snapshot is done.
-pub(super) fn save<'c, 'k>(view: &View<'k>) -> Decided<'c, 'k> {
-    if view.facts().snapshot_running() {
-        return Err(already_running());
-    }
-    Ok(Decision {
-        action: Action::SnapshotThenAnswer,
-        ..Decision::reply(Reply::Ok)
-    })
-}
-
-/// With SCHEDULE a running snapshot is no error: the server makes another one after it.
-pub(super) fn bgsave<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
-    let schedule = match (call.args.len(), call.args.get(1)) {
-        (1, _) => false,
-        (2, Some(word)) if is(word, "SCHEDULE") => true,
-        _ => return Err(errors::syntax()),
-    };
-    let status = match (view.facts().snapshot_running(), schedule) {
-        (false, _) => "Background saving started",
-        (true, true) => "Background saving scheduled",
-        (true, false) => return Err(already_running()),
-    };
-    Ok(Decision {
-        action: Action::Snapshot,
-        ..Decision::reply(Reply::Simple(status))
-    })
-}
-
-pub(super) fn lastsave<'c, 'k>(view: &View<'k>) -> Decided<'c, 'k> {
-    Ok(Decision::reply(Reply::Int(
-        i64::try_from(view.facts().last_save()).unwrap_or(i64::MAX),
-    )))
 }

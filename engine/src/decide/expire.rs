@@ -1,5 +1,5 @@
-//! `EXPIRE`, `TTL`, `PERSIST`: reading and changing deadlines. The `P…` commands do it in milliseconds, the `…AT` and
-//! `…TIME` ones with absolute times.
+//! The `EXPIRE` and `TTL` families and `PERSIST`. The `P…` variants use milliseconds. The `…AT` and `…TIME` variants
+//! use Unix time.
 
 use idem_protocol::Deadline;
 use idem_protocol::command::args::{is, parse_i64};
@@ -7,9 +7,11 @@ use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::{DeleteReason, Record};
 
+use super::call::{Call, Decided};
 use super::time::{Base, Unit, absolute};
-use super::{Call, Decided, View, shown};
 use crate::decision::Decision;
+use crate::request::excerpt;
+use crate::view::View;
 
 #[derive(Clone, Copy, Default)]
 struct Conditions {
@@ -33,16 +35,16 @@ pub(super) fn expire<'c: 'k, 'k>(
     let Some(current) = view.live(call.db, key).map(|entry| entry.deadline()) else {
         return Ok(Decision::reply(Reply::Int(0)));
     };
-    // A key without a deadline ends later than any that has one.
-    let ends = if current.is_some() {
+    // For GT and LT, a missing deadline counts as infinite.
+    let current_ms = if current.is_some() {
         i128::from(current.get())
     } else {
         i128::MAX
     };
     let refused = (conditions.nx && current.is_some())
         || (conditions.xx && current.is_none())
-        || (conditions.gt && i128::from(at) <= ends)
-        || (conditions.lt && i128::from(at) >= ends);
+        || (conditions.gt && i128::from(at) <= current_ms)
+        || (conditions.lt && i128::from(at) >= current_ms);
     if refused {
         return Ok(Decision::reply(Reply::Int(0)));
     }
@@ -66,7 +68,7 @@ fn conditions(call: Call<'_>) -> Result<Conditions, Text> {
             () if is(word, "XX") => &mut found.xx,
             () if is(word, "GT") => &mut found.gt,
             () if is(word, "LT") => &mut found.lt,
-            () => return Err(format!("ERR Unsupported option {}", shown(word)).into()),
+            () => return Err(format!("ERR Unsupported option {}", excerpt(word)).into()),
         };
         *flag = true;
     }
@@ -79,14 +81,14 @@ fn conditions(call: Call<'_>) -> Result<Conditions, Text> {
     Ok(found)
 }
 
-/// What is left, or with [`Base::Epoch`] the deadline itself; −1 without a deadline, −2 without a key.
+/// Replies with the remaining time, or with the deadline for [`Base::Epoch`]. −1 means no deadline and −2 no key.
 pub(super) fn ttl<'c: 'k, 'k>(
     call: Call<'c>,
     view: &mut View<'k>,
     unit: Unit,
     base: Base,
 ) -> Decided<'c, 'k> {
-    let answer = match view.live(call.db, call.arg(1)).map(|entry| entry.deadline()) {
+    let time = match view.live(call.db, call.arg(1)).map(|entry| entry.deadline()) {
         None => -2,
         Some(deadline) if deadline.is_none() => -1,
         Some(deadline) => {
@@ -94,7 +96,7 @@ pub(super) fn ttl<'c: 'k, 'k>(
             unit.count(ms.saturating_sub(base.ms(view.now())))
         }
     };
-    Ok(Decision::reply(Reply::Int(answer)))
+    Ok(Decision::reply(Reply::Int(time)))
 }
 
 pub(super) fn persist<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {

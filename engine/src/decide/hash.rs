@@ -1,6 +1,6 @@
-//! Commands on hashes, except the piecewise one (`HSCAN` is in [`scan`](super::scan)).
+//! Hash commands. `HSCAN` is in [`scan`](super::scan).
 //!
-//! What writes to a hash keeps its deadline: the record names both.
+//! A write keeps the hash's deadline and repeats it in the record.
 
 use idem_protocol::Deadline;
 use idem_protocol::command::args::parse_i64;
@@ -8,15 +8,17 @@ use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 
-use super::bound::ReplyBytes;
-use super::found::Fields;
-use super::{Call, Decided, View, count, distinct};
+use super::call::{Call, Decided, distinct};
+use super::limits::ReplyBytes;
 use crate::decision::Decision;
+use crate::keyspace::HashValue;
+use crate::request::count;
+use crate::view::View;
 
 /// A field and its value.
 type Pair<'a> = (&'a [u8], &'a [u8]);
 
-/// Answers how many fields are new.
+/// Replies with the number of new fields.
 pub(super) fn hset<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let pairs = pairs(call)?;
     let found = view.hash(call.db, call.arg(1))?;
@@ -30,7 +32,7 @@ pub(super) fn hset<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
     Ok(put(call, pairs, found, Reply::Int(count(created))))
 }
 
-/// The older name, with another answer.
+/// Like HSET, but replies OK.
 pub(super) fn hmset<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let pairs = pairs(call)?;
     let found = view.hash(call.db, call.arg(1))?;
@@ -45,7 +47,7 @@ pub(super) fn hsetnx<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     Ok(put(call, pairs(call)?, found, Reply::Int(1)))
 }
 
-/// A missing field counts from 0; the log gets the sum.
+/// A missing field counts as 0. The record contains the sum.
 pub(super) fn hincrby<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let (field, increment) = (call.arg(2), call.arg(3));
     let increment = parse_i64(increment).ok_or_else(errors::not_an_integer)?;
@@ -62,7 +64,7 @@ pub(super) fn hincrby<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decide
     Ok(put(call, pairs, found, Reply::Int(sum)))
 }
 
-/// The fields and values behind the key.
+/// Parses the field-value pairs after the key.
 fn pairs<'c>(call: Call<'c>) -> Result<&'c [Pair<'c>], Text> {
     if !call.args.len().is_multiple_of(2) {
         return Err(errors::wrong_arguments(call.name()));
@@ -75,11 +77,11 @@ fn pairs<'c>(call: Call<'c>) -> Result<&'c [Pair<'c>], Text> {
     }))
 }
 
-/// Sets fields of the hash that was found, or of a new one.
+/// Sets fields of an existing or new hash.
 fn put<'c: 'k, 'k>(
     call: Call<'c>,
     pairs: &'c [Pair<'c>],
-    found: Option<(Fields<'k>, Deadline)>,
+    found: Option<(&'k HashValue, Deadline)>,
     reply: Reply<'k>,
 ) -> Decision<'c, 'k> {
     let record = Record::HashPut {
@@ -90,7 +92,7 @@ fn put<'c: 'k, 'k>(
     Decision::record(call.db, record, reply)
 }
 
-/// Answers how many fields were there; a call that finds none writes nothing.
+/// Replies with the number of deleted fields.
 pub(super) fn hdel<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let key = call.arg(1);
     let Some((hash, _)) = view.hash(call.db, key)? else {
@@ -133,7 +135,7 @@ fn field<'k>(call: Call<'_>, view: &mut View<'k>) -> Result<Option<&'k [u8]>, Te
     Ok(found.and_then(|(hash, _)| hash.get(call.arg(2))))
 }
 
-/// An answer for each field named, in that order; also when there is no such hash.
+/// Replies with one value or null per field, even if the hash is missing.
 pub(super) fn hmget<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let found = view.hash(call.db, call.arg(1))?;
     let mut bytes = ReplyBytes::new(view);
@@ -166,19 +168,19 @@ pub(super) fn hgetall<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decide
 }
 
 pub(super) fn hkeys<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    one_side(call, view, |(field, _)| field)
+    project(call, view, |(field, _)| field)
 }
 
 pub(super) fn hvals<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    one_side(call, view, |(_, value)| value)
+    project(call, view, |(_, value)| value)
 }
 
-fn one_side<'c: 'k, 'k>(
+fn project<'c: 'k, 'k>(
     call: Call<'c>,
     view: &mut View<'k>,
-    side: fn(Pair<'k>) -> &'k [u8],
+    select: fn(Pair<'k>) -> &'k [u8],
 ) -> Decided<'c, 'k> {
     let found = view.hash(call.db, call.arg(1))?;
-    let strings = found.map(|(hash, _)| hash.iter().map(side).collect());
+    let strings = found.map(|(hash, _)| hash.iter().map(select).collect());
     Ok(Decision::reply(Reply::Bulks(strings.unwrap_or_default())))
 }

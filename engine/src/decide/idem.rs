@@ -1,7 +1,7 @@
 //! `IDEM key BEGIN | COMPLETE | ABORT | INSPECT`.
 //!
-//! Which transition is legal is `protocol`'s table; here are the checks of arguments, what is found under the key, and
-//! the one record that carries value and deadline together. Nothing found is copied except into the reply.
+//! [`transition`] defines the legal transitions. This module validates the arguments, reads the key and builds one
+//! record with both value and deadline. A stored result is copied only into the reply.
 
 use idem_protocol::Deadline;
 use idem_protocol::command::SubcommandId;
@@ -15,9 +15,10 @@ use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 use smallvec::smallvec;
 
-use super::{Call, Decided, View};
-use crate::counters::Tally;
+use super::call::{Call, Decided};
+use crate::counters::IdemMetric;
 use crate::decision::Decision;
+use crate::view::View;
 
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     match call.subcommand() {
@@ -25,7 +26,7 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
         Some(SubcommandId::IdemComplete) => complete(call, view),
         Some(SubcommandId::IdemAbort) => abort(call, view),
         Some(SubcommandId::IdemInspect) => inspect(call, view),
-        // The table lists only the four under IDEM.
+        // The command table has no other IDEM action.
         _ => Err(errors::syntax()),
     }
 }
@@ -51,12 +52,13 @@ fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
                 deadline,
                 record,
             };
-            Decision::record(call.db, record, word("acquired")).counted(Tally::Acquired)
+            Decision::record(call.db, record, word("acquired")).counted(IdemMetric::Acquired)
         }
-        Begin::Conflict => Decision::reply(word("conflict")).counted(Tally::Conflict),
-        Begin::Pending => Decision::reply(word("pending")).counted(Tally::Pending),
+        Begin::Conflict => Decision::reply(word("conflict")).counted(IdemMetric::Conflict),
+        Begin::Pending => Decision::reply(word("pending")).counted(IdemMetric::Pending),
         Begin::Completed { result } => {
-            Decision::reply(Reply::Bulks(smallvec![b"completed".as_slice(), result])).counted(Tally::Replayed)
+            Decision::reply(Reply::Bulks(smallvec![b"completed".as_slice(), result]))
+                .counted(IdemMetric::Replayed)
         }
     })
 }
@@ -92,11 +94,11 @@ fn complete<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> 
                     deadline,
                     record,
                 };
-                Decision::record(call.db, record, Reply::Int(1)).counted(Tally::Completed)
+                Decision::record(call.db, record, Reply::Int(1)).counted(IdemMetric::Completed)
             }
             (Complete::AlreadyStored, _) => Decision::reply(Reply::Int(1)),
             (Complete::Store | Complete::Refused, _) => {
-                Decision::reply(Reply::Int(0)).counted(Tally::RefusedComplete)
+                Decision::reply(Reply::Int(0)).counted(IdemMetric::RefusedComplete)
             }
         },
     )
@@ -122,7 +124,7 @@ fn abort<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
                     deadline,
                     record,
                 };
-                Decision::record(call.db, record, Reply::Int(1)).counted(Tally::Aborted)
+                Decision::record(call.db, record, Reply::Int(1)).counted(IdemMetric::Aborted)
             }
             (Abort::Remove | Abort::Refused, _) => Decision::reply(Reply::Int(0)),
         },
@@ -153,7 +155,7 @@ fn inspect<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
 /// Key, fingerprint, owner.
 type Tokens<'c> = (&'c [u8], &'c [u8], &'c [u8]);
 
-/// Key, fingerprint and owner, the two tokens within their bounds.
+/// Returns key, fingerprint and owner after checking the lengths of the last two.
 fn tokens<'c>(call: Call<'c>) -> Result<Tokens<'c>, Text> {
     for (name, token) in [("fingerprint", call.arg(3)), ("owner", call.arg(4))] {
         if !(1..=TOKEN_BYTES_MAX).contains(&token.len()) {
@@ -167,7 +169,7 @@ fn word<'k>(word: &'static str) -> Reply<'k> {
     Reply::Bulks(smallvec![word.as_bytes()])
 }
 
-/// Deadlines beyond what a reply can say do not come from BEGIN, but PEXPIRE may set them.
+/// Saturates at the largest RESP integer.
 fn int<'k>(value: u64) -> Reply<'k> {
     Reply::Int(i64::try_from(value).unwrap_or(i64::MAX))
 }

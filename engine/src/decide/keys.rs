@@ -4,9 +4,12 @@ use idem_protocol::command::args::Glob;
 use idem_protocol::resp::encode::Reply;
 use smallvec::SmallVec;
 
-use super::found::Value;
-use super::{Call, Decided, View, bound, count};
+use super::call::{Call, Decided};
+use super::limits;
 use crate::decision::Decision;
+use crate::keyspace::ValueRef;
+use crate::request::count;
+use crate::view::View;
 
 /// A key that is named twice counts twice, as in Redis.
 pub(super) fn exists<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
@@ -19,14 +22,14 @@ pub(super) fn exists<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     Ok(Decision::reply(Reply::Int(count(present))))
 }
 
-/// As EXISTS: whatever looks at a key touches it.
+/// Replies like EXISTS. The node records the access afterwards.
 pub(super) fn touch<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     exists(call, view)
 }
 
-/// Looks at the whole database at once, and everybody waits: SCAN does the same piece by piece.
+/// Scans the whole database and blocks all other clients meanwhile. SCAN is the incremental alternative.
 pub(super) fn keys<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    let pattern = Glob::new(bound::pattern(call.arg(1))?, false);
+    let pattern = Glob::new(limits::pattern(call.arg(1))?, false);
     let mut found = SmallVec::new();
     view.scan(call.db, 0, usize::MAX, &mut |entry| {
         if pattern.matches(entry.key()) {
@@ -36,7 +39,7 @@ pub(super) fn keys<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
     Ok(Decision::reply(Reply::Bulks(found)))
 }
 
-/// Never a key that has ended: what has ended and is still in memory is passed over. Null says that there is no key.
+/// Skips expired entries. Replies null if the database has no live key.
 pub(super) fn randomkey<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let mut found = None;
     view.sample(call.db, &mut |entry| {
@@ -54,9 +57,9 @@ pub(super) fn type_of<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decide
 }
 
 /// The name of a value's type, as `TYPE` and `SCAN … TYPE` spell it.
-pub(super) fn type_name(value: &Value<'_>) -> &'static str {
+pub(super) fn type_name(value: &ValueRef<'_>) -> &'static str {
     match value {
-        Value::String(_) => "string",
-        Value::Hash(_) => "hash",
+        ValueRef::String(_) => "string",
+        ValueRef::Hash(_) => "hash",
     }
 }

@@ -1,8 +1,7 @@
 //! `LIMIT key max window_ms [SLIDING | TOKENS [COST n]] [WITHRETRY]`.
 //!
-//! What a call does is `protocol`'s rule; here are the checks of arguments and what is found under the key. A call that
-//! fits writes its whole record with its deadline; one that is refused writes nothing, and its reply still waits for the
-//! calls before it that it reveals.
+//! [`limit::call`] implements the rate limiters. An allowed call logs the whole counter with its deadline. A refused
+//! call logs nothing, but its reply still waits for the earlier calls that it reveals.
 
 use idem_protocol::Deadline;
 use idem_protocol::command::args::{is, parse_i64};
@@ -11,24 +10,23 @@ use idem_protocol::limit::{self, BUCKET_MAX, CALLS_MAX, LimitRecord, Mode, Verdi
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 
-use super::found::Value;
-use super::{Call, Decided, View};
+use super::call::{Call, Decided};
 use crate::decision::Decision;
+use crate::keyspace::ValueRef;
+use crate::view::View;
 
-const SYNTAX: &str =
-    "ERR syntax error: behind window_ms come SLIDING, or TOKENS [COST n], then WITHRETRY, in this order";
+const SYNTAX: &str = "ERR syntax error: expected [SLIDING or TOKENS [COST n]] [WITHRETRY] after window_ms";
 
-/// What a client asked for.
-struct Asked {
+struct LimitArgs {
     call: limit::Call,
     with_retry: bool,
 }
 
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let key = call.arg(1);
-    let asked = asked(call)?;
+    let args = parse_args(call)?;
     let live = counter(call, view)?;
-    match limit::call(live, asked.call, view.now()) {
+    match limit::call(live, args.call, view.now()) {
         Verdict::Fits {
             record,
             deadline,
@@ -36,21 +34,21 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
         } => {
             let value = call.scratch.counter(record);
             let record = Record::StringPut { key, deadline, value };
-            Ok(Decision::record(call.db, record, asked.reply(Some(left), 0)))
+            Ok(Decision::record(call.db, record, args.reply(Some(left), 0)))
         }
-        Verdict::Refused { retry_ms } => Ok(Decision::reply(asked.reply(None, retry_ms))),
+        Verdict::Refused { retry_ms } => Ok(Decision::reply(args.reply(None, retry_ms))),
         Verdict::OtherMode => Err(other_mode(live)),
     }
 }
 
-/// The counter of the key; what is none is of the wrong type.
+/// Reads the key's LIMIT record. Any other value is a WRONGTYPE error.
 fn counter(call: Call<'_>, view: &mut View<'_>) -> Result<Option<(LimitRecord, Deadline)>, Text> {
     let Some(entry) = view.live(call.db, call.arg(1)) else {
         return Ok(None);
     };
     let record = match entry.value() {
-        Value::String(bytes) => LimitRecord::decode(bytes),
-        Value::Hash(_) => None,
+        ValueRef::String(bytes) => LimitRecord::decode(bytes),
+        ValueRef::Hash(_) => None,
     };
     let record = record.ok_or_else(errors::wrong_type)?;
     Ok(Some((record, entry.deadline())))
@@ -62,11 +60,11 @@ fn other_mode(live: Option<(LimitRecord, Deadline)>) -> Text {
         Mode::Sliding => "SLIDING",
         Mode::Tokens => "TOKENS",
     });
-    format!("ERR the key counts in {word} mode until it ends").into()
+    format!("ERR the key counts in {word} mode until it expires").into()
 }
 
-/// Reads the arguments: first their order, then their ranges.
-fn asked(call: Call<'_>) -> Result<Asked, Text> {
+/// Checks the syntax first and the ranges second.
+fn parse_args(call: Call<'_>) -> Result<LimitArgs, Text> {
     let mut words = call.args.tail(4).iter().peekable();
     let (mut mode, mut cost) = (Mode::Fixed, None);
     if words.next_if(|word| is(word, "SLIDING")).is_some() {
@@ -81,15 +79,15 @@ fn asked(call: Call<'_>) -> Result<Asked, Text> {
     if words.next().is_some() {
         return Err(SYNTAX.into());
     }
-    let most = if mode == Mode::Tokens {
+    let max = if mode == Mode::Tokens {
         BUCKET_MAX
     } else {
         CALLS_MAX
     };
-    let max = number("max", call.arg(2), most)?;
+    let max = number("max", call.arg(2), max)?;
     let window_ms = number("window_ms", call.arg(3), u32::MAX)?;
     let cost = cost.map_or(Ok(1), |cost| number("COST", cost, max))?;
-    Ok(Asked {
+    Ok(LimitArgs {
         call: limit::Call {
             mode,
             max,
@@ -100,20 +98,20 @@ fn asked(call: Call<'_>) -> Result<Asked, Text> {
     })
 }
 
-/// An integer from 1 to `most`; the error names the argument.
-fn number(name: &str, text: &[u8], most: u32) -> Result<u32, Text> {
+/// An integer from 1 to `max`; the error names the argument.
+fn number(name: &str, text: &[u8], max: u32) -> Result<u32, Text> {
     parse_i64(text)
         .and_then(|number| u32::try_from(number).ok())
-        .filter(|number| (1..=most).contains(number))
-        .ok_or_else(|| errors::out_of_range(name, u64::from(most)))
+        .filter(|number| (1..=max).contains(number))
+        .ok_or_else(|| errors::out_of_range(name, u64::from(max)))
 }
 
-impl Asked {
-    /// `left` is `None` for a call that did not fit.
+impl LimitArgs {
+    /// `left` is `None` for a refused call.
     fn reply<'k>(&self, left: Option<u32>, retry_ms: u64) -> Reply<'k> {
         if self.with_retry {
             let left = left.map_or(-1, i64::from);
-            // A wait has 49 bits at most.
+            // The delay has at most 49 bits.
             let retry_ms = i64::try_from(retry_ms).unwrap_or(i64::MAX);
             Reply::Array(vec![Reply::Int(left), Reply::Int(retry_ms)])
         } else {

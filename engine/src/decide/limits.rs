@@ -1,32 +1,26 @@
-//! How long a reply may become that a client puts together by naming things.
+//! Limits that stop a small request from causing a huge reply or a long computation.
 //!
-//! One large value named a million times is a request of a few megabytes and would be a reply of terabytes. Replies of
-//! what is there once (`HGETALL`, `KEYS`) need no such bound: what they repeat is in memory already. Nor do replies with a
-//! number, a null or the argument itself for each argument (`EXISTS`, `HMGET` of missing fields, `COMMAND GETKEYS`): they
-//! are no longer than the request.
-//!
-//! A name of a few bytes that asks for a page about the server (`COMMAND DOCS`), or a pattern that is held against every
-//! option (`CONFIG GET`), is worth hundreds of its own size. There are about a hundred commands and options, so nobody who
-//! means it lists a thousand: their *count* is bounded, before the first of them is looked at. So are their bytes, and
-//! those of a pattern: one that begins with a star may have to be compared anew at each byte of a long key, and costs
-//! the product of both.
+//! * MGET and HMGET can name one large value a million times, so their reply bytes are limited. HGETALL and KEYS return
+//!   each stored item once and need no limit.
+//! * Each name in `COMMAND DOCS` or `CONFIG GET` can produce hundreds of times its size, so names are limited.
+//! * Matching a glob with a star costs up to pattern length times key length, so pattern length is limited.
 
 use idem_protocol::command::errors::Text;
 use idem_protocol::resp::Args;
 
-use super::View;
+use crate::view::View;
 
-/// Names or patterns that one call may list.
+/// Maximum names or patterns per command.
 const NAMES_MAX: usize = 1024;
 
-/// Bytes of all of them together.
+/// Maximum total bytes of these names or patterns.
 const NAMES_BYTES_MAX: usize = 64 << 10;
 
-/// Bytes of a pattern that is held against keys, fields or commands: there can be many.
+/// Maximum bytes of a pattern that is matched against many keys, fields or channels.
 const PATTERN_BYTES_MAX: usize = 1024;
 
-/// The names or patterns of one call, or an error when they are too many.
-pub(super) fn names(names: Args<'_>) -> Result<Args<'_>, Text> {
+/// Returns `names`, or an error for more than 1024 names or 64 KiB in total.
+pub fn names(names: Args<'_>) -> Result<Args<'_>, Text> {
     if names.len() > NAMES_MAX {
         return Err(format!("ERR more than {NAMES_MAX} names or patterns in one call, ask for fewer").into());
     }
@@ -38,18 +32,18 @@ pub(super) fn names(names: Args<'_>) -> Result<Args<'_>, Text> {
     Ok(names)
 }
 
-/// A single pattern, or an error when it is too long.
-pub(super) fn pattern(pattern: &[u8]) -> Result<&[u8], Text> {
+/// Returns `pattern`, or an error if it exceeds 1024 bytes.
+pub fn pattern(pattern: &[u8]) -> Result<&[u8], Text> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(format!("ERR the pattern has more than {PATTERN_BYTES_MAX} bytes").into());
     }
     Ok(pattern)
 }
 
-/// Bytes of values that one reply repeats at most, unless a single value may be larger.
+/// Maximum value bytes per reply, unless `proto-max-bulk-len` is larger.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
-/// The values of one reply, as they are counted.
+/// Counts the value bytes of one reply.
 pub(super) struct ReplyBytes {
     used: usize,
     limit: usize,
@@ -63,7 +57,7 @@ impl ReplyBytes {
         }
     }
 
-    /// The value, or an error when it is one too many.
+    /// Counts `value` and returns it, or returns an error if the reply exceeds the limit.
     pub(super) fn take<'k>(&mut self, value: &'k [u8]) -> Result<&'k [u8], Text> {
         self.used = self.used.saturating_add(value.len());
         if self.used > self.limit {

@@ -1,44 +1,45 @@
-//! Commands over several keys: `MGET`, `MSET`, `MSETNX`, `DEL`, `UNLINK`.
+//! Multi-key commands: `MGET`, `MSET`, `MSETNX`, `DEL` and `UNLINK`.
 //!
-//! What one of them changes is one record: a plain one for one key, a Transaction for more. So all of it is in the log or
-//! nothing, under one lsn, whoever cuts or copies the log there.
+//! Each logs one record: a plain record for one key, a Transaction for several. No log position lies inside a command.
 
 use idem_protocol::Deadline;
 use idem_protocol::command::errors;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::{DeleteReason, Record};
 
-use super::bound::ReplyBytes;
-use super::found::Value;
-use super::{Call, Decided, View, count, distinct};
+use super::call::{Call, Decided, distinct};
+use super::limits::ReplyBytes;
 use crate::decision::Decision;
+use crate::keyspace::ValueRef;
+use crate::request::count;
+use crate::view::View;
 
-/// Null for what is missing and for what is no string.
+/// Replies null for missing keys and for other types.
 pub(super) fn mget<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let mut bytes = ReplyBytes::new(view);
     let mut values = Vec::with_capacity(call.args.len().saturating_sub(1));
     for key in call.args.tail(1).iter() {
         values.push(match view.live(call.db, key).map(|entry| entry.value()) {
-            Some(Value::String(value)) => Reply::Bulk(bytes.take(value)?),
-            Some(Value::Hash(_)) | None => Reply::Null,
+            Some(ValueRef::String(value)) => Reply::Bulk(bytes.take(value)?),
+            Some(ValueRef::Hash(_)) | None => Reply::Null,
         });
     }
     Ok(Decision::reply(Reply::Array(values)))
 }
 
-/// What the keys held does not matter, and is not looked at.
+/// Overwrites keys of any type without reading them.
 pub(super) fn mset<'c: 'k, 'k>(call: Call<'c>) -> Decided<'c, 'k> {
     check_pairs(call)?;
     Ok(put_all(call, Reply::Ok))
 }
 
-/// One key that is there, of whatever type, and nothing is set.
+/// Sets nothing if any of the keys exists.
 pub(super) fn msetnx<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     check_pairs(call)?;
-    let one_is_there = (1..call.args.len())
+    let any_exists = (1..call.args.len())
         .step_by(2)
         .any(|index| view.live(call.db, call.arg(index)).is_some());
-    Ok(if one_is_there {
+    Ok(if any_exists {
         Decision::reply(Reply::Int(0))
     } else {
         put_all(call, Reply::Int(1))
@@ -53,7 +54,7 @@ fn check_pairs(call: Call<'_>) -> Result<(), errors::Text> {
     }
 }
 
-/// A key that is named twice is put twice: the last value counts.
+/// A repeated key is written twice, and the last value wins.
 fn put_all<'c: 'k, 'k>(call: Call<'c>, reply: Reply<'k>) -> Decision<'c, 'k> {
     let put = |index| Record::StringPut {
         key: call.arg(index),
@@ -64,7 +65,7 @@ fn put_all<'c: 'k, 'k>(call: Call<'c>, reply: Reply<'k>) -> Decision<'c, 'k> {
     Decision::records(call.db, records.collect(), call.scratch, reply)
 }
 
-/// Answers how many keys there were. The memory of large values goes back in small steps, whichever name is used.
+/// Replies with the number of deleted keys. DEL and UNLINK both free large values incrementally.
 pub(super) fn del<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let delete = |key| Record::Delete {
         reason: DeleteReason::Command,
@@ -86,8 +87,8 @@ pub(super) fn del<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c
             hashes.push(hash);
         }
     }
-    // A key that is named twice is there once. Keys of different hashes are different, and a sorted list of numbers is a
-    // tenth of the work of a set of keys: half a million of them are a client's right, and everybody waits.
+    // A repeated key counts once. Distinct hashes prove that no key repeats. Sorting them is ten times faster than
+    // building a set of keys, which matters for half a million keys.
     hashes.sort_unstable();
     if hashes.is_sorted_by(|one, next| one < next) {
         let deleted = count(found.len());

@@ -1,32 +1,27 @@
-//! `OBJECT`: how a value is held.
+//! `OBJECT`. Clients use it to estimate memory or to check whether a hash is small.
 //!
-//! Nothing here is held the way Redis holds it, and clients ask all the same: to estimate memory, or to learn whether a
-//! hash is still small. So `ENCODING` answers what Redis 7.2 would choose, under its default limits, for a value of this
-//! content. Redis remembers how a value came about (one that was appended to stays `raw`, a hash that was large stays a
-//! `hashtable`); content alone does not tell.
+//! The keyspace does not use Redis's encodings. `ENCODING` reports what Redis 7.2 would choose for the value under
+//! default limits. Unlike Redis, it ignores history: a hash that has shrunk is a `listpack` again.
 
+use idem_protocol::command::SubcommandId;
 use idem_protocol::command::args::parse_i64;
-use idem_protocol::command::{SubcommandId, docs};
 use idem_protocol::resp::encode::Reply;
 
-use super::found::{Fields, Value};
-use super::introspect::shorten;
-use super::{Call, Decided, View};
+use super::call::{Call, Decided};
 use crate::decision::Decision;
+use crate::keyspace::{HashValue, ValueRef};
+use crate::view::View;
 
-/// Longest decimal spelling of a 64-bit integer.
+/// Maximum decimal length of a 64-bit integer.
 const INT_DIGITS_MAX: usize = 20;
-/// Longest string that Redis puts beside its header.
+/// Maximum length of an `embstr` in Redis.
 const EMBEDDED_BYTES_MAX: usize = 44;
-/// Redis's `hash-max-listpack-entries` …
+/// Redis's `hash-max-listpack-entries`.
 const LISTPACK_FIELDS_MAX: usize = 512;
-/// … and `hash-max-listpack-value`, for fields and for values.
+/// Redis's `hash-max-listpack-value`, which applies to fields and values.
 const LISTPACK_BYTES_MAX: usize = 64;
 
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    if call.subcommand() == Some(SubcommandId::ObjectHelp) {
-        return Ok(Decision::reply(shorten(docs::help_reply(call.route.spec))));
-    }
     let Some(entry) = view.live(call.db, call.arg(2)) else {
         return Ok(Decision::reply(Reply::Null));
     };
@@ -47,18 +42,18 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     }
 }
 
-fn encoding(value: &Value<'_>) -> &'static str {
+fn encoding(value: &ValueRef<'_>) -> &'static str {
     match value {
-        Value::String(bytes) if bytes.len() <= INT_DIGITS_MAX && parse_i64(bytes).is_some() => "int",
-        Value::String(bytes) if bytes.len() <= EMBEDDED_BYTES_MAX => "embstr",
-        Value::String(_) => "raw",
-        Value::Hash(hash) if is_listpack(*hash) => "listpack",
-        Value::Hash(_) => "hashtable",
+        ValueRef::String(bytes) if bytes.len() <= INT_DIGITS_MAX && parse_i64(bytes).is_some() => "int",
+        ValueRef::String(bytes) if bytes.len() <= EMBEDDED_BYTES_MAX => "embstr",
+        ValueRef::String(_) => "raw",
+        ValueRef::Hash(hash) if is_listpack(hash) => "listpack",
+        ValueRef::Hash(_) => "hashtable",
     }
 }
 
-/// Whether Redis would hold such a hash as one list. Looks at so many fields at most as such a list may have.
-pub(super) fn is_listpack(hash: Fields<'_>) -> bool {
+/// Whether Redis would store the hash as a listpack. Reads at most [`LISTPACK_FIELDS_MAX`] fields.
+pub(super) fn is_listpack(hash: &HashValue) -> bool {
     hash.len() <= LISTPACK_FIELDS_MAX
         && hash
             .iter()

@@ -1,8 +1,7 @@
-//! `ONCE key ttl_ms`: the first caller makes a marker, everybody else finds it until it ends.
+//! `ONCE key ttl_ms`: the first caller creates a marker and gets `1`. Later callers get `0` until the marker expires.
 //!
-//! The marker is the string `1`, and nothing more: no field says that ONCE made it. A key that `SET k 1` made is therefore
-//! a marker as well, and one without a deadline (`SET`, `PERSIST`) is a marker that does not end. Both answer `0`: of all
-//! mistakes, that somebody is told to go first a second time is the one to avoid. Any other value is of the wrong type.
+//! The marker is the plain string `1`. A key written by `SET k 1` is therefore a marker too, even without a deadline.
+//! Replying `0` is the safe choice there, because a second `1` would repeat the work. Any other value is WRONGTYPE.
 
 use idem_protocol::Deadline;
 use idem_protocol::command::args::parse_i64;
@@ -12,8 +11,9 @@ use idem_protocol::limit::ONCE_MARKER;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 
-use super::{Call, Decided, View};
+use super::call::{Call, Decided};
 use crate::decision::Decision;
+use crate::view::View;
 
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let key = call.arg(1);

@@ -1,31 +1,30 @@
-//! `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`, and `HSCAN key cursor [MATCH pattern] [COUNT count]`.
+//! `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]` and `HSCAN key cursor [MATCH pattern] [COUNT count]`.
 //!
-//! What is there during the whole scan is answered at least once, whatever grows, splits or goes meanwhile: the keyspace
-//! promises it. Filters look at what a step visited, so a step may answer nothing and still not be the last one.
+//! A scan returns every item that exists throughout the scan at least once. Filters apply after visiting, so a step may
+//! be empty without being the last.
 //!
-//! COUNT says how much a step visits and is a hint: a step is bounded whatever a client asks for, because everybody waits
-//! while it runs.
+//! COUNT is a hint. Each step is bounded, because it blocks all other clients.
 
 use idem_protocol::command::args::{Glob, is, parse_i64, parse_u64};
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 
-use super::found::Fields;
+use super::call::{Call, Decided};
 use super::keys::type_name;
+use super::limits;
 use super::object::is_listpack;
-use super::{Call, Decided, View, bound};
 use crate::decision::Decision;
-use crate::keyspace::{cursor_of, position_of};
+use crate::keyspace::{HashValue, cursor_of, position_of};
+use crate::view::View;
 
-/// Entries a step visits when the client does not say.
+/// Entries visited per step without COUNT.
 const COUNT_DEFAULT: usize = 10;
-/// A larger COUNT is taken as this.
+/// A larger COUNT is clamped to this.
 const COUNT_MAX: usize = 10_000;
-/// Bytes of fields and values that one step through a hash visits, apart from the last field: values can be large.
+/// An HSCAN step stops once it has visited this many bytes of fields and values.
 const HSCAN_BYTES_MAX: usize = 1 << 20;
-/// Empty stretches of a hash that a step goes past even when COUNT is small, so that a client does not need a call for each
-/// one that a mass deletion left.
-const HSCAN_PARTS_LEAST: usize = 16;
+/// An HSCAN step may skip this many empty partitions even with a small COUNT. A mass deletion leaves many of them.
+const HSCAN_PARTS_MIN: usize = 16;
 
 struct Filter<'c> {
     pattern: Option<Glob>,
@@ -54,17 +53,15 @@ pub(super) fn scan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
     Ok(step(next, keys))
 }
 
-/// A hash that Redis would hold as a list comes whole, as it does there, whatever COUNT says.
+/// As in Redis, a listpack-sized hash is returned in one step regardless of COUNT.
 pub(super) fn hscan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(2)).ok_or_else(errors::invalid_cursor)?;
-    // Options come second here: as in Redis, a key that is missing answers whatever they are.
+    // As in Redis, the options are not validated for a missing key.
     let Some((hash, _)) = view.hash(call.db, call.arg(1))? else {
         return Ok(step(0, Vec::new()));
     };
     let filter = filter(call, 3, false)?;
     let mut found = Vec::new();
-    // Those that only the transaction has come with every last part.
-    view.pass_over(hash.changed_len());
     let mut visit = |(field, value)| {
         if filter.matches(field) {
             found.extend([field, value]);
@@ -79,9 +76,9 @@ pub(super) fn hscan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<
     Ok(step(next, found))
 }
 
-/// Visits about `count` fields from `cursor` on; answers where to go on, 0 at the end.
+/// Visits about `count` fields from `cursor`. Returns the next cursor, or 0 at the end.
 fn visit_fields<'k>(
-    hash: Fields<'k>,
+    hash: &'k HashValue,
     cursor: u64,
     count: usize,
     visit: &mut dyn FnMut((&'k [u8], &'k [u8])),
@@ -90,7 +87,7 @@ fn visit_fields<'k>(
         return 0;
     };
     let (mut fields, mut bytes) = (0, 0);
-    for _ in 0..count.max(HSCAN_PARTS_LEAST) {
+    for _ in 0..count.max(HSCAN_PARTS_MIN) {
         let part = hash.part_of(position, count - fields, HSCAN_BYTES_MAX - bytes);
         for (field, value) in part.fields {
             fields += 1;
@@ -115,21 +112,21 @@ fn step<'c, 'k>(next: u64, found: Vec<&'k [u8]>) -> Decision<'c, 'k> {
     ]))
 }
 
-/// The options from argument `at` on.
+/// Parses the options, starting at argument `at`.
 fn filter<'c>(call: Call<'c>, mut at: usize, with_type: bool) -> Result<Filter<'c>, Text> {
     let mut filter = Filter {
         pattern: None,
         type_name: None,
         count: COUNT_DEFAULT,
     };
-    // The last one counts, and is read then: a request can name many.
+    // A request can repeat MATCH many times. Only the last pattern is compiled.
     let mut pattern = None;
     while let Some(word) = call.args.get(at) {
         let Some(value) = call.args.get(at + 1) else {
             return Err(errors::syntax());
         };
         if is(word, "MATCH") {
-            pattern = Some(bound::pattern(value)?);
+            pattern = Some(limits::pattern(value)?);
         } else if with_type && is(word, "TYPE") {
             filter.type_name = Some(value);
         } else if is(word, "COUNT") {

@@ -1,5 +1,5 @@
-//! `SET key value [NX | XX] [GET] [EX seconds | PX ms | EXAT seconds | PXAT ms | KEEPTTL]`, and the older commands that say
-//! a part of it: `SETNX`, `SETEX`, `PSETEX`, `GETSET`.
+//! `SET key value [NX | XX] [GET] [EX seconds | PX ms | EXAT seconds | PXAT ms | KEEPTTL]` and its legacy forms
+//! `SETNX`, `SETEX`, `PSETEX` and `GETSET`.
 
 use idem_protocol::Deadline;
 use idem_protocol::command::args::is;
@@ -7,9 +7,10 @@ use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::{DeleteReason, Record};
 
+use super::call::{Call, Decided};
 use super::time::{Base, Expiry, Unit};
-use super::{Call, Decided, View};
 use crate::decision::Decision;
+use crate::view::View;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Condition {
@@ -20,7 +21,7 @@ enum Condition {
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Ends<'c> {
+enum Expires<'c> {
     #[default]
     Never,
     Keep,
@@ -30,23 +31,23 @@ enum Ends<'c> {
 #[derive(Clone, Copy, Default)]
 struct Options<'c> {
     condition: Condition,
-    ends: Ends<'c>,
+    expires: Expires<'c>,
     get: bool,
 }
 
-/// What is answered when there is no old value to answer.
-struct Answers<'k> {
+/// The replies without the GET option.
+struct Replies<'k> {
     stored: Reply<'k>,
     refused: Reply<'k>,
 }
 
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let options = options(call)?;
-    let answers = Answers {
+    let replies = Replies {
         stored: Reply::Ok,
         refused: Reply::Null,
     };
-    store(call, view, call.arg(2), options, answers)
+    store(call, view, call.arg(2), options, replies)
 }
 
 pub(super) fn setnx<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
@@ -54,28 +55,28 @@ pub(super) fn setnx<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<
         condition: Condition::Missing,
         ..Options::default()
     };
-    let answers = Answers {
+    let replies = Replies {
         stored: Reply::Int(1),
         refused: Reply::Int(0),
     };
-    store(call, view, call.arg(2), options, answers)
+    store(call, view, call.arg(2), options, replies)
 }
 
 /// `SETEX` and `PSETEX`: key, time, value.
 pub(super) fn setex<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, unit: Unit) -> Decided<'c, 'k> {
     let options = Options {
-        ends: Ends::At(Expiry {
+        expires: Expires::At(Expiry {
             unit,
             base: Base::Now,
             time: call.arg(2),
         }),
         ..Options::default()
     };
-    let answers = Answers {
+    let replies = Replies {
         stored: Reply::Ok,
         refused: Reply::Null,
     };
-    store(call, view, call.arg(3), options, answers)
+    store(call, view, call.arg(3), options, replies)
 }
 
 pub(super) fn getset<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
@@ -83,11 +84,11 @@ pub(super) fn getset<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
         get: true,
         ..Options::default()
     };
-    let answers = Answers {
+    let replies = Replies {
         stored: Reply::Ok,
         refused: Reply::Null,
     };
-    store(call, view, call.arg(2), options, answers)
+    store(call, view, call.arg(2), options, replies)
 }
 
 fn store<'c: 'k, 'k>(
@@ -95,12 +96,12 @@ fn store<'c: 'k, 'k>(
     view: &mut View<'k>,
     value: &'c [u8],
     options: Options<'c>,
-    answers: Answers<'k>,
+    replies: Replies<'k>,
 ) -> Decided<'c, 'k> {
     let key = call.arg(1);
-    let given = match options.ends {
-        Ends::Never | Ends::Keep => None,
-        Ends::At(expiry) => Some(expiry.deadline(call.name(), view)?),
+    let given = match options.expires {
+        Expires::Never | Expires::Keep => None,
+        Expires::At(expiry) => Some(expiry.deadline(call.name(), view)?),
     };
 
     let found = view.live(call.db, key).map(|entry| entry.deadline());
@@ -109,8 +110,8 @@ fn store<'c: 'k, 'k>(
     } else {
         None
     };
-    // With GET the old value is the answer, whether or not the condition holds.
-    let answer = |otherwise: Reply<'k>| match previous {
+    // With GET, the reply is the old value even if the condition fails.
+    let reply = |otherwise: Reply<'k>| match previous {
         Some(previous) => previous.map_or(Reply::Null, Reply::Bulk),
         None => otherwise,
     };
@@ -120,14 +121,14 @@ fn store<'c: 'k, 'k>(
         Condition::Present => found.is_none(),
     };
     if refused {
-        return Ok(Decision::reply(answer(answers.refused)));
+        return Ok(Decision::reply(reply(replies.refused)));
     }
-    let deadline = match (options.ends, given) {
-        (Ends::Keep, _) => found.unwrap_or(Deadline::NONE),
+    let deadline = match (options.expires, given) {
+        (Expires::Keep, _) => found.unwrap_or(Deadline::NONE),
         (_, given) => given.unwrap_or(Deadline::NONE),
     };
-    let stored = answer(answers.stored);
-    // Set and over at once: what was there goes, and nothing comes.
+    let stored = reply(replies.stored);
+    // A deadline in the past deletes the key.
     if deadline.has_expired(view.now()) {
         return Ok(match found {
             Some(_) => Decision::record(
@@ -158,16 +159,16 @@ fn options<'c>(call: Call<'c>) -> Result<Options<'c>, Text> {
             options.condition = Condition::Present;
         } else if is(word, "GET") {
             options.get = true;
-        } else if is(word, "KEEPTTL") && !matches!(options.ends, Ends::At(_)) {
-            options.ends = Ends::Keep;
+        } else if is(word, "KEEPTTL") && !matches!(options.expires, Expires::At(_)) {
+            options.expires = Expires::Keep;
         } else if let Some(given) = Expiry::option(call.args, at)
-            && match options.ends {
-                Ends::Never => true,
-                Ends::Keep => false,
-                Ends::At(before) => given.is_same_option(before),
+            && match options.expires {
+                Expires::Never => true,
+                Expires::Keep => false,
+                Expires::At(before) => given.is_same_option(before),
             }
         {
-            options.ends = Ends::At(given);
+            options.expires = Expires::At(given);
             at += 1;
         } else {
             return Err(errors::syntax());

@@ -1,4 +1,5 @@
-//! `GET`, `STRLEN`, `GETDEL`, `GETEX`, `APPEND`. An IDEM record is a string like any other: GET answers the packed record.
+//! `GET`, `STRLEN`, `GETDEL`, `GETEX` and `APPEND`. An IDEM record is an ordinary string, so GET returns its packed
+//! bytes.
 
 use idem_protocol::Deadline;
 use idem_protocol::command::args::is;
@@ -6,9 +7,11 @@ use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::{DeleteReason, Record};
 
+use super::call::{Call, Decided};
 use super::time::Expiry;
-use super::{Call, Decided, View, count};
 use crate::decision::{Computed, Decision};
+use crate::request::count;
+use crate::view::View;
 
 pub(super) fn get<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let value = view.string(call.db, call.arg(1))?;
@@ -28,7 +31,7 @@ pub(super) fn getdel<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
     })
 }
 
-/// What `GETEX` does with the deadline.
+/// The deadline option of `GETEX`.
 #[derive(Clone, Copy)]
 enum Change<'c> {
     Keep,
@@ -36,12 +39,12 @@ enum Change<'c> {
     Set(Expiry<'c>),
 }
 
-/// `GETEX key [EX seconds | PX ms | EXAT seconds | PXAT ms | PERSIST]`. Writes only when the deadline changes. A time
-/// that makes no sense is an error only under a key that is there, as in Redis.
+/// `GETEX key [EX seconds | PX ms | EXAT seconds | PXAT ms | PERSIST]`. Writes only if the deadline changes. As in
+/// Redis, an invalid time is an error only if the key exists.
 pub(super) fn getex<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let key = call.arg(1);
     let change = getex_option(call)?;
-    let Some((value, current)) = view.string_until(call.db, key)? else {
+    let Some((value, current)) = view.string_with_deadline(call.db, key)? else {
         return Ok(Decision::reply(Reply::Null));
     };
     let deadline = match change {
@@ -78,10 +81,10 @@ fn getex_option(call: Call<'_>) -> Result<Change<'_>, Text> {
     Ok(change)
 }
 
-/// The record is physical: it holds the whole string that results, and what had a deadline keeps it.
+/// The record contains the whole resulting string and the unchanged deadline.
 pub(super) fn append<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let (key, tail) = (call.arg(1), call.arg(2));
-    let found = view.string_until(call.db, key)?;
+    let found = view.string_with_deadline(call.db, key)?;
     let (head, deadline) = found.unwrap_or((&[], Deadline::NONE));
     let length = head.len().saturating_add(tail.len());
     if found.is_some() && length > view.bulk_bytes_max() {

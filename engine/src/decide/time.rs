@@ -1,15 +1,15 @@
-//! Times in arguments, and the deadlines that come of them.
+//! Converts time arguments to deadlines.
 //!
-//! A relative time becomes an absolute one here, once, from the decision's `now`; records carry nothing else.
+//! Records contain only absolute times. A relative time is converted once, using the decision's `now`.
 
 use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::Args;
 use idem_protocol::{Deadline, UnixMs};
 
-use super::View;
+use crate::view::View;
 
-/// What a command counts in.
+/// The unit of a time argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
     Seconds,
@@ -17,7 +17,7 @@ pub(super) enum Unit {
 }
 
 impl Unit {
-    /// Milliseconds as a reply says them: seconds are rounded to the nearest, as Redis does.
+    /// Converts milliseconds to this unit. As in Redis, seconds are rounded to the nearest.
     pub(super) fn count(self, ms: i64) -> i64 {
         match self {
             Unit::Milliseconds => ms,
@@ -26,12 +26,12 @@ impl Unit {
     }
 }
 
-/// What a command counts from.
+/// The origin of a time argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Base {
     /// The decision's time.
     Now,
-    /// The beginning of 1970.
+    /// The Unix epoch.
     Epoch,
 }
 
@@ -44,8 +44,7 @@ impl Base {
     }
 }
 
-/// `time` in Unix milliseconds. Possibly in the past or negative, for the caller to judge. An error when no 64-bit integer
-/// holds it in milliseconds.
+/// Converts `time` to Unix milliseconds, or fails on overflow. The result may be negative or in the past.
 pub(super) fn absolute(time: i64, unit: Unit, base: i64, command: &str) -> Result<i64, Text> {
     let factor = if unit == Unit::Seconds { 1000 } else { 1 };
     time.checked_mul(factor)
@@ -53,18 +52,17 @@ pub(super) fn absolute(time: i64, unit: Unit, base: i64, command: &str) -> Resul
         .ok_or_else(|| errors::invalid_expire_time(command))
 }
 
-/// A time that comes with a value: an option of `SET` and `GETEX`, the argument of `SETEX`.
+/// An expiry option of `SET` or `GETEX`, or the time argument of `SETEX`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Expiry<'c> {
     pub(super) unit: Unit,
     pub(super) base: Base,
-    /// The argument, not looked at yet.
+    /// The unparsed argument.
     pub(super) time: &'c [u8],
 }
 
 impl<'c> Expiry<'c> {
-    /// The option whose word is argument `at`: `EX`, `PX`, `EXAT` or `PXAT`. `None` when it is another word, and when its
-    /// own argument is missing.
+    /// Parses `EX`, `PX`, `EXAT` or `PXAT` at argument `at`. Returns `None` for another word or a missing value.
     pub(super) fn option(args: Args<'c>, at: usize) -> Option<Expiry<'c>> {
         let word = args.get(at)?;
         let (unit, base) = [
@@ -79,13 +77,12 @@ impl<'c> Expiry<'c> {
         Some(Expiry { unit, base, time })
     }
 
-    /// Whether both are the same option. The same one twice is fine, and the last counts; two different ones contradict.
+    /// A command may repeat one expiry option, but may not mix different ones.
     pub(super) fn is_same_option(self, other: Expiry<'_>) -> bool {
         (self.unit, self.base) == (other.unit, other.base)
     }
 
-    /// The deadline. It may have come already, when it was given as an absolute time; 0 and what is negative is refused
-    /// before anything is added to it: `EX 0` is no way to say "now".
+    /// Computes the deadline. An absolute time may be in the past. Zero and negative values are errors.
     pub(super) fn deadline(self, command: &str, view: &View<'_>) -> Result<Deadline, Text> {
         let time = parse_i64(self.time).ok_or_else(errors::not_an_integer)?;
         if time <= 0 {
@@ -93,7 +90,7 @@ impl<'c> Expiry<'c> {
         }
         let ms = absolute(time, self.unit, self.base.ms(view.now()), command)?;
         Ok(Deadline::at(
-            u64::try_from(ms).expect("a sum of two that are not negative"),
+            u64::try_from(ms).expect("neither the time nor the base is negative"),
         ))
     }
 }

@@ -1,41 +1,33 @@
-//! `MULTI`, `DISCARD`, `WATCH`, `UNWATCH`, and `EXEC` where there is nothing to execute. What EXEC does is the node's
-//! (`node/exec.rs`): it decides every command that was queued.
+//! `MULTI`, `DISCARD`, `WATCH` and `UNWATCH`. `node/exec.rs` implements `EXEC`.
 
 use idem_protocol::command::errors::Text;
-use idem_protocol::resp::encode::Reply;
 
-use super::{Call, Decided, View};
+use super::call::{Call, Decided};
 use crate::decision::Decision;
 use crate::session::SessionChange;
 use crate::transaction::watch::WATCHED_MAX;
-
-fn change<'c, 'k>(session: SessionChange<'c>) -> Decided<'c, 'k> {
-    Ok(Decision {
-        session,
-        ..Decision::reply(Reply::Ok)
-    })
-}
+use crate::view::View;
 
 pub(super) fn multi<'c, 'k>(view: &View<'k>) -> Decided<'c, 'k> {
     if view.session().transaction.is_some() {
         return Err("ERR MULTI calls can not be nested".into());
     }
-    change(SessionChange::Begin)
+    Ok(Decision::session(SessionChange::Multi))
 }
 
 pub(super) fn discard<'c, 'k>(view: &View<'k>) -> Decided<'c, 'k> {
     if view.session().transaction.is_none() {
         return Err("ERR DISCARD without MULTI".into());
     }
-    change(SessionChange::Discard)
+    Ok(Decision::session(SessionChange::Discard))
 }
 
-/// Inside a transaction the node has taken it before it comes here.
+/// Only reached outside a transaction. Inside one, the node intercepts EXEC.
 pub(super) fn exec<'c, 'k>() -> Decided<'c, 'k> {
     Err("ERR EXEC without MULTI".into())
 }
 
-/// Says nothing about the keys, so its answer waits for nothing.
+/// The reply reveals nothing about the keys, so it does not wait for the log.
 pub(super) fn watch<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
     if view.session().transaction.is_some() {
         return Err("ERR WATCH inside MULTI is not allowed".into());
@@ -44,16 +36,15 @@ pub(super) fn watch<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 
     if view.session().watched.len().saturating_add(keys.len()) > WATCHED_MAX {
         return Err(too_many());
     }
-    change(SessionChange::Watch(
+    Ok(Decision::session(SessionChange::Watch(
         keys.iter().map(|key| view.watch(call.db, key)).collect(),
-    ))
+    )))
 }
 
 fn too_many() -> Text {
     format!("ERR a connection can watch {WATCHED_MAX} keys at most").into()
 }
 
-/// In the middle of EXEC there is nothing left to forget.
 pub(super) fn unwatch<'c, 'k>() -> Decided<'c, 'k> {
-    change(SessionChange::Unwatch)
+    Ok(Decision::session(SessionChange::Unwatch))
 }

@@ -1,108 +1,118 @@
-//! Making room, when a command that would write finds the memory full.
+//! Frees memory when a command would write and `maxmemory` is exceeded.
 //!
 //! ```text
-//! would write, DENYOOM, full ─▶ give back what has ended ─▶ still full ─┬─ noeviction ──────────▶ OOM
-//!                                                                       ├─ nothing may go ──────▶ OOM
-//!                                                                       └─ evict, one record each ─┬─ room ───▶ decide again
-//!                                                                                                  └─ budget ─▶ wait
+//! remove expired entries ─▶ still full ─┬─ noeviction, or no evictable key ─▶ OOM
+//!                                       └─ evict ─┬─ below the limit ───────▶ decide again
+//!                                                 └─ budget used up ────────▶ retry later
 //! ```
 //!
-//! Each eviction is a deletion in the log, reserved, appended and applied before the command's own records; so the
-//! command's reply depends on all of them, and whoever misses an evicted key depends on its deletion. The command is decided
-//! again afterwards, on the state that the evictions left.
+//! Each eviction is a Delete record that precedes the command's own record. The command's reply therefore waits for all
+//! its evictions, and a miss on an evicted key waits for that key's Delete.
 //!
-//! One call evicts at most [`EVICTIONS_MAX`] keys. When a large value needs more, its command waits like one that waits
-//! for log space, others go on, and the next event of the log (the evictions are in it) has it decided again: no pause,
-//! and no error while something may go.
+//! One call evicts at most [`EVICTIONS_MAX`] keys, so that other clients are not blocked. A command that needs more is
+//! retried after the next log event. Writing the evictions causes that event.
 //!
-//! The keys are samples. Where fewer than one key in a thousand may go, a search can end without having met one, and OOM
-//! is answered although some are left; the next command looks elsewhere. After such a search the next ones are short,
-//! until one finds something: a refusal costs little, however many there are of them.
+//! Candidates are sampled. If fewer than one key in a thousand is evictable, a search may miss them all, and the command
+//! gets OOM. The next command samples other keys. Searches stay short until one succeeds, which keeps OOM replies cheap.
 
 use idem_protocol::UnixMs;
 use idem_protocol::command::{self, CommandId, SubcommandId};
 use idem_protocol::wal::{DeleteReason, Record};
 
 use super::Node;
-use crate::decide::Call;
-use crate::eviction::{ACCESS_CLOCK_SHIFT, EvictionPolicy, MemoryLimit, used_bytes};
+use crate::decide::call::Call;
+use crate::eviction::{ACCESS_CLOCK_SHIFT, EvictionPolicy, MemoryLimit, uncounted_bytes, used_bytes};
 use crate::log::{Log, Reservation};
 use crate::session::Session;
 
-/// Keys evicted in one call: two to three microseconds each.
+/// Maximum evictions per call. Each takes two to three microseconds.
 const EVICTIONS_MAX: usize = 128;
-/// Entries that have ended and are freed in one call.
+/// Maximum expired entries removed per call.
 const EXPIRY_BUDGET: usize = 256;
-/// Entries looked at in one call, some ten nanoseconds each, …
-const LOOKS_MAX: usize = 4096;
-/// … so many after a search that found nothing, …
-const LOOKS_AFTER_NOTHING: usize = 64;
-/// … and in one database for one eviction, before the next database is tried.
-const LOOKS_PER_DATABASE: usize = 1024;
-/// A command's own keys are spared, as long as they are so few.
-const SPARED_KEYS_MAX: usize = 16;
+/// Maximum entries sampled per call. Each takes tens of nanoseconds.
+const SAMPLES_MAX: usize = 4096;
+/// Maximum entries sampled after a search that found no candidate.
+const SAMPLES_AFTER_FAILURE: usize = 64;
+/// Maximum entries sampled in one database before the search tries the next.
+const SAMPLES_PER_DATABASE: usize = 1024;
+/// The first this many keys of the current command are protected from eviction.
+const PROTECTED_KEYS_MAX: usize = 16;
 
-/// Whether there is room.
+/// The result of [`Node::make_room`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Room {
-    /// There is now: the command is decided again.
+    /// Memory is below the limit.
     Made,
-    /// Not yet: it is decided again after the next event of the log.
+    /// More evictions are needed after the next log event.
     Later,
-    /// There is none, and nothing may go.
+    /// No key can be evicted.
     None,
-    /// Something may go, but the log has no space to say so.
+    /// The log has no space for a Delete record.
     NoSpace,
 }
 
 impl Node {
-    /// Sets the memory limit; none at first. A limit below what is used refuses or evicts from the next write on.
+    /// Sets the memory limit, starting with the next write. A new node has no limit.
     pub fn limit_memory(&mut self, limit: MemoryLimit) {
         self.memory_limit = limit;
-        self.found_nothing = false;
+        self.eviction_search_failed = false;
     }
 
-    /// What counts against the limit, in bytes.
+    /// The bytes that count against the memory limit.
     pub fn used_bytes(&self) -> u64 {
         used_bytes(&self.keyspace)
     }
 
-    /// Looks at how much is used. It is too much work for every command: ticks do it, and INFO.
+    /// The bytes in use that do not count against the memory limit.
+    pub fn uncounted_bytes(&self) -> u64 {
+        uncounted_bytes(&self.keyspace, &self.barrier)
+    }
+
+    /// The highest value of [`Node::used_bytes`] that a tick or INFO has sampled.
+    pub fn peak_bytes(&self) -> u64 {
+        self.peak_bytes
+    }
+
+    /// The current memory limit and eviction policy.
+    pub fn memory_limit(&self) -> MemoryLimit {
+        self.memory_limit
+    }
+
+    /// Samples the peak memory use. Only ticks and INFO call this, because it is too slow for every command.
     pub(super) fn note_peak(&mut self) {
         self.peak_bytes = self.peak_bytes.max(self.used_bytes());
     }
 
-    /// Whether more is used than allowed, or as much as there can be.
+    /// Whether `maxmemory` is exceeded or the keyspace has reached its capacity.
     pub(super) fn is_full(&self) -> bool {
         let exceeded = self.memory_limit.bytes != 0 && self.memory_limit.is_exceeded_by(self.used_bytes());
         exceeded || self.keyspace.is_at_capacity()
     }
 
-    /// Whether room can be made by evicting.
     pub(super) fn evicts(&self) -> bool {
         self.memory_limit.policy != EvictionPolicy::NoEviction
     }
 
-    /// Frees and evicts until the memory is no longer full, within the bounds of one call.
+    /// Removes expired entries, then evicts until memory is below the limit or the budget is used up.
     pub(super) fn make_room<L: Log>(&mut self, call: Call<'_>, now: UnixMs, log: &mut L) -> Room {
-        let removed = self
+        let expired = self
             .keyspace
             .remove_expired(self.barrier.stable_time(), EXPIRY_BUDGET);
-        self.counters.expired_keys += removed.count as u64;
-        let mut looks = if self.found_nothing {
-            LOOKS_AFTER_NOTHING
+        self.counters.expired_keys += expired.count as u64;
+        let mut samples_left = if self.eviction_search_failed {
+            SAMPLES_AFTER_FAILURE
         } else {
-            LOOKS_MAX
+            SAMPLES_MAX
         };
         let mut evicted = 0;
         while self.is_full() {
             if evicted == EVICTIONS_MAX {
                 return Room::Later;
             }
-            let chosen = self.choose(call, &mut looks);
-            self.found_nothing = chosen.is_none();
+            let chosen = self.choose(call, &mut samples_left);
+            self.eviction_search_failed = chosen.is_none();
             let Some((db, key)) = chosen else {
-                // What went is in the log, and its event brings the command back to look elsewhere.
+                // A retry needs a log event, and only an eviction guarantees one.
                 return if evicted > 0 { Room::Later } else { Room::None };
             };
             let record = Record::Delete {
@@ -121,9 +131,9 @@ impl Node {
         Room::Made
     }
 
-    /// The key that goes next: the best of a few samples. The first database is chosen by how much it holds, and what has
-    /// nothing to give leads on to the next.
-    fn choose(&mut self, call: Call<'_>, looks: &mut usize) -> Option<(u8, Vec<u8>)> {
+    /// Picks the best eviction candidate among a few samples. Starts in a random database and continues with the next
+    /// ones.
+    fn choose(&mut self, call: Call<'_>, samples_left: &mut usize) -> Option<(u8, Vec<u8>)> {
         let limit = self.memory_limit;
         if !self.evicts() || self.only_idem_is_left() {
             return None;
@@ -136,13 +146,13 @@ impl Node {
                 continue;
             }
             let at = self.random.next();
-            let mut left = LOOKS_PER_DATABASE.min(*looks);
+            let mut left = SAMPLES_PER_DATABASE.min(*samples_left);
             let mut candidates = limit.candidates();
             let mut best: Option<(u64, &[u8])> = None;
-            *looks -= left;
+            *samples_left -= left;
             self.keyspace.sample(db, at, &mut |entry| {
                 left = left.saturating_sub(1);
-                if limit.is_evictable(&entry) && !is_named(call, db, entry.key()) {
+                if limit.is_evictable(&entry) && !is_command_key(call, db, entry.key()) {
                     candidates -= 1;
                     let rank = limit.rank(&entry);
                     if best.is_none_or(|(lowest, _)| rank < lowest) {
@@ -151,38 +161,38 @@ impl Node {
                 }
                 left > 0 && candidates > 0
             });
-            *looks += left;
+            *samples_left += left;
             if let Some((_, key)) = best {
                 return Some((db, key.to_vec()));
             }
-            if *looks == 0 {
+            if *samples_left == 0 {
                 break;
             }
         }
         None
     }
 
-    /// Whether every key is a record of IDEM and may not go.
+    /// Whether all keys are IDEM records and protected from eviction.
     fn only_idem_is_left(&self) -> bool {
         let keys = || (0..self.keyspace.databases()).filter_map(|db| u8::try_from(db).ok());
         !self.memory_limit.idem_evictable
             && self.keyspace.idem_records() == keys().map(|db| self.keyspace.len(db)).sum::<u64>()
     }
 
-    /// A database at random, each as likely as it is large.
+    /// Picks a random database, weighted by its number of candidate keys.
     fn weighted_database(&mut self) -> Option<u8> {
         let databases = u8::try_from(self.keyspace.databases() - 1).unwrap_or(u8::MAX);
         let total: u64 = (0..=databases).map(|db| self.weight(db)).sum();
-        let mut place = self.random.next().checked_rem(total)?;
+        let mut offset = self.random.next().checked_rem(total)?;
         (0..=databases).find(|db| {
             let weight = self.weight(*db);
-            let found = place < weight;
-            place = place.saturating_sub(weight);
+            let found = offset < weight;
+            offset = offset.saturating_sub(weight);
             found
         })
     }
 
-    /// How many of a database's keys the policy looks at.
+    /// The number of keys in `db` that the policy considers.
     fn weight(&self, db: u8) -> u64 {
         if self.memory_limit.policy.is_volatile() {
             self.keyspace.expires(db)
@@ -191,16 +201,16 @@ impl Node {
         }
     }
 
-    /// What the clock of accesses says; never 0, which says that a key was not used since the start.
+    /// The LRU clock at `now`. It is never 0, which marks keys without an access since startup.
     pub(super) fn access_clock(&self, now: UnixMs) -> u32 {
         let clock = (now.get().saturating_sub(self.opened_at.get()) >> ACCESS_CLOCK_SHIFT) + 1;
         u32::try_from(clock).unwrap_or(u32::MAX)
     }
 
-    /// Notes that the command used its keys, when a policy asks for it.
+    /// Records an access to the command's keys if the policy needs access times.
     pub(super) fn touch(&mut self, session: &Session, call: Call<'_>, now: UnixMs) {
-        let keeps_quiet = session.no_touch && call.route.spec.id != CommandId::Touch;
-        if !self.memory_limit.wants_access_times() || only_asks(call) || keeps_quiet {
+        let no_touch = session.no_touch && call.route.spec.id != CommandId::Touch;
+        if !self.memory_limit.wants_access_times() || reads_only_metadata(call) || no_touch {
             return;
         }
         let clock = self.access_clock(now);
@@ -210,17 +220,16 @@ impl Node {
     }
 }
 
-/// Whether the command itself names the key: it is about to be written or read.
-fn is_named(call: Call<'_>, db: u8, key: &[u8]) -> bool {
+fn is_command_key(call: Call<'_>, db: u8, key: &[u8]) -> bool {
     call.db == db
         && command::keys(call.route.spec, call.args)
-            .take(SPARED_KEYS_MAX)
+            .take(PROTECTED_KEYS_MAX)
             .any(|named| named == key)
 }
 
-/// Questions about a key are no use of it, as in Redis.
-fn only_asks(call: Call<'_>) -> bool {
-    let asks = matches!(
+/// As in Redis, reading a key's metadata does not count as an access.
+fn reads_only_metadata(call: Call<'_>) -> bool {
+    let is_metadata = matches!(
         call.route.spec.id,
         CommandId::Exists
             | CommandId::Object
@@ -230,5 +239,5 @@ fn only_asks(call: Call<'_>) -> bool {
             | CommandId::Pexpiretime
             | CommandId::Type
     );
-    asks || call.subcommand() == Some(SubcommandId::IdemInspect)
+    is_metadata || call.subcommand() == Some(SubcommandId::IdemInspect)
 }

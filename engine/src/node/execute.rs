@@ -1,287 +1,240 @@
-//! One command, from its arguments to its reply.
+//! The path of every command: decide, make room, reserve, commit.
+//!
+//! ```text
+//!    ┌──▶ decide (EXEC: bound the record size)
+//!    ├─── memory full: evict, or refuse with OOM on the next attempt
+//!    │    reserve log space ── log busy ──▶ Retry
+//!    └─── log full: refuse writes with MISCONF on the next attempt
+//!         encode the reply, append and apply the record
+//! ```
+//!
+//! Nothing can fail after the reservation.
 
+use idem_protocol::command::CommandId;
 use idem_protocol::command::errors::Text;
-use idem_protocol::command::{self, CommandId, Flags};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::{Reply, encode};
 use idem_protocol::wal::{RECORD_BYTES_MAX, Record};
 use idem_protocol::{Lsn, UnixMs};
 
+use super::Node;
 use super::evict::Room;
-use super::{Node, Outcome};
+use super::exec::aborted;
+use super::reserve::{Attempt, Shortage, reserve};
 use crate::counters::ErrorCode;
-use crate::decide::{Call, State, View, decide, refusal};
-use crate::decision::{Action, Decision, Effects, Records, Scratch};
+use crate::decide::call::Call;
+use crate::decide::decide;
+use crate::decision::{Decision, Effects, Scratch};
 use crate::group;
-use crate::info::Facts;
-use crate::log::{Log, Reservation};
-use crate::overlay::Overlay;
+use crate::host::Host;
+use crate::log::Log;
+use crate::request::Request;
 use crate::session::{Session, SessionChange};
-use crate::transaction::runs_at_once;
+use crate::transaction::bypasses_queue;
+use crate::transaction::reply_budget::{REPLIES_TOO_LARGE, ReplyBudget};
+use crate::view::{Dependency, State, View};
 
-pub(super) const NO_SPACE: &str = "MISCONF Log disk is full; the command was not executed. Reads still work.";
-
-pub(super) const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+/// The command has not run and has no reply yet. Execute it again after the next log event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retry;
 
 impl Node {
-    /// Decides one command and carries it out; see [`Node::execute`].
-    pub(super) fn answer<L: Log>(
+    /// Runs one command and appends its reply to `out`. Returns the lsn that the reply depends on.
+    ///
+    /// # Errors
+    /// [`Retry`] if the log or the memory has no room yet. Keys may have been evicted, but nothing else has changed.
+    pub fn execute<L: Log>(
         &mut self,
         session: &mut Session,
-        args: Args<'_>,
-        now: UnixMs,
+        request: Request<'_>,
         log: &mut L,
-        facts: &dyn Facts,
+        host: &mut dyn Host,
         out: &mut Vec<u8>,
-    ) -> Outcome {
+    ) -> Result<Lsn, Retry> {
         #[cfg(feature = "sabotage")]
-        self.append_late_deadlines(now, log);
+        self.append_late_deadlines(request.now, log);
 
-        let route = match command::resolve(args) {
-            Ok(route) => route,
-            Err(text) => {
-                session.last_command = command::lookup(args.name()).map(|spec| spec.name);
-                if args.name().eq_ignore_ascii_case(b"exec") {
-                    // An end that is spelled wrongly is one all the same.
-                    self.leave_transaction(session);
-                    let text = text.strip_prefix("ERR ").unwrap_or(&text);
-                    return self.abort(session, text, out);
-                }
-                if let Some(transaction) = &mut session.transaction {
-                    transaction.fail();
-                }
-                return self.refuse(session, text, out);
-            }
-        };
-        session.last_command = Some(route.full_name());
-        if let Some(text) = refusal(session, &route) {
-            return self.refuse(session, text, out);
+        let in_transaction = session.transaction.is_some();
+        if in_transaction && !bypasses_queue(&request.route) {
+            self.queue(session, request, log.can_write(), out);
+            return Ok(Lsn::ZERO);
         }
-        if session.transaction.is_some() {
-            if route.spec.id == CommandId::Exec {
-                return self.exec(session, route, args, now, log, facts, out);
-            }
-            if !runs_at_once(&route) {
-                return self.queue(session, route, args, log, out);
-            }
-        }
-        let mut can_write = log.can_write();
-        let mut no_room = false;
-        let clock = now.max(self.barrier.log_time());
         self.random.step();
-        if route.spec.id == CommandId::Info {
-            // So that no INFO ever shows a lower peak than one before it.
-            self.note_peak();
-        }
+        let (mut can_write, mut out_of_memory) = (log.can_write(), false);
         loop {
-            // New for each decision: what one of them computed is not what the next one would.
-            let scratch = Scratch::default();
-            let call = Call {
-                route,
-                args,
-                db: session.db,
-                scratch: &scratch,
-            };
+            // No key may expire while the log cannot record the time. A restart would bring the key back.
             let log_time = self.barrier.log_time();
-            // What had not ended by the log's time cannot end while no record can say so: a restart would show it again.
-            let now = if can_write { now.max(log_time) } else { log_time };
-            let state = self.state(session, facts, None, clock);
-            let mut view = View::new(state, now);
-            let mut decision = decide(call, &mut view);
-            let depends_on = view.depends_on();
-            if let Some(bytes) = too_large(&decision.records) {
-                decision = Decision::error(format!(
-                    "ERR the command needs {bytes} bytes of the log, the limit is {RECORD_BYTES_MAX}"
-                ));
-            }
-            let grows = !decision.records.is_empty() && route.flags().contains(Flags::DENYOOM);
-            // Where the log has no space either, nothing can be evicted: that is MISCONF's to say.
-            if grows && self.is_full() && (can_write || !self.evicts()) {
-                if no_room {
-                    decision = Decision::error(NO_MEMORY);
-                } else {
-                    drop(decision);
-                    match self.make_room(call, now, log) {
+            let now = if can_write {
+                request.now.max(log_time)
+            } else {
+                log_time
+            };
+            let attempt = Attempt {
+                now,
+                can_write,
+                out_of_memory,
+            };
+            let result = if in_transaction && request.route.spec.id == CommandId::Exec {
+                self.try_exec(session, request, attempt, log, host, out)
+            } else {
+                self.try_command(session, request, attempt, log, host, out)
+            };
+            match result {
+                Ok(depends_on) => return Ok(depends_on),
+                Err(Shortage::LogBusy) => return Err(Retry),
+                Err(Shortage::LogFull) => can_write = false,
+                Err(Shortage::Memory) => {
+                    match self.make_room(Call::new(request, session.db, &Scratch::default()), now, log) {
                         Room::Made => {}
-                        Room::Later => return Outcome::Wait,
-                        Room::None => no_room = true,
+                        Room::Later => return Err(Retry),
+                        Room::None => out_of_memory = true,
                         Room::NoSpace => can_write = false,
                     }
-                    continue;
                 }
             }
-            if decision.records.is_empty() && view.needs_clock() {
-                decision.records.push((0, Record::Clock));
-            }
-            if !decision.records.is_empty() {
-                if !can_write {
-                    decision = Decision::error(NO_SPACE);
-                } else if !group::eligible(session, call.route.spec) && !log.close_group() {
-                    return Outcome::Wait;
-                } else {
-                    match log.reserve(reserved_bytes(&decision.records)) {
-                        Reservation::Granted => {}
-                        Reservation::Wait => return Outcome::Wait,
-                        Reservation::NoSpace => {
-                            can_write = false;
-                            continue;
-                        }
-                    }
-                }
-            }
-            // From here on nothing can fail. The reply borrows from the state that its records are about to change.
-            let (
-                reply,
-                Effects {
-                    records,
-                    session: change,
-                    action,
-                    tally,
-                },
-            ) = decision.split();
-            if action != Action::SnapshotThenAnswer {
-                let protocol = match change {
-                    SessionChange::Hello { protocol, .. } => protocol,
-                    _ => session.protocol,
-                };
-                encode(&reply, protocol, out);
-            }
-            let error = match &reply {
-                Reply::Error(text) => Some(ErrorCode::of(text)),
-                _ => None,
-            };
-            drop(reply);
-            if let Some(code) = error {
-                self.counters.errors.count(code);
-            }
-            self.counters.commands += 1;
-            self.counters.count(tally);
-            session.commands += 1;
-            self.change_session(session, change);
-            // The last end is the highest, and everything that was looked at lies below it.
-            let depends_on = self.commit_all(log, now, &records).unwrap_or(depends_on);
-            self.touch(session, call, now);
-            return match action {
-                // Outside of a transaction the file is written when the command is decided.
-                Action::Answer | Action::RewriteConfig => Outcome::Reply { depends_on },
-                Action::Deed(deed) => {
-                    self.deeds.push(*deed);
-                    Outcome::Reply { depends_on }
-                }
-                Action::DeedThenClose(deed) => {
-                    self.deeds.push(*deed);
-                    Outcome::Close { depends_on }
-                }
-                Action::Close => Outcome::Close { depends_on },
-                Action::Sleep(duration) => Outcome::Sleep { duration, depends_on },
-                Action::Snapshot => Outcome::Snapshot {
-                    wait: false,
-                    depends_on,
-                },
-                Action::SnapshotThenAnswer => Outcome::Snapshot {
-                    wait: true,
-                    depends_on,
-                },
-            };
         }
     }
 
-    /// Everything that there is to look at, for whoever decides on behalf of `session`. `clock` is the server's, and no
-    /// less than the log's time.
-    pub(super) fn state<'k>(
-        &'k self,
-        session: &'k Session,
-        facts: &'k dyn Facts,
-        overlay: Option<&'k Overlay>,
-        clock: UnixMs,
-    ) -> State<'k> {
-        let notes_accesses = self.memory_limit.wants_access_times();
-        State {
-            keyspace: &self.keyspace,
-            overlay,
-            deeds: &[],
-            barrier: &self.barrier,
-            counters: &self.counters,
-            facts,
-            session,
-            pubsub: &self.pubsub,
-            monitoring: &self.monitoring,
-            epoch: self.epoch,
-            bulk_bytes_max: self.config.bulk_bytes_max,
-            memory_limit: self.memory_limit,
-            peak_bytes: self.peak_bytes,
-            clock,
-            access_clock: notes_accesses.then(|| self.access_clock(clock)),
-            random: self.random,
+    /// Replies with `error` instead of running a command. The reply depends on no lsn.
+    ///
+    /// As in Redis, a rejected command fails the open transaction, and a rejected EXEC discards it.
+    pub fn reject(&mut self, session: &mut Session, args: Args<'_>, mut error: Text, out: &mut Vec<u8>) {
+        if args.name().eq_ignore_ascii_case(b"exec") {
+            self.discard_transaction(session);
+            error = aborted(error.strip_prefix("ERR ").unwrap_or(&error));
+        } else if let Some(transaction) = &mut session.transaction {
+            transaction.fail();
         }
+        self.reply(session, &Reply::Error(error), out);
     }
 
-    /// Carries out what a command does to its own connection, here and in what the node knows about it.
-    fn change_session(&mut self, session: &mut Session, change: SessionChange<'_>) {
-        match change {
-            SessionChange::None => return,
-            SessionChange::Watch(keys) => {
-                keys.into_iter()
-                    .for_each(|(key, watch)| self.watches.add(&mut session.watched, key, watch));
-                return;
-            }
-            SessionChange::Unwatch => self.watches.remove(&mut session.watched),
-            SessionChange::Discard => self.leave_transaction(session),
-            SessionChange::Reset => self.forget(session),
-            SessionChange::Subscribe { .. } | SessionChange::Unsubscribe { .. } => {
-                return self.pubsub.change(session, &change);
+    fn try_command<L: Log>(
+        &mut self,
+        session: &mut Session,
+        request: Request<'_>,
+        attempt: Attempt,
+        log: &mut L,
+        host: &mut dyn Host,
+        out: &mut Vec<u8>,
+    ) -> Result<Lsn, Shortage> {
+        let scratch = Scratch::default();
+        let call = Call::new(request, session.db, &scratch);
+        let mut view = self.view(session, attempt.now);
+        let Some(mut decision) = decide(call, &mut view) else {
+            return Ok(self.run_on_host(session, request, host, None, out));
+        };
+        let dependency = view.dependency();
+        let mut bytes = decision
+            .effects
+            .record
+            .as_ref()
+            .map_or(0, |(_, record)| record.encoded_len());
+        if bytes > RECORD_BYTES_MAX {
+            let error =
+                format!("ERR the command needs {bytes} bytes of the log, the limit is {RECORD_BYTES_MAX}");
+            (decision, bytes) = (Decision::error(error), 0);
+        } else if bytes > 0
+            && let Some(error) = self.check_write(request.needs_memory(), attempt)?
+        {
+            (decision, bytes) = (Decision::error(error), 0);
+        }
+        reserve(
+            log,
+            bytes,
+            dependency.needs_clock,
+            group::eligible(session, request.route.spec),
+        )?;
+
+        // The reply borrows from the keyspace, so it is encoded before the record is applied.
+        let (effects, error) = decision.encode(session.protocol, out);
+        let depends_on = match &effects.record {
+            Some((db, record)) => self.commit(log, attempt.now, *db, record),
+            None => self.commit_read(log, attempt.now, dependency),
+        };
+        self.finish(session, call, effects, error, attempt.now);
+        Ok(depends_on)
+    }
+
+    /// Runs a command that is not about data. Returns the lsn that its reply depends on.
+    pub(super) fn run_on_host(
+        &mut self,
+        session: &mut Session,
+        request: Request<'_>,
+        host: &mut dyn Host,
+        budget: Option<&mut ReplyBudget>,
+        out: &mut Vec<u8>,
+    ) -> Lsn {
+        match request.route.spec.id {
+            // The reported peak must never be below a reported `used_memory`.
+            CommandId::Info => self.note_peak(),
+            CommandId::Reset => {
+                self.discard_transaction(session);
+                *session = Session::default();
             }
             _ => {}
         }
-        session.change(change);
+        let (mut reply, depends_on) = host.execute(request, session, self);
+        if budget.is_some_and(|budget| !budget.admits(&reply, out)) {
+            reply = Reply::error(REPLIES_TOO_LARGE);
+        }
+        self.reply(session, &reply, out);
+        depends_on
     }
 
-    /// Appends and applies the records of one command; answers the end of the last one.
-    pub(super) fn commit_all<L: Log>(
+    pub(super) fn view<'k>(&'k self, session: &'k Session, now: UnixMs) -> View<'k> {
+        let state = State {
+            keyspace: &self.keyspace,
+            barrier: &self.barrier,
+            session,
+            bulk_bytes_max: self.config.bulk_bytes_max,
+            access_clock: self
+                .memory_limit
+                .wants_access_times()
+                .then(|| self.access_clock(now)),
+            random: self.random,
+        };
+        View::new(state, now)
+    }
+
+    /// Returns the lsn for a reply without a record of its own. Appends a Clock record if the reply reveals an expiry.
+    pub(super) fn commit_read<L: Log>(&mut self, log: &mut L, now: UnixMs, dependency: Dependency) -> Lsn {
+        if dependency.needs_clock {
+            self.commit(log, now, 0, &Record::Clock)
+        } else {
+            dependency.lsn
+        }
+    }
+
+    /// Updates counters, access times and the session after a command's record is applied.
+    #[inline]
+    pub(super) fn finish(
         &mut self,
-        log: &mut L,
+        session: &mut Session,
+        call: Call<'_>,
+        effects: Effects<'_>,
+        error: Option<ErrorCode>,
         now: UnixMs,
-        records: &Records<'_>,
-    ) -> Option<Lsn> {
-        let mut end = None;
-        for (db, record) in records {
-            #[cfg(feature = "sabotage")]
-            if let Some(first_half) = self.commit_without_deadline(log, now, *db, record) {
-                end = Some(first_half);
-                continue;
+    ) {
+        self.counters.count_command(error);
+        self.counters.count(effects.metric);
+        self.touch(session, call, now);
+        match effects.session {
+            None => {}
+            Some(SessionChange::Select(db)) => session.db = db,
+            Some(SessionChange::Multi) => session.transaction = Some(Box::default()),
+            Some(SessionChange::Discard) => self.discard_transaction(session),
+            Some(SessionChange::Unwatch) => self.watches.remove(&mut session.watched),
+            Some(SessionChange::Watch(keys)) => {
+                for (key, watch) in keys {
+                    self.watches.add(&mut session.watched, key, watch);
+                }
             }
-            end = Some(self.commit(log, now, *db, record));
-        }
-        end
-    }
-
-    /// An error about the arguments alone: it says nothing about the state and waits for nothing.
-    pub(super) fn refuse(&mut self, session: &mut Session, text: Text, out: &mut Vec<u8>) -> Outcome {
-        self.counters.errors.count(ErrorCode::of(&text));
-        encode(&Reply::Error(text), session.protocol, out);
-        session.commands += 1;
-        self.counters.commands += 1;
-        Outcome::Reply {
-            depends_on: Lsn::ZERO,
         }
     }
-}
 
-/// The size of what no node would take, if this is it. The limit of one record holds for all records of a command, too:
-/// they have to fit one group.
-fn too_large(records: &Records<'_>) -> Option<u64> {
-    let bytes: u64 = records.iter().map(|(_, record)| record.encoded_len()).sum();
-    (bytes > RECORD_BYTES_MAX).then_some(bytes)
-}
-
-/// What all records of one command take in the log.
-fn reserved_bytes(records: &Records<'_>) -> u64 {
-    let bytes: u64 = records.iter().map(|(_, record)| record.encoded_len()).sum();
-    // A broken build writes transitions as another kind of record, whose value has a length of its own.
-    let broken = if cfg!(feature = "sabotage") {
-        4 * records.len() as u64
-    } else {
-        0
-    };
-    bytes + broken
+    /// Encodes and counts a reply that has no effects.
+    pub(super) fn reply(&mut self, session: &Session, reply: &Reply<'_>, out: &mut Vec<u8>) {
+        encode(reply, session.protocol, out);
+        self.counters.count_command(ErrorCode::of_reply(reply));
+    }
 }

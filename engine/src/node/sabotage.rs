@@ -1,5 +1,5 @@
-//! DELIBERATELY BROKEN. Compiled only with the feature `sabotage`, for the crash harness: it has to notice each of these,
-//! or it proves nothing. Nothing here is ever part of a release.
+//! DELIBERATE BUGS, compiled only with the `sabotage` feature and never released. The crash harness must detect each
+//! one.
 
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::Record;
@@ -8,18 +8,18 @@ use idem_protocol::{Deadline, Lsn, UnixMs};
 use super::Node;
 use crate::log::{Log, Reservation};
 
-/// How this build is broken.
+/// The deliberate bug to enable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sabotage {
-    /// Not at all.
+    /// No bug.
     #[default]
     None,
-    /// The barrier answers the appended position: replies go out before what they reveal is on disk.
+    /// The barrier is the appended lsn, so replies are sent before their data is on disk.
     ReplyBeforeSync,
-    /// A transition's value is one record and its deadline a second one, appended by the next command or tick: a kill
-    /// between the two leaves a record that never ends.
+    /// An IDEM transition logs its value now and its deadline with the next command or tick. A crash between the two
+    /// leaves a record that never expires.
     DeadlineInSecondRecord,
-    /// A message is delivered at once, whatever it may say about writes that are not on disk yet.
+    /// Pub/Sub messages are sent before the publisher's writes are on disk.
     MessageBeforeSync,
 }
 
@@ -27,12 +27,12 @@ pub enum Sabotage {
 pub(super) type LateDeadlines = Vec<(u8, Vec<u8>, Deadline)>;
 
 impl Node {
-    /// Whether messages do not wait for what their publishers have been promised.
-    pub fn delivers_at_once(&self) -> bool {
+    /// Whether Pub/Sub messages bypass the barrier.
+    pub fn messages_skip_barrier(&self) -> bool {
         self.config.sabotage == Sabotage::MessageBeforeSync
     }
 
-    /// The broken form of a transition: the value without its deadline. `None` for what is written as always.
+    /// Commits an IDEM transition without its deadline. Returns `None` if the bug does not apply to this record.
     pub(super) fn commit_without_deadline<L: Log>(
         &mut self,
         log: &mut L,
@@ -68,7 +68,7 @@ impl Node {
         ))
     }
 
-    /// The second halves, too late.
+    /// Logs the deadlines that [`Node::commit_without_deadline`] omitted.
     pub(super) fn append_late_deadlines<L: Log>(&mut self, now: UnixMs, log: &mut L) {
         for (db, key, deadline) in std::mem::take(&mut self.late) {
             let record = Record::DeadlinePut { key: &key, deadline };

@@ -1,4 +1,4 @@
-//! What happens without a command: memory of ended entries comes back, and the expiry index is kept in shape.
+//! Periodic work: removes expired entries and maintains the expiry index.
 
 use idem_protocol::UnixMs;
 use idem_protocol::wal::{RECORD_HEADER_BYTES, Record};
@@ -6,40 +6,40 @@ use idem_protocol::wal::{RECORD_HEADER_BYTES, Record};
 use super::Node;
 use crate::log::{Log, Reservation};
 
-/// Least time between two Clock records that are written for reclaiming, in milliseconds.
-const EXPIRY_CLOCK_MS: u64 = 100;
-/// Entries freed per call: a few hundred nanoseconds each, so well below a millisecond.
+/// Minimum interval between Clock records written by ticks.
+const CLOCK_INTERVAL_MS: u64 = 100;
+/// Maximum entries removed per tick. Each takes a few hundred nanoseconds.
 const EXPIRY_BUDGET: usize = 512;
 /// Entries moved within the expiry index, or freed after a flush, per call.
 const MAINTAIN_BUDGET: usize = 512;
 
-/// What a tick did.
+/// The result of [`Node::tick`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tick {
-    /// Entries whose memory was given back.
+    /// The number of expired entries removed.
     pub removed: usize,
-    /// More can be done at once: serve what is ready and call again.
+    /// Work remains. The caller should serve ready clients and tick again.
     pub more: bool,
 }
 
 impl Node {
-    /// To be called about every 100 ms, and again soon after an answer with `more`.
+    /// Call this about every 100 ms, and sooner if the last result had `more` set.
     ///
-    /// Only what had ended by the settled time goes: a client that then misses it depends on no record that could still be
-    /// lost. When the log's time is behind what has ended, one Clock record brings it up; the memory follows when the
-    /// barrier has passed that record.
+    /// A tick removes only entries that had expired at the time of the newest stable record. A miss on them therefore
+    /// depends on no record that a crash could lose. If the log time lags, the tick appends a Clock record. A later
+    /// tick removes the entries, once the barrier has passed that record.
     pub fn tick<L: Log>(&mut self, now: UnixMs, log: &mut L) -> Tick {
         #[cfg(feature = "sabotage")]
         self.append_late_deadlines(now, log);
 
-        // Before anything is given back.
+        // Sample the peak before memory is freed.
         self.note_peak();
         let removed = self
             .keyspace
             .remove_expired(self.barrier.stable_time(), EXPIRY_BUDGET);
         self.counters.expired_keys += removed.count as u64;
         if !removed.more {
-            self.bring_time(now, log);
+            self.advance_log_time(now, log);
         }
         let more = self.keyspace.maintain(now, MAINTAIN_BUDGET);
         Tick {
@@ -48,17 +48,17 @@ impl Node {
         }
     }
 
-    /// Appends a Clock record when something has ended that the log's time does not reach.
-    fn bring_time<L: Log>(&mut self, now: UnixMs, log: &mut L) {
-        let (last_end, last_time) = self.expiry_clock;
+    /// Appends a Clock record if entries have expired after the log time.
+    fn advance_log_time<L: Log>(&mut self, now: UnixMs, log: &mut L) {
+        let (last_end, last_time) = self.last_clock_record;
         let wanted = now > self.barrier.log_time()
-            && now.get() >= last_time.get() + EXPIRY_CLOCK_MS
-            // While the disk is stuck, one record that waits for it is enough.
+            && now.get() >= last_time.get() + CLOCK_INTERVAL_MS
+            // Do not pile up Clock records while the disk is stalled.
             && last_end <= self.barrier.stable()
             && self.keyspace.due(now);
         if wanted && log.reserve(RECORD_HEADER_BYTES as u64) == Reservation::Granted {
             let end = self.commit(log, now, 0, &Record::Clock);
-            self.expiry_clock = (end, now);
+            self.last_clock_record = (end, now);
         }
     }
 }

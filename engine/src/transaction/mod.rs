@@ -1,57 +1,60 @@
-//! `MULTI`: commands that are kept until `EXEC`, and what they watch meanwhile.
+//! The command queue between `MULTI` and `EXEC`. `node/exec.rs` runs it.
 //!
-//! ```text
-//! MULTI ─▶ queueing ─┬─ command ─▶ checked (name, arguments' number, memory, space) ─▶ QUEUED, or an error: failed
-//!                    ├─ EXEC ─┬─ failed ───────────────▶ EXECABORT
-//!                    │        ├─ a watched key changed ▶ null
-//!                    │        └─ node/exec.rs: every command decided, one record, all or nothing
-//!                    └─ DISCARD, RESET, the end of the connection ─▶ forgotten
-//! ```
-//!
-//! What is queued belongs to the session and has touched nothing. Its memory is bounded
-//! ([`Node::limit_transactions`](crate::Node::limit_transactions)) and counts as the connection's.
+//! Queued commands belong to the session and have no effect yet. Their memory counts toward the client's buffers, and
+//! [`Node::limit_transactions`](crate::Node::limit_transactions) bounds it.
 
+pub(crate) mod log_bound;
+pub(crate) mod reply_budget;
 pub(crate) mod watch;
 
+use idem_protocol::UnixMs;
 use idem_protocol::command::{CommandId, Route};
 use idem_protocol::resp::{Args, ArgsQueue};
 
-pub use watch::Watched;
+pub(crate) use self::watch::Watched;
+use crate::request::Request;
 
-/// Commands that one transaction may have: as many as one command may have arguments.
+/// Maximum commands per transaction. It equals the limit of arguments per command.
 const COMMANDS_MAX: usize = 1 << 20;
 
-/// A transaction that has begun.
+/// An open transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Transaction {
+pub(crate) struct Transaction {
     queue: ArgsQueue,
     failed: bool,
 }
 
 impl Transaction {
-    /// The commands, in order; none once it has failed.
-    pub fn queue(&self) -> &ArgsQueue {
+    /// The queued commands. The queue of a failed transaction is empty.
+    pub(crate) fn queue(&self) -> &ArgsQueue {
         &self.queue
     }
 
-    /// Whether a command could not be queued: EXEC will answer EXECABORT.
-    pub fn has_failed(&self) -> bool {
+    /// The queued commands as requests at `now`.
+    pub(crate) fn requests(&self, now: UnixMs) -> impl Iterator<Item = Request<'_>> {
+        self.queue
+            .iter()
+            .map(move |args| Request::resolve(args, now).expect("only resolved commands are queued"))
+    }
+
+    /// Whether a command was rejected while queueing. EXEC then replies EXECABORT.
+    pub(crate) fn has_failed(&self) -> bool {
         self.failed
     }
 
-    /// EXEC will answer EXECABORT, whatever else is queued; what was queued is given back.
+    /// Marks the transaction as failed and frees its queue.
     pub(crate) fn fail(&mut self) {
         self.failed = true;
         self.queue = ArgsQueue::default();
     }
 
-    /// Keeps a command. False when the transaction would hold more than `bytes_max` bytes or too many commands.
+    /// Queues a command. Returns false if the queue would exceed `bytes_max` or [`COMMANDS_MAX`].
     pub(crate) fn push(&mut self, args: Args<'_>, bytes_max: usize) -> bool {
         if self.failed {
-            // Nothing of it will run, so nothing of it is kept.
+            // The command will never run, so it is not stored.
             return true;
         }
-        // What a growing buffer may reserve in vain is at most as much as it holds.
+        // The queue grows by doubling, so its capacity can reach twice the limit.
         let bytes: usize = args.iter().map(|argument| argument.len() + 8).sum();
         let held = self.queue.held_bytes();
         held.saturating_add(bytes) <= bytes_max
@@ -60,8 +63,8 @@ impl Transaction {
     }
 }
 
-/// Whether a command is carried out in the middle of a transaction instead of being queued.
-pub(crate) fn runs_at_once(route: &Route) -> bool {
+/// Whether a command runs immediately after MULTI instead of being queued.
+pub(crate) fn bypasses_queue(route: &Route) -> bool {
     matches!(
         route.spec.id,
         CommandId::Exec

@@ -1,11 +1,11 @@
-//! `WATCH`: whether keys changed since somebody looked.
+//! `WATCH`: detects changes to keys between WATCH and EXEC.
 //!
-//! A key is watched by its hash (keyed, 64 bits): two keys of one hash abort each other's transactions, which costs a
-//! retry and is never wrong. While nobody watches anything, a change costs one look at an empty map.
+//! Keys are identified by their keyed 64-bit hash. A collision only causes an unnecessary abort.
 //!
-//! A key counts as changed by every record that names it, also one that puts what was there already; by a flush, when it
-//! was there when the watch began; and by its end, when it was there and its deadline came. A record of its end does not
-//! exist, so that is looked at when EXEC asks.
+//! A watched key counts as changed when:
+//! * a record names it, even if the value stays the same;
+//! * it existed at WATCH and its database is flushed;
+//! * it existed at WATCH and expires. Expiry writes no record, so EXEC checks the deadline.
 
 use std::collections::BTreeMap;
 
@@ -14,50 +14,45 @@ use idem_protocol::{Deadline, Lsn};
 
 use crate::keyspace::Keyspace;
 
-/// Keys that one connection may watch. Each takes about a hundred bytes.
+/// Maximum watched keys per connection.
 pub(crate) const WATCHED_MAX: usize = 1 << 16;
 
-/// About what a watched key takes, in the session and in the table, in bytes.
+/// Approximate memory per watched key, in the session and the table together.
 const WATCH_BYTES: usize = 128;
 
 /// A watched key: its database and its hash.
 pub(crate) type WatchedKey = (u8, u64);
 
-/// How a key was when the watch began.
+/// The state of a key at WATCH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Watch {
-    /// The end of the newest record then.
+pub(crate) struct Watch {
+    /// The appended lsn at WATCH.
     pub(crate) since: Lsn,
-    /// Its deadline, when it was there.
-    pub(crate) found: Option<Deadline>,
+    /// The key's deadline, or `None` if the key did not exist.
+    pub(crate) deadline: Option<Deadline>,
 }
 
-/// What one connection watches.
+/// The keys that one session watches.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Watched(BTreeMap<WatchedKey, Watch>);
+pub(crate) struct Watched(BTreeMap<WatchedKey, Watch>);
 
 impl Watched {
-    /// How many keys.
-    pub fn len(&self) -> usize {
+    /// The number of watched keys.
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether nothing is watched.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// About how much memory that takes, in bytes.
-    pub fn memory_bytes(&self) -> usize {
+    /// Approximate memory use in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.0.len() * WATCH_BYTES
     }
 }
 
-/// The keys that anybody watches.
+/// The watched keys of all sessions.
 #[derive(Debug, Default)]
 pub(crate) struct WatchTable {
     keys: BTreeMap<WatchedKey, Watchers>,
-    /// The last flush of each database that was flushed alone.
+    /// The lsn of each database's last FLUSHDB.
     flushed: BTreeMap<u8, Lsn>,
     all_flushed: Lsn,
 }
@@ -65,12 +60,12 @@ pub(crate) struct WatchTable {
 #[derive(Debug, Default)]
 struct Watchers {
     count: usize,
-    /// The last change since the first of them began.
+    /// The lsn of the last change while the key was watched.
     changed: Lsn,
 }
 
 impl WatchTable {
-    /// A session begins to watch a key; one that it watches already stays as it was.
+    /// Adds a watch. Watching a key again keeps the first watch.
     pub(crate) fn add(&mut self, session: &mut Watched, key: WatchedKey, watch: Watch) {
         if session.0.contains_key(&key) {
             return;
@@ -79,7 +74,7 @@ impl WatchTable {
         self.keys.entry(key).or_default().count += 1;
     }
 
-    /// A session watches nothing any more.
+    /// Removes all watches of a session.
     pub(crate) fn remove(&mut self, session: &mut Watched) {
         for (key, _) in std::mem::take(&mut session.0) {
             if let Some(watchers) = self.keys.get_mut(&key) {
@@ -94,12 +89,11 @@ impl WatchTable {
         }
     }
 
-    /// Whether nobody watches anything.
     pub(crate) fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
-    /// A record that ends at `end` is about to be applied.
+    /// Records the changes of the record that ends at `end`.
     pub(crate) fn note(&mut self, keyspace: &Keyspace, db: u8, record: &Record<'_>, end: Lsn) {
         match record {
             Record::StringPut { key, .. }
@@ -126,17 +120,17 @@ impl WatchTable {
     /// Whether a record changed one of the session's keys since it was watched.
     pub(crate) fn has_changed(&self, session: &Watched) -> bool {
         session.0.iter().any(|(key, watch)| {
-            let named = self.keys.get(key).map_or(Lsn::ZERO, |watchers| watchers.changed);
+            let changed = self.keys.get(key).map_or(Lsn::ZERO, |watchers| watchers.changed);
             let flush = self.flushed.get(&key.0).copied().unwrap_or(Lsn::ZERO);
-            let flushed = watch.found.is_some() && flush.max(self.all_flushed) > watch.since;
-            named > watch.since || flushed
+            let flushed = watch.deadline.is_some() && flush.max(self.all_flushed) > watch.since;
+            changed > watch.since || flushed
         })
     }
 }
 
 impl Watched {
-    /// The deadlines of the keys that were there.
+    /// The deadlines of the keys that existed at WATCH.
     pub(crate) fn deadlines(&self) -> impl Iterator<Item = Deadline> {
-        self.0.values().filter_map(|watch| watch.found)
+        self.0.values().filter_map(|watch| watch.deadline)
     }
 }

@@ -1,9 +1,8 @@
-//! No reply leaves before what it reveals.
+//! Every reply depends on all the records that it reveals.
 //!
-//! Method: random commands on a node whose disk lags at random. Each reply comes with the position that it depends on. For
-//! every reply a server is started from the log cut at exactly that position, under the oldest clock that is possible,
-//! and asked the same: it has to answer the same. That is what a client may rely on once the reply has gone out, since a
-//! crash after that keeps at least this much.
+//! Method: run random commands while the disk lags randomly. For each read, recover a node from the log truncated at
+//! the reply's lsn, with the earliest possible clock. That node must give the same reply, because any later crash keeps
+//! at least this prefix.
 
 use idem_engine::{Durability, Log};
 use idem_protocol::{Lsn, UnixMs};
@@ -14,9 +13,9 @@ use crate::support::{World, check_in, parse, seeded};
 #[derive(Clone, Debug)]
 enum Step {
     Run(String),
-    /// The clock goes on.
-    Later(u64),
-    /// Shares of what is missing, in thousandths.
+    /// Advance the clock by this many milliseconds.
+    Advance(u64),
+    /// Advance the written and synced lsns by these thousandths of their lag.
     Progress(u64, u64),
     Tick,
 }
@@ -56,15 +55,15 @@ fn command() -> impl Strategy<Value = String> {
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         10 => command().prop_map(Step::Run),
-        3 => prop_oneof![4 => 0..12_u64, 1 => 250..600_u64].prop_map(Step::Later),
+        3 => prop_oneof![4 => 0..12_u64, 1 => 250..600_u64].prop_map(Step::Advance),
         3 => (0..=1000_u64, 0..=1000_u64).prop_map(|(w, s)| Step::Progress(w, s)),
         2 => Just(Step::Tick),
     ];
     proptest::collection::vec(step, 1..70)
 }
 
-/// A reply without the parts that are true only at the moment of the decision.
-fn lasting(line: &str, text: &str) -> String {
+/// Removes the remaining TTL from a reply, because it depends on the clock.
+fn without_ttl(line: &str, text: &str) -> String {
     if line.starts_with("PTTL") {
         return if text.starts_with('-') {
             text.to_owned()
@@ -99,12 +98,12 @@ fn replies_reveal_only_what_they_depend_on(
     steps: Vec<Step>,
 ) -> Result<(), TestCaseError> {
     let mut world = World::new(policy);
-    world.settle();
+    world.sync();
     let opened = world.node.appended();
     world.now = 100;
     for step in steps {
         match step {
-            Step::Later(ms) => world.now += ms,
+            Step::Advance(ms) => world.now += ms,
             Step::Tick => _ = world.tick(),
             Step::Progress(written, synced) => {
                 let written = part_way(&world, world.node.written(), world.node.appended(), written);
@@ -127,11 +126,11 @@ fn replies_reveal_only_what_they_depend_on(
                 }
                 prop_assert!(
                     ran.depends_on >= opened,
-                    "{} depends on the opening at least",
+                    "{} depends on at least the EpochStart",
                     line
                 );
                 if ran.written.iter().any(|record| record != "clock") {
-                    // What a write did is revealed by its reply: it depends on all of it.
+                    // A write's reply depends on its own record.
                     prop_assert_eq!(ran.depends_on, world.node.appended(), "{}", line);
                     continue;
                 }
@@ -139,20 +138,20 @@ fn replies_reveal_only_what_they_depend_on(
                 recovered.session.db = db;
                 let again = recovered.line(&line);
                 prop_assert_eq!(
-                    lasting(&line, &again.text()),
-                    lasting(&line, &ran.text()),
+                    without_ttl(&line, &again.text()),
+                    without_ttl(&line, &ran.text()),
                     "{}",
                     line
                 );
                 prop_assert!(again.written.is_empty(), "{} found nothing new to write", line);
-                // And no more than that: a look that waits has something unsettled to wait for.
+                // A read waits only for a record above the barrier.
                 if ran.depends_on > barrier && !line.starts_with("SCAN") && policy == Durability::Always {
                     let ends = world.log.ends();
                     let before = ends
                         .into_iter()
                         .rev()
                         .find(|end| *end < ran.depends_on)
-                        .expect("an opening");
+                        .expect("the log starts with an EpochStart");
                     prop_assert!(before >= barrier);
                 }
             }
@@ -180,7 +179,7 @@ proptest! {
     }
 }
 
-/// Whether the reply to each line could go out at once.
+/// Checks for each command whether its reply must wait.
 fn check_waits(world: &mut World, table: &[(&str, bool)]) {
     for (line, waits) in table {
         let ran = world.line(line);
@@ -189,10 +188,9 @@ fn check_waits(world: &mut World, table: &[(&str, bool)]) {
     }
 }
 
-/// Reads of settled keys go out at once while others are in flight; reads of what is in flight wait, whatever they
-/// answer.
+/// Reads wait only for keys with unsynced changes.
 #[test]
-fn settled_keys_do_not_wait() {
+fn stable_keys_do_not_wait() {
     let mut world = World::new(Durability::Always);
     check_in(
         &mut world,
@@ -202,7 +200,7 @@ fn settled_keys_do_not_wait() {
         HSET oldhash f v => 1
         IDEM oldidem BEGIN f a 5000 => ["acquired"]
         SET removed v => OK
-        !settle
+        !sync
         SET new v => OK
         DEL removed => 1
         HSET newhash f v => 1
@@ -224,7 +222,7 @@ fn settled_keys_do_not_wait() {
             ("SET old v NX", false),
             ("DEL missing", false),
             ("TTL oldhash", false),
-            // A value, a miss, an error, a refusal: each says something that a crash can still take back.
+            // Values, misses, errors and refusals all reveal state that a crash could undo.
             ("GET new", true),
             ("GET removed", true),
             ("GET newhash", true),
@@ -244,7 +242,7 @@ fn settled_keys_do_not_wait() {
             ("DBSIZE", true),
         ],
     );
-    world.settle();
+    world.sync();
     check_waits(
         &mut world,
         &[
@@ -254,14 +252,14 @@ fn settled_keys_do_not_wait() {
             ("DBSIZE", false),
         ],
     );
-    // A flush changes every key of its database, and no other one's.
+    // FLUSHDB affects every key of its own database only.
     check_in(&mut world, "SELECT 1 => OK\nFLUSHDB => OK");
     check_waits(&mut world, &[("GET anything", true)]);
     check_in(&mut world, "SELECT 0 => OK");
     check_waits(&mut world, &[("GET anything", false)]);
     check_in(&mut world, "FLUSHALL => OK");
     check_waits(&mut world, &[("GET anything", true)]);
-    world.settle();
+    world.sync();
     check_waits(&mut world, &[("GET anything", false)]);
 }
 
@@ -271,16 +269,15 @@ fn a_repeated_complete_waits_for_the_first() {
     let mut world = World::new(Durability::Always);
     check_in(
         &mut world,
-        "@1000\nIDEM k BEGIN f a 5000 => [\"acquired\"]\n!settle\nIDEM k COMPLETE f a r => 1",
+        "@1000\nIDEM k BEGIN f a 5000 => [\"acquired\"]\n!sync\nIDEM k COMPLETE f a r => 1",
     );
     let end = world.node.appended();
     assert_eq!(world.line("IDEM k COMPLETE f a r").depends_on, end);
     assert_eq!(world.line("IDEM k BEGIN f b 5").depends_on, end);
 }
 
-/// Between the opening and the first command nothing waits, and nothing depends on less than the opening.
 #[test]
-fn the_opening_is_the_floor() {
+fn reads_depend_on_at_least_the_epoch_start() {
     let mut world = World::new(Durability::Always);
     let opened = world.log.appended();
     assert_eq!(world.line("GET k").depends_on, opened);

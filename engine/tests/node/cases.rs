@@ -1,4 +1,4 @@
-//! Ways in which other idempotency stores failed, tried here. The names are those of the list they come from.
+//! Regression tests for bugs seen in other idempotency stores. Each case has an identifier such as idem-2.
 
 use idem_engine::Durability;
 
@@ -56,7 +56,7 @@ fn idem_5_the_boundary_of_a_deadline_has_one_owner() {
 
 /// idem-8: the first owner's late ABORT must not free the second owner's record.
 #[test]
-fn idem_8_a_late_abort_frees_nobody_else() {
+fn idem_8_a_late_abort_keeps_the_new_owners_record() {
     check(
         r#"
         @1000
@@ -69,10 +69,9 @@ fn idem_8_a_late_abort_frees_nobody_else() {
     );
 }
 
-/// idem-11: reclaiming in the middle of a flood of BEGINs at the boundary; the replies match a serial history in which
-/// each lifetime has exactly one owner.
+/// idem-11: ticks remove expired records during a flood of BEGINs. Each lifetime of a key still has exactly one owner.
 #[test]
-fn idem_11_reclaiming_and_beginning_at_the_boundary() {
+fn idem_11_expiry_races_with_begin() {
     let mut world = World::new(Durability::Always);
     let mut lives_until = [0_u64; 8];
     for step in 0..20_000_u64 {
@@ -87,7 +86,7 @@ fn idem_11_reclaiming_and_beginning_at_the_boundary() {
         };
         assert_eq!(ran.text(), expected, "step {step}");
         if step % 5 == 0 {
-            world.settle();
+            world.sync();
             world.tick();
         }
     }
@@ -104,7 +103,7 @@ fn idem_13_a_mismatch_is_noticed_while_pending() {
     );
 }
 
-/// idem-16: nothing is left of a record that ended, anywhere.
+/// idem-16: an expired record leaves no trace.
 #[test]
 fn idem_16_no_residue_after_expiry() {
     let mut world = World::new(Durability::Always);
@@ -120,20 +119,19 @@ fn idem_16_no_residue_after_expiry() {
         IDEM k ABORT f A => 0
         IDEM d ABORT f A => 0
         SCAN 0 COUNT 100 => ["0" []]
-        !settle
+        !sync
         !tick
         DBSIZE => 0
         "#,
     );
     assert_eq!(world.node.keyspace().idem_records(), 0);
-    let info = world.line("INFO keyspace").reply.unwrap();
-    assert_eq!(info.as_bytes().unwrap(), b"# Keyspace\r\n");
+    assert_eq!(world.node.keyspace().expires(0), 0);
     assert_eq!(world.node.counters().expired_keys, 2);
 }
 
-/// idem-17, idem-22: what ended long ago is free again, for any fingerprint, also after a restart.
+/// idem-17, idem-22: an expired key can be acquired with any fingerprint, also after a restart.
 #[test]
-fn idem_17_22_what_ended_is_free_again() {
+fn idem_17_22_expired_keys_can_be_acquired_again() {
     check(
         r#"
         @1000
@@ -152,7 +150,7 @@ fn idem_17_22_what_ended_is_free_again() {
     );
 }
 
-/// idem-25: IDEM and the commands for strings meet under one key, in defined ways.
+/// idem-25: IDEM and string commands interact in defined ways on the same key.
 #[test]
 fn idem_25_strings_and_records_under_one_key() {
     check(
@@ -178,7 +176,7 @@ fn idem_25_strings_and_records_under_one_key() {
     );
 }
 
-/// idem-29: a result is bytes, and none of them mean anything.
+/// idem-29: results are binary-safe, and no value has a special meaning.
 #[test]
 fn idem_29_results_are_byte_equal() {
     let large = vec![0xff_u8; 1 << 20];

@@ -1,4 +1,4 @@
-//! The ordinary commands: Redis 7.2's replies and errors, and exactly what each writes.
+//! The common Redis commands: their replies, their errors and the records that they write.
 
 use idem_engine::Durability;
 
@@ -64,9 +64,8 @@ fn errors_of_set() {
     );
 }
 
-/// A deadline in the past: the key goes, or does not come.
 #[test]
-fn set_that_is_over_at_once() {
+fn set_with_a_past_deadline_deletes_the_key() {
     check(
         r#"
         @5000
@@ -293,7 +292,7 @@ fn scan() {
         }
     }
     assert_eq!(seen.len(), 3000);
-    // Cursors that no scan has answered end somewhere, and break nothing.
+    // Arbitrary cursors are accepted.
     for cursor in ["1", "12345678901234567890", "18446744073709551615"] {
         assert!(
             !world
@@ -308,7 +307,7 @@ fn scan() {
 }
 
 #[test]
-fn unknown_commands_and_counts() {
+fn unknown_commands_and_wrong_arity() {
     check(
         r#"
         NOSUCH a b => -ERR unknown command 'NOSUCH', with args beginning with: 'a' 'b'

@@ -1,4 +1,4 @@
-//! The contract of IDEM, row by row: reply, and exactly what is written.
+//! The IDEM contract, case by case: the reply and the record written.
 
 use idem_protocol::idem::{RESULT_BYTES_MAX, TOKEN_BYTES_MAX};
 
@@ -88,7 +88,12 @@ fn inspect() {
         IDEM k INSPECT => {"state" "pending" "fingerprint" "f" "owner" "a" "deadline_ms" 1100 "ttl_ms" 60 "result_bytes" 0} ~ nothing
         IDEM k COMPLETE f a result => 1
         idem k inspect => {"state" "completed" "fingerprint" "f" "owner" "a" "deadline_ms" 1100 "ttl_ms" 60 "result_bytes" 6} ~ nothing
-        HELLO 2 => ["server" "idemd" "version" "7.2.0" "proto" 2 "id" 1 "mode" "standalone" "role" "master" "modules" []]
+        "#,
+    );
+    world.session.protocol = idem_protocol::resp::Protocol::Resp2;
+    check_in(
+        &mut world,
+        r#"
         IDEM k INSPECT => ["state" "completed" "fingerprint" "f" "owner" "a" "deadline_ms" 1100 "ttl_ms" 60 "result_bytes" 6]
         @1100
         IDEM k INSPECT => nil ~ clock
@@ -142,13 +147,11 @@ fn errors() {
         IDEM k INSPECT => -ERR the record has no deadline
         PEXPIRE k 10 => 1
         IDEM k COMPLETE f a r => 1 ~ idem k 1010 completed
-        PING => PONG
         "#,
     );
 }
 
-/// Malformed before deadline: a string that is no record says WRONGTYPE whether or not it has a deadline, and a record
-/// that was written as a string is one.
+/// A well-formed record written with SET is valid. A malformed one is WRONGTYPE, with or without a deadline.
 #[test]
 fn records_written_as_strings() {
     let pending = r"IDM\x01\x00\x01\x01\x00\x00\x00\x00fa";
@@ -205,7 +208,6 @@ fn bounds_of_tokens_and_results() {
     );
 }
 
-/// The counters of INFO, one IDEM outcome each.
 #[test]
 fn outcomes_are_counted() {
     let mut world = World::new(Durability::Always);
@@ -235,6 +237,5 @@ fn outcomes_are_counted() {
     assert_eq!(counters.idem_replayed, 1);
     assert_eq!(counters.idem_aborted, 1);
     assert_eq!((counters.commands, counters.errors.total()), (11, 1));
-    assert_eq!(world.session.commands, 11);
     assert_eq!(world.node.keyspace().idem_records(), 1);
 }

@@ -1,12 +1,12 @@
-//! Evicting: who goes, who stays, and what the command that needed the room sees of it.
+//! Which keys each policy evicts, and how eviction affects the command that caused it.
 
-use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Outcome};
+use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Retry};
 
 use crate::memory::{OOM, evicted, full, limit};
 use crate::support::{World, check_in};
 
 #[test]
-fn only_idem_records_are_left_alone_unless_told_otherwise() {
+fn idem_records_are_evicted_only_with_idem_evictable() {
     let script = r#"
         IDEM a BEGIN f A 100000 => ["acquired"]
         IDEM b BEGIN f A 100000 => ["acquired"]
@@ -39,7 +39,7 @@ fn only_idem_records_are_left_alone_unless_told_otherwise() {
 }
 
 #[test]
-fn volatile_policies_take_only_what_has_a_deadline() {
+fn volatile_policies_evict_only_keys_with_a_deadline() {
     for policy in [
         EvictionPolicy::VolatileTtl,
         EvictionPolicy::VolatileLru,
@@ -58,7 +58,7 @@ fn volatile_policies_take_only_what_has_a_deadline() {
     }
 }
 
-/// The command's reply depends on the evictions before it, and so does whoever misses what went.
+/// The writing command waits for its evictions. A miss on an evicted key waits too.
 #[test]
 fn replies_depend_on_evictions() {
     let mut world = full("SET a value => OK", EvictionPolicy::AllkeysLru);
@@ -72,9 +72,9 @@ fn replies_depend_on_evictions() {
     assert_eq!((miss.text().as_str(), miss.depends_on), ("nil", ends[first]));
 }
 
-/// A command's own keys are not evicted under it: the hash that it changes keeps its other fields.
+/// Otherwise, HSET could lose the other fields of its hash.
 #[test]
-fn a_commands_own_key_is_spared() {
+fn a_command_does_not_evict_its_own_key() {
     let mut world = full("HSET h a 1 b 2 => 2", EvictionPolicy::AllkeysRandom);
     check_in(&mut world, &format!("HSET h c 3 => {OOM} ~ nothing\nHLEN h => 2"));
     let mut world = full(
@@ -85,24 +85,24 @@ fn a_commands_own_key_is_spared() {
         &mut world,
         "HSET h c 3 => 1 ~ delete s; hash h 0 c=3\nHLEN h => 3",
     );
-    // Of the same name in another database, it is another key.
+    // The same name in another database is not protected.
     let mut world = full("SET k value => OK\nSELECT 1 => OK", EvictionPolicy::AllkeysRandom);
     check_in(&mut world, "SET k other => OK ~ delete k; put k 0 other");
 }
 
-/// A large value needs many small keys to go: its command waits and evicts a bounded number at a time, without an error.
+/// After a large value, many small keys must be evicted. The next write retries instead of failing.
 #[test]
-fn a_large_value_waits_for_its_room() {
+fn evictions_per_attempt_are_bounded() {
     let mut world = World::new(Durability::Always);
     for key in 0..5000 {
         world.line(&format!("SET key{key} value"));
     }
-    world.settle();
+    world.sync();
     let bytes = world.node.used_bytes();
     limit(&mut world, bytes, EvictionPolicy::AllkeysRandom);
     let large = vec![b'x'; 100_000];
     assert_eq!(world.run(&[b"SET", b"large", &large]).text(), "OK");
-    let mut turns = 0;
+    let mut attempts = 0;
     loop {
         let ran = world.line("SET small value");
         assert!(
@@ -110,20 +110,19 @@ fn a_large_value_waits_for_its_room() {
             "{} records",
             ran.written.len()
         );
-        world.settle();
-        turns += 1;
-        if ran.outcome != Outcome::Wait {
+        world.sync();
+        attempts += 1;
+        if ran.outcome != Err(Retry) {
             assert_eq!(ran.text(), "OK");
             break;
         }
     }
-    assert!((5..100).contains(&turns), "{turns} turns");
+    assert!((5..100).contains(&attempts), "{attempts} attempts");
     assert!(world.node.used_bytes() <= bytes + 200);
 }
 
-/// Keys that are used stay, and what nobody asks for goes; questions about a key are no use.
 #[test]
-fn least_recently_used() {
+fn lru_keeps_recently_used_keys() {
     for policy in [EvictionPolicy::AllkeysLru, EvictionPolicy::VolatileLru] {
         let mut world = World::new(Durability::Always);
         world.now = 1000;
@@ -132,10 +131,10 @@ fn least_recently_used() {
             world.now += 1;
             world.line(&format!("SET key{key} value PX 100000000"));
         }
-        world.settle();
+        world.sync();
         let bytes = world.node.used_bytes();
         limit(&mut world, bytes, policy);
-        // Every eighth key is used, and every eighth is only asked about.
+        // GET counts as an access, and PTTL does not.
         for key in 0..keys {
             world.now += 10;
             match key % 8 {
@@ -147,37 +146,33 @@ fn least_recently_used() {
         for key in 0..keys / 4 {
             world.now += 10;
             world.line(&format!("SET new{key} value PX 100000000"));
-            world.settle();
+            world.sync();
         }
         let mut left = [0; 8];
         for key in 0..keys {
             left[key % 8] += usize::from(world.line(&format!("EXISTS key{key}")).text() == "1");
         }
-        assert!(left[0] >= 240, "of 250 used keys stay {}", left[0]);
-        assert!(
-            left[1] <= 200,
-            "of 250 keys that were asked about stay {}",
-            left[1]
-        );
+        assert!(left[0] >= 240, "{} of 250 keys remain after GET", left[0]);
+        assert!(left[1] <= 200, "{} of 250 keys remain after PTTL", left[1]);
         assert!(world.node.counters().evicted_keys >= 450);
     }
 }
 
-/// What ends first goes first, as far as five samples can tell.
+/// The order is approximate, because each eviction samples five keys.
 #[test]
-fn what_ends_first() {
+fn volatile_ttl_evicts_early_deadlines_first() {
     let mut world = World::new(Durability::Always);
     world.now = 1000;
     let keys = 2000;
     for key in 0..keys {
         world.line(&format!("SET key{key} value PX {}", 1_000_000 + key * 1000));
     }
-    world.settle();
+    world.sync();
     let bytes = world.node.used_bytes();
     limit(&mut world, bytes, EvictionPolicy::VolatileTtl);
     for key in 0..keys / 2 {
         world.line(&format!("SET new{key} value"));
-        world.settle();
+        world.sync();
     }
     let exist = |world: &mut World, keys: std::ops::Range<u64>| {
         keys.filter(|key| world.line(&format!("EXISTS key{key}")).text() == "1")
@@ -193,9 +188,9 @@ fn what_ends_first() {
     );
 }
 
-/// Three keys among five thousand that stay: commands are refused while none is met, and each is met in the end.
+/// Three of five thousand keys are evictable. Commands get OOM until a sample finds one.
 #[test]
-fn few_that_may_go_are_found() {
+fn rare_evictable_keys_are_eventually_found() {
     let mut world = World::new(Durability::Always);
     for key in 0..5000 {
         world.line(&format!("IDEM i{key} BEGIN f o 100000"));
@@ -203,13 +198,13 @@ fn few_that_may_go_are_found() {
     for key in 0..3 {
         world.line(&format!("SET s{key} {}", "v".repeat(1000)));
     }
-    world.settle();
+    world.sync();
     let used = world.node.used_bytes();
     for round in 1..=3 {
         limit(&mut world, used - round * 1000, EvictionPolicy::AllkeysRandom);
         let commands = (1..10_000).find(|_| world.line("ONCE one 1000").text() != OOM);
         assert!(commands.is_some(), "round {round}");
-        world.settle();
+        world.sync();
         assert_eq!(world.node.counters().evicted_keys, round);
         world.line("DEL one");
     }

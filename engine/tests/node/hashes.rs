@@ -1,4 +1,4 @@
-//! Commands on hashes: what each writes, and HSCAN over a hash that changes meanwhile.
+//! The records of hash commands, and HSCAN during concurrent changes.
 
 use std::collections::BTreeSet;
 
@@ -7,9 +7,8 @@ use idem_protocol::resp::value::Value;
 
 use crate::support::{World, check};
 
-/// The log gets the result and the key's deadline, never the request.
 #[test]
-fn what_hash_commands_write() {
+fn hash_commands_log_the_result_and_the_deadline() {
     check(
         r#"
         @1000
@@ -41,7 +40,7 @@ fn what_hash_commands_write() {
     );
 }
 
-/// One step: the next cursor, and the fields it answered.
+/// Runs one HSCAN step. Returns the next cursor and the fields.
 fn step(world: &mut World, cursor: &str, options: &[&str]) -> (String, Vec<String>) {
     let words: Vec<&[u8]> = [&["HSCAN", "h", cursor], options]
         .concat()
@@ -49,12 +48,12 @@ fn step(world: &mut World, cursor: &str, options: &[&str]) -> (String, Vec<Strin
         .map(|word| word.as_bytes())
         .collect();
     let Some(Value::Array(reply)) = world.run(&words).reply else {
-        panic!("HSCAN answers an array");
+        panic!("HSCAN must return an array");
     };
     let [Value::Bulk(next), Value::Array(pairs)] = reply.as_slice() else {
         panic!("a cursor and a list: {reply:?}");
     };
-    // A number that every client keeps whole.
+    // Cursors fit 32 bits, so no client library loses precision.
     let number: Option<u64> = std::str::from_utf8(next).ok().and_then(|next| next.parse().ok());
     assert!(number.is_some_and(|number| number < 1 << 32), "{next:?}");
     let text = |value: &Value| match value {
@@ -73,13 +72,12 @@ fn fill(world: &mut World, prefix: &str, count: u32, value: &[u8]) {
     }
 }
 
-/// What is there all the time is answered, while others come and go between the steps.
 #[test]
-fn a_scan_answers_all_that_stays() {
+fn hscan_returns_all_fields_that_exist_throughout() {
     for (stay, count) in [(600, "1"), (5000, "10"), (5000, "1000")] {
         let mut world = World::new(Durability::No);
         fill(&mut world, "stay", stay, b"v");
-        fill(&mut world, "goes", stay, b"v");
+        fill(&mut world, "deleted", stay, b"v");
         let mut seen = BTreeSet::new();
         let (mut cursor, mut steps) = ("0".to_owned(), 0);
         loop {
@@ -89,24 +87,24 @@ fn a_scan_answers_all_that_stays() {
             if next == "0" {
                 break;
             }
-            assert!(steps < 4 * stay, "a scan ends");
+            assert!(steps < 4 * stay, "the scan must terminate");
             let other = format!("new{steps}");
             world.run(&[b"HSET", b"h", other.as_bytes(), b"v"]);
-            world.run(&[b"HDEL", b"h", format!("goes{}", steps % stay).as_bytes()]);
+            world.run(&[b"HDEL", b"h", format!("deleted{}", steps % stay).as_bytes()]);
             cursor = next;
         }
         let expected: BTreeSet<String> = (0..stay).map(|number| format!("stay{number}")).collect();
         assert_eq!(seen, expected, "COUNT {count}");
-        assert!(steps > 1, "a large hash comes in pieces");
+        assert!(steps > 1, "a large hash needs several steps");
     }
 }
 
-/// Nobody waits long for a step: it is bounded by COUNT, by ten thousand fields, and by a mebibyte of values.
+/// A step is limited by COUNT, by ten thousand fields and by 1 MiB.
 #[test]
 fn a_step_is_bounded() {
     let mut world = World::new(Durability::No);
     fill(&mut world, "f", 30_000, b"v");
-    for (count, most) in [
+    for (count, expected) in [
         ("1", 1),
         ("10", 10),
         ("100", 100),
@@ -115,8 +113,8 @@ fn a_step_is_bounded() {
     ] {
         let (next, fields) = step(&mut world, "0", &["COUNT", count]);
         assert_ne!(next, "0");
-        // Fields of equal hashes come together; with 64 bits there are none.
-        assert_eq!(fields.len(), most, "COUNT {count}");
+        // Only a 64-bit hash collision could add fields beyond COUNT.
+        assert_eq!(fields.len(), expected, "COUNT {count}");
     }
     let (_, fields) = step(&mut world, "0", &[]);
     assert_eq!(fields.len(), 10, "without COUNT");
@@ -124,7 +122,7 @@ fn a_step_is_bounded() {
     let mut world = World::new(Durability::No);
     fill(&mut world, "f", 100, &vec![b'v'; 100 << 10]);
     let (_, fields) = step(&mut world, "0", &["COUNT", "10000"]);
-    // The one that crosses the bound is the last.
+    // The field that crosses the limit is included.
     assert_eq!(fields.len(), 11, "a mebibyte of 100 KiB values");
     world.run(&[b"HSET", b"h", b"large", &vec![b'v'; 3 << 20]]);
     let (mut cursor, mut seen) = ("0".to_owned(), 0);
@@ -136,12 +134,11 @@ fn a_step_is_bounded() {
             break;
         }
     }
-    assert_eq!(seen, 101, "a value over the bound comes, too");
+    assert_eq!(seen, 101, "a value over the limit is returned too");
 }
 
-/// What Redis holds as a list comes whole, and larger hashes do not.
 #[test]
-fn small_hashes_come_whole() {
+fn listpack_sized_hashes_are_scanned_in_one_step() {
     let mut world = World::new(Durability::No);
     fill(&mut world, "f", 512, b"v");
     let (next, fields) = step(&mut world, "0", &["COUNT", "3"]);
@@ -154,7 +151,7 @@ fn small_hashes_come_whole() {
     assert_eq!(world.line("OBJECT ENCODING h").text(), "\"hashtable\"");
 }
 
-/// One field named often is no way to ask for more memory than there is.
+/// Repeating one field must not produce an unbounded reply.
 #[test]
 fn a_reply_of_hmget_is_bounded() {
     let mut world = World::new(Durability::No);

@@ -1,5 +1,4 @@
-//! ONCE and LIMIT: replies, exactly what is written, and what replies wait for. The formulas have tests of their own in
-//! `protocol`; the contract's cases play the commands from outside.
+//! ONCE and LIMIT: replies, records and barrier dependencies. `idem_protocol` tests the formulas.
 
 use idem_engine::Durability;
 use idem_protocol::wal::Record;
@@ -58,12 +57,12 @@ fn limit_replies_and_deadlines() {
         @3050
         LIMIT t 4 100 TOKENS COST 3 => 0
         PTTL t => 100
-        LIMIT t 4 100 => -ERR the key counts in TOKENS mode until it ends ~ nothing
+        LIMIT t 4 100 => -ERR the key counts in TOKENS mode until it expires ~ nothing
         "#,
     );
 }
 
-/// One record for a call that fits, none for one that does not; a restart goes on counting.
+/// Each allowed call writes one record, and a refused call writes none.
 #[test]
 fn counters_survive_a_restart() {
     let mut world = World::new(Durability::Always);
@@ -92,7 +91,7 @@ fn counters_survive_a_restart() {
     assert!(matches!(last.decode(), Ok(Record::StringPut { value, .. }) if value.len() == 29));
 }
 
-/// A `0`, a null and an error say something about calls before them, and wait for these.
+/// A `0`, a null and an error all reveal earlier calls.
 #[test]
 fn refusals_wait_for_what_they_reveal() {
     let mut world = World::new(Durability::Always);
@@ -111,7 +110,7 @@ fn refusals_wait_for_what_they_reveal() {
         let refused = world.line(again);
         assert_eq!((refused.depends_on, refused.written.len()), (wrote, 0), "{again}");
     }
-    world.settle();
+    world.sync();
     assert!(world.line("ONCE o 1000").depends_on <= world.node.synced());
     assert_eq!(
         world.line("LIMIT new 0 1000").depends_on.get(),
@@ -120,7 +119,7 @@ fn refusals_wait_for_what_they_reveal() {
     );
 }
 
-/// Without log space the refusals are answered, and what would count gets MISCONF and counts nothing.
+/// A call that would be counted gets MISCONF and is not counted.
 #[test]
 fn without_space_refusals_are_answered() {
     let mut world = World::new(Durability::Always);

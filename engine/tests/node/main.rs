@@ -1,26 +1,21 @@
-//! Tests of the node through its public seam: commands in, replies, records and positions out.
-//!
-//! `support` is the small vocabulary: a world with one node, a log in memory and a clock that the test moves; scripts of
-//! commands with what they answer and write; and restarts from any prefix of the log. One property or table per file.
+//! Tests of the node through its public interface. `support` provides a node with an in-memory log and a manual clock.
 
 mod barrier;
 mod cases;
-mod clients;
 mod commands;
 mod contract;
 mod eviction;
 mod group;
 mod hashes;
+mod keys;
 mod limits;
+mod log_bound;
 mod memory;
 mod model;
-mod pubsub;
-mod questions;
 mod recovery;
-mod session;
 mod space;
 mod strings;
 mod support;
 mod time;
+mod transaction_limits;
 mod transactions;
-mod watching;

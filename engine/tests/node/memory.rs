@@ -1,10 +1,9 @@
-//! The memory limit: what is refused and what makes room, and that no replay shows another state. Who goes, and what the
-//! command that needed the room sees of it, is in `eviction`.
+//! The memory limit: which commands are refused, and how memory is freed. `eviction` tests the choice of keys.
 
 use std::collections::BTreeMap;
 
 use idem_engine::digest::digest;
-use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Outcome};
+use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Retry};
 use idem_protocol::wal::{DeleteReason, Record};
 use proptest::prelude::*;
 
@@ -21,11 +20,11 @@ pub(crate) fn limit(world: &mut World, bytes: u64, policy: EvictionPolicy) {
     world.node.limit_memory(limit);
 }
 
-/// A world whose memory is full as it stands.
+/// Runs `script`, then sets the limit just below the memory in use.
 pub(crate) fn full(script: &str, policy: EvictionPolicy) -> World {
     let mut world = World::new(Durability::Always);
     check_in(&mut world, script);
-    world.settle();
+    world.sync();
     let used = world.node.used_bytes();
     limit(&mut world, used - 1, policy);
     world
@@ -57,9 +56,9 @@ const SOME_KEYS: &str = r#"
     HSET h f v => 1
 "#;
 
-/// What would write is refused before anything is reserved (this log would let it wait), and what would not is answered.
+/// The log would delay any reservation, so an immediate OOM shows that none was attempted.
 #[test]
-fn noeviction_refuses_what_would_write_and_nothing_else() {
+fn noeviction_refuses_only_writes() {
     let mut world = full(SOME_KEYS, EvictionPolicy::NoEviction);
     world.log.mode = Mode::Wait;
     for line in [
@@ -122,7 +121,7 @@ fn complete_may_exceed_the_memory_limit() {
     );
 }
 
-/// A refusal reveals that it would have written: that a deadline has come, for instance. It waits for the Clock record.
+/// OOM for a BEGIN reveals that the old record has expired, so the reply waits for a Clock record.
 #[test]
 fn a_refusal_depends_on_what_it_reveals() {
     let mut world = full(
@@ -144,12 +143,12 @@ fn a_refusal_depends_on_what_it_reveals() {
     assert_eq!(ran.depends_on, world.node.appended());
 }
 
-/// OOM comes before MISCONF where nothing is evicted; an eviction needs the log, and without it says MISCONF.
+/// With memory and log both full, `noeviction` gives OOM. Other policies give MISCONF, because eviction needs the log.
 #[test]
-fn which_refusal_comes_first() {
-    for admits in [false, true] {
+fn precedence_of_oom_and_misconf() {
+    for reports_stall in [false, true] {
         let mut world = full(SOME_KEYS, EvictionPolicy::NoEviction);
-        (world.log.mode, world.log.admits) = (Mode::NoSpace, admits);
+        (world.log.mode, world.log.reports_stall) = (Mode::NoSpace, reports_stall);
         check_in(
             &mut world,
             &format!("SET new value => {OOM} ~ nothing\nDEL s => -MISCONF ~ nothing"),
@@ -159,16 +158,15 @@ fn which_refusal_comes_first() {
             &mut world,
             "SET new value => -MISCONF ~ nothing\nGET s => \"value\" ~ nothing",
         );
-        (world.log.mode, world.log.admits) = (Mode::Wait, false);
+        (world.log.mode, world.log.reports_stall) = (Mode::Wait, false);
         let ran = world.line("SET new value");
-        assert_eq!((ran.outcome, ran.written.len()), (Outcome::Wait, 0));
+        assert_eq!((ran.outcome, ran.written.len()), (Err(Retry), 0));
         assert_eq!(world.node.counters().evicted_keys, 0);
     }
 }
 
-/// What has ended goes before anything is refused or evicted.
 #[test]
-fn what_has_ended_makes_room() {
+fn expired_keys_are_removed_before_oom_or_eviction() {
     for policy in [EvictionPolicy::NoEviction, EvictionPolicy::AllkeysLru] {
         let mut world = World::new(Durability::Always);
         world.now = 1000;
@@ -176,35 +174,34 @@ fn what_has_ended_makes_room() {
             world.line(&format!("SET short{key} value PX 100"));
         }
         world.line("SET s value");
-        world.settle();
+        world.sync();
         let used = world.node.used_bytes();
         limit(&mut world, used - 1, policy);
         world.now = 5000;
         check_in(&mut world, "GET short1 => nil ~ clock");
-        world.settle();
+        world.sync();
         check_in(&mut world, "SET t value => OK ~ put t 0 value");
         assert_eq!(world.node.counters().evicted_keys, 0);
     }
 }
 
-/// What a flush left to be given back refuses nobody.
+/// Memory that waits to be freed lazily does not count against the limit.
 #[test]
 fn a_flush_makes_room_at_once() {
     let mut world = World::new(Durability::Always);
     for key in 0..20_000 {
         world.line(&format!("SET key{key} value"));
     }
-    world.settle();
+    world.sync();
     let used = world.node.used_bytes();
     limit(&mut world, used - 1, EvictionPolicy::NoEviction);
     check_in(&mut world, &format!("SET new value => {OOM}\nFLUSHALL => OK"));
-    world.settle();
+    world.sync();
     check_in(&mut world, "SET new value => OK");
 }
 
-/// More in the log than the limit allows is no reason not to start.
 #[test]
-fn a_log_that_holds_more_than_the_limit() {
+fn a_node_starts_with_more_data_than_the_limit() {
     let mut world = World::new(Durability::Always);
     for key in 0..1000 {
         world.line(&format!("SET key{key} value"));
@@ -220,18 +217,18 @@ fn a_log_that_holds_more_than_the_limit() {
         &format!("GET key7 => \"value\"\nSET key7 other => {OOM}\nDEL key7 => 1"),
     );
     limit(&mut world, bytes, EvictionPolicy::AllkeysLru);
-    while world.line("SET new value").outcome == Outcome::Wait {
-        world.settle();
+    while world.line("SET new value").outcome == Err(Retry) {
+        world.sync();
     }
-    world.settle();
+    world.sync();
     assert!(world.node.used_bytes() <= bytes + 200);
 }
 
 #[derive(Clone, Debug)]
 enum Step {
     Run(String),
-    Later(u64),
-    Settle,
+    Advance(u64),
+    Sync,
     Tick,
 }
 
@@ -251,8 +248,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => key().prop_map(|k| Step::Run(format!("GET s{k}"))),
         1 => (0..3_u8).prop_map(|db| Step::Run(format!("SELECT {db}"))),
         1 => Just(Step::Run("FLUSHDB".to_owned())),
-        4 => (0..500_u64).prop_map(Step::Later),
-        6 => Just(Step::Settle),
+        4 => (0..500_u64).prop_map(Step::Advance),
+        6 => Just(Step::Sync),
         4 => Just(Step::Tick),
     ];
     proptest::collection::vec(step, 1..200)
@@ -261,8 +258,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(seeded(120))]
 
-    /// Whatever the policy: memory stays within the limit and one command; what is refused changes nothing; evictions take
-    /// only what may go; and the log replays to the same state.
+    /// Under every policy, memory exceeds the limit by at most one command. Refused commands change nothing. Only
+    /// eligible keys are evicted. The log replays to the same state.
     #[test]
     fn limits_hold(steps in steps(), policy in 0..6_usize, idem_evictable in any::<bool>(), kilobytes in 20..140_u64) {
         let policy = EvictionPolicy::ALL[policy].1;
@@ -273,8 +270,8 @@ proptest! {
         for step in steps {
             match step {
                 Step::Run(line) => run(&mut world, &line, bytes, policy, idem_evictable)?,
-                Step::Later(ms) => world.now += ms,
-                Step::Settle => world.settle(),
+                Step::Advance(ms) => world.now += ms,
+                Step::Sync => world.sync(),
                 Step::Tick => _ = world.tick(),
             }
         }
@@ -324,10 +321,10 @@ fn run(
     let wrote_itself = ran.written.iter().filter(|record| *record != "clock").count() > gone.len();
     if ran.text() == OOM {
         prop_assert!(before > bytes && !wrote_itself, "{line}: {:?}", ran.written);
-    } else if ran.outcome == Outcome::Wait {
+    } else if ran.outcome == Err(Retry) {
         prop_assert!(before > bytes && !gone.is_empty() && !wrote_itself);
     } else if grows && wrote_itself && gone.is_empty() && before > bytes {
-        // Then what had ended made room.
+        // Removing expired keys must have freed the memory.
         prop_assert!(
             world.node.counters().expired_keys > 0,
             "{line} wrote over the limit"

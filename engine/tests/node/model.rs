@@ -1,5 +1,5 @@
-//! IDEM against a naive model, with clocks that hit deadlines exactly, restarts under older clocks, reclaiming in
-//! between, and a log that is full now and then.
+//! Compares IDEM with a naive model. Runs include exact deadline hits, ticks, a full log and restarts with earlier
+//! clocks.
 
 use std::collections::BTreeMap;
 
@@ -31,17 +31,17 @@ enum Step {
     Inspect {
         key: u8,
     },
-    /// The clock goes on.
-    Later(u64),
-    /// The clock comes to a key's deadline, one before, at, or one after it.
+    /// Advance the clock by this many milliseconds.
+    Advance(u64),
+    /// Advance the clock to within 1 ms of a key's deadline.
     ToDeadline {
         key: u8,
         offset: u64,
     },
-    Settle,
+    Sync,
     Tick,
     Space(Mode),
-    /// Everything appended survives; the wall clock is this much behind.
+    /// Restart from the whole log, with the wall clock set back by `behind` milliseconds.
     Restart {
         behind: u64,
     },
@@ -57,9 +57,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
             .prop_map(|(key, fingerprint, owner, result)| Step::Complete { key, fingerprint, owner, result }),
         2 => (key(), token(), token()).prop_map(|(key, fingerprint, owner)| Step::Abort { key, fingerprint, owner }),
         2 => key().prop_map(|key| Step::Inspect { key }),
-        2 => (0..50_u64).prop_map(Step::Later),
+        2 => (0..50_u64).prop_map(Step::Advance),
         4 => (key(), 0..3_u64).prop_map(|(key, offset)| Step::ToDeadline { key, offset }),
-        2 => Just(Step::Settle),
+        2 => Just(Step::Sync),
         2 => Just(Step::Tick),
         1 => prop_oneof![Just(Mode::Granted), Just(Mode::NoSpace)].prop_map(Step::Space),
         1 => (0..100_u64).prop_map(|behind| Step::Restart { behind }),
@@ -74,12 +74,12 @@ struct Record {
     result: Option<u8>,
 }
 
-/// What the contract's tables say, written down once more and as plainly as possible.
+/// A direct implementation of the contract's tables.
 #[derive(Default)]
 struct Model {
     records: BTreeMap<u8, Record>,
-    /// The latest deadline that a reply treated as over.
-    revealed_end: u64,
+    /// The latest deadline that a reply treated as expired.
+    revealed_expiry: u64,
 }
 
 impl Model {
@@ -88,11 +88,11 @@ impl Model {
         if now < record.deadline {
             return Some(record);
         }
-        self.revealed_end = self.revealed_end.max(record.deadline);
+        self.revealed_expiry = self.revealed_expiry.max(record.deadline);
         None
     }
 
-    /// The reply; `full` refuses what would write.
+    /// The expected reply. With `full`, writes are refused.
     fn answer(&mut self, step: &Step, now: u64, full: bool) -> String {
         const FULL: &str = "-MISCONF";
         match *step {
@@ -212,20 +212,20 @@ proptest! {
     #![proptest_config(seeded(400))]
 
     #[test]
-    fn idem_agrees_with_the_model(steps in steps(), admits in any::<bool>()) {
+    fn idem_agrees_with_the_model(steps in steps(), reports_stall in any::<bool>()) {
         let mut world = World::new(Durability::Always);
-        world.log.admits = true;
+        world.log.reports_stall = true;
         world.now = 1000;
         let mut model = Model::default();
         for step in steps {
             match &step {
-                Step::Later(ms) => world.now += ms,
+                Step::Advance(ms) => world.now += ms,
                 Step::ToDeadline { key, offset } => {
-                    // Never back: the server's clock does not run backwards.
+                    // The server's clock never runs backwards.
                     let deadline = model.records.get(key).map_or(0, |record| record.deadline);
                     world.now = world.now.max((deadline + offset).saturating_sub(1));
                 }
-                Step::Settle => world.settle(),
+                Step::Sync => world.sync(),
                 Step::Tick => _ = world.tick(),
                 Step::Space(mode) => world.log.mode = *mode,
                 Step::Restart { behind } => {
@@ -237,22 +237,22 @@ proptest! {
                     prop_assert_eq!(digest(opened.node.keyspace(), time), before, "state equals replay");
                     world = opened;
                     world.log.mode = mode;
-                    prop_assert!(world.now >= model.revealed_end, "the clock starts after what was revealed as over");
+                    prop_assert!(world.now >= model.revealed_expiry, "the clock restarts after every revealed expiry");
                 }
                 command => {
-                    world.log.admits = admits || matches!(command, Step::Inspect { .. });
+                    world.log.reports_stall = reports_stall || matches!(command, Step::Inspect { .. });
                     let full = world.log.mode == Mode::NoSpace;
                     let now = if full { world.node.log_time().get() } else { world.now };
                     let expected = model.answer(command, now, full);
                     let line = line(command).expect("a command");
                     let ran = world.line(&line);
-                    let told = ran.text();
-                    let same = if expected == "-MISCONF" { told.starts_with(&expected) } else { told == expected };
-                    prop_assert!(same, "{} at {}: {} instead of {}", line, now, told, expected);
+                    let actual = ran.text();
+                    let same = if expected == "-MISCONF" { actual.starts_with(&expected) } else { actual == expected };
+                    prop_assert!(same, "{} at {}: {} instead of {}", line, now, actual, expected);
                     if !matches!(command, Step::Begin { .. } | Step::Complete { .. } | Step::Abort { .. }) {
                         prop_assert!(ran.written.iter().all(|record| record == "clock"));
                     }
-                    prop_assert!(ran.written.len() <= 1, "one record a transition");
+                    prop_assert!(ran.written.len() <= 1, "one record per transition");
                 }
             }
         }

@@ -1,5 +1,4 @@
-//! A start from a fuzzy snapshot and the log after its start gives the state that was there, also when it gives memory
-//! back on the way.
+//! Recovery from a fuzzy snapshot and the log reproduces the state, even if it removes expired keys along the way.
 
 use idem_engine::Durability;
 use idem_engine::digest::digest;
@@ -12,10 +11,10 @@ use crate::support::{World, seeded};
 #[derive(Clone, Debug)]
 enum Step {
     Run(String),
-    /// The same, as one transaction.
-    Together(Vec<String>),
-    Later(u64),
-    /// The snapshot, once begun, writes on.
+    /// Run the commands in one transaction.
+    Transaction(Vec<String>),
+    Advance(u64),
+    /// Start or continue the snapshot.
     Snapshot,
     Tick,
 }
@@ -38,8 +37,8 @@ fn command() -> impl Strategy<Value = String> {
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         16 => command().prop_map(Step::Run),
-        3 => proptest::collection::vec(command(), 1..6).prop_map(Step::Together),
-        4 => (0..400_u64).prop_map(Step::Later),
+        3 => proptest::collection::vec(command(), 1..6).prop_map(Step::Transaction),
+        4 => (0..400_u64).prop_map(Step::Advance),
         4 => Just(Step::Snapshot),
         2 => Just(Step::Tick),
     ];
@@ -60,20 +59,20 @@ proptest! {
         for step in steps {
             match step {
                 Step::Run(line) => _ = world.line(&line),
-                Step::Together(lines) => {
+                Step::Transaction(lines) => {
                     world.line("MULTI");
                     lines.iter().for_each(|line| _ = world.line(line));
                     world.line("EXEC");
                 }
-                Step::Later(ms) => world.now += ms,
+                Step::Advance(ms) => world.now += ms,
                 Step::Tick => {
-                    world.settle();
+                    world.sync();
                     world.tick();
                 }
                 Step::Snapshot if !done => {
                     let (at, time) = (world.node.appended(), world.node.log_time());
                     start.get_or_insert(at);
-                    // One item at a time: whatever happens in between is in the log.
+                    // Write one item per step, so that commands interleave with the snapshot.
                     done = cursor.step(world.node.keyspace(), at, time, 1, &mut items);
                 }
                 Step::Snapshot => {}
@@ -103,9 +102,8 @@ proptest! {
     }
 }
 
-/// Recovery gives memory back on the way, and ends with the same state as without.
 #[test]
-fn recovery_reclaims_on_the_way() {
+fn recovery_removes_expired_keys_without_changing_the_result() {
     let mut world = World::new(Durability::Always);
     for index in 0..20_000_u64 {
         world.now += 1;
@@ -116,21 +114,21 @@ fn recovery_reclaims_on_the_way() {
         }
     }
     let mut plain = world.state_at(world.node.appended());
-    let mut thrifty = World::new(Durability::Always);
-    thrifty.node.reset();
-    let mut most = 0;
+    let mut expiring = World::new(Durability::Always);
+    expiring.node.reset();
+    let mut peak = 0;
     for (index, raw) in world.log.records(0).enumerate() {
-        thrifty
+        expiring
             .node
             .recover(raw.end(), raw.time, raw.db, &raw.decode().unwrap());
         if index % 500 == 0 {
-            thrifty.node.expire_recovered(raw.time);
+            expiring.node.expire_recovered(raw.time);
         }
-        most = most.max(thrifty.node.keyspace().len(0));
+        peak = peak.max(expiring.node.keyspace().len(0));
     }
-    assert!(most < 2000, "{most} entries at a time");
+    assert!(peak < 2000, "{peak} entries at a time");
     assert!(plain.node.keyspace().len(0) > 20_000);
     let digest = |world: &World| idem_engine::digest::digest(world.node.keyspace(), world.node.log_time());
-    assert_eq!(digest(&thrifty), digest(&plain));
+    assert_eq!(digest(&expiring), digest(&plain));
     assert_eq!(plain.line("EXISTS lasting0 lasting19900").text(), "2");
 }

@@ -1,6 +1,6 @@
-//! A log without room: waiting leaves no trace, and without space reads go on in the past.
+//! A busy log delays writes without side effects. A full log refuses writes, and reads continue at the log time.
 
-use idem_engine::{Durability, Outcome};
+use idem_engine::{Durability, Retry};
 use idem_protocol::Lsn;
 
 use crate::support::{Mode, World, check_in};
@@ -30,8 +30,7 @@ fn snapshot_of(
     )
 }
 
-/// Every command that writes, on a log that says "not now": nothing is written, counted or changed, and the same command
-/// is decided again later, at its own time.
+/// A delayed command is not written or counted. Its retry uses the time of the retry.
 #[test]
 fn waiting_leaves_no_trace() {
     let mut world = World::new(Durability::Always);
@@ -65,7 +64,7 @@ fn waiting_leaves_no_trace() {
         "IDEM n BEGIN f a 10",
         "IDEM p COMPLETE f a r",
         "IDEM p ABORT f a",
-        // A miss that first has to bring the log's time.
+        // These reads find an expired key and need a Clock record.
         "GET dead",
         "TOUCH dead",
         "OBJECT ENCODING dead",
@@ -73,18 +72,17 @@ fn waiting_leaves_no_trace() {
     ];
     for line in writes {
         let ran = world.line(line);
-        assert_eq!(ran.outcome, Outcome::Wait, "{line}");
+        assert_eq!(ran.outcome, Err(Retry), "{line}");
         assert_eq!(ran.reply, None, "{line}");
         assert!(snapshot_of(&world) == before, "{line} left a trace");
     }
-    // What writes nothing is not held up.
+    // Commands that write nothing are not delayed.
     check_in(
         &mut world,
         r#"
         GET s => "v"
         IDEM p BEGIN f b 10 => ["pending"]
         IDEM p COMPLETE f b r => 0
-        PING => PONG
         "#,
     );
     world.now = 1060;
@@ -95,10 +93,10 @@ fn waiting_leaves_no_trace() {
     );
 }
 
-/// With a log that admits that it cannot write, and with one that only refuses.
+/// Covers a log that reports its stall through `can_write`, and one that only refuses reservations.
 #[test]
 fn without_space_the_log_time_is_now() {
-    for admits in [true, false] {
+    for reports_stall in [true, false] {
         let mut world = World::new(Durability::Always);
         check_in(
             &mut world,
@@ -113,8 +111,8 @@ fn without_space_the_log_time_is_now() {
             "#,
         );
         world.log.mode = Mode::NoSpace;
-        world.log.admits = admits;
-        // Long after the deadlines: nothing may say so, since no record could.
+        world.log.reports_stall = reports_stall;
+        // The deadlines have passed, but no reply may reveal that without a record.
         check_in(
             &mut world,
             r#"
@@ -137,7 +135,7 @@ fn without_space_the_log_time_is_now() {
             DEL n => 0
             FLUSHALL => -MISCONF
             GET s => "v"
-            !settle
+            !sync
             !tick
             DBSIZE => 4
             SET s v EX 0 => -ERR invalid expire time
@@ -157,7 +155,7 @@ fn without_space_the_log_time_is_now() {
     }
 }
 
-/// MISCONF says that the command would write, which is news about the state.
+/// MISCONF reveals that the command would have written.
 #[test]
 fn misconf_waits_like_a_read() {
     let mut world = World::new(Durability::Always);
@@ -169,7 +167,7 @@ fn misconf_waits_like_a_read() {
     assert_eq!(refused.depends_on, end);
 }
 
-/// All records of a command are reserved in one go, and a record that no node would take is refused before anything.
+/// A multi-key command reserves once. A record over the size limit is refused without effects.
 #[test]
 fn one_reservation_for_one_command() {
     let mut world = World::new(Durability::Always);

@@ -1,5 +1,5 @@
-//! What the commands on strings and deadlines write. What they answer is in the cases that Redis itself has to pass
-//! (`protocol/testdata/commands`); here is what Redis does not show: the records, and what a reply depends on.
+//! The records and barrier dependencies of string commands. `protocol/testdata/commands` compares their replies with
+//! Redis.
 
 use idem_engine::Durability;
 use idem_engine::digest::digest;
@@ -7,7 +7,7 @@ use idem_engine::digest::digest;
 use crate::support::{World, check, check_in};
 
 #[test]
-fn counters_write_the_number_that_results() {
+fn counters_log_the_resulting_value() {
     check(
         r#"
         @1000
@@ -43,7 +43,7 @@ fn append_writes_the_whole_string() {
 }
 
 #[test]
-fn taking_and_reading() {
+fn getdel_and_getex() {
     check(
         r#"
         @1000
@@ -89,7 +89,7 @@ fn older_forms_of_set() {
     );
 }
 
-/// One record whatever the number of keys: a transaction from two on, and nothing for what was not there.
+/// Two or more changed keys form a Transaction record. Missing keys are not logged.
 #[test]
 fn several_keys_are_one_record() {
     check(
@@ -117,21 +117,21 @@ fn several_keys_are_one_record() {
     );
 }
 
-/// A reply over several keys waits for the newest change among them, a refused MSETNX too.
+/// A multi-key reply waits for the newest change among its keys, even if the command writes nothing.
 #[test]
 fn several_keys_depend_on_the_newest() {
     let mut world = World::new(Durability::Always);
     world.line("SET a 1");
-    world.settle();
-    let settled = world.node.appended();
+    world.sync();
+    let stable = world.node.appended();
     world.line("SET b 1");
     let newest = world.node.appended();
     for (line, depends_on) in [
         ("MGET a b", newest),
-        ("MGET a none", settled),
+        ("MGET a none", stable),
         ("MSETNX c 1 b 1", newest),
-        ("MSETNX a 1 c 1", settled),
-        ("DEL none nowhere", settled),
+        ("MSETNX a 1 c 1", stable),
+        ("DEL none nowhere", stable),
     ] {
         let ran = world.line(line);
         assert_eq!((ran.depends_on, ran.written.len()), (depends_on, 0), "{line}");
@@ -141,7 +141,6 @@ fn several_keys_depend_on_the_newest() {
     }
 }
 
-/// After a restart the state is the one before it, whatever mixture of plain records and transactions made it.
 #[test]
 fn transactions_are_recovered() {
     let mut world = World::new(Durability::Always);
@@ -169,7 +168,7 @@ fn transactions_are_recovered() {
     );
 }
 
-/// One key named often is no way to ask for more memory than there is.
+/// Repeating one key must not produce an unbounded reply.
 #[test]
 fn a_reply_of_mget_is_bounded() {
     let mut world = World::new(Durability::Always);
@@ -187,16 +186,16 @@ fn a_reply_of_mget_is_bounded() {
     );
 }
 
-/// A transaction of very many keys is noted as one change of its database: its own keys are waited for all the same, and
-/// so is, for a moment, every other key of that database, but of no other.
+/// The barrier tracks a large transaction per database. All readers of that database wait, but not those of other
+/// databases.
 #[test]
 fn readers_wait_for_a_large_transaction() {
     let mut world = World::new(Durability::Always);
     world.line("SET other 1");
     world.line("SELECT 1");
     world.line("SET other 1");
-    world.settle();
-    let settled = world.node.appended();
+    world.sync();
+    let stable = world.node.appended();
     let keys: Vec<Vec<u8>> = (0..1001)
         .map(|index| format!("key{index}").into_bytes())
         .collect();
@@ -209,14 +208,18 @@ fn readers_wait_for_a_large_transaction() {
         ("GET key1000", end),
         ("GET other", end),
         ("SELECT 0", Default::default()),
-        ("GET other", settled),
-        ("GET key0", settled),
+        ("GET other", stable),
+        ("GET key0", stable),
     ] {
         assert_eq!(world.line(line).depends_on, depends_on, "{line}");
     }
-    world.settle();
+    world.sync();
     world.line("SELECT 1");
-    assert_eq!(world.line("GET other").depends_on, end, "it has waited once");
+    assert_eq!(
+        world.line("GET other").depends_on,
+        end,
+        "the transaction is stable now"
+    );
     arguments.truncate(1);
     arguments[0] = b"DEL";
     arguments.extend(keys.iter().map(Vec::as_slice));

@@ -1,12 +1,11 @@
-//! Expiry writes nothing but, now and then, the time.
+//! Expiry writes no records except an occasional Clock record.
 
 use idem_engine::Durability;
 
 use crate::support::{World, check, check_in};
 
-/// A miss of what ended writes the time once a millisecond, whatever asks and however often.
 #[test]
-fn one_clock_record_a_millisecond() {
+fn misses_write_at_most_one_clock_record_per_millisecond() {
     let mut world = World::new(Durability::Always);
     check_in(
         &mut world,
@@ -36,9 +35,8 @@ fn one_clock_record_a_millisecond() {
     );
 }
 
-/// Who writes anyway carries the time in its own record.
 #[test]
-fn a_write_brings_the_time_itself() {
+fn a_write_needs_no_separate_clock_record() {
     check(
         r#"
         @1000
@@ -55,7 +53,7 @@ fn a_write_brings_the_time_itself() {
     );
 }
 
-/// Restart under a wall clock of long ago, from exactly what each reply depends on: what was gone stays gone.
+/// Restarts from the log truncated at each reply's lsn, with the wall clock at zero.
 #[test]
 fn an_older_wall_clock_revives_nothing() {
     let gone = [
@@ -80,53 +78,50 @@ fn an_older_wall_clock_revives_nothing() {
             @1010
             "#,
         );
-        let told = world.line(line);
+        let reply = world.line(line);
         assert!(
-            told.depends_on == world.node.appended(),
-            "{line} depends on the record that brought the time"
+            reply.depends_on == world.node.appended(),
+            "{line} depends on the Clock record"
         );
-        let mut restarted = World::open(Durability::Always, world.log.prefix(told.depends_on), 0);
+        let mut restarted = World::open(Durability::Always, world.log.prefix(reply.depends_on), 0);
         assert_eq!(restarted.now, 1010, "the clock starts at the log's time");
-        assert_eq!(restarted.line(line).text(), told.text(), "{line}");
-        // One record less, and it would be back: the dependency is not idle.
+        assert_eq!(restarted.line(line).text(), reply.text(), "{line}");
+        // Without the last record the key is live again, so the dependency is necessary.
         let shorter = world.log.ends()[world.log.len() - 2];
         let mut revived = World::open(Durability::Always, world.log.prefix(shorter), 0);
-        assert_ne!(revived.line(line).text(), told.text(), "{line}");
+        assert_ne!(revived.line(line).text(), reply.text(), "{line}");
     }
 }
 
-/// A miss that needs no new record still waits for the one that brought the time, until that is on disk.
 #[test]
-fn a_later_miss_waits_for_the_record_that_brought_the_time() {
+fn a_later_miss_waits_for_an_earlier_clock_record() {
     let mut world = World::new(Durability::Always);
     check_in(
         &mut world,
-        "@1000\nSET a v PX 10 => OK\nSET b v PX 10 => OK\n!settle\n@1010\nGET a => nil ~ clock",
+        "@1000\nSET a v PX 10 => OK\nSET b v PX 10 => OK\n!sync\n@1010\nGET a => nil ~ clock",
     );
     let clock = world.node.appended();
     world.now = 1020;
     world.line("SET other v");
     let miss = world.line("GET b");
     assert_eq!((miss.text().as_str(), miss.depends_on), ("nil", clock));
-    world.settle();
+    world.sync();
     assert!(world.line("GET b").depends_on <= world.node.barrier(world.now()));
 }
 
-/// An idle node gives memory back within a second of the deadline: one Clock record, then, once that is on disk, the
-/// entries; not one record more afterwards.
 #[test]
-fn reclaiming_on_an_idle_node() {
+fn an_idle_node_frees_expired_keys_within_a_second() {
     let mut world = World::new(Durability::Always);
     world.now = 1000;
     for index in 0..2000 {
         world.line(&format!("SET key{index} v PX 500"));
     }
-    world.settle();
+    world.sync();
     let before = world.log.len();
     let mut freed_at = None;
     while world.now < 5000 {
         world.now += 100;
-        // A real server calls again at once while there is more.
+        // Like the server, tick again while work remains.
         loop {
             let tick = world.node.tick(world.now(), &mut world.log);
             if tick.removed == 0 || !tick.more {
@@ -137,13 +132,13 @@ fn reclaiming_on_an_idle_node() {
             assert_eq!(
                 world.node.keyspace().len(0),
                 2000,
-                "nothing goes before its deadline"
+                "no key is removed before its deadline"
             );
         }
         if world.node.keyspace().len(0) == 0 && freed_at.is_none() {
             freed_at = Some(world.now);
         }
-        world.settle();
+        world.sync();
     }
     assert!(freed_at.unwrap() <= 2500, "{freed_at:?}");
     assert_eq!(world.node.counters().expired_keys, 2000);
@@ -151,11 +146,11 @@ fn reclaiming_on_an_idle_node() {
     assert!((1..=3).contains(&clocks), "{clocks} Clock records");
 }
 
-/// With a disk that is stuck, nothing is reclaimed above the barrier, and Clock records do not pile up.
+/// Clock records also do not pile up while the disk is stalled.
 #[test]
-fn nothing_is_reclaimed_above_the_barrier() {
+fn expired_keys_stay_until_the_clock_record_is_stable() {
     let mut world = World::new(Durability::Always);
-    check_in(&mut world, "@1000\nSET a v PX 10 => OK\n!settle");
+    check_in(&mut world, "@1000\nSET a v PX 10 => OK\n!sync");
     let before = world.log.len();
     for _ in 0..50 {
         world.now += 100;
@@ -164,34 +159,33 @@ fn nothing_is_reclaimed_above_the_barrier() {
     }
     assert_eq!(world.log.len(), before + 1, "one record waits");
     assert_eq!(world.node.keyspace().len(0), 1);
-    world.settle();
+    world.sync();
     assert_eq!(world.tick().0, 1);
     assert_eq!(world.node.keyspace().len(0), 0);
 }
 
-/// At most one Clock record in 100 ms for reclaiming, with something ending in every millisecond.
+/// One key expires every millisecond.
 #[test]
-fn clock_records_for_reclaiming_are_rare() {
+fn ticks_write_at_most_one_clock_record_per_100_ms() {
     let mut world = World::new(Durability::Always);
     world.now = 1000;
     for index in 1..3000 {
         world.line(&format!("SET key{index} v PX {index}"));
     }
-    world.settle();
+    world.sync();
     let before = world.log.len();
     for _ in 0..3500 {
         world.now += 1;
         world.tick();
-        world.settle();
+        world.sync();
     }
     let clocks = world.log.len() - before;
     assert!(clocks <= 36, "{clocks} Clock records in 3.5 s");
     assert_eq!(world.node.keyspace().len(0), 0);
 }
 
-/// A clock behind the log (which a server's never is) decides at the log's time and writes it.
 #[test]
-fn a_clock_behind_the_log_is_the_logs() {
+fn a_clock_behind_the_log_is_raised_to_the_log_time() {
     let mut world = World::new(Durability::Always);
     check_in(
         &mut world,

@@ -1,15 +1,9 @@
-//! Transactions: all or nothing, each command on what those before it left, and the rules of queueing and watching.
+//! Queueing, WATCH, and the equivalence of a transaction with its commands run one by one.
 
-use idem_engine::digest::digest;
-use idem_engine::{Durability, EvictionPolicy, Outcome, Session};
+use idem_engine::{Durability, Session};
 use proptest::prelude::*;
 
-use crate::memory::{full, limit};
-use crate::support::{Mode, World, check, check_in};
-
-fn digest_of(world: &World) -> String {
-    format!("{:?}", digest(world.node.keyspace(), world.node.log_time()))
-}
+use crate::support::{World, check, check_in};
 
 #[test]
 fn queueing() {
@@ -39,7 +33,7 @@ fn queueing() {
     );
 }
 
-/// What is refused while queueing spoils all of it; what fails while it runs spoils nothing else.
+/// An error while queueing aborts the transaction. An error during EXEC affects only its command.
 #[test]
 fn errors() {
     for refused in [
@@ -110,17 +104,14 @@ fn idem_once_and_limit_inside() {
     );
 }
 
-/// What a connection changes about itself holds for the commands behind it, and stays.
 #[test]
-fn the_connection_inside() {
+fn session_changes_apply_during_and_after_a_transaction() {
     check(
         r#"
         SET k zero => OK
         MULTI => OK
         SELECT 3 => QUEUED
         SET k three => QUEUED
-        CLIENT SETNAME me => QUEUED
-        CLIENT GETNAME => QUEUED
         FLUSHDB => QUEUED
         DBSIZE => QUEUED
         SET k again => QUEUED
@@ -128,18 +119,12 @@ fn the_connection_inside() {
         SELECT 0 => QUEUED
         GET k => QUEUED
         SELECT 3 => QUEUED
-        EXEC => [OK OK OK "me" OK 0 OK ["k"] OK "zero" OK] ~ all of (put k 0 three, flushdb, put k 0 again)
+        EXEC => [OK OK OK 0 OK ["k"] OK "zero" OK] ~ all of (put k 0 three, flushdb, put k 0 again)
         GET k => "again"
-        CLIENT GETNAME => "me"
-        MULTI => OK
-        RESET => RESET
-        EXEC => -ERR EXEC without MULTI
-        GET k => "zero"
         "#,
     );
 }
 
-/// A hash of the keyspace with changes over it, piece by piece and whole.
 #[test]
 fn hashes_inside() {
     check(
@@ -164,9 +149,10 @@ fn hashes_inside() {
         DEL s => QUEUED
         HSET s f v => QUEUED
         HSCAN s 0 => QUEUED
-        SCAN 0 => QUEUED
+        SCAN 0 MATCH h => QUEUED
+        SCAN 0 MATCH s => QUEUED
         DBSIZE => QUEUED
-        EXEC => [1 1 1 1 nil 3 1 ["back" "two" nil "4"] hash 3 0 1 -1 ["z" "1"] 1 1 ["0" ["f" "v"]] ["0" ["h" "s"]] 2]
+        EXEC => [1 1 1 1 nil 3 1 ["back" "two" nil "4"] hash 3 0 1 -1 ["z" "1"] 1 1 ["0" ["f" "v"]] ["0" ["h"]] ["0" ["s"]] 2]
         HGETALL h => ["z" "1"]
         TYPE s => hash
         "#,
@@ -175,7 +161,7 @@ fn hashes_inside() {
 
 #[test]
 fn watching() {
-    // (before WATCH, between WATCH and EXEC as somebody else, does EXEC run)
+    // (command before WATCH, another client's command before EXEC, whether EXEC runs)
     let cases = [
         ("SET k 1", "GET k", true),
         ("SET k 1", "SET k 1", false),
@@ -204,7 +190,7 @@ fn watching() {
         let mut world = World::new(Durability::Always);
         world.now = 1000;
         world.line(before);
-        let mut other = Session::new(2);
+        let mut other = Session::default();
         check_in(&mut world, "WATCH none k k => OK ~ nothing");
         if between == "LATER" {
             world.now += 50;
@@ -220,7 +206,7 @@ fn watching() {
         if !runs {
             assert_eq!(ran.depends_on, world.node.appended(), "{before}; {between}");
         }
-        // Whatever it answered, nothing is watched any more.
+        // EXEC always removes the watches.
         check_in(&mut world, "SET k 5 => OK\n MULTI => OK\n EXEC => []");
     }
     for forget in ["UNWATCH", "DISCARD", "RESET"] {
@@ -234,229 +220,50 @@ fn watching() {
     }
 }
 
-/// What had ended when it was watched and is gone when EXEC comes has not changed.
 #[test]
-fn watching_what_had_ended() {
+fn a_key_that_expired_before_watch_does_not_abort() {
     let mut world = World::new(Durability::Always);
     world.now = 1000;
     check_in(&mut world, "SET k 1 PX 10 => OK\n @1010\n WATCH k => OK");
-    world.settle();
+    world.sync();
     world.now = 5000;
     world.tick();
     check_in(&mut world, "MULTI => OK\n SET a 1 => QUEUED\n EXEC => [OK]");
 }
 
-/// A log without room, or without space, leaves nothing of a transaction, and the same EXEC works later.
 #[test]
-fn space_for_all_or_nothing() {
-    let mut world = World::new(Durability::Always);
-    check_in(
-        &mut world,
-        "SET k 1 => OK\n MULTI => OK\n SET k 2 => QUEUED\n INCR k => QUEUED",
-    );
-    let before = (digest_of(&world), world.node.appended(), world.session.clone());
-    world.log.mode = Mode::Wait;
-    assert_eq!(world.line("EXEC").outcome, Outcome::Wait);
-    assert_eq!(
-        before,
-        (digest_of(&world), world.node.appended(), world.session.clone())
-    );
-    world.log.mode = Mode::Granted;
-    check_in(&mut world, "EXEC => [OK 3] ~ all of (put k 0 2, put k 0 3)");
-
-    check_in(&mut world, "MULTI => OK\n SET k 5 => QUEUED");
-    let before = (digest_of(&world), world.node.appended());
-    world.log.mode = Mode::NoSpace;
-    check_in(
-        &mut world,
-        "EXEC => -EXECABORT Transaction discarded because of: MISCONF ~ nothing",
-    );
-    assert_eq!(before, (digest_of(&world), world.node.appended()));
-    // What writes nothing is answered all the same.
-    world.log.admits = false;
-    check_in(
-        &mut world,
-        "MULTI => OK\n GET k => QUEUED\n EXEC => [\"3\"]\n MULTI => OK\n DEL none => QUEUED\n EXEC => [0]",
-    );
-    world.log.admits = true;
-    check_in(
-        &mut world,
-        "MULTI => OK\n SET k 5 => -MISCONF\n EXEC => -EXECABORT\n GET k => \"3\"",
-    );
-}
-
-/// A full memory: refused while queueing, or as a whole; what frees memory and what only looks is carried out.
-#[test]
-fn memory_for_all_or_nothing() {
-    const KEYS: &str = "SET s value => OK\n IDEM p BEGIN f A 100000 => [\"acquired\"]";
-    check_in(
-        &mut full(KEYS, EvictionPolicy::NoEviction),
-        r#"
-        MULTI => OK
-        SET s 1 => -OOM command not allowed when used memory > 'maxmemory'.
-        DEL s => QUEUED
-        EXEC => -EXECABORT Transaction discarded because of previous errors. ~ nothing
-        GET s => "value"
-        MULTI => OK
-        GET s => QUEUED
-        IDEM p ABORT f A => QUEUED
-        DEL s => QUEUED
-        EXEC => ["value" 1 1]
-        "#,
-    );
-    // Full only when EXEC comes.
-    let mut world = World::new(Durability::Always);
-    check_in(&mut world, KEYS);
-    check_in(&mut world, "MULTI => OK\n SET s 1 => QUEUED\n SET t 1 => QUEUED");
-    world.settle();
-    let used = world.node.used_bytes();
-    limit(&mut world, used - 1, EvictionPolicy::NoEviction);
-    check_in(
-        &mut world,
-        "EXEC => -EXECABORT Transaction discarded because of: OOM ~ nothing\n GET s => \"value\"\n GET t => nil",
-    );
-    // Something may go for it: by a record of its own, before the transaction's.
-    limit(&mut world, used - 1, EvictionPolicy::AllkeysRandom);
-    check_in(&mut world, "MULTI => OK\n SET t 1 => QUEUED\n GET s => QUEUED");
-    let ran = world.line("EXEC");
-    assert_eq!(
-        (ran.text().as_str(), ran.written.len()),
-        ("[OK nil]", 2),
-        "{ran:?}"
-    );
-}
-
-#[test]
-fn bounded() {
-    let mut world = World::new(Durability::Always);
-    world.node.limit_transactions(10_000);
-    check_in(&mut world, "MULTI => OK");
-    let value = vec![b'v'; 3000];
-    for _ in 0..2 {
-        assert_eq!(world.run(&[b"SET", b"k", &value]).text(), "QUEUED");
-    }
-    assert!(world.session.memory_bytes() >= 6000);
-    let refused = world.run(&[b"SET", b"k", &vec![b'v'; 9000]]).text();
-    assert!(
-        refused.starts_with("-ERR the transaction has more than 10000 bytes"),
-        "{refused}"
-    );
-    assert_eq!(world.session.memory_bytes(), 0, "what failed is given back");
-    check_in(&mut world, "EXEC => -EXECABORT\n GET k => nil");
-
-    // Replies that no client could be sent.
-    let mut world = World::new(Durability::Always);
-    world.run(&[b"SET", b"big", &vec![b'v'; 1 << 20]]);
-    check_in(&mut world, "MULTI => OK\n SET k 1 => QUEUED");
-    for _ in 0..64 {
-        world.line("GET big");
-    }
-    check_in(
-        &mut world,
-        "EXEC => -EXECABORT Transaction discarded because of: ERR its replies have more than ~ nothing\n GET k => nil",
-    );
-
-    let keys: Vec<Vec<u8>> = (0..70_000)
-        .map(|number| format!("k{number}").into_bytes())
-        .collect();
-    let watch: Vec<&[u8]> = std::iter::once(&b"WATCH"[..])
-        .chain(keys.iter().map(Vec::as_slice))
-        .collect();
-    assert!(
-        world
-            .run(&watch)
-            .text()
-            .starts_with("-ERR a connection can watch")
-    );
-    assert_eq!(world.run(&watch[..60_000]).text(), "OK");
-    assert!(world.session.memory_bytes() > 1_000_000);
-    assert_eq!(world.line("UNWATCH").text(), "OK");
-    assert_eq!(world.session.memory_bytes(), 0);
-}
-
-/// What a transaction would cost everybody in one go, because its commands meet each other, is refused before it happens.
-#[test]
-fn work_is_bounded() {
-    let aborted = |world: &mut World, why: &str| {
-        let text = world.line("EXEC").text();
-        assert!(text.starts_with("-EXECABORT"), "{text}");
-        assert!(text.contains(why), "{text}");
-        check_in(world, "EXEC => -ERR EXEC without MULTI\n GET done => nil");
-    };
-    let filled = || {
-        let mut world = World::new(Durability::Always);
-        for number in 0..1500 {
-            world.line(&format!("SET key:{number} v"));
-        }
-        check_in(&mut world, "MULTI => OK\n SET done 1 => QUEUED");
-        world
-    };
-    // Names that were deleted before are passed over, one by one, each time.
-    let mut world = filled();
-    let names: Vec<String> = (0..1500).map(|number| format!("key:{number}")).collect();
-    world.line(&format!("DEL {}", names.join(" ")));
-    for _ in 0..1500 {
-        world.line("RANDOMKEY");
-    }
-    aborted(&mut world, "look too often");
-    // The number of keys is no such work.
-    let mut world = filled();
-    world.line(&format!("DEL {}", names.join(" ")));
-    for _ in 0..1500 {
-        world.line("DBSIZE");
-    }
-    let text = world.line("EXEC").text();
-    assert!(text.starts_with("[OK 1500 1 1 1"), "{text:.40}");
-    // A long value is in the record once for each command that appends to it.
-    let mut world = World::new(Durability::Always);
-    world.run(&[b"SET", b"long", &vec![b'v'; 1 << 20]]);
-    check_in(&mut world, "MULTI => OK\n SET done 1 => QUEUED");
-    for _ in 0..70 {
-        world.line("APPEND long x");
-    }
-    aborted(&mut world, "bytes of the log");
-    // Messages count for each receiver.
-    let mut world = World::new(Durability::Always);
-    for id in [2, 3] {
-        let publisher = std::mem::replace(&mut world.session, Session::new(id));
-        check_in(&mut world, "SUBSCRIBE news => [\"subscribe\" \"news\" 1]");
-        world.session = publisher;
-    }
-    check_in(&mut world, "MULTI => OK\n SET done 1 => QUEUED");
-    for _ in 0..17 {
-        let ran = world.run(&[b"PUBLISH", b"news", &vec![b'm'; 1 << 20]]);
-        assert_eq!(ran.text(), "QUEUED");
-    }
-    aborted(&mut world, "messages");
-}
-
-/// What a refusal of the whole reveals of what it looked at waits for that, as the answer of one command does.
-#[test]
-fn a_refusal_waits_for_what_it_looked_at() {
-    let mut world = World::new(Durability::Always);
-    world.run(&[b"SET", b"big", &vec![b'v'; 15 << 20]]);
-    world.settle();
-    let set = world.run(&[b"SET", b"big", &vec![b'w'; 14 << 20]]);
-    check_in(&mut world, "MULTI => OK");
-    for _ in 0..4 {
-        world.line("GET big");
-    }
-    let ran = world.line("EXEC");
-    assert!(ran.text().starts_with("-EXECABORT"), "{:.80}", ran.text());
-    assert_eq!(ran.depends_on, set.depends_on);
-}
-
-/// A session that has gone is watched for no longer; the table is empty again.
-#[test]
-fn forgotten_with_its_connection() {
+fn discarding_frees_the_queue_and_the_watches() {
     let mut world = World::new(Durability::Always);
     check_in(&mut world, "WATCH a b => OK\n MULTI => OK\n SET a 1 => QUEUED");
-    let mut session = std::mem::replace(&mut world.session, Session::new(2));
-    world.node.forget(&mut session);
+    let mut session = std::mem::take(&mut world.session);
+    world.node.discard_transaction(&mut session);
     assert_eq!((session.queued(), session.memory_bytes()), (None, 0));
 }
 
-/// Words of commands over few keys of all types, with times that end within the run.
+#[test]
+fn readers_and_watchers_see_the_transaction_record() {
+    let mut world = World::new(Durability::Always);
+    check_in(&mut world, "SET short v PX 5 => OK\n !sync\n WATCH b => OK");
+    let watcher = std::mem::take(&mut world.session);
+    check_in(&mut world, "MULTI => OK\n SET a 1 => QUEUED\n SET b 1 => QUEUED");
+    let end = world.line("EXEC").depends_on;
+    assert_eq!(
+        (world.node.appended(), world.line("GET a").depends_on),
+        (end, end)
+    );
+    world.session = watcher;
+    check_in(
+        &mut world,
+        "MULTI => OK\n EXEC => nil\n MULTI => OK\n GET b => QUEUED",
+    );
+    assert_eq!(world.line("EXEC").depends_on, end);
+    check_in(
+        &mut world,
+        "@10\n MULTI => OK\n GET short => QUEUED\n EXEC => [nil] ~ clock",
+    );
+}
+
+/// Commands on a few keys of all types, with deadlines that pass during the run.
 fn command() -> impl Strategy<Value = String> {
     let key = || prop_oneof![Just("a"), Just("b"), Just("c")];
     let field = || prop_oneof![Just("f"), Just("g"), Just("h")];
@@ -498,8 +305,8 @@ fn command() -> impl Strategy<Value = String> {
     ]
 }
 
-/// Lists without an order are compared as sets of their words.
-fn shown(command: &str, world: &mut World) -> String {
+/// Runs a command. Unordered replies are sorted.
+fn normalized_reply(command: &str, world: &mut World) -> String {
     let text = world.line(command).text();
     if command.starts_with("KEYS") || command.starts_with("HGETALL") {
         let mut words: Vec<&str> = text.split([' ', '[', ']']).collect();
@@ -509,16 +316,16 @@ fn shown(command: &str, world: &mut World) -> String {
     text
 }
 
-/// Everything that the keys show afterwards.
+/// The observable state of all keys.
 fn state(world: &mut World) -> Vec<String> {
     let mut found = Vec::new();
     for db in ["0", "1"] {
-        for question in [format!("SELECT {db}"), "KEYS *".to_owned(), "DBSIZE".to_owned()] {
-            found.push(shown(&question, world));
+        for query in [format!("SELECT {db}"), "KEYS *".to_owned(), "DBSIZE".to_owned()] {
+            found.push(normalized_reply(&query, world));
         }
         for key in ["a", "b", "c"] {
-            for question in ["TYPE", "GET", "HGETALL", "PTTL"] {
-                found.push(shown(&format!("{question} {key}"), world));
+            for query in ["TYPE", "GET", "HGETALL", "PTTL"] {
+                found.push(normalized_reply(&format!("{query} {key}"), world));
             }
         }
     }
@@ -528,32 +335,32 @@ fn state(world: &mut World) -> Vec<String> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1500))]
 
-    /// The same commands, at one time, in one world alone and in the other in transactions: the same answers, the same
-    /// state, and the same again when the log is read. What `EXEC` shows its commands is what applying their record makes.
+    /// One node runs the commands singly and another runs them in transactions. Replies and state must match, also
+    /// after recovery.
     #[test]
     fn a_transaction_does_what_its_commands_do(
         batches in proptest::collection::vec((proptest::collection::vec(command(), 0..12), 0..40_u64), 1..8)
     ) {
-        let mut alone = World::new(Durability::Always);
-        let mut whole = World::new(Durability::Always);
+        let mut single = World::new(Durability::Always);
+        let mut batched = World::new(Durability::Always);
         for (commands, later) in batches {
-            alone.now += later;
-            whole.now += later;
-            let answers: Vec<String> = commands.iter().map(|command| alone.line(command).text()).collect();
-            prop_assert_eq!(whole.line("MULTI").text(), "OK");
+            single.now += later;
+            batched.now += later;
+            let replies: Vec<String> = commands.iter().map(|command| single.line(command).text()).collect();
+            prop_assert_eq!(batched.line("MULTI").text(), "OK");
             for command in &commands {
-                prop_assert_eq!(whole.line(command).text(), "QUEUED");
+                prop_assert_eq!(batched.line(command).text(), "QUEUED");
             }
-            let ran = whole.line("EXEC");
-            prop_assert_eq!(ran.text(), format!("[{}]", answers.join(" ")), "{:?}", commands);
+            let ran = batched.line("EXEC");
+            prop_assert_eq!(ran.text(), format!("[{}]", replies.join(" ")), "{:?}", commands);
             prop_assert!(ran.written.len() <= 1, "one record: {:?}", ran.written);
-            let db = alone.session.db;
-            prop_assert_eq!(state(&mut alone), state(&mut whole));
-            alone.line(&format!("SELECT {db}"));
-            whole.line(&format!("SELECT {db}"));
+            let db = single.session.db;
+            prop_assert_eq!(state(&mut single), state(&mut batched));
+            single.line(&format!("SELECT {db}"));
+            batched.line(&format!("SELECT {db}"));
         }
-        let log = whole.log.prefix(whole.node.appended());
-        let mut again = World::open(Durability::Always, log, whole.now);
-        prop_assert_eq!(state(&mut again), state(&mut whole));
+        let log = batched.log.prefix(batched.node.appended());
+        let mut again = World::open(Durability::Always, log, batched.now);
+        prop_assert_eq!(state(&mut again), state(&mut batched));
     }
 }

@@ -1,9 +1,9 @@
-//! Who goes for whose memory, whose time is up, who is woken.
+//! Client eviction, timeouts and wake-ups.
 
 use super::{Client, Clients, DropReason, Rc};
 use crate::client::{PARTIAL_AFTER, STUCK_AFTER};
-use crate::inbox::PubSubQueue;
-use idem_engine::pubsub::{PubSub, Topic};
+use crate::pubsub::queue::PubSubQueue;
+use crate::pubsub::{PubSub, Topic};
 use idem_protocol::lsn::Lsn;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ fn address() -> SocketAddr {
 }
 
 #[test]
-fn the_largest_goes_when_all_are_too_many() {
+fn largest_client_is_evicted_over_the_total_limit() {
     let mut clients = Clients::new(1000);
     let (small, large) = (
         clients.add(address(), Instant::now()),
@@ -27,7 +27,7 @@ fn the_largest_goes_when_all_are_too_many() {
         (Some(DropReason::BuffersTotal), None)
     );
     assert!(clients.are_over_limit());
-    // The marked one's memory counts as gone: nobody else has to go for it.
+    // The evicted client's memory does not cause a second eviction.
     clients.set_buffers(&small, 160, 0);
     assert_eq!(small.dropped(), None);
     clients.remove(&large);
@@ -38,7 +38,7 @@ fn the_largest_goes_when_all_are_too_many() {
 }
 
 #[test]
-fn a_lower_limit_holds_at_once() {
+fn a_lower_limit_applies_immediately() {
     let mut clients = Clients::new(1000);
     let [first, second] = [(); 2].map(|()| clients.add(address(), Instant::now()));
     clients.set_buffers(&first, 400, 0);
@@ -55,85 +55,79 @@ fn a_lower_limit_holds_at_once() {
     assert_eq!(first.dropped(), None);
 }
 
-/// Who is spared goes when nobody else is left, and the bound holds all the same.
 #[test]
-fn the_spared_go_last() {
+fn no_evict_clients_are_evicted_last() {
     let mut clients = Clients::new(1000);
-    let [spared, other, last] = [(); 3].map(|()| clients.add(address(), Instant::now()));
-    clients.set_buffers(&spared, 700, 0);
-    clients.spare(&spared, true);
-    clients.spare(&last, true);
+    let [protected, other, last] = [(); 3].map(|()| clients.add(address(), Instant::now()));
+    clients.set_buffers(&protected, 700, 0);
+    clients.set_no_evict(&protected, true);
+    clients.set_no_evict(&last, true);
     clients.set_buffers(&other, 200, 0);
     clients.set_buffers(&last, 200, 0);
-    let reasons = || [&spared, &other, &last].map(|client| client.dropped());
+    let reasons = || [&protected, &other, &last].map(|client| client.dropped());
     assert_eq!(reasons(), [None, Some(DropReason::BuffersTotal), None]);
     clients.remove(&other);
     clients.set_buffers(&last, 301, 0);
-    assert_eq!(spared.dropped(), Some(DropReason::BuffersTotal));
-    clients.spare(&last, false);
-    clients.spare(&spared, false);
-    clients.remove(&spared);
+    assert_eq!(protected.dropped(), Some(DropReason::BuffersTotal));
+    clients.set_no_evict(&last, false);
+    clients.set_no_evict(&protected, false);
+    clients.remove(&protected);
     clients.remove(&last);
-    assert_eq!((clients.staying_bytes, clients.by_size.len()), (0, 0));
+    assert_eq!((clients.retained_bytes, clients.by_size.len()), (0, 0));
 }
 
 #[test]
 fn a_pause_and_the_log_have_their_own_waiters() {
     let mut clients = Clients::new(1000);
     let [first, second, third] = [(); 3].map(|()| clients.add(address(), Instant::now()));
-    clients.hold(&second, false);
+    clients.wait_for_unpause(&second, false);
     clients.wait_for_log(&third, false);
-    clients.hold(&first, false);
-    // Tried again, because more of it arrived.
-    clients.hold(&second, true);
-    clients.hold(&first, false);
-    assert_eq!(clients.waiting_for_log(), 3);
-    let order = |clients: &Clients| clients.held.values().map(|client| client.id).collect::<Vec<_>>();
+    clients.wait_for_unpause(&first, false);
+    // New input causes a retry.
+    clients.wait_for_unpause(&second, true);
+    clients.wait_for_unpause(&first, false);
+    assert_eq!(clients.blocked_count(), 3);
+    let order = |clients: &Clients| {
+        clients
+            .paused
+            .values()
+            .map(|client| client.id)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(order(&clients), [second.id, first.id]);
     clients.log_moved();
     assert_eq!(
-        clients.waiting_for_log(),
+        clients.blocked_count(),
         2,
-        "the log says nothing to those who are held"
+        "a log event does not wake paused clients"
     );
-    // The pause was over for it before the others were let go, and now it needs the log.
+    // The pause expires before the timer fires, and the command now waits for the log.
     clients.wait_for_log(&second, true);
     assert_eq!(order(&clients), [first.id]);
     clients.remove(&first);
     assert!(order(&clients).is_empty());
-    clients.hold(&third, false);
+    clients.wait_for_unpause(&third, false);
     clients.resume();
-    assert_eq!((clients.waiting_for_log(), third.held.get()), (1, false));
+    assert_eq!((clients.blocked_count(), third.paused.get()), (1, false));
     clients.remove(&second);
-    assert_eq!(clients.waiting_for_log(), 0);
+    assert_eq!(clients.blocked_count(), 0);
 }
 
 #[test]
-fn who_is_marked_is_no_longer_listed() {
+fn disconnected_clients_are_not_listed() {
     let mut clients = Clients::new(1000);
     let [first, second] = [(); 2].map(|()| clients.add(address(), Instant::now()));
-    let listed = |clients: &Clients, only| {
-        let mut ids = Vec::new();
-        clients.visit(only, &mut |client| {
-            ids.push((client.id, client.session.is_some()))
-        });
-        ids
-    };
-    let executing = second.session.borrow_mut();
-    assert_eq!(listed(&clients, None), [(first.id, true), (second.id, false)]);
-    drop(executing);
-    assert_eq!(listed(&clients, Some(second.id)), [(second.id, true)]);
-    assert_eq!(listed(&clients, Some(99)), []);
-    clients.kill(first.id);
-    clients.kill(99);
-    assert_eq!(first.dropped(), Some(DropReason::Killed));
-    assert_eq!(listed(&clients, None), [(second.id, true)]);
-    assert_eq!(listed(&clients, Some(first.id)), []);
+    let listed = |only| clients.active(only).map(|client| client.id).collect::<Vec<_>>();
+    assert_eq!(listed(None), [first.id, second.id]);
+    assert_eq!(listed(Some(second.id)), [second.id]);
+    assert!(listed(Some(99)).is_empty());
+    first.disconnect(DropReason::Killed);
+    assert_eq!(listed(None), [second.id]);
+    assert!(listed(Some(first.id)).is_empty());
 }
 
-/// Against the plain rule: whenever the sum of a growing peer's fellows is over the limit, the largest goes.
 #[test]
-fn the_largest_is_found_as_by_looking_at_all() {
+fn size_index_agrees_with_a_linear_search() {
     const LIMIT: usize = 5000;
     let mut clients = Clients::new(LIMIT);
     let mut all: Vec<_> = (0..40).map(|_| clients.add(address(), Instant::now())).collect();
@@ -150,13 +144,12 @@ fn the_largest_is_found_as_by_looking_at_all() {
         clients.set_buffers(&all[index], input, output);
         let sum: usize = all.iter().map(|client| client.buffers_bytes()).sum();
         assert_eq!(clients.buffers_bytes(), sum);
-        let staying = all.iter().filter(|client| client.dropped().is_none());
-        let (staying, largest) = staying.fold((0, 0), |(sum, largest), client| {
+        let retained = all.iter().filter(|client| client.dropped().is_none());
+        let (retained, largest) = retained.fold((0, 0), |(sum, largest), client| {
             (sum + client.buffers_bytes(), largest.max(client.buffers_bytes()))
         });
-        assert!(staying <= LIMIT || input + output <= before);
-        // Those that leave do so, and others come in their place; the smallest that was marked is no smaller than
-        // the largest that stays.
+        assert!(retained <= LIMIT || input + output <= before);
+        // Replace the evicted clients. Each was at least as large as every remaining client.
         for client in &mut all {
             if client.dropped() == Some(DropReason::BuffersTotal) {
                 assert!(client.buffers_bytes() >= largest);
@@ -173,16 +166,15 @@ fn the_largest_is_found_as_by_looking_at_all() {
     assert_eq!(
         (
             clients.buffers_bytes(),
-            clients.staying_bytes,
+            clients.retained_bytes,
             clients.by_size.len()
         ),
         (0, 0, 0)
     );
 }
 
-/// Who goes for another reason is counted as gone before anybody else has to go.
 #[test]
-fn who_leaves_anyway_makes_room() {
+fn an_already_disconnected_client_keeps_its_reason_and_frees_memory() {
     let mut clients = Clients::new(1000);
     let [first, second] = [(); 2].map(|()| clients.add(address(), Instant::now()));
     clients.set_buffers(&first, 900, 0);
@@ -192,12 +184,12 @@ fn who_leaves_anyway_makes_room() {
         (first.dropped(), second.dropped()),
         (Some(DropReason::Stuck), None)
     );
-    // It may still move its buffers before its task has seen the mark.
+    // Its buffers can still grow before its task sees the mark.
     clients.set_buffers(&first, 2000, 0);
     assert_eq!((clients.buffers_bytes(), second.dropped()), (2800, None));
 }
 
-/// A message counts in full for everybody it is given to; who does not take it up goes, at its own limit or at that of all.
+/// Each subscriber is charged for the full message, against its own limit and the total limit.
 #[test]
 fn messages_are_counted_and_limited() {
     let frame: Rc<[u8]> = Rc::from(vec![0; 100]);
@@ -211,37 +203,37 @@ fn messages_are_counted_and_limited() {
         (3 + cost, 3 + cost)
     );
     clients.deliver(&first, &frame, Lsn::ZERO, 2 * cost);
-    assert_eq!((first.dropped(), first.inbox.bytes()), (None, 2 * cost));
-    // One more than its own limit.
+    assert_eq!((first.dropped(), first.messages.bytes()), (None, 2 * cost));
+    // This message exceeds the client's own limit.
     clients.deliver(&first, &frame, Lsn::ZERO, 2 * cost);
     assert_eq!(first.dropped(), Some(DropReason::OutputLimit));
-    assert!(first.inbox.is_empty());
+    assert!(first.messages.is_empty());
     assert_eq!(clients.deliver(&first, &frame, Lsn::ZERO, 2 * cost), 0);
-    // Until it has gone, its share of the common limit is taken.
+    // The first client counts toward the total until it is removed.
     for _ in 0..3 {
         assert_eq!(second.dropped(), None);
         clients.deliver(&second, &frame, Lsn::ZERO, 100 * cost);
     }
     assert_eq!(second.dropped(), Some(DropReason::BuffersTotal));
-    assert!(second.inbox.is_empty());
+    assert!(second.messages.is_empty());
     clients.remove(&first);
     clients.remove(&second);
     assert_eq!(clients.buffers_bytes(), 0);
-    assert_eq!(Rc::strong_count(&frame), 1, "nobody holds it any more");
+    assert_eq!(Rc::strong_count(&frame), 1, "no queue still holds the message");
 }
 
 #[test]
-fn times_are_up_only_after_their_limit() {
+fn timeouts_fire_only_after_their_limit() {
     let mut clients = Clients::new(1000);
     let start = Instant::now();
-    let [stuck, partial, idle, owed] = [(); 4].map(|()| clients.add(address(), start));
+    let [stuck, partial, idle, with_output] = [(); 4].map(|()| clients.add(address(), start));
     stuck.note_stuck(true);
     partial.note_partial(true);
-    owed.note_owed(true);
+    with_output.note_output(true);
     let timeout = Duration::from_secs(3600);
     clients.sweep(start + STUCK_AFTER - Duration::from_secs(1), timeout);
     assert!(
-        [&stuck, &partial, &idle, &owed]
+        [&stuck, &partial, &idle, &with_output]
             .iter()
             .all(|client| client.dropped().is_none())
     );
@@ -251,78 +243,90 @@ fn times_are_up_only_after_their_limit() {
     clients.sweep(start + Duration::from_secs(9000), Duration::ZERO);
     assert_eq!(idle.dropped(), None);
     clients.sweep(start + Duration::from_secs(3601), timeout);
-    assert_eq!((idle.dropped(), owed.dropped()), (Some(DropReason::Idle), None));
+    assert_eq!(
+        (idle.dropped(), with_output.dropped()),
+        (Some(DropReason::Idle), None)
+    );
 }
 
 #[test]
-fn the_barrier_wakes_whom_it_passed() {
+fn barrier_wakes_only_released_clients() {
     let mut clients = Clients::new(1000);
     let [first, second] = [(); 2].map(|()| clients.add(address(), Instant::now()));
     clients.wait_for_barrier(&first, Lsn::new(10));
     clients.wait_for_barrier(&second, Lsn::new(20));
     clients.wait_for_barrier(&second, Lsn::new(21));
     assert_eq!(clients.waiting_for_barrier(), 2);
-    assert!(clients.half_waits_for_barrier(), "nobody was ever let go");
+    assert!(
+        clients.half_waits_for_barrier(),
+        "the barrier has released no client yet"
+    );
     clients.barrier_moved(Lsn::new(20));
     assert_eq!(clients.waiting_for_barrier(), 1);
     clients.barrier_moved(Lsn::new(21));
     assert_eq!(clients.waiting_for_barrier(), 0);
-    // One of two had waited; a listener that does so with it says nothing about the other's next command.
+    // A waiting subscriber does not count toward half of the clients.
     clients.wait_for_barrier(&first, Lsn::new(30));
     clients.wait_for_barrier(&second, Lsn::new(30));
     clients.barrier_moved(Lsn::new(30));
-    let listener = clients.add(address(), Instant::now());
+    let subscriber = clients.add(address(), Instant::now());
     let mut pubsub = PubSub::default();
-    pubsub.subscribe(&mut listener.session.borrow_mut(), Topic::Channel, b"a");
-    clients.wait_for_barrier(&listener, Lsn::new(40));
+    pubsub.subscribe(
+        &mut subscriber.state.borrow_mut().subscriber,
+        Topic::Channel,
+        b"a",
+    );
+    clients.wait_for_barrier(&subscriber, Lsn::new(40));
     assert_eq!(clients.waiting_for_barrier(), 1);
     assert!(!clients.half_waits_for_barrier());
     clients.wait_for_barrier(&first, Lsn::new(40));
     assert!(clients.half_waits_for_barrier());
-    clients.remove(&listener);
+    clients.remove(&subscriber);
     assert_eq!(clients.waiting_for_barrier(), 1);
 }
 
-/// Those who got messages are woken in the order in which they got them, each once, and a few at a time.
 #[test]
-fn mail_is_handed_out_in_handfuls() {
+fn subscribers_are_woken_once_in_order_and_in_batches() {
     let mut clients = Clients::new(1 << 20);
     let all: Vec<_> = (0..40).map(|_| clients.add(address(), Instant::now())).collect();
     let frame: Rc<[u8]> = Rc::from(*b"x");
-    assert!(clients.has_handed_out(clients.mail_end()) && !clients.hand_out());
+    assert!(clients.wake_list.has_reached(clients.wake_list.end()) && !clients.wake_subscribers());
     for _ in 0..3 {
         for client in &all {
             clients.deliver(client, &frame, Lsn::ZERO, 1 << 20);
         }
     }
-    let end = clients.mail_end();
-    assert!(clients.hand_out(), "there are more");
-    assert!(!clients.has_handed_out(end));
-    let called = |clients: &[Rc<Client>]| clients.iter().filter(|client| client.called.get()).count();
-    assert_eq!((called(&all), called(&all[32..])), (8, 8));
-    // One that has been woken gets another message: behind the others.
+    let end = clients.wake_list.end();
+    assert!(clients.wake_subscribers(), "there are more");
+    assert!(!clients.wake_list.has_reached(end));
+    let wake_scheduled = |clients: &[Rc<Client>]| {
+        clients
+            .iter()
+            .filter(|client| client.wake_scheduled.get())
+            .count()
+    };
+    assert_eq!((wake_scheduled(&all), wake_scheduled(&all[32..])), (8, 8));
+    // A woken subscriber with a new message goes to the end of the list.
     clients.deliver(&all[0], &frame, Lsn::ZERO, 1 << 20);
-    assert!(!clients.has_handed_out(end) && !clients.hand_out());
-    assert!(clients.has_handed_out(end));
-    // What others publish meanwhile is nothing to wait for.
+    assert!(!clients.wake_list.has_reached(end) && !clients.wake_subscribers());
+    assert!(clients.wake_list.has_reached(end));
+    // A publisher does not wait for later messages.
     clients.deliver(&all[5], &frame, Lsn::ZERO, 1 << 20);
-    assert!(clients.has_handed_out(end) && !clients.has_handed_out(clients.mail_end()));
-    clients.hand_out();
-    assert_eq!(called(&all), 0);
+    assert!(clients.wake_list.has_reached(end) && !clients.wake_list.has_reached(clients.wake_list.end()));
+    clients.wake_subscribers();
+    assert_eq!(wake_scheduled(&all), 0);
 }
 
-/// However many publish one behind the other, each for as long as it may: those who read get a turn before the limit of all
-/// is reached.
 #[test]
-fn stretches_never_fill_what_is_left() {
+fn consecutive_publish_budgets_stay_within_the_total_limit() {
     const LIMIT: usize = 1 << 30;
     let mut clients = Clients::new(LIMIT);
     let client = clients.add(address(), Instant::now());
-    assert_eq!(clients.stretch_bytes_max(0), 256 << 10);
-    assert_eq!(clients.stretch_bytes_max(100), 100 * (16 << 10));
+    assert_eq!(clients.publish_budget(0), 256 << 10);
+    assert_eq!(clients.publish_budget(100), 100 * (16 << 10));
     for _ in 0..10_000 {
         let held = clients.buffers_bytes();
-        clients.set_buffers(&client, 0, held + clients.stretch_bytes_max(usize::MAX));
+        clients.set_buffers(&client, 0, held + clients.publish_budget(usize::MAX));
     }
     assert_eq!(client.dropped(), None);
     assert!(clients.buffers_bytes() > LIMIT / 10 * 9);

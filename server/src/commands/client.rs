@@ -1,156 +1,155 @@
-//! `CLIENT`: what a connection says about itself, and what operators do to others. Which connections there are, and
-//! ending them, is in [`super::client_list`].
+//! `CLIENT`. [`client_list`] implements LIST, INFO and KILL.
 //!
-//! Client-side caching is not here: `TRACKING ON` is refused, and what asks about it is told that it is off.
+//! Client-side caching is not supported: `TRACKING ON` fails, and the related subcommands report that it is off.
 
+use idem_engine::request::excerpt;
+use idem_engine::{Request, Session};
 use idem_protocol::UnixMs;
+use idem_protocol::command::SubcommandId;
 use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors::{self, Text};
-use idem_protocol::command::{SubcommandId, docs};
 use idem_protocol::resp::encode::Reply;
 
-use super::introspect::shorten;
-use super::{Call, Decided, View, client_list, shown};
-use crate::decision::Decision;
-use crate::deed::Deed;
+use super::action::ServerAction;
+use super::client_list;
+use super::context::Context;
+use super::reply::{CommandResult, int, unknown_arguments};
+use crate::client_state::{ClientState, ReplyMode};
+use crate::clients::Clients;
 use crate::pause::PauseScope;
-use crate::session::{ReplyMode, SessionChange};
 
-/// Longest name that a connection may give itself, its library or the library's version. Redis has no limit; here a
-/// name is held for as long as its connection, and ten thousand connections must not hold gigabytes of them.
+/// Maximum length of a client name, library name or library version. Unlike in Redis, their memory is bounded.
 const NAME_BYTES_MAX: usize = 1024;
 
-const NO_TRACKING: &str = "ERR client-side caching is not in this server: CLIENT TRACKING can only be OFF";
+const NO_TRACKING: &str = "ERR client-side caching is not supported: CLIENT TRACKING can only be OFF";
 
 const NO_CACHING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT \
                           mode enabled";
 
-pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
-    let session = view.session();
-    match call.subcommand() {
-        Some(SubcommandId::ClientCaching) => Err(NO_CACHING.into()),
-        Some(SubcommandId::ClientGetname) => Ok(Decision::reply(if session.name.is_empty() {
-            Reply::Null
-        } else {
-            Reply::Bulk(&session.name)
-        })),
-        Some(SubcommandId::ClientGetredir) => Ok(Decision::reply(Reply::Int(-1))),
-        Some(SubcommandId::ClientHelp) => Ok(Decision::reply(shorten(docs::help_reply(call.route.spec)))),
-        Some(SubcommandId::ClientId) => Ok(Decision::reply(Reply::Int(
-            i64::try_from(session.id).unwrap_or(i64::MAX),
-        ))),
-        Some(SubcommandId::ClientInfo) => Ok(client_list::info(call, view)),
-        Some(SubcommandId::ClientKill) => client_list::kill(call, view),
-        Some(SubcommandId::ClientList) => client_list::list(call, view),
-        Some(SubcommandId::ClientNoEvict) => change(SessionChange::NoEvict(is_on(call)?)),
-        Some(SubcommandId::ClientNoTouch) => change(SessionChange::NoTouch(is_on(call)?)),
-        Some(SubcommandId::ClientPause) => pause(call, view),
-        Some(SubcommandId::ClientReply) => change(SessionChange::Replies(reply_mode(call, view)?)),
-        Some(SubcommandId::ClientSetinfo) => set_info(call),
-        Some(SubcommandId::ClientSetname) => {
-            check_name(call.arg(2), "Client names")?;
-            change(SessionChange::Name(call.arg(2)))
+pub(super) fn execute<'a>(
+    request: Request<'a>,
+    context: &mut Context<'_>,
+    session: &mut Session,
+) -> CommandResult<'a> {
+    let client = context.client;
+    match request.subcommand().ok_or_else(errors::syntax)? {
+        SubcommandId::ClientCaching => return Err(NO_CACHING.into()),
+        SubcommandId::ClientGetname => return Ok(get_name(&client.state.borrow())),
+        SubcommandId::ClientGetredir => return Ok(Reply::Int(-1)),
+        SubcommandId::ClientId => return Ok(int(client.id)),
+        SubcommandId::ClientInfo => return Ok(client_list::info(request, client, session)),
+        SubcommandId::ClientKill => return client_list::kill(request, context),
+        SubcommandId::ClientList => return client_list::list(request, context, session),
+        SubcommandId::ClientTracking => return tracking(request, context.clients),
+        SubcommandId::ClientTrackinginfo => return Ok(tracking_info()),
+        SubcommandId::ClientUnblock => return unblock(request),
+
+        SubcommandId::ClientNoEvict => context.clients.set_no_evict(client, is_on(request)?),
+        SubcommandId::ClientNoTouch => session.no_touch = is_on(request)?,
+        SubcommandId::ClientPause => pause(request, context)?,
+        SubcommandId::ClientReply => set_reply_mode(request, &mut client.state.borrow_mut())?,
+        SubcommandId::ClientSetinfo => set_info(request, &mut client.state.borrow_mut())?,
+        SubcommandId::ClientSetname => {
+            client.state.borrow_mut().name = parse_name(request.arg(2), "Client names")?
         }
-        Some(SubcommandId::ClientTracking) => tracking(call, view),
-        Some(SubcommandId::ClientTrackinginfo) => Ok(Decision::reply(tracking_info())),
-        Some(SubcommandId::ClientUnblock) => unblock(call),
-        Some(SubcommandId::ClientUnpause) => Ok(Decision::deed(Deed::Unpause, Reply::Ok)),
-        _ => Err(errors::syntax()),
+        SubcommandId::ClientUnpause => {
+            context.state.pause.end();
+            context.defer(ServerAction::ResumeClients);
+        }
+        _ => return Err(errors::syntax()),
     }
+    Ok(Reply::Ok)
 }
 
-/// What stands in one column of a listing: printable ASCII without blanks. Empty is fine and means none.
-pub(super) fn check_name(name: &[u8], what: &str) -> Result<(), Text> {
+/// Accepts only printable ASCII without spaces, because the name becomes a field of `CLIENT LIST`.
+pub(super) fn parse_name(name: &[u8], what: &str) -> Result<String, Text> {
     if !name.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
         return Err(format!("ERR {what} cannot contain spaces, newlines or special characters.").into());
     }
     if name.len() > NAME_BYTES_MAX {
         return Err(format!("ERR {what} cannot be longer than {NAME_BYTES_MAX} bytes.").into());
     }
-    Ok(())
+    Ok(String::from_utf8_lossy(name).into_owned())
 }
 
-fn change<'c, 'k>(session: SessionChange<'c>) -> Decided<'c, 'k> {
-    Ok(Decision {
-        session,
-        ..Decision::reply(Reply::Ok)
-    })
+fn get_name<'a>(state: &ClientState) -> Reply<'a> {
+    match state.name.as_str() {
+        "" => Reply::Null,
+        name => Reply::Owned(name.into()),
+    }
 }
 
-fn is_on(call: Call<'_>) -> Result<bool, Text> {
-    match call.arg(2) {
+fn is_on(request: Request<'_>) -> Result<bool, Text> {
+    match request.arg(2) {
         word if is(word, "ON") => Ok(true),
         word if is(word, "OFF") => Ok(false),
         _ => Err(errors::syntax()),
     }
 }
 
-/// Where nothing is answered, SKIP changes nothing.
-fn reply_mode(call: Call<'_>, view: &View<'_>) -> Result<ReplyMode, Text> {
-    match call.arg(2) {
-        word if is(word, "ON") => Ok(ReplyMode::On),
-        word if is(word, "OFF") => Ok(ReplyMode::Off),
-        word if is(word, "SKIP") && view.session().replies == ReplyMode::Off => Ok(ReplyMode::Off),
-        word if is(word, "SKIP") => Ok(ReplyMode::SkipNext),
-        _ => Err(errors::syntax()),
-    }
-}
-
-/// Libraries send this when they connect, with whatever they are called: what is refused is one reply, and the connection
-/// is as it was.
-fn set_info<'c: 'k, 'k>(call: Call<'c>) -> Decided<'c, 'k> {
-    let (field, value) = (call.arg(2), call.arg(3));
-    let wanted: fn(&'c [u8]) -> SessionChange<'c> = if is(field, "LIB-NAME") {
-        SessionChange::LibraryName
-    } else if is(field, "LIB-VER") {
-        SessionChange::LibraryVersion
-    } else {
-        return Err(format!("ERR Unrecognized option '{}'", shown(field)).into());
+fn set_reply_mode(request: Request<'_>, state: &mut ClientState) -> Result<(), Text> {
+    state.reply_mode = match request.arg(2) {
+        word if is(word, "ON") => ReplyMode::On,
+        word if is(word, "OFF") => ReplyMode::Off,
+        word if is(word, "SKIP") && state.reply_mode == ReplyMode::Off => ReplyMode::Off,
+        word if is(word, "SKIP") => ReplyMode::SkipTwo,
+        _ => return Err(errors::syntax()),
     };
-    check_name(value, &shown(field))?;
-    change(wanted(value))
+    Ok(())
 }
 
-fn pause<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
-    let scope = match (call.args.get(3), call.args.len()) {
+fn set_info(request: Request<'_>, state: &mut ClientState) -> Result<(), Text> {
+    let field = match request.arg(2) {
+        word if is(word, "LIB-NAME") => &mut state.library_name,
+        word if is(word, "LIB-VER") => &mut state.library_version,
+        word => return Err(format!("ERR Unrecognized option '{}'", excerpt(word)).into()),
+    };
+    *field = parse_name(request.arg(3), &excerpt(request.arg(2)))?;
+    Ok(())
+}
+
+fn pause(request: Request<'_>, context: &mut Context<'_>) -> Result<(), Text> {
+    let scope = match (request.args.get(3), request.args.len()) {
         (None, _) => PauseScope::All,
         (Some(word), 4) if is(word, "ALL") => PauseScope::All,
         (Some(word), 4) if is(word, "WRITE") => PauseScope::Writes,
         (Some(_), 4) => return Err("ERR CLIENT PAUSE mode must be WRITE or ALL".into()),
-        _ => return Err(super::unknown_arguments(call)),
+        _ => return Err(unknown_arguments(request)),
     };
-    let ms = parse_i64(call.arg(2)).ok_or("ERR timeout is not an integer or out of range")?;
+    let ms = parse_i64(request.arg(2)).ok_or("ERR timeout is not an integer or out of range")?;
     let ms = u64::try_from(ms).map_err(|_| "ERR timeout is negative")?;
-    let until = view.clock().get().saturating_add(ms);
+    let until = request.now.get().saturating_add(ms);
     if until > UnixMs::MAX.get() {
         return Err("ERR timeout is out of range".into());
     }
-    // The clock counts whole milliseconds, and this one may be almost over: one more, so that none asked for is missing.
+    // Add a millisecond, because the current one may be almost over.
     let until = if ms == 0 { until } else { until + 1 };
     let until = UnixMs::new(until.min(UnixMs::MAX.get()));
-    Ok(Decision::deed(Deed::Pause { until, scope }, Reply::Ok))
+    context.state.pause.begin(until, scope, request.now);
+    context.defer(ServerAction::StartPauseTimer);
+    Ok(())
 }
 
-/// No command here waits for another client, so nobody can be freed from waiting.
-fn unblock<'c: 'k, 'k>(call: Call<'c>) -> Decided<'c, 'k> {
-    match (call.args.get(3), call.args.len()) {
+/// The server has no blocking commands, so there is never a client to unblock.
+fn unblock<'a>(request: Request<'a>) -> CommandResult<'a> {
+    match (request.args.get(3), request.args.len()) {
         (None, _) => {}
         (Some(word), 4) if is(word, "TIMEOUT") || is(word, "ERROR") => {}
         (Some(_), 4) => return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".into()),
-        _ => return Err(super::unknown_arguments(call)),
+        _ => return Err(unknown_arguments(request)),
     }
-    parse_i64(call.arg(2)).ok_or_else(errors::not_an_integer)?;
-    Ok(Decision::reply(Reply::Int(0)))
+    parse_i64(request.arg(2)).ok_or_else(errors::not_an_integer)?;
+    Ok(Reply::Int(0))
 }
 
-/// The options are checked all the same: a client that sends nonsense is told so, whatever it would switch on.
-fn tracking<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
+/// Validates the options first, so that syntax errors match those of Redis.
+fn tracking<'a>(request: Request<'a>, clients: &Clients) -> CommandResult<'a> {
     let mut at = 3;
-    while let Some(word) = call.args.get(at) {
-        let has_more = call.args.len() > at + 1;
+    while let Some(word) = request.args.get(at) {
+        let has_more = request.args.len() > at + 1;
         if is(word, "REDIRECT") && has_more {
-            let id = parse_i64(call.arg(at + 1)).ok_or_else(errors::not_an_integer)?;
-            if !client_list::exists(id, view) {
+            let id = parse_i64(request.arg(at + 1)).ok_or_else(errors::not_an_integer)?;
+            if !u64::try_from(id).is_ok_and(|id| clients.active(Some(id)).next().is_some()) {
                 return Err("ERR The client ID you want redirect to does not exist".into());
             }
             at += 2;
@@ -165,13 +164,13 @@ fn tracking<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
             return Err(errors::syntax());
         }
     }
-    if is_on(call)? {
+    if is_on(request)? {
         return Err(NO_TRACKING.into());
     }
-    Ok(Decision::reply(Reply::Ok))
+    Ok(Reply::Ok)
 }
 
-fn tracking_info<'k>() -> Reply<'k> {
+fn tracking_info<'a>() -> Reply<'a> {
     Reply::Map(vec![
         (Reply::text("flags"), Reply::Set(vec![Reply::text("off")])),
         (Reply::text("redirect"), Reply::Int(-1)),

@@ -1,63 +1,72 @@
-//! `CONFIG`: the server's options, as they are and as they are to be.
+//! `CONFIG GET`, `SET`, `REWRITE` and `RESETSTAT`.
 //!
-//! The options are the server's: what they are called, which texts are values and how values are spelled is asked of the
-//! [`Facts`](crate::Facts). `SET` has everything checked here and changed by a [`Deed`] afterwards, so that nonsense changes
-//! nothing and a command that has to wait has not changed half. Between the two, in a transaction, what was asked for already
-//! counts as if it were so: `MULTI`, `CONFIG SET timeout 5`, `CONFIG GET timeout` shows 5.
-//!
-//! `REWRITE` is the one command that waits for a disk while it is decided: its answer says that the file is there. Deciding
-//! it again does the same once more. A failover tool wants that answer within its transaction, where nothing may happen
-//! before all of it does: there EXEC writes the file, once for all, and puts the outcome into the replies.
+//! SET stores the new values immediately, so GET and REWRITE in the same transaction see them. The values take effect after
+//! the commit. REWRITE blocks the shard until the file is synced, because its reply promises that.
 
+use idem_engine::{Request, limits};
+use idem_protocol::command::SubcommandId;
 use idem_protocol::command::args::Glob;
-use idem_protocol::command::{SubcommandId, docs, errors};
+use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 
-use super::introspect::shorten;
-use super::{Call, Decided, View, bound};
-use crate::decision::{Action, Decision};
-use crate::deed::Deed;
+use super::action::ServerAction;
+use super::context::Context;
+use super::reply::CommandResult;
+use crate::config::Configuration;
+use crate::descriptors::clients_possible;
 
-pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
-    match call.subcommand() {
-        Some(SubcommandId::ConfigSet) => set(call.args.tail(2), view),
-        Some(SubcommandId::ConfigRewrite) => {
-            let mut action = Action::RewriteConfig;
-            if !view.is_trial() {
-                view.facts().rewrite_config(view.deeds())?;
-                action = Action::Answer;
-            }
-            Ok(Decision {
-                action,
-                ..Decision::reply(Reply::Ok)
-            })
-        }
-        Some(SubcommandId::ConfigResetstat) => Ok(Decision::deed(Deed::ResetStatistics, Reply::Ok)),
-        Some(SubcommandId::ConfigHelp) => Ok(Decision::reply(shorten(docs::help_reply(call.route.spec)))),
-        _ => Ok(Decision::reply(get(bound::names(call.args.tail(2))?, view))),
+/// Each rewrite blocks all clients for two syncs.
+const REWRITES_PER_EXEC_MAX: usize = 16;
+
+pub(super) fn execute<'a>(request: Request<'a>, context: &'a mut Context<'_>) -> CommandResult<'a> {
+    let args = limits::names(request.args.tail(2))?;
+    match request.subcommand() {
+        Some(SubcommandId::ConfigGet) => return Ok(get(args, context.config)),
+        Some(SubcommandId::ConfigSet) => set(args, context)?,
+        Some(SubcommandId::ConfigRewrite) => rewrite(context)?,
+        Some(SubcommandId::ConfigResetstat) => context.defer(ServerAction::ResetStats),
+        _ => return Err(errors::syntax()),
     }
+    Ok(Reply::Ok)
 }
 
-/// All or none: what cannot be is refused before anything is.
-fn set<'c: 'k, 'k>(arguments: Args<'c>, view: &View<'k>) -> Decided<'c, 'k> {
-    let words: Vec<&[u8]> = bound::names(arguments)?.iter().collect();
-    if !words.len().is_multiple_of(2) {
+/// Sets all the options or none.
+fn set(args: Args<'_>, context: &mut Context<'_>) -> Result<(), Text> {
+    if !args.len().is_multiple_of(2) {
         return Err(errors::syntax());
     }
-    let pairs: Vec<(&[u8], &[u8])> = words.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
-    let changes = view.facts().check_settings(view.deeds(), &pairs)?;
-    Ok(if changes.is_empty() {
-        Decision::reply(Reply::Ok)
-    } else {
-        Decision::deed(Deed::Configure(changes), Reply::Ok)
-    })
+    let pairs: Vec<_> = args.iter().zip(args.iter().skip(1)).step_by(2).collect();
+    let maxclients = context.config.options().maxclients;
+    let changes = context.config.check(&pairs, &|options| {
+        let possible = clients_possible(options.maxclients);
+        (options.maxclients > possible.max(maxclients)).then(|| {
+            format!("maxclients: this process may open files for {possible} clients at most (ulimit -n)")
+        })
+    })?;
+    if !changes.is_empty() {
+        context.config.apply(&changes);
+        context.defer(ServerAction::Configure(changes));
+    }
+    Ok(())
 }
 
-/// Each option once, under the first pattern that it matches. A pattern without wildcards answers under the name as it was
-/// typed, as in Redis: clients look the value up by what they sent.
-fn get<'c: 'k, 'k>(patterns: Args<'c>, view: &View<'k>) -> Reply<'k> {
-    let mut left: Vec<_> = view.facts().settings().iter().collect();
+fn rewrite(context: &mut Context<'_>) -> Result<(), Text> {
+    if let Some(usage) = &mut context.state.exec_usage {
+        usage.config_rewrites += 1;
+        if usage.config_rewrites > REWRITES_PER_EXEC_MAX {
+            return Err(
+                format!("ERR more than {REWRITES_PER_EXEC_MAX} CONFIG REWRITEs in one transaction").into(),
+            );
+        }
+    }
+    context.config.rewrite()
+}
+
+/// Lists each matching option once. As in Redis, a name without wildcards is echoed as typed, because clients look the
+/// value up under that spelling.
+fn get<'a>(patterns: Args<'a>, config: &'a Configuration) -> Reply<'a> {
+    let mut left: Vec<_> = config.shown().iter().collect();
     let mut found = Vec::new();
     for pattern in patterns.iter() {
         let exact = !pattern.iter().any(|byte| b"*?[".contains(byte));
@@ -68,7 +77,6 @@ fn get<'c: 'k, 'k>(patterns: Args<'c>, view: &View<'k>) -> Reply<'k> {
                 Some(glob) => glob.matches(name.as_bytes()),
             };
             if matches {
-                let value = changed(view.deeds(), name).unwrap_or(value);
                 let name = if exact { pattern } else { name.as_bytes() };
                 found.push((Reply::Bulk(name), Reply::text(value)));
             }
@@ -79,12 +87,4 @@ fn get<'c: 'k, 'k>(patterns: Args<'c>, view: &View<'k>) -> Reply<'k> {
         }
     }
     Reply::Map(found)
-}
-
-/// What the commands before this one in its transaction have made of an option.
-fn changed<'d>(deeds: &'d [Deed], name: &str) -> Option<&'d str> {
-    deeds.iter().rev().find_map(|deed| match deed {
-        Deed::Configure(changes) => changes.value(name),
-        _ => None,
-    })
 }

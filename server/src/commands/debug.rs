@@ -1,20 +1,19 @@
-//! `DEBUG SLEEP seconds`: everybody waits. For tests of what stands around a server: does a client time out, does a
-//! monitor notice.
+//! `DEBUG SLEEP seconds` blocks the server, for testing client timeouts and monitoring.
 //!
-//! Only where the operator allows it (`enable-debug-command`), because one line of a client then stops all others. The
-//! decision says for how long; the server does the sleeping.
+//! It requires `enable-debug-command`, because one client can stop all other clients with it.
 
 use std::time::Duration;
 
+use idem_engine::Request;
 use idem_protocol::command::args::is;
 use idem_protocol::command::errors::Text;
 use idem_protocol::resp::encode::Reply;
 
-use super::{Call, Decided, View, shown};
-use crate::decision::{Action, Decision};
+use super::action::ServerAction;
+use super::context::Context;
+use super::reply::{CommandResult, unknown_arguments};
 
-/// Longest sleep in seconds. Half of what a client is given to take a reply or to finish a command, so that a sleep alone
-/// drops nobody.
+/// Half of the 60-second client timeouts, so that one sleep drops no client.
 const SLEEP_SECONDS_MAX: f64 = 30.0;
 
 const REFUSED: &str = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run \
@@ -29,21 +28,18 @@ const HELP: [&str; 5] = [
     "    Lists the subcommands of DEBUG.",
 ];
 
-pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
-    if !view.session().may_debug {
+pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
+    let access = context.config.options().enable_debug_command;
+    if !access.allows(context.client.address.ip()) {
         return Err(REFUSED.into());
     }
-    match (call.args.len(), call.arg(1)) {
-        (3, word) if is(word, "SLEEP") => Ok(Decision {
-            action: Action::Sleep(duration(call.arg(2))?),
-            ..Decision::reply(Reply::Ok)
-        }),
-        (2, word) if is(word, "HELP") => Ok(Decision::reply(Reply::Array(HELP.map(Reply::text).into()))),
-        (_, word) => Err(format!(
-            "ERR unknown subcommand or wrong number of arguments for '{}'. Try DEBUG HELP.",
-            shown(word)
-        )
-        .into()),
+    match (request.args.len(), request.arg(1)) {
+        (3, word) if is(word, "SLEEP") => {
+            context.defer(ServerAction::Sleep(duration(request.arg(2))?));
+            Ok(Reply::Ok)
+        }
+        (2, word) if is(word, "HELP") => Ok(Reply::Array(HELP.map(Reply::text).into())),
+        _ => Err(unknown_arguments(request)),
     }
 }
 

@@ -1,70 +1,52 @@
-//! `LATENCY`: slow moments of the server ([`latency`](crate::latency)).
+//! `LATENCY LATEST`, `HISTORY` and `RESET`.
 
-use idem_protocol::command::{SubcommandId, docs};
+use idem_engine::Request;
+use idem_protocol::command::SubcommandId;
+use idem_protocol::command::errors;
+use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 
-use super::introspect::shorten;
-use super::{Call, Decided, View, count};
-use crate::decision::Decision;
-use crate::deed::Deed;
-use crate::latency::{LatencyEvent, Sample, Series};
+use super::reply::{CommandResult, int};
+use crate::monitoring::latency::{Latency, LatencyEvent, Series};
 
-pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
-    let kept = |event| kept(view, event);
-    Ok(Decision::reply(match call.subcommand() {
+pub(super) fn execute<'a>(request: Request<'a>, latency: &mut Latency) -> CommandResult<'a> {
+    match request.subcommand() {
         Some(SubcommandId::LatencyHistory) => {
-            let series = LatencyEvent::by_name(call.arg(2), false).and_then(kept);
-            Reply::Array(series.map_or_else(Vec::new, |series| series.samples().map(sample).collect()))
+            let series = LatencyEvent::by_name(request.arg(2), false).and_then(|event| latency.series(event));
+            let samples = series.into_iter().flat_map(Series::samples);
+            let rows = samples.map(|sample| Reply::Array(vec![int(sample.seconds), int(sample.ms)]));
+            Ok(Reply::Array(rows.collect()))
         }
         Some(SubcommandId::LatencyLatest) => {
-            let all = LatencyEvent::ALL.into_iter();
-            Reply::Array(all.filter_map(|event| latest(event, kept(event)?)).collect())
+            let rows = LatencyEvent::ALL
+                .into_iter()
+                .filter_map(|event| latest(event, latency.series(event)?));
+            Ok(Reply::Array(rows.collect()))
         }
-        Some(SubcommandId::LatencyReset) => {
-            let mut named: Vec<LatencyEvent> = if call.args.len() == 2 {
-                LatencyEvent::ALL.into()
-            } else {
-                let names = call.args.tail(2);
-                LatencyEvent::ALL
-                    .into_iter()
-                    .filter(|event| {
-                        names
-                            .iter()
-                            .any(|name| LatencyEvent::by_name(name, true) == Some(*event))
-                    })
-                    .collect()
-            };
-            named.retain(|event| kept(*event).is_some());
-            let reply = Reply::Int(count(named.len()));
-            return Ok(Decision::deed(Deed::ResetLatency(named), reply));
-        }
-        _ => shorten(docs::help_reply(call.route.spec)),
-    }))
-}
-
-/// What is kept of a kind, without what a transaction has asked to be forgotten before this.
-fn kept<'k>(view: &View<'k>, event: LatencyEvent) -> Option<&'k Series> {
-    let forgets = |deed: &Deed| matches!(deed, Deed::ResetLatency(events) if events.contains(&event));
-    if view.deeds().iter().any(forgets) {
-        return None;
+        Some(SubcommandId::LatencyReset) => Ok(Reply::Int(reset(request.args.tail(2), latency))),
+        _ => Err(errors::syntax()),
     }
-    view.monitoring().latency().series(event)
 }
 
-fn number<'k>(number: u64) -> Reply<'k> {
-    Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
-}
-
-fn sample<'k>(sample: Sample) -> Reply<'k> {
-    Reply::Array(vec![number(sample.seconds), number(sample.ms)])
-}
-
-fn latest<'k>(event: LatencyEvent, series: &Series) -> Option<Reply<'k>> {
+fn latest<'a>(event: LatencyEvent, series: &Series) -> Option<Reply<'a>> {
     let last = series.latest()?;
     Some(Reply::Array(vec![
         Reply::text(event.name()),
-        number(last.seconds),
-        number(last.ms),
-        number(series.worst_ms()),
+        int(last.seconds),
+        int(last.ms),
+        int(series.worst_ms()),
     ]))
+}
+
+/// Clears the named events, or all without names. Returns how many had samples.
+fn reset(names: Args<'_>, latency: &mut Latency) -> i64 {
+    let mut cleared = 0;
+    for event in LatencyEvent::ALL {
+        let is_event = |name| LatencyEvent::by_name(name, true) == Some(event);
+        if latency.series(event).is_some() && (names.is_empty() || names.iter().any(is_event)) {
+            latency.reset(event);
+            cleared += 1;
+        }
+    }
+    cleared
 }

@@ -1,80 +1,83 @@
 //! `SUBSCRIBE`, `PSUBSCRIBE`, `UNSUBSCRIBE`, `PUNSUBSCRIBE`, `PUBLISH` and `PUBSUB`.
 //!
-//! Subscribing changes the connection ([`SessionChange`]); publishing is a [`Deed`], carried out when the command is
-//! answered. Both say nothing about the data, so their replies wait for nothing but the replies before them. A *message* can
-//! say something: that the publisher's writes before it have happened. So the server delivers it behind what its publisher
-//! has been promised so far, not here.
+//! The replies reveal no data. A message may announce the publisher's writes, so it is delivered after the commit.
 //!
-//! A command with several names has several replies, one behind the other; it is refused as a whole, before the first.
+//! A subscription command sends one confirmation per name, or a single error if it is rejected.
 
 use std::collections::BTreeSet;
 
+use idem_engine::request::count;
+use idem_engine::{Request, Session, limits};
 use idem_protocol::command::args::Glob;
 use idem_protocol::command::errors::{self, Text};
-use idem_protocol::command::{CommandId, Route, SubcommandId, docs};
+use idem_protocol::command::{CommandId, Route, SubcommandId};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::resp::{Args, Protocol};
 
-use super::introspect::shorten;
-use super::{Call, Decided, View, bound, count, shown};
-use crate::decision::Decision;
-use crate::deed::Deed;
+use super::action::ServerAction;
+use super::context::{Context, ServerState};
+use super::reply::{CommandResult, unknown_arguments};
 use crate::pubsub::{
-    MATCHING_STEPS_MAX, PATTERNS_MAX, PubSub, SUBSCRIPTIONS_BYTES_MAX, Topic, starred, steps,
-    subscription_bytes,
+    MATCHING_STEPS_MAX, PATTERNS_MAX, PubSub, SUBSCRIPTIONS_BYTES_MAX, Subscriber, Topic, backtracking_len,
+    steps, subscription_bytes,
 };
-use crate::session::{Session, SessionChange};
 
-/// Names that one call may have. Each is worth a reply of its own, many times the few bytes that it was sent as, and
-/// everybody waits for all of them.
+/// Maximum names per command. Each name causes a confirmation of many times its size.
 const NAMES_MAX: usize = 16_384;
 
-/// Why a command may not run on this connection now: in RESP2 a message and a reply look the same, so that a connection with
-/// subscriptions may only call what cannot be taken for a message.
-pub(crate) fn refusal(session: &Session, route: &Route) -> Option<Text> {
-    if session.subscriptions.is_empty() || session.protocol != Protocol::Resp2 {
-        return None;
-    }
-    let allowed = route.spec.has_many_replies()
+/// Maximum message bytes per transaction, counted once per receiver.
+const EXEC_MESSAGE_BYTES_MAX: usize = 32 << 20;
+
+/// The bytes charged per message in addition to its channel and payload.
+const MESSAGE_OVERHEAD_BYTES: usize = 64;
+
+/// Rejects most commands from a RESP2 subscriber, which could not tell their replies from messages.
+#[inline]
+pub(super) fn check_allowed(route: Route, session: &Session) -> Result<(), Text> {
+    if !session.subscribed
+        || session.protocol != Protocol::Resp2
+        || route.spec.has_many_replies()
         || matches!(
             route.spec.id,
             CommandId::Ping | CommandId::Quit | CommandId::Reset
-        );
-    (!allowed).then(|| {
-        format!(
-            "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
-             context",
-            route.full_name()
         )
-        .into()
-    })
+    {
+        return Ok(());
+    }
+    let allowed = "(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET";
+    let name = route.full_name();
+    Err(format!("ERR Can't execute '{name}': only {allowed} are allowed in this context").into())
 }
 
-/// `PING` on such a connection: an array, which a client that waits for messages can read.
-pub(super) fn ping<'c: 'k, 'k>(call: Call<'c>) -> Decided<'c, 'k> {
-    let message = call.args.get(1).unwrap_or_default();
-    Ok(Decision::reply(Reply::Array(vec![
-        Reply::text("pong"),
-        Reply::Bulk(message),
-    ])))
+pub(super) fn subscribe<'a>(
+    request: Request<'a>,
+    context: &mut Context<'_>,
+    topic: Topic,
+) -> CommandResult<'a> {
+    let names = bounded(request.args.tail(1))?;
+    let pubsub = &mut context.state.pubsub;
+    let subscriber = &mut context.client.state.borrow_mut().subscriber;
+    check_subscription_limits(pubsub, subscriber, topic, names)?;
+    let frames = names.iter().map(|name| {
+        pubsub.subscribe(subscriber, topic, name);
+        confirmation(request, Reply::Bulk(name), subscriber)
+    });
+    Ok(Reply::Frames(frames.collect()))
 }
 
-pub(super) fn subscribe<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>, topic: Topic) -> Decided<'c, 'k> {
-    let names = bounded(call.args.tail(1))?;
-    let (pubsub, session) = (view.pubsub(), view.session());
-    let (mut total, mut bytes) = (session.subscriptions.len(), session.subscriptions.memory_bytes());
-    let (mut seen, mut new_patterns) = (BTreeSet::new(), 0);
-    let mut frames = Vec::with_capacity(names.len());
-    for name in names.iter() {
-        if !pubsub.is_subscribed(session.id, topic, name) && seen.insert(name) {
-            total += 1;
-            bytes += subscription_bytes(topic, name);
-            if topic == Topic::Pattern {
-                bound::pattern(name)?;
-                new_patterns += usize::from(!pubsub.has_pattern(name));
-            }
+fn check_subscription_limits(
+    pubsub: &PubSub,
+    subscriber: &Subscriber,
+    topic: Topic,
+    names: Args<'_>,
+) -> Result<(), Text> {
+    let is_new = |name: &&[u8]| !pubsub.is_subscribed(subscriber.id, topic, name);
+    let (mut bytes, mut patterns) = (subscriber.memory_bytes(), pubsub.pattern_count());
+    for name in names.iter().filter(is_new).collect::<BTreeSet<_>>() {
+        bytes += subscription_bytes(topic, name);
+        if topic == Topic::Pattern {
+            patterns += usize::from(!pubsub.has_pattern(limits::pattern(name)?));
         }
-        frames.push(frame(topic, true, Reply::Bulk(name), total));
     }
     if bytes > SUBSCRIPTIONS_BYTES_MAX {
         return Err(format!(
@@ -82,80 +85,77 @@ pub(super) fn subscribe<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>, topic: Topi
         )
         .into());
     }
-    if pubsub.pattern_count() + new_patterns > PATTERNS_MAX && new_patterns > 0 {
+    if patterns > PATTERNS_MAX {
         return Err(
             format!("ERR no more than {PATTERNS_MAX} different patterns can be subscribed to").into(),
         );
     }
-    Ok(Decision {
-        session: SessionChange::Subscribe { topic, names },
-        ..Decision::reply(Reply::Frames(frames))
-    })
+    Ok(())
 }
 
-/// With names, those; without, all of the connection. Ending what is not there is fine and is answered like the rest.
-pub(super) fn unsubscribe<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>, topic: Topic) -> Decided<'c, 'k> {
-    let names = bounded(call.args.tail(1))?;
-    let (pubsub, session) = (view.pubsub(), view.session());
-    let mut total = session.subscriptions.len();
-    let mut frames: Vec<Reply<'k>> = Vec::new();
+/// Without names, removes all of the client's channels or patterns. A name that is not subscribed is confirmed too.
+pub(super) fn unsubscribe<'a>(
+    request: Request<'a>,
+    context: &mut Context<'_>,
+    topic: Topic,
+) -> CommandResult<'a> {
+    let pubsub = &mut context.state.pubsub;
+    let subscriber = &mut context.client.state.borrow_mut().subscriber;
+    let mut names: Vec<_> = bounded(request.args.tail(1))?
+        .iter()
+        .map(<[u8]>::to_vec)
+        .collect();
     if names.is_empty() {
-        for name in pubsub.names_of(session.id, topic) {
-            total -= 1;
-            frames.push(frame(topic, false, Reply::Bulk(name), total));
-        }
-        if frames.is_empty() {
-            frames.push(frame(topic, false, Reply::Null, total));
-        }
-    } else {
-        let mut seen = BTreeSet::new();
-        for name in names.iter() {
-            if pubsub.is_subscribed(session.id, topic, name) && seen.insert(name) {
-                total -= 1;
-            }
-            frames.push(frame(topic, false, Reply::Bulk(name), total));
-        }
+        names.extend(pubsub.names_of(subscriber.id, topic).map(<[u8]>::to_vec));
     }
-    Ok(Decision {
-        session: SessionChange::Unsubscribe { topic, names },
-        ..Decision::reply(Reply::Frames(frames))
-    })
+    if names.is_empty() {
+        return Ok(confirmation(request, Reply::Null, subscriber));
+    }
+    let frames = names.into_iter().map(|name| {
+        pubsub.unsubscribe(subscriber, topic, &name);
+        confirmation(request, Reply::Owned(name), subscriber)
+    });
+    Ok(Reply::Frames(frames.collect()))
 }
 
-fn frame(topic: Topic, begins: bool, name: Reply<'_>, total: usize) -> Reply<'_> {
-    let kind = match (topic, begins) {
-        (Topic::Channel, true) => "subscribe",
-        (Topic::Channel, false) => "unsubscribe",
-        (Topic::Pattern, true) => "psubscribe",
-        (Topic::Pattern, false) => "punsubscribe",
-    };
-    Reply::Push(vec![Reply::text(kind), name, Reply::Int(count(total))])
+fn confirmation<'a>(request: Request<'_>, name: Reply<'a>, subscriber: &Subscriber) -> Reply<'a> {
+    let kind = Reply::text(request.route.spec.name);
+    Reply::Push(vec![kind, name, Reply::Int(count(subscriber.len()))])
 }
 
-pub(super) fn publish<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
-    let (pubsub, channel) = (view.pubsub(), call.arg(1));
-    // Before it is done: a pattern that begins with a star may be compared anew at each byte of the name.
-    if pubsub.matching_steps(channel) > MATCHING_STEPS_MAX {
+pub(super) fn publish<'a>(request: Request<'a>, state: &mut ServerState) -> CommandResult<'a> {
+    let (channel, message) = (request.arg(1), request.arg(2));
+    // All PUBLISH commands of a transaction share one matching budget.
+    let earlier_steps = state.exec_usage.as_ref().map_or(0, |usage| usage.matching_steps);
+    let steps = state.pubsub.matching_steps(channel).saturating_add(earlier_steps);
+    if steps > MATCHING_STEPS_MAX {
         return Err("ERR the channel's name is too long for the patterns that are subscribed to".into());
     }
-    let (publication, receivers) = pubsub.publication(channel, call.arg(2));
-    let reply = Reply::Int(count(receivers));
-    Ok(match publication {
-        None => Decision::reply(reply),
-        Some(publication) => Decision::deed(Deed::Publish(publication), reply),
-    })
+    let (publication, receivers) = state.pubsub.publication(channel, message);
+    if let Some(usage) = &mut state.exec_usage {
+        usage.matching_steps = steps;
+        let bytes = receivers.saturating_mul(MESSAGE_OVERHEAD_BYTES + channel.len() + message.len());
+        if bytes > EXEC_MESSAGE_BYTES_MAX - usage.message_bytes {
+            return Err(
+                "ERR transaction messages exceed 32 MiB over all receivers; message not published".into(),
+            );
+        }
+        usage.message_bytes += bytes;
+    }
+    state.actions.extend(publication.map(ServerAction::Publish));
+    Ok(Reply::Int(count(receivers)))
 }
 
-pub(super) fn pubsub<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c, 'k> {
-    let pubsub = view.pubsub();
-    let reply = match call.subcommand() {
-        Some(SubcommandId::PubsubChannels) => match (call.args.get(2), call.args.len()) {
+/// `PUBSUB CHANNELS`, `NUMSUB` and `NUMPAT`.
+pub(super) fn inspect<'a>(request: Request<'a>, pubsub: &'a PubSub) -> CommandResult<'a> {
+    let reply = match request.subcommand() {
+        Some(SubcommandId::PubsubChannels) => match (request.args.get(2), request.args.len()) {
             (None, _) => Reply::Bulks(pubsub.channels().collect()),
-            (Some(pattern), 3) => matching(pubsub, bound::pattern(pattern)?)?,
-            _ => return Err(unknown(call)),
+            (Some(pattern), 3) => matching(pubsub, limits::pattern(pattern)?)?,
+            _ => return Err(unknown_arguments(request)),
         },
         Some(SubcommandId::PubsubNumsub) => {
-            let names = bounded(call.args.tail(2))?;
+            let names = bounded(request.args.tail(2))?;
             let pairs = names
                 .iter()
                 .flat_map(|name| [Reply::Bulk(name), Reply::Int(count(pubsub.subscribers(name)))]);
@@ -163,15 +163,14 @@ pub(super) fn pubsub<'c: 'k, 'k>(call: Call<'c>, view: &View<'k>) -> Decided<'c,
             Reply::Array(pairs.collect())
         }
         Some(SubcommandId::PubsubNumpat) => Reply::Int(count(pubsub.pattern_count())),
-        Some(SubcommandId::PubsubHelp) => shorten(docs::help_reply(call.route.spec)),
         _ => return Err(errors::syntax()),
     };
-    Ok(Decision::reply(reply))
+    Ok(reply)
 }
 
-/// The channels that match, or an error when finding out would stop everybody for long.
-fn matching<'k>(pubsub: &'k PubSub, pattern: &[u8]) -> Result<Reply<'k>, Text> {
-    let (glob, units) = (Glob::new(pattern, false), starred(pattern));
+/// The channels that match `pattern`, or an error if matching would block other clients for too long.
+fn matching<'a>(pubsub: &'a PubSub, pattern: &[u8]) -> Result<Reply<'a>, Text> {
+    let (glob, units) = (Glob::new(pattern, false), backtracking_len(pattern));
     let (mut found, mut total) = (Vec::new(), 0_usize);
     for name in pubsub.channels() {
         total = total.saturating_add(steps(name.len(), units));
@@ -183,12 +182,6 @@ fn matching<'k>(pubsub: &'k PubSub, pattern: &[u8]) -> Result<Reply<'k>, Text> {
         }
     }
     Ok(Reply::Bulks(found.into()))
-}
-
-/// Redis counts the arguments of PUBSUB CHANNELS itself, and says so in these words.
-fn unknown(call: Call<'_>) -> Text {
-    let word = shown(call.arg(1));
-    format!("ERR unknown subcommand or wrong number of arguments for '{word}'. Try PUBSUB HELP.").into()
 }
 
 fn bounded(names: Args<'_>) -> Result<Args<'_>, Text> {

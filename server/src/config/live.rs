@@ -1,24 +1,17 @@
-//! The options of a running server: what they are, what they may become, and what has become of them since the start.
+//! The options of a running server, for `CONFIG GET`, `SET` and `REWRITE`.
 //!
-//! ```text
-//!   CONFIG SET ─▶ check: names, values, what contradicts what ─┬─ refused: nothing has changed
-//!                 (on a copy, by the rows that the start uses)  └─ Changes ─▶ apply ─▶ the parts that have a value of their own
-//! ```
-//!
-//! Checking and applying are apart because a command may still have to wait, and because a transaction is decided as a whole
-//! before any of it happens; what earlier commands of the same transaction ask for is on the copy too.
-//!
-//! Whoever needs an option looks it up when it matters ([`SharedOptions`]), or is told by
-//! [`Core::configure`](crate::core::Core::configure). Which of the two is said there.
+//! `CONFIG SET` validates a copy of the options with the same checks as startup, so a rejected command changes nothing.
+//! Components either read an option on each use ([`SharedOptions`]) or receive the new value from
+//! [`Core::configure`](crate::core::Core::configure).
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use idem_engine::{Changes, Deed};
 use idem_protocol::command::errors::Text;
 
+use super::changes::Changes;
 use super::error::ConfigError;
 use super::options::Options;
 use super::rewrite::rewrite;
@@ -27,13 +20,13 @@ use super::table::{OptionRow, option};
 use super::unsupported::missing_feature;
 use super::validate::check;
 
-/// A value of more bytes than this is none of any option.
+/// No valid option value is longer.
 const VALUE_BYTES_MAX: usize = 4096;
 
-/// Bytes of a client's name for an option that an error repeats.
+/// Error messages echo at most this many bytes of an option name.
 const NAME_BYTES_SHOWN: usize = 128;
 
-/// The options as they are now, for the tasks of a shard. A clone looks at the same ones.
+/// A shared handle to the current options.
 #[derive(Clone, Debug)]
 pub struct SharedOptions(Rc<RefCell<Rc<Options>>>);
 
@@ -42,12 +35,12 @@ impl SharedOptions {
         SharedOptions(Rc::new(RefCell::new(options)))
     }
 
-    /// All of them, as of now.
+    /// The current options.
     pub fn get(&self) -> Rc<Options> {
         Rc::clone(&self.0.borrow())
     }
 
-    /// Whether they are still those that were got before: cheap enough to be asked for each command.
+    /// Whether `options` is still current. This is cheap enough to call for every command.
     pub fn are(&self, options: &Rc<Options>) -> bool {
         Rc::ptr_eq(&self.0.borrow(), options)
     }
@@ -57,21 +50,21 @@ impl SharedOptions {
     }
 }
 
-/// See the module.
+/// The current options and their source file.
 #[derive(Debug)]
 pub struct Configuration {
     options: Rc<Options>,
     shared: SharedOptions,
-    /// What CONFIG GET shows of them.
+    /// The names and values for CONFIG GET.
     shown: Vec<(&'static str, String)>,
     /// The file of `--config`.
     file: Option<PathBuf>,
-    /// Changed since the start.
+    /// The options set since startup.
     changed: BTreeSet<&'static str>,
 }
 
 impl Configuration {
-    /// The options of a start, and the file that some of them came from.
+    /// Takes the startup options and the path of the configuration file, if any.
     pub fn new(options: Options, file: Option<PathBuf>) -> Configuration {
         let options = Rc::new(options);
         Configuration {
@@ -83,12 +76,12 @@ impl Configuration {
         }
     }
 
-    /// The options as they are.
+    /// The current options.
     pub fn options(&self) -> &Rc<Options> {
         &self.options
     }
 
-    /// The same for whoever does not hold the core.
+    /// A handle for tasks that do not borrow the core.
     pub fn shared(&self) -> SharedOptions {
         self.shared.clone()
     }
@@ -104,19 +97,18 @@ impl Configuration {
         path.unwrap_or_default()
     }
 
-    /// What CONFIG SET with these names and values would change, once `earlier` has been carried out. `machine` says why
-    /// options are not possible on this machine, when they are not.
+    /// Validates the arguments of CONFIG SET without applying them. `machine` returns an error message for options that
+    /// exceed this machine's limits.
     ///
     /// # Errors
-    /// The client's text, naming the argument that is to blame where it is one.
+    /// The error reply, which names the offending option.
     pub fn check(
         &self,
-        earlier: &[Deed],
         pairs: &[(&[u8], &[u8])],
         machine: &dyn Fn(&Options) -> Option<String>,
     ) -> Result<Changes, Text> {
         let mut rows: Vec<(&OptionRow, &[u8])> = Vec::new();
-        let mut facts = BTreeSet::new();
+        let mut fixed = BTreeSet::new();
         for (name, value) in pairs {
             let typed = shown(name);
             let lower = std::str::from_utf8(name).unwrap_or_default().to_ascii_lowercase();
@@ -129,10 +121,10 @@ impl Configuration {
                 }
                 rows.push((row, value));
             } else if let Some((name, is)) = fact(&lower) {
-                if !facts.insert(name) {
+                if !fixed.insert(name) {
                     return Err(failed(&typed, "duplicate parameter"));
                 }
-                // What is so may be asked for; nothing else can be promised.
+                // A fixed option accepts only its current value.
                 if is.as_bytes() != *value {
                     return Err(failed(&typed, "can't set immutable config"));
                 }
@@ -144,7 +136,7 @@ impl Configuration {
                 );
             }
         }
-        let mut options = self.options_after(earlier);
+        let mut options = Options::clone(&self.options);
         for (row, value) in &rows {
             set(&mut options, row, value).map_err(|reason| failed(row.name, &reason))?;
         }
@@ -152,7 +144,7 @@ impl Configuration {
         if let Some(reason) = contradiction.or_else(|| machine(&options))
             && let Some((first, _)) = rows.first()
         {
-            // Such a sentence names its options.
+            // Blame the first option that the message mentions.
             let named = rows.iter().find(|(row, _)| reason.contains(row.name));
             return Err(failed(named.map_or(first.name, |(row, _)| row.name), &reason));
         }
@@ -163,53 +155,33 @@ impl Configuration {
         ))
     }
 
-    /// The options are what `changes` says from now on. Answers what they were.
+    /// Stores the new values.
     ///
     /// # Panics
-    /// When [`Configuration::check`] did not answer these changes.
-    pub fn apply(&mut self, changes: &Changes) -> Rc<Options> {
+    /// If `changes` did not come from [`Configuration::check`].
+    pub fn apply(&mut self, changes: &Changes) {
         let mut options = Options::clone(&self.options);
-        apply(&mut options, changes);
-        let options = Rc::new(options);
-        self.changed.extend(changes.iter().map(|(name, _)| name));
+        for (name, value) in changes.iter() {
+            let row = option(name).expect("the name was validated");
+            (row.set)(&mut options, value).expect("the value was validated");
+            self.changed.insert(name);
+        }
         self.shown = settings(&options);
-        self.shared.replace(Rc::clone(&options));
-        std::mem::replace(&mut self.options, options)
+        self.options = Rc::new(options);
+        self.shared.replace(Rc::clone(&self.options));
     }
 
-    /// Writes into the configuration file what was changed since the start, `earlier` included.
+    /// Writes the options that were set since startup to the configuration file.
     ///
     /// # Errors
-    /// The client's text; the file is as it was then.
-    pub fn rewrite(&self, earlier: &[Deed]) -> Result<(), Text> {
+    /// The error reply if there is no file or it cannot be replaced.
+    pub fn rewrite(&self) -> Result<(), Text> {
         let Some(path) = &self.file else {
             return Err("ERR The server is running without a config file".into());
         };
-        let mut changed = self.changed.clone();
-        changed.extend(configured(earlier).flat_map(Changes::iter).map(|(name, _)| name));
-        let options = self.options_after(earlier);
-        let rows: Vec<&OptionRow> = changed.into_iter().filter_map(option).collect();
-        rewrite(path, &rows, &options).map_err(|reason| format!("ERR Rewriting config file: {reason}").into())
-    }
-
-    fn options_after(&self, earlier: &[Deed]) -> Options {
-        let mut options = Options::clone(&self.options);
-        configured(earlier).for_each(|changes| apply(&mut options, changes));
-        options
-    }
-}
-
-fn configured(deeds: &[Deed]) -> impl Iterator<Item = &Changes> {
-    deeds.iter().filter_map(|deed| match deed {
-        Deed::Configure(changes) => Some(changes),
-        _ => None,
-    })
-}
-
-fn apply(options: &mut Options, changes: &Changes) {
-    for (name, value) in changes.iter() {
-        let row = option(name).expect("changes are named as their rows are");
-        (row.set)(options, value).expect("what a row shows, it takes");
+        let rows: Vec<&OptionRow> = self.changed.iter().copied().filter_map(option).collect();
+        rewrite(path, &rows, &self.options)
+            .map_err(|reason| format!("ERR Rewriting config file: {reason}").into())
     }
 }
 
@@ -225,7 +197,7 @@ fn failed(name: &str, reason: &str) -> Text {
     format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}").into()
 }
 
-/// A client's bytes in an error text, cut.
+/// Truncates an option name for an error message.
 fn shown(bytes: &[u8]) -> String {
     let cut = bytes.get(..NAME_BYTES_SHOWN).unwrap_or(bytes);
     String::from_utf8_lossy(cut).into_owned()

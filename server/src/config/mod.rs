@@ -4,6 +4,7 @@
 //! [`table`] defines each option once. [`live`] uses the same definitions and checks for CONFIG SET. Validation opens
 //! no directory or socket.
 
+mod changes;
 pub mod choices;
 pub mod cli;
 mod error;
@@ -18,6 +19,7 @@ pub mod unsupported;
 mod validate;
 mod values;
 
+pub use changes::Changes;
 pub use cli::{Flags, Generate};
 pub use error::ConfigError;
 pub use live::{Configuration, SharedOptions};

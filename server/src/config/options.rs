@@ -4,7 +4,9 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use idem_engine::{Durability, EvictionPolicy, MemoryLimit, Thresholds};
+use idem_engine::{Durability, EvictionPolicy, MemoryLimit};
+
+use crate::monitoring::Thresholds;
 use idem_wal::thread::Policy;
 
 /// When the server syncs the log. `docs/durability.md` states the guarantee of each policy.

@@ -1,109 +1,93 @@
-//! What commands ask of the server apart from answering.
-//!
-//! Carried out in the turn of the command, while the core is still borrowed: nothing else is executed in between, and
-//! nothing here waits.
+//! Performs a command's [`ServerAction`]s. The core is still borrowed, so no other command runs in between.
 
 use std::rc::Rc;
 
-use idem_engine::Deed;
-use idem_engine::pubsub::Publication;
-use idem_protocol::lsn::Lsn;
 use idem_protocol::resp::Protocol;
 
-use crate::core::{Core, Shard};
+use super::Connection;
+use super::execute::Stopped;
+use crate::commands::ServerAction;
+use crate::core::Core;
+use crate::pubsub::Publication;
+use crate::time_slice::CommandBatch;
 
-/// Who asks.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Caller {
-    /// What it speaks now. Its session cannot be looked at: it is its own task that is here.
-    pub(super) protocol: Protocol,
-    /// What its replies so far depend on, that of the command included.
-    pub(super) promised: Lsn,
-}
-
-/// What the commands of one stretch have given to other connections.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Published {
-    /// Messages, counted for each who gets them.
-    pub(super) bytes: usize,
-    /// Connections that are to be woken for them.
-    pub(super) woken: usize,
-}
-
-/// Carries out what the last command asked for, and adds up what it gave to others.
-pub(super) fn carry_out(core: &mut Core, shard: &Shard, caller: Caller, published: &mut Published) {
-    for deed in core.node.take_deeds() {
-        match deed {
-            Deed::Snapshot => {
-                core.snapshots.request(None);
-                shard.wake_core.notify_one();
+impl Connection {
+    /// Performs all pending actions. Returns an error if the connection must not run its next command now.
+    pub(super) fn perform_actions(
+        &mut self,
+        core: &mut Core,
+        batch: &mut CommandBatch,
+    ) -> Result<(), Stopped> {
+        let mut result = Ok(());
+        for action in std::mem::take(&mut core.state.actions) {
+            match action {
+                ServerAction::Close => {
+                    self.lingers = true;
+                    result = Err(Stopped::Closing);
+                }
+                ServerAction::Publish(publication) => self.publish(core, &publication, batch),
+                ServerAction::Configure(changes) => {
+                    core.configure(&changes, &self.shard.connection_limits);
+                    self.shard.wake_core.notify_one();
+                }
+                ServerAction::ResetStats => core.reset_statistics(),
+                ServerAction::StartPauseTimer => {
+                    core.start_pause_timer();
+                    self.shard.wake_core.notify_one();
+                }
+                ServerAction::ResumeClients => core.clients.resume(),
+                ServerAction::Save => {
+                    core.snapshots.request(Some(Rc::clone(&self.client)));
+                    self.shard.wake_core.notify_one();
+                    self.saving = true;
+                    result = Err(Stopped::Blocked);
+                }
+                ServerAction::BackgroundSave => {
+                    core.snapshots.request(None);
+                    self.shard.wake_core.notify_one();
+                }
+                ServerAction::Sleep(duration) => {
+                    tracing::warn!(id = self.client.id, ?duration, "DEBUG SLEEP blocks all clients");
+                    std::thread::sleep(duration);
+                    // The batch's time is stale now. An earlier Close still wins.
+                    result = result.and(Err(Stopped::Yield));
+                }
             }
-            Deed::Sleep(duration) => {
-                tracing::warn!(?duration, "DEBUG SLEEP: nobody is served");
-                // On the thread that serves everybody: that is what the command is for.
-                std::thread::sleep(duration);
-            }
-            Deed::Kill { ids } => ids.iter().for_each(|id| core.clients.kill(*id)),
-            Deed::Pause { .. } => {
-                let now = core.clock.now();
-                core.node.carry_out(&deed, now);
-                core.note_pause();
-            }
-            Deed::Unpause => core.resume(),
-            Deed::ResetSlowlog | Deed::ResetLatency(_) => {
-                let now = core.clock.now();
-                core.node.carry_out(&deed, now);
-            }
-            Deed::Configure(changes) => {
-                core.configure(&changes, &shard.connection_limits);
-                shard.wake_core.notify_one();
-            }
-            Deed::ResetStatistics => core.reset_statistics(),
-            Deed::Publish(publication) => publish(core, shard, caller, &publication, published),
         }
+        result
     }
-}
 
-/// Gives a message to all its receivers.
-///
-/// It may tell them that the publisher's writes before it have happened: "k is set", sent behind the SET in one go. They
-/// must not read that before a crash can no longer take the SET back. So it waits in each receiver's replies for all that
-/// the publisher has been promised so far.
-fn publish(
-    core: &mut Core,
-    shard: &Shard,
-    caller: Caller,
-    publication: &Publication,
-    published: &mut Published,
-) {
-    let Core { node, clients, .. } = core;
-    let promised = caller.promised;
-    #[cfg(feature = "sabotage")]
-    let promised = if node.delivers_at_once() {
-        Lsn::ZERO
-    } else {
-        promised
-    };
-    let limit = shard.options.get().client_output_buffer_limit;
-    for (pattern, receivers) in node.pubsub().receivers(publication) {
-        // Encoded once for each protocol that somebody speaks.
-        let (mut resp2, mut resp3) = (None, None);
-        for id in receivers {
-            let Some(client) = clients.get(*id).map(Rc::clone) else {
-                continue;
-            };
-            let protocol = match client.session.try_borrow() {
-                Ok(session) => session.protocol,
-                Err(_) => caller.protocol,
-            };
-            let frame = match protocol {
-                Protocol::Resp2 => &mut resp2,
-                Protocol::Resp3 => &mut resp3,
-            };
-            let frame = frame.get_or_insert_with(|| Rc::from(publication.encode(pattern, protocol)));
-            published.woken += usize::from(!client.called.get());
-            published.bytes += clients.deliver(&client, frame, promised, limit);
+    /// Queues a message for all its receivers.
+    ///
+    /// The message may announce the publisher's earlier writes, which a crash could still undo. It therefore waits for the
+    /// highest lsn that any of the publisher's replies depends on.
+    fn publish(&mut self, core: &mut Core, publication: &Publication, batch: &mut CommandBatch) {
+        let lsn = self.output.highest();
+        #[cfg(feature = "sabotage")]
+        let lsn = if core.node.messages_skip_barrier() {
+            idem_protocol::Lsn::ZERO
+        } else {
+            lsn
+        };
+        let limit = core.config.options().client_output_buffer_limit;
+        for (pattern, receivers) in core.state.pubsub.receivers(publication) {
+            // Encode the message at most once per protocol.
+            let (mut resp2, mut resp3) = (None, None);
+            for id in receivers {
+                let Some(client) = core.clients.get(*id).map(Rc::clone) else {
+                    continue;
+                };
+                let protocol = client.session.borrow().protocol;
+                let frame = match protocol {
+                    Protocol::Resp2 => &mut resp2,
+                    Protocol::Resp3 => &mut resp3,
+                };
+                let frame = frame.get_or_insert_with(|| Rc::from(publication.encode(pattern, protocol)));
+                batch.subscribers += usize::from(!client.wake_scheduled.get());
+                batch.message_bytes += core.clients.deliver(&client, frame, lsn, limit);
+            }
         }
+        self.wake_position = Some(core.clients.wake_list.end());
+        self.shard.published.notify_one();
     }
-    shard.mail.notify_one();
 }

@@ -1,237 +1,219 @@
-//! What a connection does while it has the core: the commands that are complete, one after the other, never waiting.
+//! Runs a batch of commands from a connection's query buffer. Nothing here awaits.
+//!
+//! Each step returns `Err(Stopped)` to end the batch.
 
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
-use idem_engine::Outcome;
-use idem_protocol::command;
 use idem_protocol::resp::decode::Step;
 use idem_protocol::resp::encode::Reply;
+use idem_protocol::{UnixMs, command};
 
-use super::deeds::{Caller, Published};
-use super::{BACKPRESSURE_BYTES, Connection, MESSAGES_UNSENT_BYTES_MAX, Stopped, deeds};
-use crate::client::{DropReason, SaveResult};
+use super::Connection;
+use super::limits::{BACKPRESSURE_BYTES, MESSAGES_UNSENT_BYTES_MAX};
+use crate::client::DropReason;
 use crate::clock::boot_time;
-use crate::inbox::{Drained, PubSubQueue};
-use crate::output_buffer::OutputBuffer;
+use crate::commands::{self, Blocked};
+use crate::core::Core;
+use crate::pubsub::queue::Drained;
 use crate::socket;
-use crate::stopwatch::{Lap, Stopwatch};
+use crate::stopwatch::Stopwatch;
 use crate::time_slice::CommandBatch;
 
-/// Puts messages from others behind the replies; why it had to stop before all of them were there.
-fn drain(inbox: &PubSubQueue, output: &mut OutputBuffer) -> Option<Stopped> {
-    if inbox.is_empty() {
-        return None;
-    }
-    match inbox.drain(output, MESSAGES_UNSENT_BYTES_MAX) {
-        Drained::All => None,
-        Drained::Full => Some(Stopped::Backpressure),
-        Drained::Yield => Some(Stopped::Yield),
-    }
-}
-
-/// Whole microseconds.
-fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+/// The reason why command execution stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stopped {
+    /// No complete command is left in the buffer.
+    NeedsInput,
+    /// The next command waits for the log, a pause or a SAVE.
+    Blocked,
+    /// The client must read some replies first.
+    Backpressure,
+    /// The time slice is used up.
+    Yield,
+    /// QUIT, a protocol error or a limit closes the connection.
+    Closing,
 }
 
 impl Connection {
-    /// Executes complete commands until one of the reasons in [`Stopped`].
+    /// Runs complete commands, and stores the reason for stopping in `self.stopped`.
     pub(super) fn execute(&mut self) {
-        if self.stopped == Stopped::Ended {
-            return;
-        }
-        if let Some(stopped) = drain(&self.client.inbox, &mut self.output) {
+        if let Err(stopped) = self.resume() {
             self.stopped = stopped;
             return;
         }
-        if let Some(end) = self.published {
-            if !self.shard.core.borrow().clients.has_handed_out(end) {
-                self.stopped = Stopped::Yield;
-                return;
+        let shard = Rc::clone(&self.shard);
+        let core = &mut *shard.core.borrow_mut();
+        let Err(stopped) = self.run_batch(core);
+        self.stopped = stopped;
+        if core.can_submit() {
+            shard.wake_core.notify_one();
+        }
+        self.client
+            .note_partial(stopped == Stopped::NeedsInput && !self.input.bytes().is_empty());
+    }
+
+    /// Finishes the work that the previous batch left pending, and checks that a new batch can start.
+    fn resume(&mut self) -> Result<(), Stopped> {
+        if self.stopped == Stopped::Closing {
+            return Err(Stopped::Closing);
+        }
+        self.drain_messages()?;
+        if let Some(position) = self.wake_position {
+            if !self.shard.core.borrow().clients.wake_list.has_reached(position) {
+                return Err(Stopped::Yield);
             }
-            self.published = None;
+            self.wake_position = None;
         }
         if self.saving {
-            match self.client.take_save_result() {
-                Some(result) => self.save_ended(&result),
-                None => {
-                    self.stopped = Stopped::Waits;
-                    return;
-                }
-            }
+            self.finish_save()?;
         }
         if self.input.bytes().len() < self.input_needed {
-            self.stopped = Stopped::NeedsInput;
-            return;
+            return Err(Stopped::NeedsInput);
         }
-        let client = Rc::clone(&self.client);
-        let mut session = client.session.borrow_mut();
-        let mut core = self.shard.core.borrow_mut();
-        let core = &mut *core;
-        // One look at the clock for all that is executed now.
+        Ok(())
+    }
+
+    fn run_batch(&mut self, core: &mut Core) -> Result<Infallible, Stopped> {
+        // The whole batch shares one clock reading.
         let boot = boot_time();
         let now = core.clock.at(boot);
         let mut batch = CommandBatch::begin(boot);
-        let mut watch = Stopwatch::begin(boot, core.tick_length);
-        let waited = self.stopped == Stopped::Waits;
-        let owed = self.output.unsent_bytes();
-        let mut published = Published::default();
-        let mut consumed_any = false;
-        self.held = false;
-        self.stopped = loop {
-            // What this client published to itself comes behind the reply of its PUBLISH.
-            if let Some(stopped) = drain(&client.inbox, &mut self.output) {
-                break stopped;
-            }
-            // The command before this one may have been a CONFIG SET.
-            self.limits.follow(&self.shard.options, self.input_needed <= 1);
+        let mut stopwatch = Stopwatch::begin(boot, core.tick_length);
+        let unsent_before = self.output.unsent_bytes();
+        self.paused = false;
+        loop {
+            // The previous command may have published to this client, or changed its limits.
+            self.drain_messages()?;
+            self.limits.refresh(&self.shard.options, self.input_needed <= 1);
             if self.output.unsent_bytes() > BACKPRESSURE_BYTES {
-                break Stopped::Backpressure;
+                return Err(Stopped::Backpressure);
             }
-            let made = self.output.unsent_bytes() - owed;
-            if self.slice.is_over(&batch, made)
-                || published.bytes > core.clients.stretch_bytes_max(published.woken)
+            if self
+                .slice
+                .is_over(&batch, self.output.unsent_bytes() - unsent_before)
+                || batch.message_bytes > core.clients.publish_budget(batch.subscribers)
             {
-                break Stopped::Yield;
+                return Err(Stopped::Yield);
             }
-            let input = self.input.bytes();
-            if input.len() < self.input_needed {
-                break Stopped::NeedsInput;
-            }
-            let consumed = match self.decoder.step(input, &self.limits.decoder) {
-                Step::Empty { consumed } => {
-                    self.input.consume(consumed);
-                    self.input_needed = 1;
-                    consumed_any = true;
-                    continue;
-                }
-                Step::NeedMore { at_least } => {
-                    self.input_needed = input.len().saturating_add(at_least);
-                    // All of the input belongs to this one command, and so will what is missing of it.
-                    if self.input_needed > self.limits.query_bytes {
-                        let text = "Protocol error: the command exceeds client-query-buffer-limit";
-                        core.stats.count_query_limit();
-                        core.client_log.mistake(&self.client, text);
-                        self.lingers = true;
-                        socket::append_error(&mut self.output, session.protocol, text);
-                        break Stopped::Ended;
-                    }
-                    break Stopped::NeedsInput;
-                }
-                Step::Error(error) => {
-                    let text = error.to_string();
-                    core.client_log.mistake(&self.client, &text);
-                    self.lingers = true;
-                    socket::append_error(&mut self.output, session.protocol, &text);
-                    break Stopped::Ended;
-                }
-                Step::Command { consumed } => consumed,
+            let length = self.decode_command(core)?;
+            self.run_command(core, now, self.stopped == Stopped::Blocked && batch.is_first())?;
+            let next = if core.state.actions.is_empty() {
+                Ok(())
+            } else {
+                self.perform_actions(core, &mut batch)
             };
-            let args = self.decoder.args(input);
-            if command::is_http(args.name()) {
-                // What follows is the body of a request that somebody made a browser or a proxy send here.
-                self.client.disconnect(DropReason::Http);
-                break Stopped::Ended;
-            }
-            let out = self.output.buffer();
-            let (node, log, facts) = core.split();
-            let outcome = node.execute(&mut session, args, now, log, &facts, out);
-            let stop = match outcome {
-                Outcome::Reply { depends_on } => {
-                    self.output.mark(depends_on);
-                    None
-                }
-                Outcome::Close { depends_on } => {
-                    self.output.mark(depends_on);
-                    // There may be more in the socket, and the client has to be able to read the last reply.
-                    self.lingers = true;
-                    Some(Stopped::Ended)
-                }
-                Outcome::Snapshot { wait, depends_on } => {
-                    self.output.mark(depends_on);
-                    core.snapshots.request(wait.then(|| Rc::clone(&self.client)));
-                    self.shard.wake_core.notify_one();
-                    self.saving = wait;
-                    wait.then_some(Stopped::Waits)
-                }
-                Outcome::Sleep { duration, depends_on } => {
-                    self.output.mark(depends_on);
-                    tracing::warn!(id = self.client.id, ?duration, "DEBUG SLEEP: nobody is served");
-                    // On the thread that serves everybody: that is what the command is for.
-                    std::thread::sleep(duration);
-                    Some(Stopped::Yield)
-                }
-                Outcome::Held => {
-                    core.clients.hold(&self.client, waited && batch.is_first());
-                    self.held = true;
-                    break Stopped::Waits;
-                }
-                Outcome::Wait => {
-                    core.clients
-                        .wait_for_log(&self.client, waited && batch.is_first());
-                    self.shard.wake_core.notify_one();
-                    break Stopped::Waits;
-                }
-            };
-            if core.node.has_deeds() {
-                let caller = Caller {
-                    protocol: session.protocol,
-                    promised: self.output.highest(),
-                };
-                let woken = published.woken;
-                deeds::carry_out(core, &self.shard, caller, &mut published);
-                batch.note_woken(published.woken - woken);
-                if published.bytes > 0 {
-                    self.published = Some(core.clients.mail_end());
-                }
-            }
-            let lap = match core.node.slow_from_usec() {
-                None => Lap::default(),
-                Some(usec) => watch.lap(Duration::from_micros(usec)),
-            };
-            if let Some(took) = lap.took {
-                let (at, address) = (core.clock.now(), self.client.address.to_string());
-                core.node
-                    .note_slow_command(args, micros(took), at, address, &session.name);
-            }
-            self.input.consume(consumed);
-            self.input_needed = 1;
-            consumed_any = true;
-            self.slice.note_command(&mut batch, lap.ended);
-            if let Some(stop) = stop {
-                break stop;
-            }
-        };
-        core.clients.spare(&client, session.no_evict);
-        if core.can_submit() {
-            self.shard.wake_core.notify_one();
+            let measured = self.time_command(core, &mut stopwatch);
+            self.slice.note_command(&mut batch, measured);
+            self.consume(length);
+            next?;
         }
-        if consumed_any {
-            // Whatever is incomplete now has only just begun.
-            self.client.note_partial(false);
-        }
-        self.client
-            .note_partial(self.stopped == Stopped::NeedsInput && !self.input.bytes().is_empty());
     }
 
-    fn save_ended(&mut self, result: &SaveResult) {
-        self.saving = false;
-        let session = self.client.session.borrow();
-        if session.muted {
-            return;
-        }
-        let protocol = session.protocol;
-        drop(session);
-        match result {
-            Ok(()) => socket::append(&mut self.output, protocol, &Reply::Ok),
-            Err(reason) => {
-                socket::append_error(
-                    &mut self.output,
-                    protocol,
-                    &format!("the snapshot failed: {reason}"),
-                );
+    /// Decodes the next command and returns its length. The command stays in the query buffer.
+    fn decode_command(&mut self, core: &mut Core) -> Result<usize, Stopped> {
+        while self.input.bytes().len() >= self.input_needed {
+            match self.decoder.step(self.input.bytes(), &self.limits.decoder) {
+                Step::Command { consumed } => return Ok(consumed),
+                Step::Empty { consumed } => self.consume(consumed),
+                Step::Error(error) => return Err(self.protocol_error(core, &error.to_string())),
+                Step::NeedMore { at_least } => {
+                    self.input_needed = self.input.bytes().len().saturating_add(at_least);
+                    if self.input_needed <= self.limits.query_bytes {
+                        break;
+                    }
+                    core.stats.count_query_limit();
+                    let text = "Protocol error: the command exceeds client-query-buffer-limit";
+                    return Err(self.protocol_error(core, text));
+                }
             }
         }
+        Err(Stopped::NeedsInput)
+    }
+
+    /// Runs the decoded command, or puts the client on a wait list.
+    fn run_command(&mut self, core: &mut Core, now: UnixMs, is_retry: bool) -> Result<(), Stopped> {
+        let args = self.decoder.args(self.input.bytes());
+        if command::is_http(args.name()) {
+            // In a cross-protocol attack, the HTTP body contains the commands.
+            self.client.disconnect(DropReason::Http);
+            return Err(Stopped::Closing);
+        }
+        let (mut context, node, log) = core.split(&self.client);
+        match commands::execute(&mut context, node, log, args, now, self.output.buffer()) {
+            Ok(depends_on) => {
+                self.output.mark(depends_on);
+                Ok(())
+            }
+            Err(Blocked::Paused) => {
+                core.clients.wait_for_unpause(&self.client, is_retry);
+                self.paused = true;
+                Err(Stopped::Blocked)
+            }
+            Err(Blocked::Retry) => {
+                core.clients.wait_for_log(&self.client, is_retry);
+                self.shard.wake_core.notify_one();
+                Err(Stopped::Blocked)
+            }
+        }
+    }
+
+    /// Records the last command if it was slow. Returns the [`boot_time`] if the stopwatch has read it.
+    fn time_command(&self, core: &mut Core, stopwatch: &mut Stopwatch) -> Option<Duration> {
+        let monitoring = &mut core.state.monitoring;
+        let lap = stopwatch.lap(Duration::from_micros(monitoring.threshold_usec()?));
+        if let Some(took) = lap.took {
+            monitoring.record_command(
+                self.decoder.args(self.input.bytes()),
+                u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
+                core.clock.now(),
+                self.client.address.to_string(),
+                self.client.state.borrow().name.as_bytes(),
+            );
+        }
+        lap.ended
+    }
+
+    /// Removes a command from the query buffer and restarts the timeout for incomplete commands.
+    fn consume(&mut self, length: usize) {
+        self.input.consume(length);
+        self.input_needed = 1;
+        self.client.note_partial(false);
+    }
+
+    fn drain_messages(&mut self) -> Result<(), Stopped> {
+        if self.client.messages.is_empty() {
+            return Ok(());
+        }
+        match self
+            .client
+            .messages
+            .drain(&mut self.output, MESSAGES_UNSENT_BYTES_MAX)
+        {
+            Drained::All => Ok(()),
+            Drained::Full => Err(Stopped::Backpressure),
+            Drained::Yield => Err(Stopped::Yield),
+        }
+    }
+
+    fn protocol_error(&mut self, core: &mut Core, text: &str) -> Stopped {
+        core.client_log.mistake(&self.client, text);
+        socket::append_error(&mut self.output, self.client.session.borrow().protocol, text);
+        self.lingers = true;
+        Stopped::Closing
+    }
+
+    /// Replies to SAVE once its snapshot is done.
+    fn finish_save(&mut self) -> Result<(), Stopped> {
+        let reply = match self.client.take_save_result().ok_or(Stopped::Blocked)? {
+            Ok(()) => Reply::Ok,
+            Err(reason) => Reply::error(format!("ERR the snapshot failed: {reason}")),
+        };
+        self.saving = false;
+        if !self.client.state.borrow().reply_suppressed {
+            socket::append(&mut self.output, self.client.session.borrow().protocol, &reply);
+        }
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! What one connection may take: a copy of the options that it needs for every command, which follows CONFIG SET.
+//! A connection's cached copy of the size limits that every command needs.
 
 use std::rc::Rc;
 
@@ -6,22 +6,26 @@ use idem_protocol::resp::decode::Limits;
 
 use crate::config::{Options, SharedOptions};
 
-/// See the module.
+/// Execution stops while a client has more unsent bytes. This bounds its output buffer to this size plus one reply.
+pub(super) const BACKPRESSURE_BYTES: usize = 1 << 20;
+
+/// Above this many unsent bytes, messages stay in the Pub/Sub queue, where subscribers share their memory.
+pub(super) const MESSAGES_UNSENT_BYTES_MAX: usize = 256 << 10;
+
 #[derive(Debug)]
 pub(super) struct ClientLimits {
-    /// What the others are made of.
+    /// The options that the limits were computed from.
     options: Rc<Options>,
-    /// What a command may look like.
     pub(super) decoder: Limits,
-    /// Bytes that an unfinished command may have.
+    /// Maximum bytes of an incomplete command.
     pub(super) query_bytes: usize,
-    /// Bytes that may wait to be sent.
+    /// Maximum unsent bytes.
     pub(super) output_bytes: usize,
 }
 
 impl ClientLimits {
     pub(super) fn new(options: Rc<Options>) -> ClientLimits {
-        // A command with one longest argument fits even when the two limits are equal.
+        // A command with one maximum-size argument must fit even if the two options are equal.
         let longest = options.proto_max_bulk_len.saturating_add(Limits::INLINE_BYTES);
         ClientLimits {
             decoder: Limits::with_bulk_bytes(options.proto_max_bulk_len),
@@ -31,9 +35,9 @@ impl ClientLimits {
         }
     }
 
-    /// Takes what has changed. A command that has begun keeps the limits under which it began: what was announced and
-    /// allowed is not cut off in the middle. Cheap when nothing has changed.
-    pub(super) fn follow(&mut self, options: &SharedOptions, between_commands: bool) {
+    /// Picks up changes from CONFIG SET. A partly received command keeps its input limits, so an accepted length stays
+    /// valid.
+    pub(super) fn refresh(&mut self, options: &SharedOptions, between_commands: bool) {
         if options.are(&self.options) {
             return;
         }
@@ -49,13 +53,11 @@ impl ClientLimits {
 mod tests {
     use std::rc::Rc;
 
-    use idem_engine::Changes;
-
     use super::ClientLimits;
-    use crate::config::{Configuration, Options};
+    use crate::config::{Changes, Configuration, Options};
 
     #[test]
-    fn a_command_that_has_begun_keeps_its_limits() {
+    fn a_partial_command_keeps_its_limits() {
         let mut config = Configuration::new(Options::default(), None);
         let shared = config.shared();
         let mut limits = ClientLimits::new(Rc::clone(config.options()));
@@ -71,9 +73,9 @@ mod tests {
         config.apply(&Changes::new(
             changes.map(|(name, value)| (name, value.to_owned())).into(),
         ));
-        limits.follow(&shared, false);
+        limits.refresh(&shared, false);
         check(&limits, 32 << 20, 3 << 20);
-        limits.follow(&shared, true);
+        limits.refresh(&shared, true);
         check(&limits, 2 << 20, 3 << 20);
     }
 }

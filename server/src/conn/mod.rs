@@ -1,23 +1,19 @@
-//! One connection: bytes in, commands to the node, replies out when the barrier lets them.
+//! The task that serves one connection.
 //!
 //! ```text
-//!   loop: execute every complete command in the read buffer (the core is borrowed, nothing waits)
-//!         send what the barrier has released        (the one place where bytes go to a socket: `socket::send`)
-//!         wait: socket readable · socket writable · woken by the core
+//!   loop: execute the complete commands in the query buffer
+//!         send the replies that the barrier has released
+//!         wait until the socket is ready or the core wakes the task
 //! ```
 //!
-//! Invariants
-//! * Nothing is sent that [`OutputBuffer`] has not released, and [`socket::send`] is the only function that writes to a socket.
+//! # Invariants
+//!
+//! * Only [`socket::send`] writes to a socket, and only bytes that the [`OutputBuffer`] has released.
 //! * The core is never borrowed across an await.
-//! * A connection waits for nobody but its own disk group and its own peer: a slow peer is dropped by the sweep of
-//!   [`Clients`](crate::clients::Clients) or by its output limit, and costs the others nothing meanwhile. (When all buffers are
-//!   over their limit, it waits until those that are dropped for it have let go of their memory: one turn of theirs.)
-//!   Who has published goes on once those who get it have been woken, which takes a turn of everybody for each handful of
-//!   them, whatever they then do with it.
-//! * A command that has to wait for log space stays in the read buffer and is decided again; the commands behind it wait
-//!   with it, so that a session's order is kept.
+//! * A connection never waits for another client's socket. A slow reader is dropped by its timeout or output limit.
+//! * A blocked command stays in the query buffer and is retried. Later commands wait behind it.
 
-mod deeds;
+mod actions;
 mod execute;
 mod limits;
 
@@ -31,7 +27,8 @@ use std::task::Poll;
 use idem_protocol::resp::decode::Decoder;
 use tokio::io::AsyncReadExt;
 
-use self::limits::ClientLimits;
+use self::execute::Stopped;
+use self::limits::{BACKPRESSURE_BYTES, ClientLimits, MESSAGES_UNSENT_BYTES_MAX};
 use crate::client::{Client, DropReason};
 use crate::connection_limits::Socket;
 use crate::core::Shard;
@@ -40,36 +37,14 @@ use crate::query_buffer::QueryBuffer;
 use crate::socket;
 use crate::time_slice::TimeSlice;
 
-/// A client whose unsent replies are above this executes nothing more until it took some: it cannot make the server
-/// hold more than about this, plus one reply.
-const BACKPRESSURE_BYTES: usize = 1 << 20;
-
-/// … but its requests are read ahead, up to so many bytes (and no more than one command may have): a client that writes a
-/// whole pipeline before it reads the first reply would otherwise wait for the server, and the server for it.
+/// Maximum input read ahead under backpressure. Without read-ahead, a client that writes its whole pipeline before
+/// reading would deadlock with the server.
 const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
 
-/// With more unsent than this, messages from others stay in a client's inbox: there their bytes are kept once for all who get them.
-const MESSAGES_UNSENT_BYTES_MAX: usize = 256 << 10;
-
-/// The places of arguments that a decoder may hold between commands, in bytes; it was more when the last one had a million.
+/// Maximum decoder memory kept between commands. A command with a million arguments needs much more.
 const DECODER_BYTES_KEPT: usize = 16 << 10;
 
-/// Why the turn's execution stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stopped {
-    /// No complete command is left in the buffer.
-    NeedsInput,
-    /// The next command waits for the log, or for a snapshot that a SAVE started.
-    Waits,
-    /// The peer has to take some of its replies first.
-    Backpressure,
-    /// The turn was long enough.
-    Yield,
-    /// There will be no more commands: QUIT, a protocol error, a limit.
-    Ended,
-}
-
-/// What the wait was ended by.
+/// The event that ended a wait.
 enum Ready {
     Woken,
     Readable,
@@ -83,30 +58,28 @@ struct Connection {
     limits: ClientLimits,
     decoder: Decoder,
     input: QueryBuffer,
-    /// The decoder is not asked again before the input has so many bytes.
+    /// Decoding resumes when the query buffer has this many bytes.
     input_needed: usize,
     output: OutputBuffer,
     stopped: Stopped,
     slice: TimeSlice,
     /// A SAVE waits for its snapshot.
     saving: bool,
-    /// It has published: it goes on when all up to this place have been woken.
-    published: Option<u64>,
-    /// The command that waits does so for the end of a pause.
-    held: bool,
-    /// The peer sends no more.
-    at_end: bool,
-    /// The server stops, and so many bytes that had arrived until then are still to be read.
+    /// After a PUBLISH, execution resumes when the wake list reaches this position.
+    wake_position: Option<u64>,
+    /// The next command is blocked by `CLIENT PAUSE`.
+    paused: bool,
+    /// The client has closed its sending side.
+    eof: bool,
+    /// During shutdown: the unread bytes that had arrived before shutdown began.
     arrived: Option<usize>,
-    /// Closed because of what the client sent: take the rest of it before closing.
+    /// Discard remaining input before closing, so that the client can read the last reply.
     lingers: bool,
 }
 
 /// Serves one connection until it ends.
 pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
     let options = shard.options.get();
-    let may_debug = options.enable_debug_command.allows(client.address.ip());
-    client.session.borrow_mut().may_debug = may_debug;
     let mut connection = Connection {
         shard,
         socket,
@@ -119,9 +92,9 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         stopped: Stopped::NeedsInput,
         slice: TimeSlice::default(),
         saving: false,
-        published: None,
-        held: false,
-        at_end: false,
+        wake_position: None,
+        paused: false,
+        eof: false,
         arrived: None,
         lingers: false,
     };
@@ -138,7 +111,11 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
     }
     {
         let mut core = connection.shard.core.borrow_mut();
-        core.node.forget(&mut connection.client.session.borrow_mut());
+        core.node
+            .discard_transaction(&mut connection.client.session.borrow_mut());
+        core.state
+            .pubsub
+            .remove_client(&mut connection.client.state.borrow_mut().subscriber);
         core.clients.remove(&connection.client);
     }
     connection.shard.wake_core.notify_one();
@@ -151,31 +128,31 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         output,
         ..
     } = connection;
-    // They are no longer counted, and half a second is long for what may be megabytes.
+    // Free the buffers before lingering, because they no longer count toward the limit.
     drop((input, decoder, output));
     if lingers && let Some(socket) = shard.connection_limits.linger(socket) {
-        // It no longer counts as a client; it only dies slowly. Without such a place it dies at once.
+        // A lingering socket does not count toward `maxclients`. Without a permit, it closes immediately.
         socket::linger(socket).await;
     }
 }
 
 impl Connection {
-    /// Until the connection ends; the reason when the server ended it.
+    /// Runs until the connection ends. Returns the reason if the server dropped the client.
     async fn run(&mut self) -> io::Result<Option<DropReason>> {
         loop {
             if let Some(reason) = self.client.dropped() {
                 return Ok(Some(reason));
             }
             if self.over_buffer_limit() {
-                self.yield_turn().await;
+                self.yield_now().await;
                 continue;
             }
-            self.limits.follow(&self.shard.options, self.input_needed <= 1);
+            self.limits.refresh(&self.shard.options, self.input_needed <= 1);
             if self.shard.is_stopping() && self.stopped == Stopped::NeedsInput {
-                self.read_what_arrived().await?;
+                self.read_in_flight().await?;
             }
             self.execute();
-            // Also what a command was the reason for: then not even the replies before it are sent.
+            // If a command caused a disconnect, earlier replies are not sent either.
             if let Some(reason) = self.client.dropped() {
                 return Ok(Some(reason));
             }
@@ -185,21 +162,21 @@ impl Connection {
             }
             match self.stopped {
                 Stopped::Yield => {
-                    self.yield_turn().await;
+                    self.yield_now().await;
                     continue;
                 }
                 Stopped::Backpressure if self.has_room() => continue,
-                Stopped::NeedsInput | Stopped::Ended if self.ends() && self.output.is_empty() => {
+                Stopped::NeedsInput | Stopped::Closing if self.ends() && self.output.is_empty() => {
                     return Ok(None);
                 }
-                // Nobody is there any more for whom a command would have to be carried out once the pause is over.
-                Stopped::Waits if self.held && self.at_end && self.output.is_empty() => return Ok(None),
-                // What had arrived is not all read, or not counted yet: nothing else would wake this task.
+                // The client left during a pause, so its blocked command is discarded.
+                Stopped::Blocked if self.paused && self.eof && self.output.is_empty() => return Ok(None),
+                // Shutdown has more input to read, and no event would wake this task for it.
                 Stopped::NeedsInput if self.shard.is_stopping() && self.arrived != Some(0) => continue,
                 _ => {}
             }
             if self.slice.has_read_enough() {
-                self.yield_turn().await;
+                self.yield_now().await;
             }
             match self.ready().await? {
                 Ready::Readable if !self.over_buffer_limit() => self.read().await?,
@@ -208,34 +185,34 @@ impl Connection {
         }
     }
 
-    /// Whether memory has to come back before this connection may take more: others are marked and have not gone yet.
+    /// Whether this connection must yield until evicted clients have freed their buffers.
     fn over_buffer_limit(&self) -> bool {
         self.shard.core.borrow().clients.are_over_limit()
     }
 
-    /// Whether enough of the replies has left for what comes next: messages, or commands.
+    /// Whether the output buffer has room for the next message or reply.
     fn has_room(&self) -> bool {
         self.output.unsent_bytes()
-            <= if self.client.inbox.is_empty() {
+            <= if self.client.messages.is_empty() {
                 BACKPRESSURE_BYTES
             } else {
                 MESSAGES_UNSENT_BYTES_MAX
             }
     }
 
-    /// Lets everybody else who is ready go first.
-    async fn yield_turn(&mut self) {
+    /// Yields to the other ready tasks and starts a new time slice.
+    async fn yield_now(&mut self) {
         self.slice.begin();
         tokio::task::yield_now().await;
     }
 
-    /// Whether nothing more will be executed once the complete commands are done.
+    /// Whether the connection accepts no further input.
     fn ends(&self) -> bool {
         let stops = self.shard.is_stopping() && self.arrived == Some(0);
-        self.at_end || self.stopped == Stopped::Ended || stops
+        self.eof || self.stopped == Stopped::Closing || stops
     }
 
-    /// Sends what the barrier has released; the only caller of [`socket::send`] for a client that was accepted.
+    /// Sends the replies that the barrier has released.
     fn send(&mut self) -> io::Result<()> {
         if !self.output.is_empty() {
             let mut core = self.shard.core.borrow_mut();
@@ -251,27 +228,28 @@ impl Connection {
             add(&self.shard.traffic.output, sent);
         }
         self.client.note_stuck(!self.output.sendable().is_empty());
-        self.client.note_owed(!self.output.is_empty());
+        self.client.note_output(!self.output.is_empty());
         Ok(())
     }
 
-    /// Notes the buffers' sizes, and whether this connection has to go for what it has not taken.
+    /// Records the buffer sizes and checks the output limit.
     fn limit_reached(&mut self) -> Option<DropReason> {
         if self.input.bytes().is_empty() && self.decoder.held_bytes() > DECODER_BYTES_KEPT {
-            // It forgets the last command when it is asked for the next one, which may never come.
+            // The decoder frees the last command's memory only on its next step.
             self.decoder.step(&[], &self.limits.decoder);
         }
-        let kept = self.client.session.borrow().memory_bytes();
-        let waiting = self.client.inbox.bytes();
+        let kept = self.client.session.borrow().memory_bytes()
+            + self.client.state.borrow().subscriber.memory_bytes();
+        let waiting = self.client.messages.bytes();
         self.client
             .note_sizes(self.input.bytes().len(), self.output.unsent_bytes() + waiting);
         let input_bytes = self.input.memory_bytes() + self.decoder.held_bytes() + kept;
-        self.peer_buffers(input_bytes, self.output.memory_bytes() + waiting);
+        self.record_buffers(input_bytes, self.output.memory_bytes() + waiting);
         let over = self.output.unsent_bytes() + waiting > self.limits.output_bytes;
         over.then_some(DropReason::OutputLimit)
     }
 
-    fn peer_buffers(&self, input_bytes: usize, output_bytes: usize) {
+    fn record_buffers(&self, input_bytes: usize, output_bytes: usize) {
         if self.client.has_buffers(input_bytes, output_bytes) {
             return;
         }
@@ -282,16 +260,18 @@ impl Connection {
             .set_buffers(&self.client, input_bytes, output_bytes);
     }
 
-    /// Waits until there is something to do.
+    /// Waits until the socket is ready or the core wakes this task.
     async fn ready(&mut self) -> io::Result<Ready> {
-        // What is not read stays with the client: TCP itself slows it down.
-        let may_read = !self.at_end && !self.shard.is_stopping();
+        // When the server stops reading, TCP flow control slows the client down.
+        let may_read = !self.eof && !self.shard.is_stopping();
         let reads = match self.stopped {
             Stopped::NeedsInput => may_read,
             Stopped::Backpressure => may_read && self.input.bytes().len() < self.read_ahead_bytes_max(),
-            // A pause can be long, and clients that give up meanwhile must not keep their places.
-            Stopped::Waits if self.held => may_read && self.input.bytes().len() < self.read_ahead_bytes_max(),
-            Stopped::Waits | Stopped::Yield | Stopped::Ended => false,
+            // Keep reading during a pause to notice disconnects. Dead clients must not fill `maxclients`.
+            Stopped::Blocked if self.paused => {
+                may_read && self.input.bytes().len() < self.read_ahead_bytes_max()
+            }
+            Stopped::Blocked | Stopped::Yield | Stopped::Closing => false,
         };
         let writes = !self.output.sendable().is_empty();
         poll_fn(|context| {
@@ -304,7 +284,7 @@ impl Connection {
             if writes && let Poll::Ready(result) = self.socket.stream.poll_write_ready(context) {
                 return Poll::Ready(result.map(|()| Ready::Writable));
             }
-            // Others are served meanwhile: the next turn begins.
+            // Waiting ends the time slice.
             self.slice.begin();
             Poll::Pending
         })
@@ -315,9 +295,8 @@ impl Connection {
         READ_AHEAD_BYTES_MAX.min(self.limits.query_bytes)
     }
 
-    /// Commands that had arrived when the server was told to stop are in flight, and are answered; what a client goes on
-    /// sending is not.
-    async fn read_what_arrived(&mut self) -> io::Result<()> {
+    /// Reads the input that had arrived when shutdown began. Those commands are answered; later ones are not.
+    async fn read_in_flight(&mut self) -> io::Result<()> {
         if self.arrived.is_none() {
             let bytes = rustix::io::ioctl_fionread(&self.socket.stream)?;
             self.arrived = Some(usize::try_from(bytes).unwrap_or(usize::MAX));
@@ -329,18 +308,18 @@ impl Connection {
         let before = self.input.bytes().len();
         self.read().await?;
         let count = self.input.bytes().len() - before;
-        // Nothing came: the kernel's number was more than it gives.
+        // An empty read means that the kernel reported more than it delivers.
         self.arrived = Some(if count == 0 { 0 } else { left.saturating_sub(count) });
         if self.slice.has_read_enough() {
-            self.yield_turn().await;
+            self.yield_now().await;
         }
         Ok(())
     }
 
-    /// Takes what has arrived, once, and does not wait: without data nothing happens.
+    /// Reads once without waiting.
     ///
-    /// This way of reading notes that the socket is empty when there was room for more. `try_read_buf` would ask the
-    /// kernel once more each time, a third of the system calls of a client that sends and waits.
+    /// `read_buf` clears the readiness flag after a short read. `try_read_buf` would need another system call to find
+    /// the socket empty: one in three for a request-reply client.
     async fn read(&mut self) -> io::Result<()> {
         let missing = self.input_needed.saturating_sub(self.input.bytes().len());
         let count = {
@@ -356,7 +335,7 @@ impl Connection {
             self.input.note_read(count);
         }
         match count {
-            Ok(0) => self.at_end = true,
+            Ok(0) => self.eof = true,
             Ok(count) => {
                 self.slice.note_read(count);
                 self.client.note_input();

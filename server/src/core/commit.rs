@@ -1,9 +1,9 @@
-//! Handing groups to the wal thread: one at a time, two buffers in turn.
+//! Submits commit groups to the wal thread, using two alternating buffers.
 //!
-//! While the thread writes and syncs one group, the next one gathers in the batch; when the thread is free, the group is
-//! handed over with the empty buffer swapped in. Nobody waits for a group to fill: its size is what arrived during
-//! the last sync. A *seal* (a frame without records that vouches for the last group) follows 100 ms after the last
-//! record; policy decides when, see [`Commit::seal_if_due`].
+//! While the wal thread writes and syncs one group, the next one collects in the batch. A group has no minimum size: it
+//! contains whatever arrived during the last sync.
+//!
+//! A *seal* is a frame without records that proves that the last group was synced. See [`Commit::seal_if_due`].
 
 use std::time::{Duration, Instant};
 
@@ -13,39 +13,38 @@ use idem_wal::thread::{Job, WalThread};
 use crate::config::FsyncPolicy;
 use crate::core::log::ShardLog;
 
-/// A group is closed at so many bytes, or by one larger record.
+/// Maximum bytes per group. A larger record forms a group of its own.
 pub const GROUP_BYTES_MAX: u64 = 8 << 20;
 
-/// A seal follows the last record after this.
+/// Idle time after the last record before a seal is written.
 const SEAL_AFTER: Duration = Duration::from_millis(100);
 
-/// A buffer that comes back keeps at most this much memory: groups grow to what one sync gathers, not to the one huge
-/// value that came by an hour ago.
+/// Maximum capacity of a reused buffer, so that one huge value does not pin its memory.
 const BUFFER_KEPT_MAX: usize = 9 << 20;
 
-/// See the module.
+/// The core's handle to the wal thread.
 pub struct Commit {
     wal: WalThread,
     policy: FsyncPolicy,
-    /// Groups and seals that are with the wal thread.
-    busy: usize,
-    /// The empty one of the two buffers, while it is here.
+    /// The number of groups and seals in flight.
+    in_flight: usize,
+    /// The empty buffer for the next group.
     buffer: Vec<u8>,
-    /// The groups that are with the wal thread want a seal behind them.
+    /// The groups in flight need a seal.
     seal_follows: bool,
-    /// When a seal is due, unless more records come.
+    /// The time of the next seal. New records postpone it.
     seal_at: Option<Instant>,
     closing: bool,
     closed: Option<Result<(), String>>,
 }
 
 impl Commit {
-    /// Hands groups to `wal`, which syncs under `policy`.
+    /// Wraps a wal thread that syncs under `policy`.
     pub fn new(wal: WalThread, policy: FsyncPolicy) -> Commit {
         Commit {
             wal,
             policy,
-            busy: 0,
+            in_flight: 0,
             buffer: Vec::new(),
             seal_follows: false,
             seal_at: None,
@@ -54,13 +53,13 @@ impl Commit {
         }
     }
 
-    /// Whether the wal thread would take a group now.
+    /// Whether the wal thread can accept a group.
     pub fn is_free(&self) -> bool {
-        self.busy == 0 && !self.closing
+        self.in_flight == 0 && !self.closing
     }
 
-    /// Hands over the closed groups and the open one, in order; under `always` one sync covers them. False when there is
-    /// none or the thread is busy.
+    /// Submits the closed groups and then the open one. Under `always`, one sync covers them all. Returns false if
+    /// there is no group or the thread is busy.
     pub fn submit(&mut self, log: &mut ShardLog, now: Instant) -> bool {
         if !self.is_free() || !log.has_group() {
             return false;
@@ -74,31 +73,32 @@ impl Commit {
                 self.seal_at = Some(now + SEAL_AFTER);
                 self.seal_follows = true;
             }
-            self.busy += 1;
+            self.in_flight += 1;
             self.wal.send(Job::Group(group));
         }
         true
     }
 
-    /// The wal thread is done with the group (its buffer comes back) or the seal (there is none).
+    /// Records that the wal thread finished a group (with its buffer) or a seal (without one).
     pub fn returned(&mut self, buffer: Option<Vec<u8>>, now: Instant) {
-        assert!(self.busy > 0, "the wal thread returned what it was not given");
-        self.busy -= 1;
+        assert!(
+            self.in_flight > 0,
+            "the wal thread finished a job that was never submitted"
+        );
+        self.in_flight -= 1;
         if let Some(mut buffer) = buffer {
-            // Groups only; a seal is followed by none.
             buffer.clear();
             buffer.shrink_to(BUFFER_KEPT_MAX);
             self.buffer = buffer;
-            // Counted from the end of the sync: on a slow disk the seal would be due at once, and the next command of a
-            // lone client would wait for two syncs.
+            // Count from the end of the sync. Otherwise a slow disk makes the seal due immediately, and a single
+            // client's next command waits for two syncs.
             if self.seal_follows {
                 self.seal_at = Some(now + SEAL_AFTER);
             }
         }
     }
 
-    /// Seals the log when 100 ms have passed since the last record: under `always` at once, under `everysec` after the
-    /// sync that covers it, under `no` only when the server stops.
+    /// Seals the log 100 ms after the last record, once that record is synced. Under `no`, only shutdown seals the log.
     pub fn seal_if_due(&mut self, log: &mut ShardLog, synced: Lsn, now: Instant) {
         if self.seal_at.is_none_or(|at| now < at) || !self.is_free() || log.has_group() {
             return;
@@ -114,19 +114,18 @@ impl Commit {
         if covered {
             self.seal_at = None;
             if let Some(seal) = batch.take_seal() {
-                self.busy += 1;
+                self.in_flight += 1;
                 self.wal.send(Job::Seal(seal));
             }
         }
     }
 
-    /// When [`Commit::seal_if_due`] has to be called, beside after each event of the wal thread.
+    /// The next time to call [`Commit::seal_if_due`]. It must also be called after every wal event.
     pub fn deadline(&self) -> Option<Instant> {
         self.seal_at
     }
 
-    /// The wal thread syncs under another policy from what is handed over next on; what was handed over before is synced at
-    /// once.
+    /// Changes the sync policy for later groups. The wal thread syncs the earlier groups immediately.
     pub fn set_policy(&mut self, policy: FsyncPolicy, now: Instant) {
         self.policy = policy;
         if !self.closing {
@@ -136,26 +135,26 @@ impl Commit {
         }
     }
 
-    /// Asks for a sync of what was handed over, under whatever policy. The answer is progress without a buffer.
+    /// Requests a sync of all submitted groups, regardless of the policy.
     pub fn sync(&self) {
         if !self.closing {
             self.wal.send(Job::Sync);
         }
     }
 
-    /// Ends the log: sync, seal, sync, clean mark. Everything has been handed over; nothing is afterwards.
+    /// Closes the log: sync, seal, sync, clean mark. All groups must be finished.
     pub fn shut_down(&mut self) {
         assert!(self.is_free(), "a group is still with the wal thread");
         self.closing = true;
         self.wal.send(Job::ShutDown);
     }
 
-    /// The wal thread has ended the log, or could not.
+    /// Records the result of closing the log.
     pub fn closed(&mut self, result: Result<(), String>) {
         self.closed = Some(result);
     }
 
-    /// How the log ended, once it has.
+    /// The result of closing the log, once the wal thread has reported it.
     pub fn outcome(&self) -> Option<&Result<(), String>> {
         self.closed.as_ref()
     }

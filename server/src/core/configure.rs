@@ -1,38 +1,37 @@
-//! Changed options reach the parts that have a value of their own.
+//! Propagates `CONFIG SET` to the components that keep their own copy of an option.
 //!
-//! | option | who takes it, and when |
+//! | option | takes effect |
 //! |---|---|
-//! | `maxmemory`, `-policy`, `-samples`, `idem-evictable` | the node, with the next command that writes |
-//! | `appendfsync` | the node, for every reply that has not left yet, and the wal thread, from the next group on |
-//! | `proto-max-bulk-len`, `client-query-buffer-limit` | the node at once, each connection with its next command |
-//! | `client-output-buffer-limit` | each connection looks at once |
-//! | `client-buffers-total` | the peers: at once, the largest go |
-//! | `maxclients` | the places: who is there stays |
-//! | `timeout` | looked up by the sweep, once a second |
-//! | `wal-segment-bytes` | the batch and the spares that are made from now on; those that are ready are used up |
-//! | `wal-keep-bytes` | housekeeping, which removes at once what is no longer to be kept |
-//! | `snapshot-wal-bytes` | the snapshots, with the next event |
-//! | `log-level` | the logger |
-//! | `slowlog-log-slower-than`, `slowlog-max-len`, `latency-monitor-threshold` | the node; a shorter slow log drops its oldest |
+//! | `maxmemory`, `-policy`, `-samples`, `idem-evictable` | with the next write |
+//! | `appendfsync` | for all unsent replies, and from the next commit group |
+//! | `proto-max-bulk-len`, `client-query-buffer-limit` | with each client's next command |
+//! | `client-output-buffer-limit`, `client-buffers-total` | immediately; clients over the limit are dropped |
+//! | `maxclients` | for new connections |
+//! | `timeout` | with the next sweep, within a second |
+//! | `wal-segment-bytes` | for new spare segments; existing spares are still used |
+//! | `wal-keep-bytes` | immediately; old segments are deleted |
+//! | `snapshot-wal-bytes` | with the next core event |
+//! | `log-level`, `slowlog-*`, `latency-monitor-threshold` | immediately |
 //!
-//! Nothing of it can fail: what could has been refused by [`Configuration::check`](crate::config::Configuration::check).
+//! Nothing here can fail, because [`Configuration::check`](crate::config::Configuration::check) has validated the
+//! values.
 
 use std::time::Instant;
 
-use idem_engine::{Changes, EvictionPolicy, Node};
+use idem_engine::{EvictionPolicy, Node};
 use idem_wal::housekeeping::Task;
 
 use super::Core;
-use crate::config::{Options, warnings};
+use crate::config::{Changes, Options, warnings};
 use crate::connection_limits::{Bounds, ConnectionLimits, descriptors_allowed};
 use crate::descriptors::clients_allowed;
 use crate::logging::ClientLine;
 
 impl Core {
-    /// Carries out a CONFIG SET. The core loop has to look afterwards at what is due.
+    /// Puts the current options into effect and logs `changes`. The caller must wake the core loop afterwards.
     pub fn configure(&mut self, changes: &Changes, connection_limits: &ConnectionLimits) {
-        let (now, old) = (Instant::now(), self.config.apply(changes));
-        let new = self.config.options().clone();
+        let (now, new) = (Instant::now(), self.config.options().clone());
+        let old = std::mem::replace(&mut self.applied_options, new.clone());
         for (name, value) in changes.iter() {
             self.client_log.write(ClientLine::Configured, now, || {
                 tracing::info!("CONFIG SET {name} {value}");
@@ -54,7 +53,7 @@ impl Core {
         if new.appendfsync != old.appendfsync {
             self.node.set_policy(new.appendfsync.into());
             self.commit.set_policy(new.appendfsync, now);
-            // A weaker promise is kept already.
+            // A weaker policy may release waiting replies.
             self.clients.barrier_moved(self.node.barrier(self.clock.now()));
         }
         if new.maxclients != old.maxclients {
@@ -77,24 +76,24 @@ impl Core {
             });
         }
         if new.thresholds() != old.thresholds() {
-            self.node.monitor(new.thresholds());
+            self.state.monitoring.set_thresholds(new.thresholds());
         }
         self.snapshots.set_every_bytes(new.snapshot_wal_bytes);
         self.levels.set(new.log_level);
-        if takes_from_clients(&new) != takes_from_clients(&old) {
+        if client_limits(&new) != client_limits(&old) {
             self.clients.wake_all();
         }
     }
 
-    /// Carries out a CONFIG RESETSTAT.
+    /// Performs `CONFIG RESETSTAT`.
     pub fn reset_statistics(&mut self) {
         self.node.reset_counters();
         self.stats.reset_totals();
     }
 }
 
-/// What connections keep a copy of.
-fn takes_from_clients(options: &Options) -> [usize; 3] {
+/// The options that connections cache.
+fn client_limits(options: &Options) -> [usize; 3] {
     [
         options.proto_max_bulk_len,
         options.client_query_buffer_limit,
@@ -102,18 +101,18 @@ fn takes_from_clients(options: &Options) -> [usize; 3] {
     ]
 }
 
-/// Gives the node its memory limit. More data than that is no error: a start that refused it, and a limit that could not be
-/// lowered, would both be worse.
+/// Sets the node's memory limit. Existing data above the limit only causes a warning, so that the server can always
+/// start and the operator can always lower the limit.
 pub(crate) fn limit_memory(node: &mut Node, options: &Options) {
     let (used, limit) = (node.used_bytes(), options.maxmemory);
     if limit != 0 && used > limit {
         tracing::warn!(
-            "there are {used} bytes of data, and maxmemory is {limit}: with {}, the next writes {}",
+            "used memory exceeds maxmemory ({used} > {limit} bytes); with {}, the next writes {}",
             options.maxmemory_policy.name(),
             if options.maxmemory_policy == EvictionPolicy::NoEviction {
-                "are refused until something ended or was deleted"
+                "are refused until keys expire or are deleted"
             } else {
-                "evict what is too much"
+                "evict keys"
             }
         );
     }

@@ -1,4 +1,4 @@
-//! The core loop: one event at a time, then what it made due, and the moment at which a commit group leaves.
+//! The core loop: handles one event at a time and decides when to submit the open commit group.
 
 use std::pin::Pin;
 use std::rc::Rc;
@@ -12,56 +12,56 @@ use super::events::Event;
 use crate::shutdown::Signals;
 use crate::snapshotter;
 
-/// A group leaves after so many turns at the latest.
-const GATHER_TURNS_MAX: u32 = 16;
-/// … and earlier when so many in a row brought nothing …
-const GATHER_IDLE_TURNS: u32 = 2;
-/// … or, with fewer records than this, at the first: few clients gain less by it than they wait …
+/// Maximum scheduler rounds spent gathering a group.
+const GATHER_ROUNDS_MAX: u32 = 16;
+/// Gathering stops after this many consecutive rounds without a new record.
+const GATHER_IDLE_ROUNDS: u32 = 2;
+/// A group with fewer records stops gathering after one idle round. With few clients, waiting costs more than it saves.
 const FEW_RECORDS: u32 = 8;
-/// … or after this time: a turn is as long as everybody's commands, and who floods the server must not keep the disk idle
-/// for sixteen of them.
+/// Maximum gathering time. Under a flood of commands, sixteen rounds would leave the disk idle for too long.
 const GATHER_TIME_MAX: Duration = Duration::from_millis(1);
 
-/// The task that takes the events.
+/// The task that handles a shard's events.
 pub struct CoreLoop {
-    /// Whose events.
+    /// The shard.
     pub shard: Rc<Shard>,
-    /// From the threads.
+    /// Events from background threads.
     pub events: UnboundedReceiver<Event>,
-    /// From the operator.
+    /// Process signals.
     pub signals: Signals,
-    /// Rings at the next deadline. Kept, because a new one for each turn makes the runtime wake itself through the kernel.
-    alarm: Pin<Box<Sleep>>,
+    /// The timer for the next deadline. It is reused, because creating one makes the runtime wake itself with a system
+    /// call.
+    timer: Pin<Box<Sleep>>,
 }
 
 impl CoreLoop {
-    /// Takes the events of `shard`.
+    /// Creates the loop for `shard`.
     pub fn new(shard: Rc<Shard>, events: UnboundedReceiver<Event>, signals: Signals) -> CoreLoop {
-        let alarm = Box::pin(tokio::time::sleep_until(Instant::now().into()));
+        let timer = Box::pin(tokio::time::sleep_until(Instant::now().into()));
         CoreLoop {
             shard,
             events,
             signals,
-            alarm,
+            timer,
         }
     }
 
-    /// Takes one event, then does what it made due. True when the event was a signal.
+    /// Waits for an event, handles it and submits the open group if possible. Returns true for a signal.
     ///
-    /// Not to be cancelled: between an event and the hand-over that it calls for lies a yield.
+    /// Not cancel-safe: it yields between handling the event and submitting.
     pub async fn turn(&mut self) -> bool {
         let now = Instant::now();
         let deadline = self.shard.core.borrow().next_deadline(now);
-        if self.alarm.deadline() != deadline.into() {
-            self.alarm.as_mut().reset(deadline.into());
+        if self.timer.deadline() != deadline.into() {
+            self.timer.as_mut().reset(deadline.into());
         }
         let event = tokio::select! {
-            // Time and signals first: under full load there is always another group.
+            // Signals and timers come first, because under full load a wal event is always ready.
             biased;
             () = self.signals.recv() => Event::Signal,
-            // The runtime's timer would round what is due now up to the next millisecond.
+            // Tokio would round a deadline that is already due up to the next millisecond.
             () = std::future::ready(()), if deadline <= now => Event::Timer,
-            () = self.alarm.as_mut() => Event::Timer,
+            () = self.timer.as_mut() => Event::Timer,
             Some(event) = self.events.recv() => event,
             () = self.shard.wake_core.notified() => Event::Work,
         };
@@ -72,13 +72,13 @@ impl CoreLoop {
             while let Ok(event) = self.events.try_recv() {
                 core.handle(event);
             }
-            core.count_log();
+            core.measure_log();
             if core.snapshots.take_request() {
                 tokio::task::spawn_local(snapshotter::run(Rc::clone(&self.shard)));
             }
             core.can_submit()
         };
-        if self.shard.core.borrow().ticks_at_once() {
+        if self.shard.core.borrow().tick_is_due() {
             tokio::task::yield_now().await;
         }
         if can_submit {
@@ -88,9 +88,9 @@ impl CoreLoop {
         signalled
     }
 
-    /// Lets commands that are ready now get into the group that is about to leave, for as long as each turn of everybody
-    /// else brings new ones: on a busy core that is most clients' next command, and saves syncs. With half of the clients
-    /// it leaves, so that the other half's commands are executed while the disk is busy. With few clients it is one look.
+    /// Yields while other tasks keep adding records to the open group, which saves syncs.
+    ///
+    /// Gathering stops once half of the clients wait. The other half's commands then run while the disk is busy.
     async fn gather(&self) {
         let state = || {
             let core = self.shard.core.borrow();
@@ -104,19 +104,19 @@ impl CoreLoop {
         let began = Instant::now();
         let (mut appended, _, mut half) = state();
         let mut idle = 0;
-        for _ in 0..GATHER_TURNS_MAX {
+        for _ in 0..GATHER_ROUNDS_MAX {
             if half {
                 break;
             }
             tokio::task::yield_now().await;
             let (now, records, enough) = state();
             idle = if now == appended { idle + 1 } else { 0 };
-            let patience = if records < FEW_RECORDS {
+            let idle_max = if records < FEW_RECORDS {
                 1
             } else {
-                GATHER_IDLE_TURNS
+                GATHER_IDLE_ROUNDS
             };
-            if idle >= patience || began.elapsed() >= GATHER_TIME_MAX {
+            if idle >= idle_max || began.elapsed() >= GATHER_TIME_MAX {
                 break;
             }
             (appended, half) = (now, enough);

@@ -1,55 +1,61 @@
-//! Everything that can wake the core, and what it does then.
+//! The events that wake the core, and their handlers.
 //!
-//! Connections change the node themselves (they borrow the core between two awaits); all else comes through here, one
-//! event at a time: [`Core::handle`] never waits, so waiting and changing never mix.
+//! Connections borrow the core and run their commands directly. All other changes go through [`Core::handle`], which
+//! never waits.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use idem_protocol::lsn::Lsn;
 use idem_wal::housekeeping::{Task, TaskEvent};
 use idem_wal::storage::Storage;
 use idem_wal::thread::WalEvent;
 
-use super::{Core, SWEEP_EVERY, TICK_EVERY, TICK_SOON};
+use super::Core;
 use crate::clock::{boot_time, wall_time};
 use crate::logging::ClientLine;
 
-/// What can wake the core. A new source of work is a new line here.
+/// The interval between node ticks.
+pub(super) const TICK_EVERY: Duration = Duration::from_millis(100);
+
+/// The interval between checks of client timeouts and the wall clock.
+pub(super) const SWEEP_EVERY: Duration = Duration::from_secs(1);
+
+/// Every event that can wake the core.
 #[derive(Debug)]
 pub enum Event {
     /// The wal thread wrote, synced, sealed, stalled, resumed or closed.
     Wal(WalEvent),
     /// The housekeeping thread made a spare, published a snapshot, or failed to.
     Task(TaskEvent),
-    /// What the log's directory holds, counted by a thread that may wait for the disk.
+    /// A background thread measured the log directory.
     LogSize {
-        /// Segment files.
+        /// The number of segment files.
         segments: u64,
-        /// Their lengths together.
+        /// The total size of all log files.
         bytes: u64,
     },
     /// A session has opened a group, asked for a snapshot, or waits for the log.
     Work,
-    /// The time that [`Core::next_deadline`] named has come.
+    /// [`Core::next_deadline`] was reached.
     Timer,
     /// SIGTERM or SIGINT.
     Signal,
 }
 
 impl Core {
-    /// Takes one event. [`Core::can_submit`] and [`Snapshots::take_request`](crate::snapshotter::Snapshots::take_request) say what
-    /// is to be done afterwards.
+    /// Handles one event. The caller then checks [`Core::can_submit`] and
+    /// [`Snapshots::take_request`](crate::snapshotter::Snapshots::take_request).
     pub fn handle(&mut self, event: Event) {
         let now = Instant::now();
         match event {
             Event::Wal(event) => self.wal_event(event),
-            Event::Task(event) => self.chore_event(event, now),
+            Event::Task(event) => self.task_event(event, now),
             Event::LogSize { segments, bytes } => self.stats.set_log_size(segments, bytes),
-            // The loop looks after each event at what is to be done; the signal is its own business.
+            // The core loop handles these two itself.
             Event::Work | Event::Signal => {}
             Event::Timer => self.timer(now),
         }
-        self.after(now);
+        self.start_due_work(now);
     }
 
     fn wal_event(&mut self, event: WalEvent) {
@@ -63,7 +69,7 @@ impl Core {
             } => {
                 if let Some(usec) = sync_usec {
                     self.stats.count_sync(usec);
-                    self.node.note_sync(usec, self.clock.now());
+                    self.state.monitoring.record_sync(usec, self.clock.now());
                 }
                 if let Some(buffer) = buffer {
                     self.stats.count_group(u64::from(records));
@@ -78,7 +84,7 @@ impl Core {
             }
             WalEvent::Stalled { reason } => {
                 tracing::error!(
-                    "the log cannot be written: {reason}; writes are refused (MISCONF) and it is tried again"
+                    "the log cannot be written: {reason}; retrying, and writes get MISCONF meanwhile"
                 );
                 self.log.space.set_stalled(true);
                 self.clients.log_moved();
@@ -99,15 +105,15 @@ impl Core {
         self.snapshots.progress.notify_waiters();
     }
 
-    fn chore_event(&mut self, event: TaskEvent, now: Instant) {
+    fn task_event(&mut self, event: TaskEvent, now: Instant) {
         match event {
             TaskEvent::SpareReady(spare) => {
                 let had_failed = self.log.space.has_failed();
                 self.log.space.ready(spare.bytes);
-                // A small spare says nothing about the large one that could not be made.
+                // A small spare does not clear the failure of a larger one.
                 if had_failed && !self.log.space.has_failed() {
                     tracing::info!(
-                        "log space is there again: a spare of {} bytes is ready",
+                        "log space is available again: a spare segment of {} bytes is ready",
                         spare.bytes
                     );
                 }
@@ -118,8 +124,7 @@ impl Core {
             TaskEvent::SpareFailed { bytes, reason } => {
                 if self.log.space.failed(bytes, now) {
                     tracing::error!(
-                        "no log space of {bytes} bytes could be made: {reason}; writes that need it are refused (MISCONF) \
-                         until it can"
+                        "cannot allocate log space ({bytes} bytes): {reason}; writes that need it get MISCONF until disk space is freed"
                     );
                 }
                 self.clients.log_moved();
@@ -146,14 +151,14 @@ impl Core {
         if now >= self.tick_at && !self.stopping {
             let server_now = self.clock.now();
             let tick = self.node.tick(server_now, &mut self.log);
-            self.tick_at = now + if tick.more { TICK_SOON } else { TICK_EVERY };
+            self.tick_at = now + if tick.more { Duration::ZERO } else { TICK_EVERY };
             self.stats.sample(now, self.node.counters().commands);
         }
         let is_over = |until| self.clock.now() >= until;
-        if self.node.paused_until().is_some_and(is_over) {
+        if self.state.pause.until().is_some_and(is_over) {
             self.resume();
         }
-        // Under everysec the barrier also moves with time alone.
+        // Under `everysec`, the barrier also depends on the time.
         self.clients.barrier_moved(self.node.barrier(self.clock.now()));
         if now >= self.sweep_at {
             self.sweep_at = now + SWEEP_EVERY;
@@ -169,10 +174,10 @@ impl Core {
         }
     }
 
-    /// What every event may have made necessary.
-    fn after(&mut self, now: Instant) {
-        if let Some(bytes) = self.log.space.next_chore(self.log.batch.wants_spare(), now) {
-            // A disk that was full is asked first: each vain try would write zeros until it is full again.
+    /// Starts the work that any event can make due: spare segments, seals and snapshots.
+    fn start_due_work(&mut self, now: Instant) {
+        if let Some(bytes) = self.log.space.next_spare(self.log.batch.wants_spare(), now) {
+            // After a failure, check the free space first. Each failed attempt would fill the disk with zeros again.
             let full =
                 self.log.space.has_failed() && self.storage.available_bytes().is_ok_and(|left| left < bytes);
             if full {

@@ -8,24 +8,23 @@ use idem_wal::batch::{Batch, Group, NotReserved};
 
 use super::space::Space;
 
-/// So many closed groups wait for the wal thread at most; with the open one they hold a bounded number of records that
-/// no disk has.
+/// Maximum closed groups that wait for the wal thread. This bounds the records that exist only in memory.
 const CLOSED_GROUPS_MAX: usize = 64;
-/// The same in bytes: about one full group.
+/// Maximum bytes in closed groups: about one full group.
 const CLOSED_BYTES_MAX: usize = 8 << 20;
 
-/// The log as the node sees it: the batch, and what is known about space.
+/// The appending side of a shard's log.
 pub struct ShardLog {
-    /// Places and gathers records.
+    /// The open commit group.
     pub batch: Batch,
-    /// What housekeeping makes or could not make.
+    /// The state of spare segment allocation.
     pub space: Space,
-    /// Groups that were closed before their time and wait for the wal thread.
+    /// Groups that were closed early and are not submitted yet.
     pub closed: Vec<Group>,
 }
 
 impl ShardLog {
-    /// Whether there is anything to hand over.
+    /// Whether there is a group to submit.
     pub fn has_group(&self) -> bool {
         !self.batch.is_empty() || !self.closed.is_empty()
     }
@@ -34,7 +33,7 @@ impl ShardLog {
 impl Log for ShardLog {
     fn reserve(&mut self, record_bytes: u64) -> Reservation {
         if self.space.is_stalled() {
-            // Room inside the segment is of no use while the disk refuses to be written to.
+            // Free space in the segment is useless while writes fail.
             return Reservation::NoSpace;
         }
         match self.batch.reserve(record_bytes) {

@@ -1,20 +1,20 @@
-//! The core of a shard: the node, its log, and everything that belongs to one thread.
+//! The core of a shard: the node, its log, and all other state of the shard's thread.
 //!
 //! ```text
 //!            connections (local tasks)                      core loop (one local task)
-//!   bytes ─▶ borrow core ─▶ node.execute ─▶ batch            select one Event ─▶ Core::handle
-//!            release core, send what is released             group open, wal thread free ─▶ gather ─▶ hand over
+//!   bytes ─▶ borrow core ─▶ execute ─▶ batch                 select one Event ─▶ Core::handle
+//!            release core, send released replies             group open, wal thread free ─▶ gather ─▶ submit
 //!                       ▲                                                 │                          │
 //!                       └────────────── wake ◀── barrier moved ◀──────────┘          wal thread: write, sync
 //! ```
 //!
-//! Invariants
-//! * One thread owns all of this; [`Shard::core`] is borrowed for a moment and never across an await.
-//! * Append order = apply order: only [`Node`] calls the log, and it applies in the same call.
-//! * A reply leaves its connection only when [`Node::barrier`] has passed its lsn; the core never sends anything.
+//! # Invariants
 //!
-//! Deliberately absent: locks, globals, the meaning of commands, bytes on disk. A second shard in the process is a second
-//! [`Shard`] on a second thread.
+//! * One thread owns the core. [`Shard::core`] is never borrowed across an await.
+//! * Only the [`Node`] appends records, and it applies them in the same call.
+//! * The core never writes to a socket. A connection sends a reply once [`Node::barrier`] reaches its lsn.
+//!
+//! There are no locks or globals, so a process could run a second [`Shard`] on another thread.
 
 pub mod commit;
 mod configure;
@@ -38,95 +38,91 @@ use tokio::sync::mpsc::UnboundedSender;
 use self::commit::Commit;
 pub(crate) use self::configure::limit_memory;
 pub use self::core_loop::CoreLoop;
-use self::events::Event;
+use self::events::{Event, SWEEP_EVERY, TICK_EVERY};
 use self::log::ShardLog;
 use self::space::Space;
+use crate::client::Client;
 use crate::clients::Clients;
 use crate::clock::Clock;
-use crate::config::{Configuration, SharedOptions};
+use crate::commands::{Context, ServerState};
+use crate::config::{Configuration, Options, SharedOptions};
 use crate::connection_limits::{Bounds, ConnectionLimits, descriptors_allowed};
 use crate::logging::{ClientLog, Levels};
 use crate::snapshotter::Snapshots;
-use crate::stats::{ServerInfo, Stats, Traffic};
+use crate::stats::{Stats, Traffic};
 use crate::stopwatch::tick_length;
 
-/// How often the node may reclaim memory.
-const TICK_EVERY: Duration = Duration::from_millis(100);
-
-/// The same, while there is more to reclaim than one step did: at once, when everybody else has had a turn.
-const TICK_SOON: Duration = Duration::ZERO;
-
-/// How often the clients' time limits and the wall clock are looked at.
-const SWEEP_EVERY: Duration = Duration::from_secs(1);
-
-/// Everything of a shard that changes. See the module.
+/// The mutable state of a shard.
 pub struct Core {
-    /// Meaning: keyspace, decisions, barrier.
+    /// The keyspace and the barrier.
     pub node: Node,
-    /// Where its records go.
+    /// Pub/Sub, pause and monitoring.
+    pub state: ServerState,
+    /// The appending side of the log.
     pub log: ShardLog,
-    /// The server's time.
+    /// The server's clock.
     pub clock: Clock,
-    /// The way to the wal thread.
+    /// The handle to the wal thread.
     pub commit: Commit,
-    /// The other thread that may wait for the disk.
+    /// The thread for spare segments, snapshot files and retention.
     pub housekeeping: Housekeeping,
     /// The log's control file.
     pub control: ControlFile<DiskStorage>,
-    /// The disk, for snapshots and for counting files.
+    /// The data directory.
     pub storage: DiskStorage,
-    /// Connections.
+    /// The connected clients.
     pub clients: Clients,
-    /// Snapshots: running, wanted, last.
+    /// The snapshot schedule.
     pub snapshots: Snapshots,
-    /// What INFO says about the process and the log.
+    /// Statistics for INFO.
     pub stats: Stats,
-    /// Log lines that clients cause.
+    /// Rate limits for log lines that clients cause.
     pub client_log: ClientLog,
-    /// How threads report.
+    /// The channel from background threads to the core loop.
     pub events: UnboundedSender<Event>,
-    /// The options, and what became of them since the start.
+    /// The current options.
     pub config: Configuration,
-    /// How much is logged.
+    /// The options as of the last [`Core::configure`]. They lag behind `config` only until a command has committed.
+    applied_options: Rc<Options>,
+    /// The handle that changes the log level.
     pub levels: Levels,
-    /// No ticks, no new snapshots: the server stops.
+    /// Shutdown has begun, so no ticks or snapshots start.
     pub stopping: bool,
     tick_at: Instant,
     sweep_at: Instant,
-    /// Of the kernel's clock.
+    /// The resolution of the kernel's coarse clock.
     pub tick_length: Duration,
-    /// When commands are held no longer.
     pause_ends: Option<Instant>,
-    /// The time at which a stop loses its patience.
+    /// The time at which shutdown drops the remaining clients.
     shutdown_deadline: Option<Instant>,
     log_size_wanted: bool,
 }
 
-/// What [`Core::new`] is made of.
+/// The arguments of [`Core::new`].
 pub struct Parts {
-    /// Opened.
+    /// The recovered and opened node.
     pub node: Node,
-    /// Where the log goes on.
+    /// An empty batch at the end of the log.
     pub batch: Batch,
-    /// Started.
+    /// The server's clock.
     pub clock: Clock,
-    /// With the wal thread running.
+    /// The handle to the running wal thread.
     pub commit: Commit,
-    /// Running.
+    /// The running housekeeping thread.
     pub housekeeping: Housekeeping,
-    /// Of the log.
+    /// The log's control file.
     pub control: ControlFile<DiskStorage>,
-    /// The disk.
+    /// The data directory.
     pub storage: DiskStorage,
-    /// Facts about the process.
+    /// Statistics for INFO.
     pub stats: Stats,
-    /// Knows the newest snapshot.
+    /// The snapshot schedule.
     pub snapshots: Snapshots,
-    /// How threads report.
+    /// The channel from background threads to the core loop.
     pub events: UnboundedSender<Event>,
-    /// The options that all of this was made with.
+    /// The startup options.
     pub config: Configuration,
-    /// How much is logged.
+    /// The handle that changes the log level.
     pub levels: Levels,
 }
 
@@ -136,6 +132,8 @@ impl Core {
         let now = Instant::now();
         Core {
             node: parts.node,
+            state: ServerState::new(parts.config.options()),
+            applied_options: Rc::clone(parts.config.options()),
             log: ShardLog {
                 batch: parts.batch,
                 space: Space::default(),
@@ -163,34 +161,36 @@ impl Core {
         }
     }
 
-    /// What INFO asks, and the node and the log beside it: they are borrowed together for one command.
-    pub fn split(&mut self) -> (&mut Node, &mut ShardLog, ServerInfo<'_>) {
-        let facts = ServerInfo {
+    /// Borrows the parts that one command of `client` needs.
+    pub fn split<'a>(&'a mut self, client: &'a Client) -> (Context<'a>, &'a mut Node, &'a mut ShardLog) {
+        let context = Context {
+            client,
+            state: &mut self.state,
+            config: &mut self.config,
+            clients: &mut self.clients,
             stats: &self.stats,
-            clients: &self.clients,
             snapshots: &self.snapshots,
             clock: &self.clock,
-            config: &self.config,
         };
-        (&mut self.node, &mut self.log, facts)
+        (context, &mut self.node, &mut self.log)
     }
 
-    /// Whether a group is open and the wal thread would take it.
+    /// Whether a group is waiting and the wal thread can accept it.
     pub fn can_submit(&self) -> bool {
         self.commit.is_free() && self.log.has_group()
     }
 
-    /// Hands the open group over; whoever waited for the group to leave decides again.
+    /// Submits the waiting groups and wakes the clients that wait for the log.
     pub fn submit(&mut self) {
         if self.commit.submit(&mut self.log, Instant::now()) {
             self.clients.log_moved();
         }
     }
 
-    /// When [`Event::Timer`] is due at the latest.
+    /// The time of the next [`Event::Timer`].
     pub fn next_deadline(&self, now: Instant) -> Instant {
         let tick = (!self.stopping).then_some(self.tick_at);
-        // What is overdue waits for an event, not for time; as a deadline it would spin.
+        // Overdue work waits for another event. Using its deadline would make the loop spin.
         let later = [
             self.commit.deadline(),
             self.log.space.retry_at(),
@@ -201,40 +201,39 @@ impl Core {
         tick.into_iter().chain(later).fold(self.sweep_at, Instant::min)
     }
 
-    /// Whether the last tick left work for the next one, which is due now.
-    fn ticks_at_once(&self) -> bool {
+    fn tick_is_due(&self) -> bool {
         !self.stopping && self.tick_at <= Instant::now()
     }
 
-    /// A pause has begun or become longer: its end is a deadline.
-    pub fn note_pause(&mut self) {
-        let left = self.node.paused_until().map(|until| {
+    /// Schedules a timer for the end of the current pause.
+    pub fn start_pause_timer(&mut self) {
+        let left = self.state.pause.until().map(|until| {
             let ms = until.get().saturating_sub(self.clock.now().get());
-            // One more, because the clock's milliseconds are rounded down.
+            // Add a millisecond, because the clock rounds down.
             Duration::from_millis(ms.saturating_add(1))
         });
         self.pause_ends = left.and_then(|left| Instant::now().checked_add(left));
     }
 
-    /// No command is held any more; those that were are executed in the order in which they began to wait.
+    /// Ends the pause and wakes the paused clients in arrival order.
     pub fn resume(&mut self) {
-        self.node.unpause();
+        self.state.pause.end();
         self.pause_ends = None;
         self.clients.resume();
     }
 
-    /// Lets [`Core::next_deadline`] name this moment too.
+    /// Schedules a timer for the shutdown deadline.
     pub fn set_shutdown_deadline(&mut self, until: Instant) {
         self.shutdown_deadline = Some(until);
     }
 
-    /// Counts the log's files on a thread that may wait for the disk.
-    fn count_log(&mut self) {
+    /// Measures the log directory on a blocking thread if its size may have changed.
+    fn measure_log(&mut self) {
         if !std::mem::take(&mut self.log_size_wanted) {
             return;
         }
         let (storage, events) = (self.storage.clone(), self.events.clone());
-        // An error leaves the numbers of INFO as they were; the log itself is read by nobody here.
+        // On an error, INFO keeps the previous values.
         tokio::task::spawn_blocking(move || {
             if let Ok((segments, bytes)) = crate::stats::log_size(&storage) {
                 let _ = events.send(Event::LogSize { segments, bytes });
@@ -243,21 +242,21 @@ impl Core {
     }
 }
 
-/// A shard: its core, and what its tasks use to find each other.
+/// The state that the tasks of one shard share.
 pub struct Shard {
-    /// Borrowed for a moment, never across an await.
+    /// Never borrowed across an await.
     pub core: RefCell<Core>,
-    /// As they are now; those of [`Core::config`].
+    /// The current options, readable without borrowing the core.
     pub options: SharedOptions,
-    /// Of its clients' sockets.
+    /// Permits for client sockets.
     pub connection_limits: ConnectionLimits,
-    /// Counted where bytes move.
+    /// Network byte counters.
     pub traffic: Rc<Traffic>,
     /// [`Event::Work`] for the core loop.
     pub wake_core: Notify,
-    /// Somebody got a message: for the task that wakes them.
-    pub mail: Notify,
-    /// The listener is to stop.
+    /// Wakes [`Shard::wake_subscribers`].
+    pub published: Notify,
+    /// Stops the listener.
     pub stop: Notify,
     stopping: Cell<bool>,
 }
@@ -275,27 +274,37 @@ impl Shard {
             )),
             options,
             wake_core: Notify::new(),
-            mail: Notify::new(),
+            published: Notify::new(),
             stop: Notify::new(),
             stopping: Cell::new(false),
         })
     }
 
-    /// Whether the server takes no new commands any more.
+    /// The task that wakes subscribers in batches. Other clients run between two batches.
+    pub async fn wake_subscribers(self: Rc<Shard>) {
+        loop {
+            self.published.notified().await;
+            while self.core.borrow_mut().clients.wake_subscribers() {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// Whether shutdown has begun.
     pub fn is_stopping(&self) -> bool {
         self.stopping.get()
     }
 
-    /// From now on nothing is accepted; connections answer what has arrived and end.
+    /// Begins shutdown. The listener stops. Connections answer the commands that have arrived, then close.
     pub fn begin_stop(&self) {
         self.stopping.set(true);
         self.stop.notify_one();
         let mut core = self.core.borrow_mut();
         core.stopping = true;
-        // What was held has arrived, and is answered.
+        // Paused commands have arrived, so they are answered too.
         core.resume();
         core.clients.wake_all();
-        // A snapshot that waits for the disk ends as well.
+        // Wake a snapshot that waits for the disk, so that it can stop.
         core.snapshots.progress.notify_waiters();
     }
 }

@@ -1,18 +1,16 @@
-//! Log space: which spare is being made, what could not be made, and what a command that needs more is told.
+//! Tracks spare segment allocation and decides whether a command waits or gets `MISCONF`.
 //!
-//! The log's batch places records into space that is ready: the rest of the segment, or a spare. When it has none that
-//! is large enough, the command waits and housekeeping makes one; when that failed, the command is refused (`MISCONF`)
-//! instead of waiting for a disk that may stay full for hours. Failing is remembered per size: a value of a hundred
-//! megabytes that does not fit refuses nobody else's small record.
+//! A record must fit the rest of the current segment or a ready spare. Otherwise the command waits while housekeeping
+//! allocates a spare. If that fails, the command gets `MISCONF`, because the disk may stay full for hours. Failures are
+//! tracked by size, so one huge value does not block small writes.
 //!
-//! Sans-IO: housekeeping is asked through [`Space::next_chore`], and reports through [`Space::ready`] and
-//! [`Space::failed`]; time comes in.
+//! This module does no I/O. [`Space::next_spare`] requests work; [`Space::ready`] and [`Space::failed`] report results.
 
 use std::time::{Duration, Instant};
 
 use idem_engine::Reservation;
 
-/// A spare that could not be made is tried again after this.
+/// The delay before a failed allocation is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -21,19 +19,19 @@ struct Failure {
     retry_at: Instant,
 }
 
-/// See the module. Sizes are those of whole files, in bytes.
+/// The allocation state. All sizes are file sizes in bytes.
 #[derive(Debug, Default)]
 pub struct Space {
-    /// The size that housekeeping is making now.
-    asked: Option<u64>,
-    /// Somebody waits for that.
-    asked_in_need: bool,
+    /// The size that housekeeping is allocating.
+    allocating: Option<u64>,
+    /// A command waits for that allocation.
+    allocation_is_urgent: bool,
     /// The largest size that a waiting command needs.
     wanted: Option<u64>,
     failure: Option<Failure>,
-    /// The smallest size of which a failure was reported and no success since.
+    /// The smallest size whose failure was logged and has not been cleared.
     reported: Option<u64>,
-    /// The wal thread cannot write: nothing new may be appended, whatever room there is.
+    /// The wal thread cannot write, so no record may be appended.
     stalled: bool,
 }
 
@@ -43,17 +41,17 @@ impl Space {
         self.stalled
     }
 
-    /// The wal thread cannot write (true), or can again.
+    /// Records whether the wal thread is stalled.
     pub fn set_stalled(&mut self, stalled: bool) {
         self.stalled = stalled;
     }
 
-    /// Whether a spare could not be made and none of its size was made since.
+    /// Whether an allocation failed and none of at least that size has succeeded since.
     pub fn has_failed(&self) -> bool {
         self.reported.is_some()
     }
 
-    /// A command needs a spare of `bytes` and there is none.
+    /// Requests a spare of `bytes` for a command. Returns `NoSpace` if that size recently failed, otherwise `Wait`.
     pub fn need(&mut self, bytes: u64) -> Reservation {
         if self
             .failure
@@ -68,23 +66,22 @@ impl Space {
 
     /// Whether a command waits for a spare.
     pub fn is_waited_for(&self) -> bool {
-        self.wanted.is_some() || (self.asked.is_some() && self.asked_in_need)
+        self.wanted.is_some() || (self.allocating.is_some() && self.allocation_is_urgent)
     }
 
-    /// The size to ask housekeeping for now, if any. `ahead` is the size that the batch wants in reserve.
-    /// Calling this is asking: the answer has to be carried out.
-    pub fn next_chore(&mut self, ahead: Option<u64>, now: Instant) -> Option<u64> {
-        if self.asked.is_some() {
+    /// Returns the size to allocate next, which the caller must pass to housekeeping. `ahead` is the size that the
+    /// batch wants preallocated.
+    pub fn next_spare(&mut self, ahead: Option<u64>, now: Instant) -> Option<u64> {
+        if self.allocating.is_some() {
             return None;
         }
         if let Some(failure) = &self.failure
             && now >= failure.retry_at
         {
-            // A special size is made again when somebody needs it again, not every second: each try writes zeros until
-            // the disk is full.
+            // An oversized spare is retried only when a command needs it again. Each attempt fills the disk with zeros.
             self.failure = None;
         }
-        let in_need = self.wanted.is_some();
+        let is_urgent = self.wanted.is_some();
         let wanted = self.wanted.take().or(ahead)?;
         if self
             .failure
@@ -93,14 +90,14 @@ impl Space {
         {
             return None;
         }
-        self.asked = Some(wanted);
-        self.asked_in_need = in_need;
-        self.asked
+        self.allocating = Some(wanted);
+        self.allocation_is_urgent = is_urgent;
+        self.allocating
     }
 
     /// A spare of `bytes` is ready.
     pub fn ready(&mut self, bytes: u64) {
-        self.asked = None;
+        self.allocating = None;
         if self.reported.is_some_and(|reported| bytes >= reported) {
             self.reported = None;
         }
@@ -116,11 +113,11 @@ impl Space {
         }
     }
 
-    /// A spare of `bytes` could not be made. True when this is news (to be logged once, not every second).
+    /// Records a failed allocation. Returns true if the failure is new and should be logged.
     pub fn failed(&mut self, bytes: u64, now: Instant) -> bool {
-        self.asked = None;
-        let news = self.reported.is_none_or(|reported| bytes < reported);
-        if news {
+        self.allocating = None;
+        let is_new = self.reported.is_none_or(|reported| bytes < reported);
+        if is_new {
             self.reported = Some(bytes);
         }
         if self.wanted.is_some_and(|wanted| wanted >= bytes) {
@@ -130,16 +127,16 @@ impl Space {
             bytes,
             retry_at: now + RETRY_AFTER,
         });
-        news
+        is_new
     }
 
-    /// Spares have another size from now on: that those of the old one could not be made says nothing any more.
+    /// Clears the failures after `wal-segment-bytes` has changed.
     pub fn forget_failures(&mut self) {
         self.failure = None;
         self.reported = None;
     }
 
-    /// When [`Space::next_chore`] will try again what failed.
+    /// The time at which [`Space::next_spare`] retries a failed allocation.
     pub fn retry_at(&self) -> Option<Instant> {
         self.failure.as_ref().map(|failure| failure.retry_at)
     }
@@ -154,8 +151,8 @@ mod tests {
     const SEGMENT: u64 = 1 << 20;
     const HUGE: u64 = 100 << 20;
 
-    fn check(space: &mut Space, bytes: u64, granted: bool) {
-        let expected = if granted {
+    fn check(space: &mut Space, bytes: u64, waits: bool) {
+        let expected = if waits {
             Reservation::Wait
         } else {
             Reservation::NoSpace
@@ -166,66 +163,66 @@ mod tests {
     #[test]
     fn one_spare_at_a_time_and_the_waiting_command_first() {
         let (mut space, now) = (Space::default(), Instant::now());
-        assert_eq!(space.next_chore(None, now), None);
-        assert_eq!(space.next_chore(Some(SEGMENT), now), Some(SEGMENT));
+        assert_eq!(space.next_spare(None, now), None);
+        assert_eq!(space.next_spare(Some(SEGMENT), now), Some(SEGMENT));
         check(&mut space, HUGE, true);
         check(&mut space, SEGMENT, true);
-        assert_eq!(space.next_chore(Some(SEGMENT), now), None);
+        assert_eq!(space.next_spare(Some(SEGMENT), now), None);
         space.ready(SEGMENT);
-        assert_eq!(space.next_chore(Some(SEGMENT), now), Some(HUGE));
+        assert_eq!(space.next_spare(Some(SEGMENT), now), Some(HUGE));
         space.ready(HUGE);
-        assert_eq!(space.next_chore(None, now), None);
+        assert_eq!(space.next_spare(None, now), None);
     }
 
     #[test]
-    fn what_failed_is_refused_until_it_is_tried_again() {
+    fn a_failed_size_is_refused_until_the_retry() {
         let (mut space, now) = (Space::default(), Instant::now());
         check(&mut space, HUGE, true);
-        assert_eq!(space.next_chore(None, now), Some(HUGE));
+        assert_eq!(space.next_spare(None, now), Some(HUGE));
         assert!(space.failed(HUGE, now));
         check(&mut space, HUGE, false);
         check(&mut space, HUGE + 1, false);
-        // Smaller ones are made meanwhile, and their success says nothing about the large one.
+        // Smaller allocations continue and do not clear the larger failure.
         check(&mut space, SEGMENT, true);
-        assert_eq!(space.next_chore(None, now), Some(SEGMENT));
+        assert_eq!(space.next_spare(None, now), Some(SEGMENT));
         space.ready(SEGMENT);
         check(&mut space, HUGE, false);
-        assert_eq!(space.next_chore(None, now + RETRY_AFTER), None);
+        assert_eq!(space.next_spare(None, now + RETRY_AFTER), None);
         check(&mut space, HUGE, true);
-        assert_eq!(space.next_chore(None, now + RETRY_AFTER), Some(HUGE));
+        assert_eq!(space.next_spare(None, now + RETRY_AFTER), Some(HUGE));
     }
 
     #[test]
-    fn another_size_is_tried_at_once() {
+    fn a_new_segment_size_is_tried_immediately() {
         let (mut space, now) = (Space::default(), Instant::now());
-        assert_eq!(space.next_chore(Some(HUGE), now), Some(HUGE));
+        assert_eq!(space.next_spare(Some(HUGE), now), Some(HUGE));
         space.failed(HUGE, now);
         space.forget_failures();
         assert!(!space.has_failed());
-        assert_eq!(space.next_chore(Some(SEGMENT), now), Some(SEGMENT));
+        assert_eq!(space.next_spare(Some(SEGMENT), now), Some(SEGMENT));
         check(&mut space, HUGE, true);
-        // Nor is it news when it fails again while the old one is still being made.
+        // The size changes while an allocation of the old size is still running.
         let mut space = Space::default();
-        assert_eq!(space.next_chore(Some(HUGE), now), Some(HUGE));
+        assert_eq!(space.next_spare(Some(HUGE), now), Some(HUGE));
         space.forget_failures();
-        assert_eq!(space.next_chore(Some(SEGMENT), now), None, "one at a time");
+        assert_eq!(space.next_spare(Some(SEGMENT), now), None, "one at a time");
         assert!(space.failed(HUGE, now));
-        assert_eq!(space.next_chore(Some(SEGMENT), now), Some(SEGMENT));
+        assert_eq!(space.next_spare(Some(SEGMENT), now), Some(SEGMENT));
         space.ready(SEGMENT);
     }
 
     #[test]
-    fn the_reserve_is_tried_every_second() {
+    fn preallocation_is_retried_every_second() {
         let (mut space, mut now) = (Space::default(), Instant::now());
         for round in 0..3 {
-            assert_eq!(space.next_chore(Some(SEGMENT), now), Some(SEGMENT));
+            assert_eq!(space.next_spare(Some(SEGMENT), now), Some(SEGMENT));
             assert_eq!(space.failed(SEGMENT, now), round == 0);
             assert!(space.has_failed());
-            assert_eq!(space.next_chore(Some(SEGMENT), now), None);
+            assert_eq!(space.next_spare(Some(SEGMENT), now), None);
             check(&mut space, SEGMENT, false);
             now += RETRY_AFTER;
         }
-        assert_eq!(space.next_chore(Some(SEGMENT), now), Some(SEGMENT));
+        assert_eq!(space.next_spare(Some(SEGMENT), now), Some(SEGMENT));
         space.ready(SEGMENT);
         check(&mut space, SEGMENT, true);
         assert!(!space.has_failed());

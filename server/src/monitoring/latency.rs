@@ -1,36 +1,33 @@
-//! Slow moments of the server, by kind: what `LATENCY` shows.
+//! The latency spikes that `LATENCY` reports.
 //!
-//! A *moment* is a command, or a sync of the log, that took at least `latency-monitor-threshold`. For each kind the worst
-//! of every second is kept, for the last [`SAMPLES_MAX`] seconds that had one; memory is bounded by that.
-//!
-//! Deliberately absent: distributions over all commands (`LATENCY HISTOGRAM` is empty). They would be one count more for
-//! every command, and a client sees its own better.
+//! A spike is a command or log sync that took at least `latency-monitor-threshold`. Each event keeps the worst spike
+//! per second, for the last [`SAMPLES_MAX`] seconds that had one.
 
 use std::collections::VecDeque;
 
-/// Seconds kept of each kind, as in Redis.
+/// Samples kept per event, as in Redis.
 pub const SAMPLES_MAX: usize = 160;
 
-/// The kinds.
+/// The source of a spike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LatencyEvent {
-    /// A command that is not of constant or logarithmic time.
+    /// A command without the `fast` flag.
     Command,
-    /// A command that is: it was the server that was slow.
+    /// A command with the `fast` flag. A spike here points to an overloaded machine.
     FastCommand,
-    /// A sync of the log: every reply that waited for it was late.
+    /// A log sync. It delayed every reply that waited for it.
     WalSync,
 }
 
 impl LatencyEvent {
-    /// All of them.
+    /// All events.
     pub const ALL: [LatencyEvent; 3] = [
         LatencyEvent::Command,
         LatencyEvent::FastCommand,
         LatencyEvent::WalSync,
     ];
 
-    /// As clients name it.
+    /// The name in `LATENCY` commands.
     pub const fn name(self) -> &'static str {
         match self {
             LatencyEvent::Command => "command",
@@ -39,25 +36,25 @@ impl LatencyEvent {
         }
     }
 
-    /// The kind of that name; in any case, when `any_case`.
-    pub fn by_name(name: &[u8], any_case: bool) -> Option<LatencyEvent> {
+    /// Looks up an event by name.
+    pub fn by_name(name: &[u8], ignore_case: bool) -> Option<LatencyEvent> {
         LatencyEvent::ALL.into_iter().find(|event| {
             let known = event.name().as_bytes();
-            known == name || (any_case && known.eq_ignore_ascii_case(name))
+            known == name || (ignore_case && known.eq_ignore_ascii_case(name))
         })
     }
 }
 
-/// The worst moment of one second.
+/// The worst spike within one second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sample {
     /// Unix seconds.
     pub seconds: u64,
-    /// How long it took, in milliseconds.
+    /// The duration in milliseconds.
     pub ms: u64,
 }
 
-/// What is kept of one kind. Nothing, until there is something.
+/// The history of one event.
 #[derive(Clone, Debug, Default)]
 pub struct Series {
     samples: VecDeque<Sample>,
@@ -65,22 +62,22 @@ pub struct Series {
 }
 
 impl Series {
-    /// The oldest first.
+    /// The samples, oldest first.
     pub fn samples(&self) -> impl ExactSizeIterator<Item = Sample> {
         self.samples.iter().copied()
     }
 
-    /// The last second that had one.
+    /// The newest sample.
     pub fn latest(&self) -> Option<Sample> {
         self.samples.back().copied()
     }
 
-    /// The worst since the last reset, also when its second is no longer kept.
+    /// The worst spike since the last reset, even if its sample was dropped.
     pub fn worst_ms(&self) -> u64 {
         self.worst_ms
     }
 
-    fn note(&mut self, seconds: u64, ms: u64) {
+    fn record(&mut self, seconds: u64, ms: u64) {
         self.worst_ms = self.worst_ms.max(ms);
         match self.samples.back_mut() {
             Some(last) if last.seconds == seconds => last.ms = last.ms.max(ms),
@@ -94,22 +91,22 @@ impl Series {
     }
 }
 
-/// What is kept of every kind.
+/// The histories of all events.
 #[derive(Clone, Debug, Default)]
 pub struct Latency([Series; LatencyEvent::ALL.len()]);
 
 impl Latency {
-    /// What is kept of a kind; `None` when there was nothing.
+    /// The history of `event`, or `None` if it is empty.
     pub fn series(&self, event: LatencyEvent) -> Option<&Series> {
         Some(&self.0[event as usize]).filter(|series| !series.samples.is_empty())
     }
 
-    /// Notes a moment at these Unix seconds.
-    pub fn note(&mut self, event: LatencyEvent, seconds: u64, ms: u64) {
-        self.0[event as usize].note(seconds, ms);
+    /// Records a spike of `ms` milliseconds at the Unix time `seconds`.
+    pub fn record(&mut self, event: LatencyEvent, seconds: u64, ms: u64) {
+        self.0[event as usize].record(seconds, ms);
     }
 
-    /// Forgets a kind.
+    /// Clears the history of `event`.
     pub fn reset(&mut self, event: LatencyEvent) {
         self.0[event as usize] = Series::default();
     }
@@ -124,7 +121,7 @@ mod tests {
         let mut latency = Latency::default();
         assert!(latency.series(LatencyEvent::Command).is_none());
         for (seconds, ms) in [(10, 5), (10, 7), (10, 6), (12, 3)] {
-            latency.note(LatencyEvent::Command, seconds, ms);
+            latency.record(LatencyEvent::Command, seconds, ms);
         }
         let series = latency.series(LatencyEvent::Command).unwrap();
         let expected = [Sample { seconds: 10, ms: 7 }, Sample { seconds: 12, ms: 3 }];
@@ -136,11 +133,11 @@ mod tests {
     }
 
     #[test]
-    fn seconds_are_bounded_and_the_worst_stays() {
+    fn old_samples_are_dropped_but_the_maximum_is_kept() {
         let mut latency = Latency::default();
-        latency.note(LatencyEvent::WalSync, 0, 99);
+        latency.record(LatencyEvent::WalSync, 0, 99);
         for seconds in 1..1000 {
-            latency.note(LatencyEvent::WalSync, seconds, 1);
+            latency.record(LatencyEvent::WalSync, seconds, 1);
         }
         let series = latency.series(LatencyEvent::WalSync).unwrap();
         assert_eq!(series.samples().len(), SAMPLES_MAX);
@@ -149,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn names() {
+    fn events_are_found_by_name() {
         for event in LatencyEvent::ALL {
             let name = event.name();
             assert_eq!(LatencyEvent::by_name(name.as_bytes(), false), Some(event));

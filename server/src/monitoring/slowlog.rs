@@ -1,38 +1,34 @@
-//! The slow log: the last commands that took longer than somebody wants, as `SLOWLOG GET` shows them.
+//! The in-memory slow log that `SLOWLOG GET` returns.
 //!
-//! It is a log of requests, in memory only. Arguments are cut as in Redis (so many of them, so many bytes of each), and
-//! passwords are not kept; all entries together are bounded by their count and by their bytes, whichever is reached
-//! first.
-//!
-//! Times are measured by the server, from the moment that a command could be read to the moment that its reply was made:
-//! waiting for the log or for the client is no part of it.
+//! Arguments are truncated as in Redis, and passwords are redacted. The log is bounded by entry count and by bytes.
+//! Durations cover execution only, without waiting for the disk or the client.
 
 use std::collections::VecDeque;
 
 use idem_protocol::command::args::is;
 use idem_protocol::resp::Args;
 
-/// Arguments kept of one command; the last of them says how many there were beyond.
+/// Maximum arguments per entry. If there are more, the last one states how many were omitted.
 const ARGS_MAX: usize = 32;
-/// Bytes kept of one argument.
+/// Maximum bytes per argument.
 const ARG_BYTES_MAX: usize = 128;
-/// Memory of all entries together: some ten thousand of the largest kind, whatever `slowlog-max-len` says.
+/// Maximum memory regardless of `slowlog-max-len`. It fits over ten thousand entries of the largest size.
 const BYTES_MAX: usize = 64 << 20;
 
 /// One slow command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlowCommand {
-    /// Counted from 0; none is given twice, not even after a reset.
+    /// A sequence number from 0. A reset does not restart it.
     pub id: u64,
-    /// When it ended, in Unix seconds.
+    /// The completion time in Unix seconds.
     pub seconds: u64,
-    /// How long it took, in microseconds.
+    /// The duration in microseconds.
     pub usec: u64,
-    /// Name and arguments, cut.
+    /// The command name and its truncated arguments.
     pub args: Vec<Vec<u8>>,
-    /// Where its client came from, as `CLIENT LIST` shows it.
+    /// The client's address.
     pub address: String,
-    /// The name of its client; empty for none.
+    /// The client's name, or empty.
     pub name: Vec<u8>,
 }
 
@@ -47,7 +43,7 @@ impl SlowCommand {
     }
 }
 
-/// The last slow commands, the newest in front.
+/// The most recent slow commands.
 #[derive(Clone, Debug, Default)]
 pub struct SlowLog {
     entries: VecDeque<SlowCommand>,
@@ -56,22 +52,22 @@ pub struct SlowLog {
 }
 
 impl SlowLog {
-    /// How many are kept.
+    /// The number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether none is.
+    /// Whether there are no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// The newest first.
+    /// The entries, newest first.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &SlowCommand> {
         self.entries.iter()
     }
 
-    /// Notes one command; `entries_max` of them are kept at most.
+    /// Adds an entry and trims the log to `entries_max`.
     pub fn push(
         &mut self,
         args: Args<'_>,
@@ -95,22 +91,25 @@ impl SlowLog {
         self.limit(entries_max);
     }
 
-    /// Drops the oldest until so many are left, and no more bytes than are kept at all.
+    /// Drops the oldest entries until the log is within `entries_max` and the memory limit.
     pub fn limit(&mut self, entries_max: usize) {
         while self.entries.len() > entries_max || self.bytes > BYTES_MAX {
-            let oldest = self.entries.pop_back().expect("what has bytes has entries");
+            let oldest = self
+                .entries
+                .pop_back()
+                .expect("a log over its limit is not empty");
             self.bytes -= oldest.memory_bytes();
         }
     }
 
-    /// Drops all.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         self.entries = VecDeque::new();
         self.bytes = 0;
     }
 }
 
-/// The arguments as they are kept.
+/// Copies the arguments, truncated and redacted.
 fn shortened(args: Args<'_>) -> Vec<Vec<u8>> {
     let kept = if args.len() > ARGS_MAX {
         ARGS_MAX - 1
@@ -138,18 +137,18 @@ fn shortened(args: Args<'_>) -> Vec<Vec<u8>> {
     shown
 }
 
-/// Whether an argument may be a user or a password: everything behind AUTH, as a command or an option of HELLO.
+/// Whether an argument may be a credential of AUTH, HELLO or CONFIG SET.
 fn is_secret(args: Args<'_>, index: usize) -> bool {
     let named = |at: usize, word| args.get(at).is_some_and(|argument| is(argument, word));
-    let behind_auth = |from: usize| (index.saturating_sub(2).max(from)..index).any(|at| named(at, "AUTH"));
-    // Of options, the value behind a name of Redis's or ours that says so: also one that is refused was sent.
+    let after_auth = |from: usize| (index.saturating_sub(2).max(from)..index).any(|at| named(at, "AUTH"));
+    // A rejected CONFIG SET is logged too, so unsupported password options are included.
     let password = |at: usize| {
         ["requirepass", "masterauth", "primaryauth"]
             .iter()
             .any(|word| named(at, word))
     };
     let option = named(0, "CONFIG") && named(1, "SET") && index > 2 && password(index - 1);
-    (named(0, "AUTH") && index > 0) || (named(0, "HELLO") && behind_auth(1)) || option
+    (named(0, "AUTH") && index > 0) || (named(0, "HELLO") && after_auth(1)) || option
 }
 
 #[cfg(test)]
@@ -179,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_are_cut() {
+    fn arguments_are_truncated() {
         let mut log = SlowLog::default();
         let long = vec![b'x'; 129];
         push(&mut log, &[b"SET", &long[..128], &long], 9);
@@ -205,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_not_kept() {
+    fn passwords_are_redacted() {
         let mut log = SlowLog::default();
         for (line, expected) in [
             ("AUTH hunter2", "AUTH (redacted)"),

@@ -1,16 +1,14 @@
-//! What others have published for one connection, and its own task has not taken up yet.
+//! Message delivery: one queue per client, and batched wake-ups.
 //!
-//! A publisher puts a message here and wakes the task; it never waits and never touches the socket. The task pours the
-//! messages behind its own replies, between two commands, so that a connection's bytes have one order: whatever was
-//! published before a command was executed leaves before its reply, and is encoded as the connection spoke at that time.
+//! A publisher pushes a message to each subscriber's [`PubSubQueue`]. The subscriber's own task drains the queue into
+//! its [`OutputBuffer`] between two commands, so messages and replies have one order. A message carries an lsn and
+//! waits for the barrier like a reply.
 //!
-//! Invariants
-//! * A message waits for what its publisher had been promised when it was published: it is marked with that position, as
-//!   if it were a reply ([`OutputBuffer`]).
-//! * The bytes of one message are kept once for all who get it, until they take it up. They are counted in full for each
-//!   of them all the same: the moment at which all take it up is not the server's to choose.
+//! Queues share the bytes of a message. Each subscriber is still charged in full, because all may copy it at the same
+//! time.
 //!
-//! Deliberately absent: limits. Who delivers, and who takes up, compares [`PubSubQueue::bytes`] with them.
+//! Waking a thousand subscribers at once would put a thousand system calls ahead of every other client. The
+//! [`WakeList`] therefore releases them 32 at a time. A publisher continues after its subscribers are woken.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -20,48 +18,51 @@ use idem_protocol::lsn::Lsn;
 
 use crate::output_buffer::OutputBuffer;
 
-/// What a message takes beside its bytes: its place in a queue that grows by doubling.
-const PLACE_BYTES: usize = 2 * size_of::<Delivery>();
+/// Overhead per message: one slot in a queue that grows by doubling.
+const SLOT_BYTES: usize = 2 * size_of::<Delivery>();
 
-/// Places that an emptied queue keeps.
-const PLACES_KEPT: usize = 32;
+/// The capacity that an empty queue keeps.
+const SLOTS_KEPT: usize = 32;
 
-/// Bytes taken up at a time, give or take one message; then the others have a turn.
-const POURED_BYTES_MAX: usize = 256 << 10;
+/// One drain stops after about this many bytes, so that other clients can run.
+const DRAIN_BYTES_MAX: usize = 256 << 10;
+
+/// Subscribers woken per batch. Their system calls take a fraction of a millisecond in total.
+const WAKE_BATCH: usize = 32;
 
 #[derive(Debug)]
 struct Delivery {
-    /// As the connection reads it.
+    /// The message, encoded in the subscriber's protocol.
     frame: Rc<[u8]>,
-    /// What it depends on.
+    /// The message waits until the barrier reaches this lsn.
     lsn: Lsn,
 }
 
-/// See the module.
+/// The messages for one client that are not in its output buffer yet.
 #[derive(Debug, Default)]
 pub struct PubSubQueue {
     waiting: RefCell<VecDeque<Delivery>>,
     bytes: Cell<usize>,
 }
 
-/// How far [`PubSubQueue::drain`] came.
+/// The reason why [`PubSubQueue::drain`] stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drained {
-    /// Nothing is left.
+    /// The queue is empty.
     All,
-    /// The replies have to be sent first.
+    /// The output buffer must be sent first.
     Full,
-    /// It was enough for one turn.
+    /// Other clients should run first.
     Yield,
 }
 
 impl PubSubQueue {
-    /// What a message of so many bytes is counted as.
+    /// The bytes charged for a queued message.
     pub fn cost(frame_bytes: usize) -> usize {
-        frame_bytes + PLACE_BYTES
+        frame_bytes + SLOT_BYTES
     }
 
-    /// Puts a message behind those that wait.
+    /// Appends a message that waits for `lsn`.
     pub fn push(&self, frame: &Rc<[u8]>, lsn: Lsn) {
         self.bytes.set(self.bytes.get() + PubSubQueue::cost(frame.len()));
         self.waiting.borrow_mut().push_back(Delivery {
@@ -70,35 +71,35 @@ impl PubSubQueue {
         });
     }
 
-    /// Whether nothing waits.
+    /// Whether no message is queued.
     pub fn is_empty(&self) -> bool {
         self.bytes.get() == 0
     }
 
-    /// What waits, in bytes; 0 only when nothing does.
+    /// The bytes charged for all queued messages.
     pub fn bytes(&self) -> usize {
         self.bytes.get()
     }
 
-    /// Forgets what waits: the connection is on its way out.
+    /// Drops all messages of a client that is being disconnected.
     pub fn clear(&self) {
         self.bytes.set(0);
         *self.waiting.borrow_mut() = VecDeque::new();
     }
 
-    /// Moves messages behind the replies, in order, while less than `unsent_bytes_max` of these are unsent.
+    /// Moves messages to `output` while it has at most `unsent_bytes_max` unsent bytes.
     pub fn drain(&self, output: &mut OutputBuffer, unsent_bytes_max: usize) -> Drained {
         let mut waiting = self.waiting.borrow_mut();
-        let mut poured = 0;
+        let mut drained = 0;
         loop {
             if waiting.is_empty() {
-                waiting.shrink_to(PLACES_KEPT);
+                waiting.shrink_to(SLOTS_KEPT);
                 return Drained::All;
             }
             if output.unsent_bytes() > unsent_bytes_max {
                 return Drained::Full;
             }
-            if poured > POURED_BYTES_MAX {
+            if drained > DRAIN_BYTES_MAX {
                 return Drained::Yield;
             }
             let Some(Delivery { frame, lsn }) = waiting.pop_front() else {
@@ -106,15 +107,48 @@ impl PubSubQueue {
             };
             output.buffer().extend_from_slice(&frame);
             output.mark(lsn);
-            poured += frame.len();
+            drained += frame.len();
             self.bytes.set(self.bytes.get() - PubSubQueue::cost(frame.len()));
         }
     }
 }
 
+/// The ids of subscribers with new messages, in wake-up order.
+#[derive(Debug, Default)]
+pub struct WakeList {
+    ids: VecDeque<u64>,
+    /// The number of ids removed since startup.
+    woken: u64,
+}
+
+impl WakeList {
+    /// Schedules a wake-up.
+    pub fn push(&mut self, id: u64) {
+        self.ids.push_back(id);
+    }
+
+    /// The position after all wake-ups scheduled so far.
+    pub fn end(&self) -> u64 {
+        self.woken + self.ids.len() as u64
+    }
+
+    /// Whether all wake-ups before `position` are done. Later messages do not delay a publisher that waits for this.
+    pub fn has_reached(&self, position: u64) -> bool {
+        self.woken >= position
+    }
+
+    /// Calls `wake` for the next batch. Returns true if more wake-ups remain.
+    pub fn wake_batch(&mut self, wake: impl FnMut(u64)) -> bool {
+        let count = self.ids.len().min(WAKE_BATCH);
+        self.woken += count as u64;
+        self.ids.drain(..count).for_each(wake);
+        !self.ids.is_empty()
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{Drained, POURED_BYTES_MAX, PubSubQueue};
+    use super::{DRAIN_BYTES_MAX, Drained, PubSubQueue};
     use crate::output_buffer::OutputBuffer;
     use idem_protocol::lsn::Lsn;
     use std::rc::Rc;
@@ -124,13 +158,13 @@ mod tests {
     }
 
     #[test]
-    fn a_message_leaves_in_its_place_and_behind_what_it_depends_on() {
-        let (inbox, mut output) = (PubSubQueue::default(), OutputBuffer::default());
-        inbox.push(&frame(b"first"), Lsn::new(10));
-        inbox.push(&frame(b"second"), Lsn::ZERO);
-        assert_eq!(inbox.bytes(), PubSubQueue::cost(5) + PubSubQueue::cost(6));
-        assert_eq!(inbox.drain(&mut output, 1000), Drained::All);
-        assert!(inbox.is_empty());
+    fn messages_keep_their_order_and_wait_for_the_barrier() {
+        let (queue, mut output) = (PubSubQueue::default(), OutputBuffer::default());
+        queue.push(&frame(b"first"), Lsn::new(10));
+        queue.push(&frame(b"second"), Lsn::ZERO);
+        assert_eq!(queue.bytes(), PubSubQueue::cost(5) + PubSubQueue::cost(6));
+        assert_eq!(queue.drain(&mut output, 1000), Drained::All);
+        assert!(queue.is_empty());
         output.buffer().extend_from_slice(b"reply");
         output.mark(Lsn::ZERO);
         output.release(Lsn::new(9));
@@ -140,35 +174,35 @@ mod tests {
         assert_eq!(output.sendable(), b"firstsecondreply");
     }
 
-    /// A client that reads nothing holds no more than the bound and one message in its replies; the rest waits here.
+    /// The output buffer exceeds the limit by at most one message.
     #[test]
-    fn pouring_stops_when_nothing_is_sent() {
-        let (inbox, mut output) = (PubSubQueue::default(), OutputBuffer::default());
+    fn drain_stops_when_the_output_buffer_is_full() {
+        let (queue, mut output) = (PubSubQueue::default(), OutputBuffer::default());
         for _ in 0..10 {
-            inbox.push(&frame(&[7; 100]), Lsn::ZERO);
+            queue.push(&frame(&[7; 100]), Lsn::ZERO);
         }
-        assert_eq!(inbox.drain(&mut output, 250), Drained::Full);
+        assert_eq!(queue.drain(&mut output, 250), Drained::Full);
         assert_eq!(output.unsent_bytes(), 300);
-        assert_eq!(inbox.bytes(), 7 * PubSubQueue::cost(100));
-        assert_eq!(inbox.drain(&mut output, 250), Drained::Full);
+        assert_eq!(queue.bytes(), 7 * PubSubQueue::cost(100));
+        assert_eq!(queue.drain(&mut output, 250), Drained::Full);
         output.release(Lsn::ZERO);
         output.sent(300);
-        assert_eq!(inbox.drain(&mut output, 10_000), Drained::All);
-        assert_eq!((output.unsent_bytes(), inbox.bytes()), (700, 0));
+        assert_eq!(queue.drain(&mut output, 10_000), Drained::All);
+        assert_eq!((output.unsent_bytes(), queue.bytes()), (700, 0));
     }
 
     #[test]
-    fn pouring_ends_a_turn() {
-        let (inbox, mut output) = (PubSubQueue::default(), OutputBuffer::default());
-        let large = frame(&vec![0; POURED_BYTES_MAX]);
+    fn drain_yields_after_its_byte_budget() {
+        let (queue, mut output) = (PubSubQueue::default(), OutputBuffer::default());
+        let large = frame(&vec![0; DRAIN_BYTES_MAX]);
         for _ in 0..3 {
-            inbox.push(&large, Lsn::ZERO);
+            queue.push(&large, Lsn::ZERO);
         }
-        assert_eq!(inbox.drain(&mut output, usize::MAX), Drained::Yield);
-        assert_eq!(inbox.bytes(), PubSubQueue::cost(large.len()));
-        inbox.clear();
-        assert!(inbox.is_empty());
-        assert_eq!(inbox.drain(&mut output, usize::MAX), Drained::All);
+        assert_eq!(queue.drain(&mut output, usize::MAX), Drained::Yield);
+        assert_eq!(queue.bytes(), PubSubQueue::cost(large.len()));
+        queue.clear();
+        assert!(queue.is_empty());
+        assert_eq!(queue.drain(&mut output, usize::MAX), Drained::All);
         assert_eq!(output.unsent_bytes(), 2 * large.len());
     }
 }

@@ -1,56 +1,67 @@
-//! What one connection is subscribed to, in numbers: how many channels and patterns, and the memory that it is charged.
+//! One client's subscription counts and the memory charged for them.
 //!
-//! The numbers stand in the session, the names in the registry. A connection is charged no less than what its names take,
-//! however it has spread them (`engine/tests/memory_accounting.rs`), and what was added for a name goes with it, so that
-//! everything comes back to zero.
-//!
-//! Deliberately absent: whether a name is subscribed to. Who adds one or takes it away has looked in the registry, and
-//! changes both in one call.
+//! The charge is at least the memory that the registry allocates; `tests/pubsub_memory.rs` checks this.
 
-use super::Topic;
+/// The kind of a subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topic {
+    /// One channel, by name.
+    Channel,
+    /// Every channel that matches a glob pattern.
+    Pattern,
+}
 
-/// What all subscriptions of one connection may take, in bytes. Without a bound one client could fill the memory with
-/// names, and everybody would wait while they go with its connection; within this one are sixty thousand names of ordinary
-/// length.
+/// Maximum memory for one client's subscriptions: about sixty thousand typical names. It also bounds the cleanup work
+/// at disconnect.
 pub const SUBSCRIPTIONS_BYTES_MAX: usize = 16 << 20;
 
-/// What a subscription takes beside its name, in bytes: its entry in two ordered maps, half full, and a number.
+/// Overhead per subscription: an id, and entries in two half-full B-trees.
 const SUBSCRIPTION_BYTES: usize = 256;
-/// What the first channel or the first pattern of a connection takes beside that: sets of their own.
+/// Extra overhead for a client's first channel or first pattern.
 const TOPIC_BYTES: usize = 384;
-/// What each byte of a pattern takes once it is read.
+/// Memory per byte of a compiled pattern.
 const GLOB_BYTES: usize = 44;
 
-/// How much one connection is subscribed to. Small, so that a session can be copied.
+/// A client's handle to the registry, which keeps these counts up to date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Subscriptions {
+pub struct Subscriber {
+    /// The client id.
+    pub id: u64,
     channels: usize,
     patterns: usize,
     bytes: usize,
 }
 
-impl Subscriptions {
-    /// Channels, by their names.
+impl Subscriber {
+    /// A client without subscriptions.
+    pub fn new(id: u64) -> Self {
+        Subscriber {
+            id,
+            ..Subscriber::default()
+        }
+    }
+
+    /// The number of subscribed channels.
     pub fn channels(&self) -> usize {
         self.channels
     }
 
-    /// Patterns.
+    /// The number of subscribed patterns.
     pub fn patterns(&self) -> usize {
         self.patterns
     }
 
-    /// Both together; what the replies of SUBSCRIBE count.
+    /// Channels plus patterns, as SUBSCRIBE reports them.
     pub fn len(&self) -> usize {
         self.channels + self.patterns
     }
 
-    /// Whether there is none: the connection is an ordinary one.
+    /// Whether the client has no subscriptions.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The memory that they take, in bytes.
+    /// The charged memory in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.bytes
     }
@@ -77,7 +88,7 @@ impl Subscriptions {
     }
 }
 
-/// What one subscription takes, in bytes, when it is not the first of its kind.
+/// The bytes charged for one additional subscription.
 pub fn subscription_bytes(topic: Topic, name: &[u8]) -> usize {
     let glob = match topic {
         Topic::Channel => 0,

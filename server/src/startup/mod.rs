@@ -37,7 +37,6 @@ use crate::descriptors::clients_allowed;
 use crate::exit::{Exit, end_at_once};
 use crate::listener::{self, Bound};
 use crate::logging::Levels;
-use crate::postman;
 use crate::shutdown::Signals;
 use crate::snapshotter::Snapshots;
 use crate::stats::{Identity, Stats, run_id};
@@ -163,7 +162,6 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
     node.open(end_lsn, log_time, epoch);
     limit_memory(&mut node, options);
     node.limit_transactions(options.client_query_buffer_limit);
-    node.monitor(options.thresholds());
 
     let (sender, receiver) = unbounded_channel();
     let events = sender.clone();
@@ -239,7 +237,7 @@ pub async fn serve(started: Started, on_ready: impl FnOnce(&Ready)) -> Exit {
             return Exit::Failure;
         }
     };
-    tokio::task::spawn_local(postman::run(Rc::clone(&core_loop.shard)));
+    tokio::task::spawn_local(Rc::clone(&core_loop.shard).wake_subscribers());
     tokio::task::spawn_local(listener::accept(Rc::clone(&core_loop.shard), listener));
     on_ready(&ready);
     while !core_loop.turn().await {}

@@ -1,23 +1,23 @@
-//! What was slow: the slow log and the latency events.
+//! `SLOWLOG` and `LATENCY`.
 
-use idem_engine::{Durability, Thresholds};
 use idem_protocol::UnixMs;
 use idem_protocol::resp::Args;
+use idem_server::monitoring::Thresholds;
 
-use crate::clients::check_lines;
-use crate::support::World;
+use crate::support::{World, check_lines};
 
 fn slow(world: &mut World, words: &[&[u8]], usec: u64) {
     let now = UnixMs::new(world.now);
     world
-        .node
-        .note_slow_command(Args::from(words), usec, now, "127.0.0.1:9".to_owned(), b"me");
+        .state
+        .monitoring
+        .record_command(Args::from(words), usec, now, "127.0.0.1:9".to_owned(), b"me");
 }
 
 #[test]
 fn slow_commands_are_shown() {
-    let mut world = World::new(Durability::Always);
-    assert_eq!(world.node.slow_from_usec(), Some(10_000));
+    let mut world = World::new();
+    assert_eq!(world.state.monitoring.threshold_usec(), Some(10_000));
     world.now = 5_000;
     slow(&mut world, &[b"GET", b"quick"], 9_999);
     slow(&mut world, &[b"GET", b"k"], 10_000);
@@ -61,33 +61,33 @@ fn slow_commands_are_shown() {
             .len(),
         20
     );
-    // A shorter log takes effect at once; none at all measures nothing.
+    // A shorter limit trims the log immediately. A disabled log needs no timing.
     let shorter = Thresholds {
         slowlog_entries: 3,
         ..Thresholds::default()
     };
-    world.node.monitor(shorter);
+    world.state.monitoring.set_thresholds(shorter);
     check_lines(&mut world, &[("SLOWLOG LEN", "3")]);
     let off = Thresholds {
         slowlog_usec: None,
         ..shorter
     };
-    world.node.monitor(off);
-    assert_eq!(world.node.slow_from_usec(), None);
+    world.state.monitoring.set_thresholds(off);
+    assert_eq!(world.state.monitoring.threshold_usec(), None);
     slow(&mut world, &[b"GET", b"k"], u64::MAX);
     check_lines(&mut world, &[("SLOWLOG LEN", "3")]);
     let all = Thresholds {
         slowlog_usec: Some(0),
         ..shorter
     };
-    world.node.monitor(all);
-    assert_eq!(world.node.slow_from_usec(), Some(0));
+    world.state.monitoring.set_thresholds(all);
+    assert_eq!(world.state.monitoring.threshold_usec(), Some(0));
 }
 
-/// An entry shows a key and a value: nobody reads it before the disk has what its command wrote.
+/// Entries reveal keys and values.
 #[test]
-fn a_slow_command_is_shown_when_it_is_on_disk() {
-    let mut world = World::new(Durability::Always);
+fn slowlog_get_waits_for_the_log() {
+    let mut world = World::new();
     let written = world.line("SET k secret").depends_on;
     assert!(written.get() > 0);
     slow(&mut world, &[b"SET", b"k", b"secret"], 10_000);
@@ -101,24 +101,24 @@ fn a_slow_command_is_shown_when_it_is_on_disk() {
 }
 
 #[test]
-fn slow_moments_are_shown() {
-    let mut world = World::new(Durability::Always);
+fn latency_spikes_are_reported() {
+    let mut world = World::new();
     world.now = 5_000;
     slow(&mut world, &[b"GET", b"k"], 900_000);
-    world.node.note_sync(900_000, UnixMs::new(5_000));
+    world.state.monitoring.record_sync(900_000, UnixMs::new(5_000));
     check_lines(&mut world, &[("LATENCY LATEST", "[]")]);
-    world.node.monitor(Thresholds {
+    world.state.monitoring.set_thresholds(Thresholds {
         latency_ms: 5,
         ..Thresholds::default()
     });
-    assert_eq!(world.node.slow_from_usec(), Some(5_000));
+    assert_eq!(world.state.monitoring.threshold_usec(), Some(5_000));
     slow(&mut world, &[b"GET", b"k"], 4_999);
     slow(&mut world, &[b"GET", b"k"], 6_000);
     slow(&mut world, &[b"KEYS", b"*"], 30_000);
-    world.node.note_sync(4_999, UnixMs::new(5_000));
-    world.node.note_sync(7_000, UnixMs::new(5_000));
-    world.node.note_sync(9_000, UnixMs::new(7_000));
-    world.node.note_sync(8_000, UnixMs::new(7_999));
+    world.state.monitoring.record_sync(4_999, UnixMs::new(5_000));
+    world.state.monitoring.record_sync(7_000, UnixMs::new(5_000));
+    world.state.monitoring.record_sync(9_000, UnixMs::new(7_000));
+    world.state.monitoring.record_sync(8_000, UnixMs::new(7_999));
     check_lines(
         &mut world,
         &[
@@ -128,7 +128,7 @@ fn slow_moments_are_shown() {
             ),
             ("LATENCY HISTORY wal-sync", "[[5 7] [7 9]]"),
             ("LATENCY HISTORY WAL-SYNC", "[]"),
-            // What is below the threshold of the slow log is no entry of it.
+            // The slow log has its own threshold.
             ("SLOWLOG LEN", "2"),
         ],
     );

@@ -1,14 +1,13 @@
-//! What publish and subscribe are to a node: replies and counts in both protocols, deeds, and what is refused when. (What
-//! a client reads, byte for byte, is compared with Redis by the test suite.)
+//! Pub/Sub replies, actions and limits. The test suite covers delivery over sockets.
 
-use idem_engine::pubsub::{PATTERNS_MAX, Topic};
-use idem_engine::{Deed, Durability, Outcome, Session};
+use idem_server::commands::ServerAction;
+use idem_server::pubsub::{PATTERNS_MAX, Topic};
 
 use crate::support::{World, check_in};
 
 #[test]
-fn in_resp2_a_subscriber_may_say_little() {
-    let mut world = World::new(Durability::Always);
+fn a_resp2_subscriber_may_use_only_a_few_commands() {
+    let mut world = World::new();
     check_in(
         &mut world,
         "
@@ -32,8 +31,8 @@ fn in_resp2_a_subscriber_may_say_little() {
 }
 
 #[test]
-fn in_resp3_it_may_say_everything() {
-    let mut world = World::new(Durability::Always).resp3();
+fn a_resp3_subscriber_may_use_all_commands() {
+    let mut world = World::new().resp3();
     check_in(
         &mut world,
         "
@@ -46,65 +45,50 @@ fn in_resp3_it_may_say_everything() {
     );
 }
 
-/// A message is a deed, and only when somebody gets it.
 #[test]
-fn a_message_is_a_deed() {
-    let mut world = World::new(Durability::Always).resp3();
-    world.line("PUBLISH a x");
-    assert!(!world.node.has_deeds());
-    world.line("SUBSCRIBE a");
-    world.line("PSUBSCRIBE ?");
-    assert!(!world.node.has_deeds());
-    assert_eq!(world.line("PUBLISH a x").text(), "2");
-    let deeds = world.node.take_deeds();
-    let [Deed::Publish(publication)] = deeds.as_slice() else {
-        panic!("{deeds:?}")
+fn publish_creates_an_action_only_if_there_are_receivers() {
+    let mut world = World::new().resp3();
+    for line in ["PUBLISH a x", "SUBSCRIBE a", "PSUBSCRIBE ?"] {
+        assert_eq!(world.line(line).actions, [], "{line}");
+    }
+    let ran = world.line("PUBLISH a x");
+    assert_eq!(ran.text(), "2");
+    let [ServerAction::Publish(publication)] = ran.actions.as_slice() else {
+        panic!("{ran:?}")
     };
-    let receivers: Vec<_> = world.node.pubsub().receivers(publication).collect();
-    let own = [world.session.id];
+    let receivers: Vec<_> = world.state.pubsub.receivers(publication).collect();
+    let own = [world.client.id];
     assert_eq!(
         receivers,
         [(None, own.as_slice()), (Some(b"?".as_slice()), own.as_slice())]
     );
-    let mut session = std::mem::take(&mut world.session);
-    world.node.forget(&mut session);
-    assert!(session.subscriptions.is_empty());
-    assert_eq!(world.node.pubsub().receivers(publication).count(), 0);
+    world.line("RESET");
+    assert!(world.client.state.borrow().subscriber.is_empty());
+    assert_eq!(world.state.pubsub.receivers(publication).count(), 0);
 }
 
-/// Neither subscribing nor publishing reveals anything, so that neither waits; both work while nothing can be written.
 #[test]
 fn no_reply_depends_on_data() {
-    let mut world = World::new(Durability::Always).resp3();
+    let mut world = World::new().resp3();
     world.line("SET k v");
     for command in ["SUBSCRIBE a", "PUBLISH a x", "PUBSUB CHANNELS", "UNSUBSCRIBE"] {
         let ran = world.line(command);
-        assert!(matches!(ran.outcome, Outcome::Reply { .. }), "{command}");
+        assert_eq!(ran.blocked, None, "{command}");
         assert_eq!(ran.depends_on.get(), 0, "{command}");
-        assert_eq!(ran.written, Vec::<String>::new(), "{command}");
+        assert_eq!(world.log.records, 1, "{command}");
     }
 }
 
-/// Each pattern costs every message: the different ones are bounded for all together, and who shares one may still come.
+/// At the limit, a client can still subscribe to an existing pattern.
 #[test]
 fn different_patterns_are_bounded() {
-    let mut world = World::new(Durability::Always).resp3();
+    let mut world = World::new().resp3();
     let mut words: Vec<Vec<u8>> = vec![b"PSUBSCRIBE".to_vec()];
     words.extend((0..PATTERNS_MAX).map(|index| index.to_string().into_bytes()));
     let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-    let mut out = Vec::new();
-    let now = world.now();
-    let outcome = world.node.execute(
-        &mut world.session,
-        idem_protocol::resp::Args::from(words.as_slice()),
-        now,
-        &mut world.log,
-        &world.facts,
-        &mut out,
-    );
-    assert!(matches!(outcome, Outcome::Reply { .. }));
-    assert_eq!(world.session.subscriptions.patterns(), PATTERNS_MAX);
-    let mut first = std::mem::replace(&mut world.session, Session::new(2));
+    world.run(&words);
+    assert_eq!(world.client.state.borrow().subscriber.patterns(), PATTERNS_MAX);
+    let first = world.switch_client();
     check_in(
         &mut world,
         "
@@ -114,25 +98,19 @@ fn different_patterns_are_bounded() {
         SUBSCRIBE new => [\"subscribe\" \"new\" 1]
         ",
     );
-    world.node.forget(&mut first);
-    assert_eq!(world.node.pubsub().pattern_count(), 0);
-    assert!(!world.node.pubsub().is_subscribed(1, Topic::Pattern, b"7"));
+    world
+        .state
+        .pubsub
+        .remove_client(&mut first.state.borrow_mut().subscriber);
+    assert_eq!(world.state.pubsub.pattern_count(), 0);
+    assert!(!world.state.pubsub.is_subscribed(1, Topic::Pattern, b"7"));
 }
 
-/// A pattern with a star may be held against each byte of a name anew: what would take too long is refused before it is
-/// begun, and only that.
+/// A pattern with a star can backtrack at every byte of a channel name.
 #[test]
-fn a_name_that_would_be_matched_for_seconds_is_refused() {
-    let mut world = World::new(Durability::Always).resp3();
-    let mut call = |words: &[&[u8]]| {
-        let mut out = Vec::new();
-        let now = world.now();
-        let args = idem_protocol::resp::Args::from(words);
-        let (session, log, facts) = (&mut world.session, &mut world.log, &world.facts);
-        world.node.execute(session, args, now, log, facts, &mut out);
-        world.node.take_deeds();
-        String::from_utf8_lossy(&out).into_owned()
-    };
+fn expensive_pattern_matching_is_refused() {
+    let mut world = World::new().resp3();
+    let mut call = |words: &[&[u8]]| String::from_utf8(world.run(words).bytes).unwrap();
     let a = |count| vec![b'a'; count];
     let star = [b"*", a(1000).as_slice(), b"b"].concat();
     let long = "-ERR the channel's name is too long for the patterns that are subscribed to\r\n";
@@ -144,7 +122,7 @@ fn a_name_that_would_be_matched_for_seconds_is_refused() {
     assert_eq!(call(&[b"PUBLISH", &a(10_000), b"m"]), ":0\r\n");
     call(&[b"PUNSUBSCRIBE", &star]);
     assert_eq!(call(&[b"PUBLISH", &a(1 << 20), b"m"]), ":0\r\n");
-    // Many patterns with a star keep nobody from publishing to names of ordinary length.
+    // Channels of typical length work even with many star patterns.
     let many: Vec<Vec<u8>> = (0..300)
         .map(|i| [&star, format!("{i}").as_bytes()].concat())
         .collect();
@@ -153,9 +131,50 @@ fn a_name_that_would_be_matched_for_seconds_is_refused() {
     call(&words);
     assert_eq!(call(&[b"PUBLISH", &a(400), b"m"]), ":0\r\n");
     assert_eq!(call(&[b"PUBLISH", &a(10_000), b"m"]), long);
-    // The other way round: one pattern, and the names of all channels.
+    // PUBSUB CHANNELS has the same limit.
     call(&[b"SUBSCRIBE", &a(1 << 20)]);
     assert_eq!(call(&[b"PUBSUB", b"CHANNELS", b"a*"]).len(), (1 << 20) + 16);
     let long = "-ERR the pattern is too long for the channels that are subscribed to\r\n";
     assert_eq!(call(&[b"PUBSUB", b"CHANNELS", &star]), long);
+}
+
+#[test]
+fn writes_of_a_subscriber_start_a_new_commit_group() {
+    let mut world = World::new().resp3();
+    for (command, closes) in [
+        ("SET k 1", 0),
+        ("SUBSCRIBE a", 0),
+        ("SET k 2", 1),
+        ("PSUBSCRIBE a*", 0),
+        ("UNSUBSCRIBE", 0),
+        ("IDEM i BEGIN f o 1000", 1),
+        ("PUNSUBSCRIBE a*", 0),
+        ("SET k 3", 0),
+    ] {
+        let before = world.log.closed;
+        world.line(command);
+        assert_eq!(world.log.closed - before, closes, "{command}");
+    }
+}
+
+#[test]
+fn a_message_over_the_transaction_limit_fails_alone() {
+    let mut world = World::new();
+    for _ in 0..2 {
+        world.line("SUBSCRIBE news");
+        world.switch_client();
+    }
+    // The limit applies to each transaction separately.
+    for round in 1..=2 {
+        world.line("MULTI");
+        for _ in 0..16 {
+            world.run(&[b"PUBLISH", b"news", &vec![b'm'; 1 << 20]]);
+        }
+        world.line("PUBLISH news small");
+        assert_eq!(world.line("INCR rounds").actions, []);
+        let ran = world.line("EXEC");
+        let error = "-ERR transaction messages exceed 32 MiB over all receivers; message not published";
+        assert_eq!(ran.text(), format!("[{}{error} 2 {round}]", "2 ".repeat(15)));
+        assert_eq!((ran.actions.len(), ran.depends_on), (16, world.node.appended()));
+    }
 }

@@ -1,14 +1,17 @@
-//! Commands about the connection and the server. None of them waits for anything.
+//! Connection commands, snapshots, COMMAND and DEBUG.
 
-use idem_engine::{Durability, MemoryLimit, Outcome};
-use idem_protocol::Lsn;
+use std::time::Duration;
+
 use idem_protocol::resp::Protocol;
+use idem_protocol::{Lsn, command};
+use idem_server::commands::ServerAction;
+use idem_server::config::{Configuration, DebugAccess, Options};
 
-use crate::support::{Mode, World, check, check_in};
+use crate::support::{World, check, check_in};
 
 #[test]
 fn connection_commands() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"
@@ -31,23 +34,16 @@ fn connection_commands() {
         CLIENT NOSUCH => -ERR unknown subcommand 'NOSUCH'. Try CLIENT HELP.
         "#,
     );
-    assert_eq!(world.session.library_name, b"redis-py");
-    assert_eq!(world.session.library_version, b"5.0.1");
+    assert_eq!(world.client.state.borrow().library_name, "redis-py");
+    assert_eq!(world.client.state.borrow().library_version, "5.0.1");
     let quit = world.line("QUIT");
-    assert_eq!(
-        (quit.text().as_str(), quit.outcome),
-        (
-            "OK",
-            Outcome::Close {
-                depends_on: Lsn::ZERO
-            }
-        )
-    );
+    assert_eq!(quit.text(), "OK");
+    assert_eq!(quit.actions, [ServerAction::Close]);
 }
 
 #[test]
 fn hello() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     check_in(
         &mut world,
         r#"
@@ -66,7 +62,7 @@ fn hello() {
         "#,
     );
     assert_eq!(
-        world.session.protocol,
+        world.client.session.borrow().protocol,
         Protocol::Resp2,
         "a refused HELLO changes nothing"
     );
@@ -78,34 +74,23 @@ fn hello() {
         CLIENT GETNAME => "me"
         "#,
     );
-    assert_eq!(world.session.protocol, Protocol::Resp3);
+    assert_eq!(world.client.session.borrow().protocol, Protocol::Resp3);
 }
 
 #[test]
-fn snapshots_are_asked_for() {
-    let mut world = World::new(Durability::Always);
+fn save_and_bgsave_request_a_snapshot() {
+    let mut world = World::new();
     let save = world.line("SAVE");
-    assert_eq!(
-        (save.reply, save.outcome),
-        (
-            None,
-            Outcome::Snapshot {
-                wait: true,
-                depends_on: Lsn::ZERO
-            }
-        )
-    );
+    assert_eq!((save.reply, save.depends_on), (None, Lsn::ZERO));
+    assert_eq!(save.actions, [ServerAction::Save]);
     let bgsave = world.line("BGSAVE");
     assert_eq!(bgsave.text(), "Background saving started");
+    assert_eq!(bgsave.actions, [ServerAction::BackgroundSave]);
     assert_eq!(
-        bgsave.outcome,
-        Outcome::Snapshot {
-            wait: false,
-            depends_on: Lsn::ZERO
-        }
+        world.line("LASTSAVE").text(),
+        world.snapshots.last_saved_seconds().to_string()
     );
-    world.facts.snapshot_running = true;
-    world.facts.last_save = 1_700_000_000;
+    world.snapshots.request(None);
     check_in(
         &mut world,
         r#"
@@ -113,14 +98,13 @@ fn snapshots_are_asked_for() {
         BGSAVE => -ERR Background save already in progress
         BGSAVE SCHEDULE => Background saving scheduled
         BGSAVE NOW => -ERR syntax error
-        LASTSAVE => 1700000000
         "#,
     );
 }
 
 #[test]
 fn commands_describe_themselves() {
-    let mut world = World::new(Durability::Always);
+    let mut world = World::new();
     let count = world.line("COMMAND COUNT").reply.unwrap().as_int().unwrap();
     assert_eq!(
         count,
@@ -139,144 +123,8 @@ fn commands_describe_themselves() {
 }
 
 #[test]
-fn info() {
-    let mut world = World::new(Durability::Always);
-    check_in(
-        &mut world,
-        "SET k v PX 1000 => OK\nIDEM i BEGIN f a 1000 => [\"acquired\"]",
-    );
-    let text = |world: &mut World, line: &str| {
-        String::from_utf8(world.line(line).reply.unwrap().as_bytes().unwrap().to_vec()).unwrap()
-    };
-    let all = text(&mut world, "INFO");
-    let sections: Vec<&str> = all.lines().filter_map(|line| line.strip_prefix("# ")).collect();
-    assert_eq!(
-        sections,
-        [
-            "Server",
-            "Clients",
-            "Memory",
-            "Persistence",
-            "Stats",
-            "Replication",
-            "CPU",
-            "Errorstats",
-            "Cluster",
-            "Keyspace",
-            "Idempotency",
-            "Wal"
-        ]
-    );
-    assert!(
-        all.split("\r\n").all(|line| !line.contains('\n')),
-        "every line ends in CRLF"
-    );
-    for line in [
-        "redis_version:7.2.0",
-        "tcp_port:6379",
-        "loading:0",
-        "clock_ahead_ms:0",
-        "fenced:0",
-        "connected_slaves:0",
-        "idem_acquired:1",
-        "idem_records:1",
-        "db0:keys=2,expires=2,avg_ttl=0",
-        "wal_epoch:1",
-    ] {
-        assert!(all.contains(&format!("{line}\r\n")), "{line} in\n{all}");
-    }
-    assert!(
-        all.contains("# Replication\r\nrole:master\r\n"),
-        "the role comes first in its section"
-    );
-    for same in ["INFO default", "INFO ALL", "INFO everything", "INFO all wal"] {
-        assert_eq!(text(&mut world, same).matches("\r\n# ").count(), 11, "{same}");
-    }
-    assert!(text(&mut world, "INFO keyspace").starts_with("# Keyspace\r\ndb0:"));
-    assert_eq!(text(&mut world, "INFO wal IDEMPOTENCY").matches("# ").count(), 2);
-    assert_eq!(text(&mut world, "INFO nosuch"), "");
-    assert_eq!(text(&mut world, "INFO errorstats"), "# Errorstats\r\n");
-    // RESP3 has a type for it.
-    world.session.protocol = Protocol::Resp3;
-    assert!(world.line("INFO cpu").text().starts_with("Verbatim"));
-}
-
-/// The lines of one section of INFO, without its name.
-fn section(world: &mut World, name: &str) -> Vec<String> {
-    let reply = world
-        .line(&format!("INFO {name}"))
-        .reply
-        .expect("INFO is answered");
-    let text = String::from_utf8_lossy(reply.as_bytes().expect("INFO is one string"));
-    text.lines().skip(1).map(str::to_owned).collect()
-}
-
-/// An operator sees that writes are refused, and why, without reading any client's log.
-#[test]
-fn errors_are_counted_by_their_codes() {
-    let mut world = World::new(Durability::Always);
-    check_in(
-        &mut world,
-        r#"
-        SET s v => OK
-        NOSUCH => -ERR
-        GET => -ERR
-        HGET s f => -WRONGTYPE
-        HELLO 9 => -NOPROTO
-        "#,
-    );
-    world.log.mode = Mode::NoSpace;
-    check_in(&mut world, "SET t v => -MISCONF");
-    world.log.mode = Mode::Granted;
-    world.node.limit_memory(MemoryLimit {
-        bytes: 1,
-        ..MemoryLimit::default()
-    });
-    check_in(&mut world, "SET t v => -OOM\nSET t v => -OOM\nGET t => nil");
-    let expected = [
-        "errorstat_ERR:count=2",
-        "errorstat_MISCONF:count=1",
-        "errorstat_NOPROTO:count=1",
-        "errorstat_OOM:count=2",
-        "errorstat_WRONGTYPE:count=1",
-    ];
-    assert_eq!(section(&mut world, "errorstats"), expected);
-    assert!(section(&mut world, "stats").contains(&"total_error_replies:7".to_owned()));
-}
-
-/// The peak is one of `used_memory`, is seen by a tick as well as by INFO, and never goes back.
-#[test]
-fn the_peak_of_memory_stays() {
-    let mut world = World::new(Durability::Always);
-    let number = |world: &mut World, name: &str| -> u64 {
-        let lines = section(world, "memory");
-        let value = lines
-            .iter()
-            .find_map(|line| line.strip_prefix(&format!("{name}:")));
-        value.unwrap().parse().unwrap()
-    };
-    world.line("SET k v");
-    let small = number(&mut world, "used_memory_peak");
-    assert_eq!(small, number(&mut world, "used_memory"));
-    let value = "v".repeat(20_000);
-    world.line(&format!("SET k {value}"));
-    world.tick();
-    world.line("SET k v");
-    let peak = number(&mut world, "used_memory_peak");
-    assert!(peak >= small + 20_000, "{small}, {peak}");
-    assert!(number(&mut world, "used_memory") < peak);
-    world.line(&format!("SET k {value}{value}"));
-    let higher = number(&mut world, "used_memory_peak");
-    assert!(higher >= small + 40_000, "{small}, {higher}");
-    world.line("FLUSHALL");
-    world.tick();
-    assert_eq!(number(&mut world, "used_memory_peak"), higher);
-}
-
-/// What says nothing about the data goes out at once, however far the disk is behind.
-#[test]
-fn nothing_of_this_waits() {
-    let mut world = World::new(Durability::Always);
+fn replies_that_reveal_no_data_do_not_wait() {
+    let mut world = World::new();
     world.line("SET k v");
     for line in [
         "PING",
@@ -299,7 +147,195 @@ fn nothing_of_this_waits() {
     ] {
         let ran = world.line(line);
         assert_eq!(ran.depends_on, Lsn::ZERO, "{line}");
-        assert!(ran.written.is_empty(), "{line}");
+        assert_eq!(world.log.records, 1, "{line}");
     }
     check("PING => PONG");
+}
+
+#[test]
+fn time_advances_while_the_log_is_stalled() {
+    let mut world = World::new();
+    check_in(
+        &mut world,
+        r#"
+        @1700000000123
+        TIME => ["1700000000" "123000"]
+        SET k v PX 1000 => OK
+        @1700000000999
+        TIME => ["1700000000" "999000"]
+        "#,
+    );
+    world.log.is_full = true;
+    check_in(
+        &mut world,
+        r#"
+        @1700000005000
+        PTTL k => 1000
+        TIME => ["1700000005" "0"]
+        "#,
+    );
+}
+
+#[test]
+fn reset_keeps_only_the_library_info() {
+    let mut world = World::new();
+    check_in(
+        &mut world,
+        r#"
+        HELLO 3 SETNAME me => {"server" "idemd" "version" "7.2.0" "proto" 3 "id" 1 "mode" "standalone" "role" "master" "modules" []}
+        CLIENT SETINFO LIB-NAME lib => OK
+        SELECT 2 => OK
+        RESET => RESET
+        CLIENT GETNAME => nil
+        "#,
+    );
+    assert_eq!(
+        (
+            world.client.session.borrow().db,
+            world.client.session.borrow().protocol
+        ),
+        (0, Protocol::Resp2)
+    );
+    assert_eq!(world.client.state.borrow().library_name, "lib");
+}
+
+/// These commands produce large replies from short arguments.
+#[test]
+fn names_and_patterns_are_bounded() {
+    const BOUND: usize = 1024;
+    for words in [
+        &["COMMAND", "DOCS"][..],
+        &["COMMAND", "INFO"],
+        &["CONFIG", "GET"],
+        &["INFO"],
+    ] {
+        let mut world = World::new();
+        let mut call: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
+        call.resize(words.len() + BOUND, b"get");
+        let text = world.run(&call).text();
+        assert!(!text.starts_with('-'), "{words:?} with {BOUND}: {text:.100}");
+        call.push(b"get");
+        let ran = world.run(&call);
+        assert_eq!(
+            ran.text(),
+            "-ERR more than 1024 names or patterns in one call, ask for fewer",
+            "{words:?}"
+        );
+    }
+    // Their total size is limited too, and so is the size of a single pattern.
+    let mut world = World::new();
+    world.line("HSET h f v");
+    let mut check_length = |words: &str, bytes: usize, refused: &str| {
+        for (bytes, is_refused) in [(bytes, false), (bytes + 1, true)] {
+            let pattern = format!("*[{}", "!".repeat(bytes - 2));
+            let call = words.split(' ').map(|word| match word {
+                "PATTERN" => pattern.as_bytes(),
+                word => word.as_bytes(),
+            });
+            let text = world.run(&call.collect::<Vec<_>>()).text();
+            assert_eq!(
+                text == refused,
+                is_refused,
+                "{words} with {bytes} bytes: {text:.100}"
+            );
+        }
+    };
+    let names = "-ERR the names or patterns have more than 65536 bytes together";
+    for words in [
+        "CONFIG GET PATTERN",
+        "COMMAND DOCS PATTERN",
+        "COMMAND INFO PATTERN",
+        "INFO PATTERN",
+    ] {
+        check_length(words, 64 << 10, names);
+    }
+    let pattern = "-ERR the pattern has more than 1024 bytes";
+    for words in [
+        "KEYS PATTERN",
+        "SCAN 0 MATCH PATTERN",
+        "HSCAN h 0 MATCH PATTERN",
+        "COMMAND LIST FILTERBY pattern PATTERN",
+    ] {
+        check_length(words, 1024, pattern);
+    }
+    // COMMAND GETKEYS only echoes its arguments and has no such limit.
+    let mut world = World::new();
+    let mut call: Vec<&[u8]> = vec![b"COMMAND", b"GETKEYS", b"DEL"];
+    call.resize(3 + 10 * BOUND, b"key");
+    assert_eq!(world.run(&call).text().matches("key").count(), 10 * BOUND);
+}
+
+#[test]
+fn debug_requires_enable_debug_command() {
+    let mut world = World::new();
+    check_in(
+        &mut world,
+        r#"
+        DEBUG SLEEP 1 => -ERR DEBUG command not allowed. If the enable-debug-command option is set to "local"
+        DEBUG HELP => -ERR DEBUG command not allowed.
+        "#,
+    );
+    let options = Options {
+        enable_debug_command: DebugAccess::Yes,
+        ..Options::default()
+    };
+    world.config = Configuration::new(options, None);
+    check_in(
+        &mut world,
+        r#"
+        DEBUG SLEEP x => -ERR value is not a valid float
+        DEBUG SLEEP nan => -ERR DEBUG SLEEP takes 0 to 30 seconds
+        DEBUG SLEEP -1 => -ERR DEBUG SLEEP takes 0 to 30 seconds
+        DEBUG SLEEP 30.1 => -ERR DEBUG SLEEP takes 0 to 30 seconds
+        DEBUG SLEEP 1e99 => -ERR DEBUG SLEEP takes 0 to 30 seconds
+        DEBUG SLEEP => -ERR unknown subcommand or wrong number of arguments for 'SLEEP'. Try DEBUG HELP.
+        DEBUG SLEEP 1 2 => -ERR unknown subcommand or wrong number of arguments for 'SLEEP'.
+        DEBUG RELOAD => -ERR unknown subcommand or wrong number of arguments for 'RELOAD'.
+        RESET => RESET
+        "#,
+    );
+    for (seconds, expected_ms) in [("0", 0), ("0.25", 250), ("30", 30_000)] {
+        let ran = world.line(&format!("debug sleep {seconds}"));
+        assert_eq!(ran.text(), "OK");
+        assert_eq!(
+            ran.actions,
+            [ServerAction::Sleep(Duration::from_millis(expected_ms))]
+        );
+    }
+}
+
+/// The engine and the server each pass on the commands that they do not know, so the compiler cannot check this.
+#[test]
+fn every_command_in_the_table_is_implemented() {
+    for spec in command::all() {
+        let subcommands = spec.subcommands.iter().map(|sub| (Some(sub.name), sub.arity));
+        for (subcommand, arity) in subcommands.chain([(None, spec.arity)]) {
+            let mut words = vec![spec.name.as_bytes()];
+            words.resize(usize::from(arity.unsigned_abs()), b"1");
+            if let Some(name) = subcommand {
+                words[usize::from(spec.subcommand_at)] = name.as_bytes();
+            }
+            let reply = World::new().run(&words).text();
+            assert!(!reply.starts_with("-ERR unknown command"), "{reply}");
+        }
+    }
+}
+
+#[test]
+fn connection_commands_run_inside_a_transaction() {
+    check(
+        r#"
+        MULTI => OK
+        CLIENT SETNAME me => QUEUED
+        SELECT 3 => QUEUED
+        SET k v => QUEUED
+        CLIENT GETNAME => QUEUED
+        EXEC => [OK OK OK "me"]
+        CLIENT GETNAME => "me"
+        MULTI => OK
+        RESET => RESET
+        EXEC => -ERR EXEC without MULTI
+        GET k => nil
+        "#,
+    );
 }

@@ -1,50 +1,53 @@
-//! A node in this process as a target: engine and codecs, without sockets, files or threads.
+//! An in-process target: the engine and the server's commands, without sockets, files or threads.
 //!
-//! Its log is a vector of record bytes that is "synced" at once; its clock stands still except when a case waits. A
-//! restart builds a new node from the bytes alone, through the same `recover` that the server uses, and proves on the
-//! way that what it recovers is the state that was there.
+//! The log is a byte vector that counts as synced immediately. The clock advances only when a case waits. A restart
+//! recovers a new node from the bytes and checks that its state is unchanged.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use idem_engine::digest::digest;
-use idem_engine::pubsub::Publication;
 use idem_engine::snapshot::SnapshotCursor;
-use idem_engine::{
-    Changes, Deed, Durability, Facts, Log, Node, NodeConfig, Outcome, Reservation, ServerFacts, Session,
-};
-use idem_protocol::command::errors::Text;
+use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
 use idem_protocol::command::{self, CommandSpec};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::wal::{EpochReason, RawRecord, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
+use idem_server::client::Client;
+use idem_server::clients::Clients;
+use idem_server::clock::{Clock, boot_time};
+use idem_server::commands::{self, Context, ServerAction, ServerState};
 use idem_server::config::{Configuration, Options};
+use idem_server::pubsub::Publication;
+use idem_server::snapshotter::Snapshots;
+use idem_server::stats::{Identity, Stats};
 
 use super::run::{Connection, Target};
 
-/// When the clock of a new target starts.
+/// The initial clock value.
 const START_MS: u64 = 1_750_000_000_000;
-/// Pieces of a snapshot, small so that it takes several steps.
+/// Small, so that a snapshot takes several steps.
 const SNAPSHOT_STEP_BYTES: usize = 256;
 
 /// A node and its log.
-#[derive(Debug)]
 pub struct NodeTarget(Rc<RefCell<Shard>>);
 
-#[derive(Debug)]
 struct Shard {
     node: Node,
     log: Stream,
-    facts: NodeFacts,
+    state: ServerState,
+    config: Configuration,
+    clients: Clients,
+    stats: Stats,
     snapshot: Option<Snapshot>,
     now: UnixMs,
     epoch: Epoch,
-    sessions: u64,
-    /// Messages that a connection has not looked at, as it will read them.
-    inboxes: BTreeMap<u64, Vec<u8>>,
+    /// Encoded, unread Pub/Sub messages by client id.
+    messages: BTreeMap<u64, Vec<u8>>,
 }
 
 #[derive(Debug)]
@@ -72,52 +75,20 @@ impl Log for Stream {
     }
 }
 
-/// What a server around the node would know: its options, and they are the server's own.
-#[derive(Debug)]
-struct NodeFacts {
-    config: Configuration,
-}
-
-impl Facts for NodeFacts {
-    fn info(&self) -> ServerFacts {
-        ServerFacts::default()
-    }
-
-    fn last_save(&self) -> u64 {
-        0
-    }
-
-    fn snapshot_running(&self) -> bool {
-        false
-    }
-
-    fn settings(&self) -> &[(&'static str, String)] {
-        self.config.shown()
-    }
-
-    fn check_settings(&self, earlier: &[Deed], pairs: &[(&[u8], &[u8])]) -> Result<Changes, Text> {
-        self.config.check(earlier, pairs, &|_| None)
-    }
-
-    fn rewrite_config(&self, earlier: &[Deed]) -> Result<(), Text> {
-        self.config.rewrite(earlier)
-    }
-}
-
 impl NodeTarget {
     /// An empty node.
     pub fn new() -> NodeTarget {
         let mut shard = Shard {
             node: new_node(0),
             log: Stream::default(),
-            facts: NodeFacts {
-                config: Configuration::new(Options::default(), None),
-            },
+            state: ServerState::default(),
+            config: Configuration::new(Options::default(), None),
+            clients: Clients::new(usize::MAX),
+            stats: Stats::new(Identity::default()),
             snapshot: None,
             now: UnixMs::new(START_MS),
             epoch: Epoch::default(),
-            sessions: 0,
-            inboxes: BTreeMap::new(),
+            messages: BTreeMap::new(),
         };
         shard.open();
         NodeTarget(Rc::new(RefCell::new(shard)))
@@ -133,7 +104,7 @@ impl Default for NodeTarget {
 fn new_node(start: u64) -> Node {
     Node::new(NodeConfig {
         databases: 16,
-        // Another seed after each start: nothing that a caller sees may depend on it.
+        // Each restart uses a new seed, because no reply may depend on it.
         hash_seed: [start, 1, 2, 3],
         policy: Durability::Always,
         bulk_bytes_max: 16 << 20,
@@ -166,7 +137,7 @@ impl Shard {
         self.node.reset();
         let mut from = 0;
         if let Some(snapshot) = &self.snapshot {
-            // An item has the position at which it was taken; it is no part of the log, so that it does not end there.
+            // A snapshot item carries the lsn at which it was captured. It occupies no log bytes.
             recover(&mut self.node, &snapshot.items, |item| item.lsn);
             from = usize::try_from(snapshot.start.get()).expect("it is an index into a vector");
         }
@@ -186,59 +157,46 @@ impl Shard {
         self.snapshot = Some(Snapshot { start, items });
     }
 
-    /// Everything is "synced" at once, so that a message need not wait.
-    fn deliver(&mut self, publisher: &Session, publication: &Publication) {
-        for (pattern, receivers) in self.node.pubsub().receivers(publication) {
-            for id in receivers {
-                let inbox = self
-                    .inboxes
-                    .get_mut(id)
-                    .expect("a connection that ends is forgotten");
-                // Each case runs in one protocol, that of all its connections.
-                inbox.extend(publication.encode(pattern, publisher.protocol));
+    /// Messages need no barrier, because the log is always synced.
+    fn deliver(&mut self, publication: &Publication) {
+        for (pattern, receivers) in self.state.pubsub.receivers(publication) {
+            for client in receivers.iter().filter_map(|id| self.clients.get(*id)) {
+                let frame = publication.encode(pattern, client.session.borrow().protocol);
+                self.messages.entry(client.id).or_default().extend(frame);
             }
         }
     }
 
-    fn execute(&mut self, session: &mut Session, args: &[&[u8]]) -> Vec<u8> {
+    fn execute(&mut self, client: &Client, args: &[&[u8]]) -> Vec<u8> {
         let mut out = Vec::new();
-        self.node.tick(self.now, &mut self.log);
-        let outcome = self.node.execute(
-            session,
-            Args::from(args),
-            self.now,
-            &mut self.log,
-            &self.facts,
-            &mut out,
+        let (node, log, now) = (&mut self.node, &mut self.log, self.now);
+        node.tick(now, log);
+        let mut context = Context {
+            client,
+            state: &mut self.state,
+            config: &mut self.config,
+            clients: &mut self.clients,
+            stats: &self.stats,
+            snapshots: &Snapshots::new(u64::MAX, None),
+            clock: &Clock::start(now, now, boot_time()),
+        };
+        let depends_on = commands::execute(&mut context, node, log, Args::from(args), now, &mut out)
+            .expect("the log is never busy, and no case blocks on a pause");
+        node.progress(log.appended(), log.appended(), now);
+        assert!(
+            depends_on <= node.barrier(now),
+            "a reply depends only on appended records"
         );
-        let end = self.log.appended();
-        self.node.progress(end, end, self.now);
-        let depends_on = match outcome {
-            Outcome::Reply { depends_on }
-            | Outcome::Close { depends_on }
-            | Outcome::Sleep { depends_on, .. } => depends_on,
-            Outcome::Snapshot { wait, depends_on } => {
-                self.take_snapshot();
-                if wait {
+        for action in std::mem::take(&mut self.state.actions) {
+            match action {
+                ServerAction::Publish(publication) => self.deliver(&publication),
+                ServerAction::Configure(_) => self.node.limit_memory(self.config.options().memory_limit()),
+                ServerAction::BackgroundSave => self.take_snapshot(),
+                ServerAction::Save => {
+                    self.take_snapshot();
                     out.extend_from_slice(b"+OK\r\n");
                 }
-                depends_on
-            }
-            Outcome::Wait => panic!("this log always has room"),
-            Outcome::Held => panic!("no case lets another connection pause it"),
-        };
-        assert!(
-            depends_on <= self.node.barrier(self.now),
-            "a reply depends on no more than was appended"
-        );
-        for deed in self.node.take_deeds() {
-            match deed {
-                Deed::Publish(publication) => self.deliver(session, &publication),
-                Deed::Configure(changes) => {
-                    self.facts.config.apply(&changes);
-                    self.node.limit_memory(self.facts.config.options().memory_limit());
-                }
-                deed => self.node.carry_out(&deed, self.now),
+                _ => {}
             }
         }
         out
@@ -254,24 +212,28 @@ fn recover(node: &mut Node, mut bytes: &[u8], reaches: impl Fn(&RawRecord<'_>) -
     }
 }
 
-/// A session on the node.
-#[derive(Debug)]
+/// A client of the in-process node.
 pub struct NodeConnection {
     shard: Rc<RefCell<Shard>>,
-    session: Session,
+    client: Rc<Client>,
     replies: VecDeque<Value>,
     decoder: ReplyDecoder,
 }
 
 impl NodeConnection {
-    /// Decodes what came: nothing but whole values.
+    fn take_messages(&mut self) -> Result<(), String> {
+        let bytes = self.shard.borrow_mut().messages.remove(&self.client.id);
+        self.take(&bytes.unwrap_or_default())
+    }
+
+    /// Decodes `bytes`, which must contain only complete values.
     fn take(&mut self, bytes: &[u8]) -> Result<(), String> {
         self.decoder.push(bytes);
         while let Some(value) = self.decoder.next().map_err(|error| error.to_string())? {
             self.replies.push_back(value);
         }
         if self.decoder.in_reply() {
-            Err("the node wrote a part of a value".to_owned())
+            Err("the node wrote an incomplete value".to_owned())
         } else {
             Ok(())
         }
@@ -281,21 +243,22 @@ impl NodeConnection {
 impl Drop for NodeConnection {
     fn drop(&mut self) {
         let mut shard = self.shard.borrow_mut();
-        shard.node.forget(&mut self.session);
-        shard.inboxes.remove(&self.session.id);
+        shard
+            .node
+            .discard_transaction(&mut self.client.session.borrow_mut());
+        shard
+            .state
+            .pubsub
+            .remove_client(&mut self.client.state.borrow_mut().subscriber);
+        shard.clients.remove(&self.client);
+        shard.messages.remove(&self.client.id);
     }
 }
 
 impl Connection for NodeConnection {
     fn send(&mut self, args: &[&[u8]]) -> Result<(), String> {
-        let waiting = self
-            .shard
-            .borrow_mut()
-            .inboxes
-            .get_mut(&self.session.id)
-            .map(std::mem::take);
-        self.take(&waiting.unwrap_or_default())?;
-        let bytes = self.shard.borrow_mut().execute(&mut self.session, args);
+        self.take_messages()?;
+        let bytes = self.shard.borrow_mut().execute(&self.client, args);
         let before = self.replies.len();
         self.take(&bytes)?;
         let count = self.replies.len() - before;
@@ -308,16 +271,10 @@ impl Connection for NodeConnection {
     }
 
     fn receive(&mut self) -> Result<Value, String> {
-        let bytes = self
-            .shard
-            .borrow_mut()
-            .inboxes
-            .get_mut(&self.session.id)
-            .map(std::mem::take);
-        self.take(&bytes.unwrap_or_default())?;
+        self.take_messages()?;
         self.replies
             .pop_front()
-            .ok_or_else(|| "nothing was asked".to_owned())
+            .ok_or_else(|| "no reply is pending".to_owned())
     }
 }
 
@@ -325,13 +282,10 @@ impl Target for NodeTarget {
     type Connection = NodeConnection;
 
     fn connect(&mut self) -> NodeConnection {
-        let mut shard = self.0.borrow_mut();
-        shard.sessions += 1;
-        let id = shard.sessions;
-        shard.inboxes.insert(id, Vec::new());
+        let address = SocketAddr::from(([127, 0, 0, 1], 50_000));
         NodeConnection {
             shard: Rc::clone(&self.0),
-            session: Session::new(shard.sessions),
+            client: self.0.borrow_mut().clients.add(address, Instant::now()),
             replies: VecDeque::new(),
             decoder: ReplyDecoder::new(),
         }

@@ -173,7 +173,7 @@ fn client_kill_closes_only_matching_connections() {
         }
     }
     assert!(
-        server.stderr().contains("it was named by CLIENT KILL"),
+        server.stderr().contains("killed by CLIENT KILL"),
         "{}",
         server.stderr()
     );

@@ -178,7 +178,7 @@ fn maxmemory_applies_at_run_time() {
     must_set(&mut client, &[("maxmemory", "1mb")]);
     assert!(put(&mut client, 30).starts_with("OOM "));
     wait_until("the server logs the full memory", || {
-        server.stderr().contains("and maxmemory is 1048576")
+        server.stderr().contains("> 1048576 bytes)")
     });
     must_set(&mut client, &[("maxmemory-policy", "allkeys-random")]);
     assert_eq!(put(&mut client, 31), "OK");

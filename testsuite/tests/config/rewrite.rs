@@ -142,7 +142,7 @@ fn a_transaction_that_does_not_take_place_writes_no_file() {
         client.ask("EXEC")
     };
     let config = ["CONFIG SET timeout 7", "CONFIG REWRITE"];
-    let whole: Vec<&str> = config.into_iter().chain(["GET big"; 4]).collect();
+    let whole: Vec<&str> = config.into_iter().chain(["APPEND big x"; 40]).collect();
     let refused = text(&queued(&whole));
     assert!(refused.starts_with("EXECABORT"), "{refused}");
     assert_eq!(read(&path), FILE, "nothing took place");

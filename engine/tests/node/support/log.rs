@@ -1,10 +1,10 @@
-//! A log in memory that keeps real record bytes, and grants, delays or refuses space as it is told.
+//! An in-memory log with real record bytes. Tests choose whether it grants, delays or refuses reservations.
 
 use idem_engine::{Log, Reservation};
 use idem_protocol::wal::{RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
 
-/// What a reservation gets.
+/// The result of every reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Granted,
@@ -15,39 +15,40 @@ pub(crate) enum Mode {
 #[derive(Clone, Debug)]
 pub(crate) struct MemoryLog {
     pub(crate) mode: Mode,
-    /// Whether `can_write` says so when there is no space.
-    pub(crate) admits: bool,
+    /// Whether `can_write` returns false in [`Mode::NoSpace`].
+    pub(crate) reports_stall: bool,
     bytes: Vec<u8>,
     /// Ends of all records, in order.
     ends: Vec<usize>,
     reserved: u64,
     time: UnixMs,
-    /// How often the open group was closed, and whether it can be.
+    /// The number of groups closed so far.
     pub(crate) closed: usize,
-    pub(crate) closes: bool,
+    /// Whether `close_group` succeeds.
+    pub(crate) can_close: bool,
 }
 
 impl MemoryLog {
     pub(crate) fn new() -> Self {
         MemoryLog {
             mode: Mode::Granted,
-            admits: false,
+            reports_stall: false,
             bytes: Vec::new(),
             ends: Vec::new(),
             reserved: 0,
             time: UnixMs::ZERO,
             closed: 0,
-            closes: true,
+            can_close: true,
         }
     }
 
-    /// Appends what is not the node's, such as the EpochStart of an opening.
+    /// Appends a record that the node does not write itself, such as an EpochStart.
     pub(crate) fn append_unreserved(&mut self, time: UnixMs, record: &Record<'_>) -> Lsn {
         self.reserved = record.encoded_len();
         self.append(time, 0, record)
     }
 
-    /// How many records there are.
+    /// The number of records.
     pub(crate) fn len(&self) -> usize {
         self.ends.len()
     }
@@ -66,7 +67,7 @@ impl MemoryLog {
             .map(|start| RawRecord::parse(&self.bytes[start..]).expect("the log holds what was encoded"))
     }
 
-    /// The log as a crash leaves it that keeps everything below `end`.
+    /// A copy truncated at `end`, as after a crash.
     pub(crate) fn prefix(&self, end: Lsn) -> MemoryLog {
         let mut log = MemoryLog::new();
         for raw in self.records(0).take_while(|raw| raw.end() <= end) {
@@ -81,7 +82,7 @@ impl MemoryLog {
 
 impl Log for MemoryLog {
     fn reserve(&mut self, record_bytes: u64) -> Reservation {
-        assert!(record_bytes > 0, "nothing is reserved for nothing");
+        assert!(record_bytes > 0, "empty reservation");
         match self.mode {
             Mode::Granted => {
                 self.reserved = record_bytes;
@@ -93,8 +94,8 @@ impl Log for MemoryLog {
     }
 
     fn close_group(&mut self) -> bool {
-        self.closed += usize::from(self.closes);
-        self.closes
+        self.closed += usize::from(self.can_close);
+        self.can_close
     }
 
     fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
@@ -114,6 +115,6 @@ impl Log for MemoryLog {
     }
 
     fn can_write(&self) -> bool {
-        !(self.mode == Mode::NoSpace && self.admits)
+        !(self.mode == Mode::NoSpace && self.reports_stall)
     }
 }

@@ -1,16 +1,16 @@
-//! The vocabulary of these tests.
+//! Test fixtures.
 
 mod log;
 mod script;
 mod world;
 
-pub(crate) use log::{MemoryLog, Mode};
+pub(crate) use log::Mode;
 pub(crate) use script::{check, check_in};
 pub(crate) use world::{World, parse};
 
 use proptest::test_runner::{Config, RngSeed};
 
-/// A proptest run that is the same every time.
+/// A deterministic proptest configuration.
 pub(crate) fn seeded(cases: u32) -> Config {
     Config {
         cases,

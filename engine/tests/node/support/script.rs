@@ -1,41 +1,41 @@
-//! Scripts: one command a line, what it answers, and what it writes.
+//! A script has one command per line, with its expected reply and records.
 //!
 //! ```text
-//! @1000                                  the clock says 1000 ms
-//! SET k v => OK ~ put k 0 v              answers OK and writes one record
-//! GET k => "v" ~ nothing                 writes nothing
-//! SET k => -ERR wrong number             errors: the beginning
-//! !tick                                  reclaims; !settle: everything reaches the disk; !restart: from the log
+//! @1000                                  set the clock to 1000 ms
+//! SET k v => OK ~ put k 0 v              replies OK and writes one record
+//! GET k => "v" ~ nothing                 writes no record
+//! SET k => -ERR wrong number             errors are matched by prefix
+//! !tick, !sync, !restart                 tick the node, sync the log, recover from the log
 //! ```
 //!
-//! Without `~` it does not matter what is written; several records are separated by `;`.
+//! Records are separated by `;`. Without `~`, they are not checked.
 
 use idem_engine::Durability;
 
-use super::World;
+use super::world::World;
 
 /// Runs a script on a new node.
 pub(crate) fn check(script: &str) {
     check_in(&mut World::new(Durability::Always), script);
 }
 
-/// Runs a script where another one stopped.
+/// Runs a script on an existing node.
 pub(crate) fn check_in(world: &mut World, script: &str) {
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         if let Some(time) = line.strip_prefix('@') {
             world.now = time.parse().expect("a time in milliseconds");
         } else if let Some(event) = line.strip_prefix('!') {
-            happen(world, event);
+            run_event(world, event);
         } else {
             command(world, line);
         }
     }
 }
 
-fn happen(world: &mut World, event: &str) {
+fn run_event(world: &mut World, event: &str) {
     match event {
         "tick" => _ = world.tick(),
-        "settle" => world.settle(),
+        "sync" => world.sync(),
         "restart" => {
             let log = world.log.prefix(world.node.appended());
             *world = World::open(world.policy, log, world.now);

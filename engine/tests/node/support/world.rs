@@ -1,89 +1,26 @@
 //! One node, its log, its clock and one connection.
 
-use idem_engine::{
-    Changes, ClientFacts, Deed, Durability, Facts, Log, Node, NodeConfig, Outcome, ServerFacts, Session,
-};
-use idem_protocol::command::errors::Text;
+use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Retry, Session};
 use idem_protocol::resp::decode::{Decoder, Limits, Step};
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::resp::{Args, Protocol};
 use idem_protocol::wal::{EpochReason, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
-use super::MemoryLog;
+use super::log::MemoryLog;
 
-/// A server that knows three things.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct FixedFacts {
-    pub(crate) snapshot_running: bool,
-    pub(crate) last_save: u64,
-    pub(crate) settings: Vec<(&'static str, String)>,
-    /// Connections beside the world's own.
-    pub(crate) clients: Vec<Session>,
-}
-
-impl Facts for FixedFacts {
-    fn info(&self) -> ServerFacts {
-        ServerFacts {
-            tcp_port: 6379,
-            run_id: "ab".repeat(20),
-            ..ServerFacts::default()
-        }
-    }
-
-    fn last_save(&self) -> u64 {
-        self.last_save
-    }
-
-    fn snapshot_running(&self) -> bool {
-        self.snapshot_running
-    }
-
-    fn clients(&self, only: Option<u64>, visit: &mut dyn FnMut(&ClientFacts<'_>)) {
-        crate::clients::visit(&self.clients, only, visit);
-    }
-
-    fn settings(&self) -> &[(&'static str, String)] {
-        &self.settings
-    }
-
-    /// Takes numbers for the options that there are, as long as all of them together, `earlier` included, are below 100.
-    fn check_settings(&self, earlier: &[Deed], pairs: &[(&[u8], &[u8])]) -> Result<Changes, Text> {
-        let known = |name: &[u8]| self.settings.iter().find(|(known, _)| known.as_bytes() == name);
-        let given = pairs.iter().map(|(name, value)| {
-            let (name, _) = known(name).ok_or("ERR Unknown option")?;
-            Ok((*name, String::from_utf8_lossy(value).into_owned()))
-        });
-        let changes = Changes::new(given.collect::<Result<_, Text>>()?);
-        let before = earlier.iter().filter_map(|deed| match deed {
-            Deed::Configure(changes) => Some(changes),
-            _ => None,
-        });
-        let all = before.chain([&changes]).flat_map(Changes::iter);
-        let mut sum = 0;
-        for (_, value) in all {
-            sum += value.parse::<u32>().map_err(|_| "ERR CONFIG SET failed")?;
-        }
-        if sum < 100 {
-            Ok(changes)
-        } else {
-            Err("ERR too much together".into())
-        }
-    }
-}
-
-/// What one command did.
+/// The result of one command.
 #[derive(Debug)]
-pub(crate) struct Ran {
-    pub(crate) outcome: Outcome,
+pub(crate) struct Executed {
+    pub(crate) outcome: Result<Lsn, Retry>,
     pub(crate) depends_on: Lsn,
     /// None when nothing was written to the output.
     pub(crate) reply: Option<Value>,
-    /// What was appended, as text.
+    /// The appended records, as text.
     pub(crate) written: Vec<String>,
 }
 
-impl Ran {
+impl Executed {
     /// The reply as [`text`] shows it.
     pub(crate) fn text(&self) -> String {
         self.reply.as_ref().map_or_else(|| "(none)".to_owned(), text)
@@ -94,7 +31,6 @@ pub(crate) struct World {
     pub(crate) node: Node,
     pub(crate) log: MemoryLog,
     pub(crate) session: Session,
-    pub(crate) facts: FixedFacts,
     pub(crate) now: u64,
     pub(crate) policy: Durability,
 }
@@ -102,12 +38,12 @@ pub(crate) struct World {
 const EPOCH: Epoch = Epoch { number: 1, nonce: 7 };
 
 impl World {
-    /// A new log, opened at time 0; everything durable, and made durable by nothing but `settle`.
+    /// A node with an empty log at time 0. Records become durable only through [`World::sync`].
     pub(crate) fn new(policy: Durability) -> Self {
         Self::open(policy, MemoryLog::new(), 0)
     }
 
-    /// What a start under the wall clock `wall` makes of a log: replay, clock at or after the log's time, EpochStart.
+    /// Recovers a node from `log` like a server that starts at the wall clock time `wall`.
     pub(crate) fn open(policy: Durability, mut log: MemoryLog, wall: u64) -> Self {
         let config = NodeConfig {
             databases: 16,
@@ -134,15 +70,13 @@ impl World {
         World {
             node,
             log,
-            session: Session::new(1),
-            facts: FixedFacts::default(),
+            session: Session::default(),
             now,
             policy,
         }
     }
 
-    /// Replays the log up to `end` without an EpochStart: the state of a server that has just read so much, under the
-    /// oldest clock that is possible.
+    /// Replays the log up to `end`, without a new EpochStart and with the earliest possible clock.
     pub(crate) fn state_at(&self, end: Lsn) -> World {
         let log = self.log.prefix(end);
         let mut world = World::new(self.policy);
@@ -166,18 +100,20 @@ impl World {
     }
 
     /// Runs one command on the world's connection.
-    pub(crate) fn run(&mut self, arguments: &[&[u8]]) -> Ran {
+    pub(crate) fn run(&mut self, arguments: &[&[u8]]) -> Executed {
         let before = self.log.len();
         let mut out = Vec::new();
-        let now = self.now();
-        let outcome = self.node.execute(
-            &mut self.session,
-            Args::from(arguments),
-            now,
-            &mut self.log,
-            &self.facts,
-            &mut out,
-        );
+        let args = Args::from(arguments);
+        let outcome = match Request::resolve(args, self.now()) {
+            Ok(request) => {
+                self.node
+                    .execute(&mut self.session, request, &mut self.log, &mut NoHost, &mut out)
+            }
+            Err(error) => {
+                self.node.reject(&mut self.session, args, error, &mut out);
+                Ok(Lsn::ZERO)
+            }
+        };
         let mut decoder = ReplyDecoder::new();
         decoder.push(&out);
         let reply = decoder.next().expect("replies are well-formed");
@@ -187,19 +123,13 @@ impl World {
             "one reply for a command"
         );
         assert!(!decoder.in_reply(), "a whole reply");
-        let depends_on = match outcome {
-            Outcome::Reply { depends_on }
-            | Outcome::Close { depends_on }
-            | Outcome::Sleep { depends_on, .. }
-            | Outcome::Snapshot { depends_on, .. } => depends_on,
-            Outcome::Wait | Outcome::Held => Lsn::ZERO,
-        };
+        let depends_on = outcome.unwrap_or(Lsn::ZERO);
         assert!(
             depends_on <= self.log.appended(),
-            "nothing depends on what is not there"
+            "a reply depends only on appended records"
         );
         assert_eq!(self.log.appended(), self.node.appended());
-        Ran {
+        Executed {
             outcome,
             depends_on,
             reply,
@@ -207,8 +137,8 @@ impl World {
         }
     }
 
-    /// Runs a line as a person would type it.
-    pub(crate) fn line(&mut self, line: &str) -> Ran {
+    /// Runs an inline command.
+    pub(crate) fn line(&mut self, line: &str) -> Executed {
         let arguments = parse(line);
         self.run(&args(&arguments))
     }
@@ -220,8 +150,8 @@ impl World {
         (tick.removed, self.written(before))
     }
 
-    /// Everything appended reaches the disk.
-    pub(crate) fn settle(&mut self) {
+    /// Makes all appended records durable.
+    pub(crate) fn sync(&mut self) {
         let end = self.log.appended();
         let now = self.now();
         self.node.progress(end, end, now);
@@ -258,7 +188,7 @@ fn ascii(bytes: &[u8]) -> String {
     bytes.escape_ascii().to_string()
 }
 
-/// A record in one line: kind, key and what matters.
+/// Formats a record for scripts.
 fn show(record: &Record<'_>) -> String {
     match record {
         Record::StringPut { key, deadline, value } => {
@@ -320,8 +250,8 @@ fn text(value: &Value) -> String {
     }
 }
 
-/// Speaks RESP3 from here on, without a HELLO.
 impl World {
+    /// Switches the session to RESP3.
     pub(crate) fn resp3(mut self) -> Self {
         self.session.protocol = Protocol::Resp3;
         self

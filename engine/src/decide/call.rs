@@ -1,0 +1,60 @@
+//! The input and result types of the command functions.
+
+use std::collections::BTreeSet;
+
+use idem_protocol::command::errors::Text;
+use idem_protocol::command::{Route, SubcommandId};
+use idem_protocol::resp::Args;
+
+use crate::decision::{Decision, Scratch};
+use crate::request::Request;
+
+/// A decision, or an error reply without effects.
+pub(crate) type Decided<'c, 'k> = Result<Decision<'c, 'k>, Text>;
+
+/// A request bound to a database. It has no clock: commands must use the view's time, which stops while the log is stalled.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Call<'c> {
+    pub(crate) route: Route,
+    pub(crate) args: Args<'c>,
+    pub(crate) db: u8,
+    pub(crate) scratch: &'c Scratch<'c>,
+}
+
+impl<'c> Call<'c> {
+    pub(crate) fn new(request: Request<'c>, db: u8, scratch: &'c Scratch<'c>) -> Self {
+        Call {
+            route: request.route,
+            args: request.args,
+            db,
+            scratch,
+        }
+    }
+
+    /// Argument `index`, which the command's arity must guarantee. The command name is argument 0.
+    pub(crate) fn arg(&self, index: usize) -> &'c [u8] {
+        self.args.get(index).unwrap_or_default()
+    }
+
+    pub(crate) fn subcommand(&self) -> Option<SubcommandId> {
+        self.route.subcommand.map(|sub| sub.id)
+    }
+
+    /// The command name for error messages.
+    pub(crate) fn name(&self) -> &'static str {
+        self.route.full_name()
+    }
+}
+
+/// Removes duplicates and keeps the order. A single item does not allocate. The B-tree resists hash flooding.
+pub(crate) fn distinct<'c>(items: impl Iterator<Item = &'c [u8]>) -> impl Iterator<Item = &'c [u8]> {
+    let mut first = None;
+    let mut seen = BTreeSet::new();
+    items.filter(move |item| match first {
+        None => {
+            first = Some(*item);
+            true
+        }
+        Some(first) => *item != first && seen.insert(*item),
+    })
+}

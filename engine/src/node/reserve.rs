@@ -1,0 +1,72 @@
+//! Checks memory and reserves log space before a command or transaction changes anything.
+
+use idem_protocol::UnixMs;
+use idem_protocol::wal::RECORD_HEADER_BYTES;
+
+use super::Node;
+use crate::log::{Log, Reservation};
+
+pub(super) const NO_SPACE: &str = "MISCONF Log disk is full; the command was not executed. Reads still work.";
+
+pub(super) const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+
+/// The conditions of one attempt to run a command. They include what earlier attempts found out.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Attempt {
+    /// The time to decide at. It is the log time if `can_write` is false.
+    pub(super) now: UnixMs,
+    pub(super) can_write: bool,
+    /// Eviction has failed to free memory.
+    pub(super) out_of_memory: bool,
+}
+
+/// The reason why an attempt stopped before it changed anything.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Shortage {
+    Memory,
+    /// The log can accept the record later.
+    LogBusy,
+    LogFull,
+}
+
+impl Node {
+    /// Checks whether a write may proceed. Returns the error reply if it must be refused.
+    #[inline]
+    pub(super) fn check_write(
+        &self,
+        needs_memory: bool,
+        attempt: Attempt,
+    ) -> Result<Option<&'static str>, Shortage> {
+        // Eviction writes records. If the log is full too, the error is MISCONF.
+        if needs_memory && self.is_full() && (attempt.can_write || !self.evicts()) {
+            return if attempt.out_of_memory {
+                Ok(Some(NO_MEMORY))
+            } else {
+                Err(Shortage::Memory)
+            };
+        }
+        Ok((!attempt.can_write).then_some(NO_SPACE))
+    }
+}
+
+/// Reserves space for a record of `record_bytes`. Without a record, reserves a Clock record if `needs_clock` is set.
+pub(super) fn reserve<L: Log>(
+    log: &mut L,
+    record_bytes: u64,
+    needs_clock: bool,
+    joins_group: bool,
+) -> Result<(), Shortage> {
+    if record_bytes == 0 && !needs_clock {
+        return Ok(());
+    }
+    if !joins_group && !log.close_group() {
+        return Err(Shortage::LogBusy);
+    }
+    // A sabotage build may log a transition as a StringPut, which has one more length prefix.
+    let extra = if cfg!(feature = "sabotage") { 4 } else { 0 };
+    match log.reserve(record_bytes.max(RECORD_HEADER_BYTES as u64) + extra) {
+        Reservation::Granted => Ok(()),
+        Reservation::Wait => Err(Shortage::LogBusy),
+        Reservation::NoSpace => Err(Shortage::LogFull),
+    }
+}

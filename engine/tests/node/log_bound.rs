@@ -1,0 +1,163 @@
+//! EXEC reserves at least the bytes that it logs.
+//!
+//! The in-memory log panics when a record exceeds its reservation. The tests run every write command inside transactions,
+//! on short and long values, with SELECT, expiry and eviction.
+
+use std::collections::BTreeSet;
+
+use idem_engine::digest::digest;
+use idem_engine::{Durability, EvictionPolicy};
+use idem_protocol::command::{self, Flags};
+use idem_protocol::resp::Args;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use crate::memory::limit;
+use crate::support::{World, seeded};
+
+/// At least one example per write command. `$k` and `$j` are keys, `$v` is a value and `$t` is an IDEM token.
+const WRITES: &[&str] = &[
+    "APPEND $k $v",
+    "DECR $k",
+    "DECRBY $k 9000000000000000000",
+    "DEL $k $j",
+    "EXPIRE $k 1",
+    "EXPIREAT $k 1",
+    "FLUSHALL",
+    "FLUSHDB",
+    "GETDEL $k",
+    "GETEX $k PX 9",
+    "GETSET $k $v",
+    "HDEL $k f $v",
+    "HINCRBY $k n 1",
+    "HMSET $k $v $v",
+    "HSET $k f $v a 1 b 2 c 3",
+    "HSETNX $k g $v",
+    "IDEM $k ABORT $t $t",
+    "IDEM $k BEGIN $t $t 30",
+    "IDEM $k COMPLETE $t $t $v",
+    "INCR $k",
+    "INCRBY $k 1",
+    "LIMIT $k 9 9",
+    "LIMIT $k 9 9 SLIDING",
+    "LIMIT $k 9 9 TOKENS",
+    "MSET $k $v $j $v a 1 b 2 c 3 d 4 e 5 f 6",
+    "MSETNX $k $v $j $v",
+    "ONCE $k 9",
+    "PERSIST $k",
+    "PEXPIRE $k 9",
+    "PEXPIREAT $k 50",
+    "PSETEX $k 9 $v",
+    "SET $k $v",
+    "SETEX $k 1 $v",
+    "SETNX $k $v",
+    "UNLINK $k $j",
+];
+
+/// The states that a key can be in before a transaction.
+const SETUPS: &[&str] = &[
+    "DEL $k",
+    "SET $k $v PX 20",
+    "SET $k -9000000000000000000",
+    "HSET $k f $v n -9000000000000000000",
+    "IDEM $k BEGIN $t $t 20",
+];
+
+/// Commands that change which state a later write meets.
+const CONTEXT: &[&str] = &["SELECT 0", "SELECT 1", "SELECT 99", "GET $k", "APPEND $k $v"];
+
+fn expand(template: &str, long_key: bool, value_bytes: usize) -> String {
+    let keys = ["k".to_owned(), "k".repeat(300)];
+    template
+        .replace("$k", &keys[usize::from(long_key)])
+        .replace("$j", &keys[usize::from(!long_key)])
+        .replace("$v", &format!("\"{}\"", "v".repeat(value_bytes)))
+        .replace("$t", &"t".repeat(128))
+}
+
+/// Runs a transaction and returns whether it logged a Transaction record.
+fn exec(world: &mut World, lines: &[String]) -> bool {
+    world.line("MULTI");
+    for line in lines {
+        world.line(line);
+    }
+    loop {
+        let ran = world.line("EXEC");
+        if ran.outcome.is_ok() {
+            return ran
+                .written
+                .last()
+                .is_some_and(|record| record.starts_with("all of"));
+        }
+    }
+}
+
+#[test]
+fn every_write_command_has_an_example() {
+    let mut missing = BTreeSet::new();
+    for spec in command::all() {
+        let subcommands = spec.subcommands.iter().map(|sub| (sub.full_name, sub.flags));
+        let rows = subcommands.chain(spec.subcommands.is_empty().then_some((spec.name, spec.flags)));
+        missing.extend(
+            rows.filter(|(_, flags)| flags.contains(Flags::WRITE))
+                .map(|(name, _)| name),
+        );
+    }
+    for example in WRITES {
+        let words: Vec<&[u8]> = example.split(' ').map(str::as_bytes).collect();
+        missing.remove(
+            command::resolve(Args::from(words.as_slice()))
+                .unwrap()
+                .full_name(),
+        );
+    }
+    assert!(missing.is_empty(), "add examples to WRITES for {missing:?}");
+}
+
+/// Each example first runs alone, so that the slack of other commands cannot hide a bound that is too small.
+#[test]
+fn the_bound_covers_each_command_and_later_appends_to_its_keys() {
+    for example in WRITES {
+        let mut wrote = false;
+        for setup in SETUPS {
+            for (stored_bytes, value_bytes, appends) in
+                [(2000, 1, 0), (1, 2000, 0), (2000, 1, 8), (1, 2000, 8)]
+            {
+                let mut world = World::new(Durability::Always);
+                world.line(&expand(setup, false, stored_bytes));
+                let mut lines = vec![expand(example, false, value_bytes)];
+                lines.extend((0..appends).map(|index| expand("APPEND $k x", index % 2 == 0, 0)));
+                wrote |= exec(&mut world, &lines) && appends == 0;
+            }
+        }
+        assert!(wrote, "{example} never writes; add a matching state to SETUPS");
+    }
+}
+
+fn lines() -> impl Strategy<Value = Vec<String>> {
+    let template = prop_oneof![select(WRITES), select(SETUPS), select(CONTEXT)];
+    let line = (template, any::<bool>(), select(&[0, 1, 3000][..]));
+    prop::collection::vec(
+        line.prop_map(|(template, long_key, bytes)| expand(template, long_key, bytes)),
+        0..8,
+    )
+}
+
+proptest! {
+    #![proptest_config(seeded(300))]
+
+    #[test]
+    fn the_bound_covers_random_transactions(
+        rounds in prop::collection::vec((lines(), 0..15_u64, 0..5_u8), 1..10)
+    ) {
+        let mut world = World::new(Durability::Always);
+        for (lines, elapsed_ms, pressure) in rounds {
+            world.now += elapsed_ms;
+            let just_full = world.node.used_bytes().saturating_sub(1);
+            limit(&mut world, if pressure == 0 { just_full } else { 0 }, EvictionPolicy::AllkeysRandom);
+            exec(&mut world, &lines);
+        }
+        let (replayed, time) = (world.state_at(world.node.appended()), world.node.log_time());
+        prop_assert_eq!(digest(replayed.node.keyspace(), time), digest(world.node.keyspace(), time));
+    }
+}

@@ -1,0 +1,159 @@
+//! The entry point for every command, and the commands about connections and the server itself.
+//!
+//! ```text
+//! execute ─▶ resolve ─▶ paused? allowed? ─▶ Node::execute ─┬─ data command ───▶ the engine decides and commits
+//!                                                          └─ server command ─▶ `dispatch`, through the Host trait
+//! ```
+//!
+//! A server command changes its own state immediately, so later commands of a transaction see the change. Effects on the
+//! rest of the server are [`ServerAction`]s, which the connection performs after the commit.
+
+mod action;
+mod client;
+mod client_list;
+mod config;
+mod connection;
+mod context;
+mod debug;
+mod info;
+mod introspect;
+mod latency;
+mod pubsub;
+mod reply;
+mod save;
+mod slowlog;
+
+use idem_engine::{Host, Log, Node, Request, Retry, Session};
+use idem_protocol::command::{self, CommandId, CommandSpec, SubcommandId, docs, errors};
+use idem_protocol::resp::Args;
+use idem_protocol::resp::encode::Reply;
+use idem_protocol::{Lsn, UnixMs};
+
+pub use self::action::ServerAction;
+use self::context::ExecUsage;
+pub use self::context::{Context, ServerState};
+use self::reply::{CommandResult, int, shorten};
+use crate::pubsub::Topic;
+
+/// The reason why a command has not run. The caller must execute it again later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Blocked {
+    /// Wait for the next log event.
+    Retry,
+    /// Wait for the end of `CLIENT PAUSE`.
+    Paused,
+}
+
+/// Runs one command and appends its reply to `out`. Returns the lsn that the reply depends on, even if `CLIENT REPLY`
+/// suppresses the reply. The caller must then perform [`ServerState::actions`].
+///
+/// # Errors
+/// The command is [`Blocked`] and has produced no reply and no action.
+pub fn execute<L: Log>(
+    context: &mut Context<'_>,
+    node: &mut Node,
+    log: &mut L,
+    args: Args<'_>,
+    now: UnixMs,
+    out: &mut Vec<u8>,
+) -> Result<Lsn, Blocked> {
+    let session = &mut *context.client.session.borrow_mut();
+    let start = out.len();
+    let mut depends_on = Lsn::ZERO;
+    let name = match Request::resolve(args, now) {
+        Ok(request) => {
+            if context.state.pause.blocks(request.route, session, now) {
+                return Err(Blocked::Paused);
+            }
+            if let Err(error) = pubsub::check_allowed(request.route, session) {
+                node.reject(session, args, error, out);
+            } else {
+                context.state.exec_usage =
+                    (request.route.spec.id == CommandId::Exec).then(ExecUsage::default);
+                depends_on = node
+                    .execute(session, request, log, context, out)
+                    .map_err(|Retry| Blocked::Retry)?;
+            }
+            Some(request.route.full_name())
+        }
+        Err(error) => {
+            node.reject(session, args, error, out);
+            command::lookup(args.name()).map(|spec| spec.name)
+        }
+    };
+    let mut state = context.client.state.borrow_mut();
+    state.finish_command(name);
+    session.subscribed = !state.subscriber.is_empty();
+    if state.reply_suppressed && !is_subscription_confirmation(args, &out[start..]) {
+        out.truncate(start);
+    }
+    Ok(depends_on)
+}
+
+fn is_subscription_confirmation(args: Args<'_>, reply: &[u8]) -> bool {
+    !reply.starts_with(b"-") && command::lookup(args.name()).is_some_and(CommandSpec::has_many_replies)
+}
+
+impl Host for Context<'_> {
+    fn execute<'a>(
+        &'a mut self,
+        request: Request<'a>,
+        session: &mut Session,
+        node: &Node,
+    ) -> (Reply<'a>, Lsn) {
+        // Only the slow log reveals keys and values. It can list a write that is not on disk yet.
+        let depends_on = match request.subcommand() {
+            Some(SubcommandId::SlowlogGet) => node.appended(),
+            _ => Lsn::ZERO,
+        };
+        (
+            dispatch(request, self, session, node).unwrap_or_else(Reply::Error),
+            depends_on,
+        )
+    }
+}
+
+fn dispatch<'a>(
+    request: Request<'a>,
+    context: &'a mut Context<'_>,
+    session: &mut Session,
+    node: &Node,
+) -> CommandResult<'a> {
+    match request.route.spec.id {
+        // Cluster clients fall back to a single node when they get this error. Redis also sends it for CLUSTER HELP.
+        CommandId::Cluster | CommandId::Asking | CommandId::Readonly | CommandId::Readwrite => {
+            Err("ERR This instance has cluster support disabled".into())
+        }
+        _ if request.route.subcommand.is_some_and(|sub| sub.name == "help") => {
+            Ok(shorten(docs::help_reply(request.route.spec)))
+        }
+        CommandId::Auth => connection::auth(request),
+        CommandId::Bgsave => save::bgsave(request, context),
+        CommandId::Client => client::execute(request, context, session),
+        CommandId::Command => introspect::command(request),
+        CommandId::Config => config::execute(request, context),
+        CommandId::Debug => debug::execute(request, context),
+        CommandId::Echo => Ok(Reply::Bulk(request.arg(1))),
+        CommandId::Hello => connection::hello(request, context.client, session),
+        CommandId::Info => info::execute(request, context, node),
+        CommandId::Lastsave => Ok(int(context.snapshots.last_saved_seconds())),
+        CommandId::Latency => latency::execute(request, &mut context.state.monitoring.latency),
+        CommandId::Ping => connection::ping(request, session),
+        CommandId::Psubscribe => pubsub::subscribe(request, context, Topic::Pattern),
+        CommandId::Publish => pubsub::publish(request, context.state),
+        CommandId::Pubsub => pubsub::inspect(request, &context.state.pubsub),
+        CommandId::Punsubscribe => pubsub::unsubscribe(request, context, Topic::Pattern),
+        CommandId::Quit => connection::quit(context),
+        CommandId::Reset => connection::reset(context),
+        CommandId::Role => Ok(introspect::role(node)),
+        CommandId::Save => save::save(context),
+        // The only subcommand besides HELP is KILL.
+        CommandId::Script => Err("NOTBUSY No scripts in execution right now.".into()),
+        CommandId::Slowlog => slowlog::execute(request, &mut context.state.monitoring.slowlog),
+        CommandId::Subscribe => pubsub::subscribe(request, context, Topic::Channel),
+        CommandId::Time => Ok(introspect::time(request.now)),
+        CommandId::Unsubscribe => pubsub::unsubscribe(request, context, Topic::Channel),
+        // A test checks that the engine implements every other command in the table.
+        _ => Err(errors::unknown_command(request.args)),
+    }
+}

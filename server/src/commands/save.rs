@@ -1,0 +1,37 @@
+//! `SAVE` and `BGSAVE`.
+
+use idem_engine::Request;
+use idem_protocol::command::args::is;
+use idem_protocol::command::errors;
+use idem_protocol::resp::encode::Reply;
+
+use super::action::ServerAction;
+use super::context::Context;
+use super::reply::CommandResult;
+
+const ALREADY_RUNNING: &str = "ERR Background save already in progress";
+
+/// Encodes no reply. The connection replies when the snapshot is done.
+pub(super) fn save<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
+    if context.snapshots.is_running() {
+        return Err(ALREADY_RUNNING.into());
+    }
+    context.defer(ServerAction::Save);
+    Ok(Reply::Frames(Vec::new()))
+}
+
+/// With SCHEDULE, a running snapshot is followed by another one instead of causing an error.
+pub(super) fn bgsave<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
+    let schedule = match request.args.len() {
+        1 => false,
+        2 if is(request.arg(1), "SCHEDULE") => true,
+        _ => return Err(errors::syntax()),
+    };
+    let status = match (context.snapshots.is_running(), schedule) {
+        (false, _) => "Background saving started",
+        (true, true) => "Background saving scheduled",
+        (true, false) => return Err(ALREADY_RUNNING.into()),
+    };
+    context.defer(ServerAction::BackgroundSave);
+    Ok(Reply::Simple(status))
+}
