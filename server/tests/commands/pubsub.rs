@@ -160,21 +160,21 @@ fn writes_of_a_subscriber_start_a_new_commit_group() {
 #[test]
 fn a_message_over_the_transaction_limit_fails_alone() {
     let mut world = World::new();
-    for _ in 0..2 {
+    for _ in 0..4 {
         world.line("SUBSCRIBE news");
         world.switch_client();
     }
     // The limit applies to each transaction separately.
     for round in 1..=2 {
         world.line("MULTI");
-        for _ in 0..16 {
+        for _ in 0..8 {
             world.run(&[b"PUBLISH", b"news", &vec![b'm'; 1 << 20]]);
         }
         world.line("PUBLISH news small");
         assert_eq!(world.line("INCR rounds").actions, []);
         let ran = world.line("EXEC");
         let error = "-ERR transaction messages exceed 32 MiB over all receivers; message not published";
-        assert_eq!(ran.text(), format!("[{}{error} 2 {round}]", "2 ".repeat(15)));
-        assert_eq!((ran.actions.len(), ran.depends_on), (16, world.node.appended()));
+        assert_eq!(ran.text(), format!("[{}{error} 4 {round}]", "4 ".repeat(7)));
+        assert_eq!((ran.actions.len(), ran.depends_on), (8, world.node.appended()));
     }
 }
