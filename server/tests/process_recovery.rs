@@ -4,7 +4,6 @@
 
 mod support;
 
-use rustix::fs::{CWD, Mode, mkfifoat};
 use rustix::process::Signal;
 use support::{Server, arguments, contents, field, run, text};
 
@@ -113,8 +112,8 @@ fn each_recovery_warning_is_logged_once() {
     std::fs::write(&segment, &bytes).unwrap();
     std::fs::write(dir.path().join("snap").join("mine.snap"), "keep me").unwrap();
     let warnings = [
-        "WARN only one copy of the segment's header is good; file wal/00000000000000000000.wal",
-        "WARN not the name of a snapshot; it is not used; file snap/mine.snap",
+        "WARN only one copy of the segment header is valid; file wal/00000000000000000000.wal",
+        "WARN not a valid snapshot name; the file is ignored; file snap/mine.snap",
     ];
     let ended = Server::start(dir.path(), &[]).terminate();
     ended.check(0, &["A CLEAN"]);
@@ -139,22 +138,24 @@ fn a_signal_during_recovery_stops_the_server_cleanly() {
     let server = Server::start(dir.path(), &[]);
     server.connect().check("SET k v", "+OK\r\n");
     server.kill();
-    // Replace `control` with a FIFO without a writer, to simulate a very slow recovery.
-    let (control, kept) = (dir.path().join("control"), dir.path().join("kept"));
-    std::fs::rename(&control, &kept).unwrap();
-    mkfifoat(CWD, &control, Mode::RUSR | Mode::WUSR).unwrap();
+    let before = contents(dir.path());
+    // Recovery scans the newest segment to its end, so a huge sparse tail keeps it busy until the signal arrives.
+    let path = dir.path().join("wal").join(format!("{:020}.wal", 0));
+    let segment = std::fs::OpenOptions::new().write(true).open(path).unwrap();
+    let length = segment.metadata().unwrap().len();
+    segment.set_len(64 << 30).unwrap();
     for signal in [Signal::TERM, Signal::INT] {
         let name = text(dir.path());
         let mut server = Server::spawn(&arguments(&name, &[]));
         server.logged("reading the log in");
-        let before = contents(&dir.path().join("wal"));
         server.signal(signal);
         let ended = server.wait();
         ended.check(0, &["stopped while the log was being read"]);
         assert_eq!(ended.stdout, "", "the server printed no ready line");
-        assert_eq!(contents(&dir.path().join("wal")), before);
+        assert_eq!(segment.metadata().unwrap().len(), 64 << 30);
     }
-    std::fs::rename(&kept, &control).unwrap();
+    segment.set_len(length).unwrap();
+    assert_eq!(contents(dir.path()), before);
     let server = Server::start(dir.path(), &[]);
     server.connect().check("GET k", "$1\r\nv\r\n");
     server.terminate().check(0, &["the log is clean"]);

@@ -125,9 +125,9 @@ fn get_and_rewrite_see_earlier_sets_of_their_transaction() {
     server.stop();
 }
 
-/// All or nothing holds for the file, too; and what came of writing it is answered within the transaction.
+/// EXEC also reports a failed REWRITE, as the reply to that command.
 #[test]
-fn a_transaction_that_does_not_take_place_writes_no_file() {
+fn an_aborted_transaction_writes_no_file() {
     let dir = TestDir::new("config-abort", 1);
     let (path, options) = with_file(&dir, FILE);
     let server = Idemd::start(&dir.data(), &options);
@@ -145,7 +145,7 @@ fn a_transaction_that_does_not_take_place_writes_no_file() {
     let whole: Vec<&str> = config.into_iter().chain(["APPEND big x"; 40]).collect();
     let refused = text(&queued(&whole));
     assert!(refused.starts_with("EXECABORT"), "{refused}");
-    assert_eq!(read(&path), FILE, "nothing took place");
+    assert_eq!(read(&path), FILE, "the file is unchanged");
     std::fs::remove_file(&path).expect("the path is accessible");
     std::fs::create_dir(&path).expect("the path is accessible");
     let Value::Array(replies) = queued(&config) else {
