@@ -15,7 +15,7 @@ use super::changes::Changes;
 use super::error::ConfigError;
 use super::options::Options;
 use super::rewrite::rewrite;
-use super::settings::{fact, settings};
+use super::settings::{fixed_option, settings};
 use super::table::{OptionRow, option};
 use super::unsupported::missing_feature;
 use super::validate::check;
@@ -41,7 +41,7 @@ impl SharedOptions {
     }
 
     /// Whether `options` is still current. This is cheap enough to call for every command.
-    pub fn are(&self, options: &Rc<Options>) -> bool {
+    pub fn is_current(&self, options: &Rc<Options>) -> bool {
         Rc::ptr_eq(&self.0.borrow(), options)
     }
 
@@ -110,7 +110,7 @@ impl Configuration {
         let mut rows: Vec<(&OptionRow, &[u8])> = Vec::new();
         let mut fixed = BTreeSet::new();
         for (name, value) in pairs {
-            let typed = shown(name);
+            let typed = truncate_name(name);
             let lower = std::str::from_utf8(name).unwrap_or_default().to_ascii_lowercase();
             if let Some(row) = option(&lower) {
                 if rows.iter().any(|(known, _)| known.name == row.name) {
@@ -120,12 +120,12 @@ impl Configuration {
                     return Err(failed(&typed, "can't set immutable config"));
                 }
                 rows.push((row, value));
-            } else if let Some((name, is)) = fact(&lower) {
+            } else if let Some((name, fixed_value)) = fixed_option(&lower) {
                 if !fixed.insert(name) {
                     return Err(failed(&typed, "duplicate parameter"));
                 }
                 // A fixed option accepts only its current value.
-                if is.as_bytes() != *value {
+                if fixed_value.as_bytes() != *value {
                     return Err(failed(&typed, "can't set immutable config"));
                 }
             } else if let Some(feature) = missing_feature(&lower) {
@@ -187,7 +187,7 @@ impl Configuration {
 
 fn set(options: &mut Options, row: &OptionRow, value: &[u8]) -> Result<(), String> {
     if value.len() > VALUE_BYTES_MAX {
-        return Err(format!("a value has {VALUE_BYTES_MAX} bytes at most"));
+        return Err(format!("the value exceeds {VALUE_BYTES_MAX} bytes"));
     }
     let text = std::str::from_utf8(value).map_err(|_| "the value is not UTF-8".to_owned())?;
     (row.set)(options, text)
@@ -198,7 +198,7 @@ fn failed(name: &str, reason: &str) -> Text {
 }
 
 /// Truncates an option name for an error message.
-fn shown(bytes: &[u8]) -> String {
-    let cut = bytes.get(..NAME_BYTES_SHOWN).unwrap_or(bytes);
-    String::from_utf8_lossy(cut).into_owned()
+fn truncate_name(bytes: &[u8]) -> String {
+    let prefix = bytes.get(..NAME_BYTES_SHOWN).unwrap_or(bytes);
+    String::from_utf8_lossy(prefix).into_owned()
 }

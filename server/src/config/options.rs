@@ -178,7 +178,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// From when on something is slow, as the node takes it.
+    /// The settings of the slow log and the latency monitor.
     pub fn thresholds(&self) -> Thresholds {
         Thresholds {
             slowlog_usec: self.slowlog_usec,

@@ -12,7 +12,7 @@ const FIXED: [(&str, &str); 2] = [
 ];
 
 /// The name and value of a fixed Redis option.
-pub fn fact(name: &str) -> Option<(&'static str, &'static str)> {
+pub fn fixed_option(name: &str) -> Option<(&'static str, &'static str)> {
     FIXED.into_iter().find(|(known, _)| *known == name)
 }
 

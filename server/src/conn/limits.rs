@@ -38,7 +38,7 @@ impl ClientLimits {
     /// Picks up changes from CONFIG SET. A partly received command keeps its input limits, so an accepted length stays
     /// valid.
     pub(super) fn refresh(&mut self, options: &SharedOptions, between_commands: bool) {
-        if options.are(&self.options) {
+        if options.is_current(&self.options) {
             return;
         }
         if between_commands {

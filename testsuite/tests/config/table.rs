@@ -237,7 +237,7 @@ fn an_invalid_config_set_changes_nothing() {
         ),
         (
             vec![("timeout", &long)],
-            failure("timeout", "a value has 4096 bytes at most"),
+            failure("timeout", "the value exceeds 4096 bytes"),
         ),
     ] {
         let pairs: Vec<(&str, &str)> = pairs;
