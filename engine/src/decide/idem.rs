@@ -36,7 +36,7 @@ fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let ttl_ms = parse_i64(call.arg(5))
         .and_then(|ttl_ms| u64::try_from(ttl_ms).ok())
         .filter(|ttl_ms| (1..=TTL_MS_MAX).contains(ttl_ms))
-        .ok_or_else(errors::not_an_integer)?;
+        .ok_or_else(|| errors::out_of_range("ttl_ms", TTL_MS_MAX))?;
     let live = view.idem(call.db, key)?.map(|(record, _)| record);
     Ok(match transition::begin(live, fingerprint) {
         Begin::Acquire => {
