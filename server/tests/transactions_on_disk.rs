@@ -61,6 +61,8 @@ fn node() -> Node {
         hash_seed: [1, 2, 3, 4],
         policy: Durability::Always,
         bulk_bytes_max: 1 << 20,
+        #[cfg(feature = "sabotage")]
+        sabotage: idem_engine::Sabotage::None,
     })
 }
 
@@ -223,7 +225,7 @@ fn truncation_at_every_byte() {
             numbers.extend(found(&disk, &format!("cut at {cut}, zeros {zeros}")));
         }
     }
-    assert!(numbers.len() > 1, "cuts that a start accepts: {numbers:?}");
+    assert!(numbers.len() > 1, "recovered after truncation: {numbers:?}");
 }
 
 #[test]
@@ -245,7 +247,8 @@ fn power_losses() {
     for seed in 0..400 {
         let disk = written(9, 5);
         disk.power_loss_seeded(seed);
-        let number = found(&disk, &format!("power loss {seed}")).expect("a loss of power starts");
+        let number =
+            found(&disk, &format!("power loss {seed}")).expect("the server starts after a power loss");
         let number: u32 = String::from_utf8(number.expect("five were synced"))
             .unwrap()
             .parse()

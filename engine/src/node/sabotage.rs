@@ -68,7 +68,7 @@ impl Node {
         ))
     }
 
-    /// Logs the deadlines that [`Node::commit_without_deadline`] omitted.
+    /// Logs the deadlines that `commit_without_deadline` omitted.
     pub(super) fn append_late_deadlines<L: Log>(&mut self, now: UnixMs, log: &mut L) {
         for (db, key, deadline) in std::mem::take(&mut self.late) {
             let record = Record::DeadlinePut { key: &key, deadline };

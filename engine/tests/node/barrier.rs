@@ -119,38 +119,38 @@ fn replies_reveal_only_what_they_depend_on(
             Step::Run(line) => {
                 let db = world.session.db;
                 let barrier = world.node.barrier(world.now());
-                let ran = world.line(&line);
+                let result = world.line(&line);
                 if line.starts_with("SELECT") {
-                    prop_assert_eq!(ran.depends_on, Lsn::ZERO);
+                    prop_assert_eq!(result.depends_on, Lsn::ZERO);
                     continue;
                 }
                 prop_assert!(
-                    ran.depends_on >= opened,
+                    result.depends_on >= opened,
                     "{} depends on at least the EpochStart",
                     line
                 );
-                if ran.written.iter().any(|record| record != "clock") {
+                if result.written.iter().any(|record| record != "clock") {
                     // A write's reply depends on its own record.
-                    prop_assert_eq!(ran.depends_on, world.node.appended(), "{}", line);
+                    prop_assert_eq!(result.depends_on, world.node.appended(), "{}", line);
                     continue;
                 }
-                let mut recovered = world.state_at(ran.depends_on);
+                let mut recovered = world.state_at(result.depends_on);
                 recovered.session.db = db;
                 let again = recovered.line(&line);
                 prop_assert_eq!(
                     without_ttl(&line, &again.text()),
-                    without_ttl(&line, &ran.text()),
+                    without_ttl(&line, &result.text()),
                     "{}",
                     line
                 );
                 prop_assert!(again.written.is_empty(), "{} found nothing new to write", line);
                 // A read waits only for a record above the barrier.
-                if ran.depends_on > barrier && !line.starts_with("SCAN") && policy == Durability::Always {
+                if result.depends_on > barrier && !line.starts_with("SCAN") && policy == Durability::Always {
                     let ends = world.log.ends();
                     let before = ends
                         .into_iter()
                         .rev()
-                        .find(|end| *end < ran.depends_on)
+                        .find(|end| *end < result.depends_on)
                         .expect("the log starts with an EpochStart");
                     prop_assert!(before >= barrier);
                 }
@@ -182,9 +182,14 @@ proptest! {
 /// Checks for each command whether its reply must wait.
 fn check_waits(world: &mut World, table: &[(&str, bool)]) {
     for (line, waits) in table {
-        let ran = world.line(line);
+        let result = world.line(line);
         let barrier = world.node.barrier(world.now());
-        assert_eq!(ran.depends_on > barrier, *waits, "{line} answered {}", ran.text());
+        assert_eq!(
+            result.depends_on > barrier,
+            *waits,
+            "{line} answered {}",
+            result.text()
+        );
     }
 }
 

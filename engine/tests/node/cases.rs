@@ -77,14 +77,14 @@ fn idem_11_expiry_races_with_begin() {
     for step in 0..20_000_u64 {
         world.now += u64::from(step % 3 == 0);
         let key = usize::try_from(step % 8).unwrap();
-        let ran = world.line(&format!("IDEM key{key} BEGIN f owner{step} 20"));
+        let result = world.line(&format!("IDEM key{key} BEGIN f owner{step} 20"));
         let expected = if world.now >= lives_until[key] {
             lives_until[key] = world.now + 20;
             "[\"acquired\"]"
         } else {
             "[\"pending\"]"
         };
-        assert_eq!(ran.text(), expected, "step {step}");
+        assert_eq!(result.text(), expected, "step {step}");
         if step % 5 == 0 {
             world.sync();
             world.tick();

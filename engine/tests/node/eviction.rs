@@ -63,11 +63,11 @@ fn volatile_policies_evict_only_keys_with_a_deadline() {
 fn replies_depend_on_evictions() {
     let mut world = full("SET a value => OK", EvictionPolicy::AllkeysLru);
     let first = world.log.len();
-    let ran = world.line("SET b value");
-    assert_eq!(ran.written, ["delete a", "put b 0 value"]);
+    let result = world.line("SET b value");
+    assert_eq!(result.written, ["delete a", "put b 0 value"]);
     assert_eq!(evicted(&world, first), [(0, b"a".to_vec())]);
     let ends = world.log.ends();
-    assert_eq!(ran.depends_on, ends[first + 1]);
+    assert_eq!(result.depends_on, ends[first + 1]);
     let miss = world.line("GET a");
     assert_eq!((miss.text().as_str(), miss.depends_on), ("nil", ends[first]));
 }
@@ -104,16 +104,16 @@ fn evictions_per_attempt_are_bounded() {
     assert_eq!(world.run(&[b"SET", b"large", &large]).text(), "OK");
     let mut attempts = 0;
     loop {
-        let ran = world.line("SET small value");
+        let result = world.line("SET small value");
         assert!(
-            (1..=129).contains(&ran.written.len()),
+            (1..=129).contains(&result.written.len()),
             "{} records",
-            ran.written.len()
+            result.written.len()
         );
         world.sync();
         attempts += 1;
-        if ran.outcome != Err(Retry) {
-            assert_eq!(ran.text(), "OK");
+        if result.outcome != Err(Retry) {
+            assert_eq!(result.text(), "OK");
             break;
         }
     }

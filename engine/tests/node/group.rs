@@ -35,9 +35,9 @@ fn a_command_retries_when_the_group_cannot_be_closed() {
     check_in(&mut world, "SET s v => OK");
     world.log.can_close = false;
     let records = world.log.len();
-    let ran = world.line("FLUSHALL");
-    assert!(matches!(ran.outcome, Err(Retry)), "{ran:?}");
-    assert_eq!(ran.reply, None);
+    let result = world.line("FLUSHALL");
+    assert!(matches!(result.outcome, Err(Retry)), "{result:?}");
+    assert_eq!(result.reply, None);
     assert_eq!(world.log.len(), records);
     check_in(&mut world, "GET s => \"v\"\nSET t v => OK");
     world.log.can_close = true;

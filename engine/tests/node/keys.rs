@@ -38,13 +38,13 @@ fn randomkey_returns_every_live_key_and_no_expired_key() {
     world.now = 1010;
     let mut counts = BTreeMap::new();
     for _ in 0..4000 {
-        let ran = world.line("RANDOMKEY");
+        let result = world.line("RANDOMKEY");
         assert_eq!(
-            ran.depends_on,
+            result.depends_on,
             world.node.appended(),
             "RANDOMKEY depends on all keys"
         );
-        *counts.entry(ran.text()).or_insert(0_u32) += 1;
+        *counts.entry(result.text()).or_insert(0_u32) += 1;
     }
     assert!(counts.keys().all(|key| key.starts_with("\"live")), "{counts:?}");
     assert_eq!(counts.len(), 20, "{counts:?}");

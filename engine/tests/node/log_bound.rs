@@ -82,9 +82,9 @@ fn exec(world: &mut World, lines: &[String]) -> bool {
         world.line(line);
     }
     loop {
-        let ran = world.line("EXEC");
-        if ran.outcome.is_ok() {
-            return ran
+        let result = world.line("EXEC");
+        if result.outcome.is_ok() {
+            return result
                 .written
                 .last()
                 .is_some_and(|record| record.starts_with("all of"));

@@ -73,9 +73,9 @@ fn noeviction_refuses_only_writes() {
         "MSET a 1 b 2",
         "HSET h g v",
     ] {
-        let ran = world.line(line);
-        assert_eq!(ran.text(), OOM, "{line}");
-        assert!(ran.written.is_empty(), "{line}");
+        let result = world.line(line);
+        assert_eq!(result.text(), OOM, "{line}");
+        assert!(result.written.is_empty(), "{line}");
     }
     check_in(
         &mut world,
@@ -132,15 +132,15 @@ fn a_refusal_depends_on_what_it_reveals() {
         "#,
         EvictionPolicy::NoEviction,
     );
-    let ran = world.line("IDEM k BEGIN f B 100");
-    assert_eq!(ran.text(), "[\"pending\"]");
+    let result = world.line("IDEM k BEGIN f B 100");
+    assert_eq!(result.text(), "[\"pending\"]");
     world.now = 1200;
-    let ran = world.line("IDEM k BEGIN f B 100");
+    let result = world.line("IDEM k BEGIN f B 100");
     assert_eq!(
-        (ran.text().as_str(), ran.written.as_slice()),
+        (result.text().as_str(), result.written.as_slice()),
         (OOM, ["clock".to_owned()].as_slice())
     );
-    assert_eq!(ran.depends_on, world.node.appended());
+    assert_eq!(result.depends_on, world.node.appended());
 }
 
 /// With memory and log both full, `noeviction` gives OOM. Other policies give MISCONF, because eviction needs the log.
@@ -159,8 +159,8 @@ fn precedence_of_oom_and_misconf() {
             "SET new value => -MISCONF ~ nothing\nGET s => \"value\" ~ nothing",
         );
         (world.log.mode, world.log.reports_stall) = (Mode::Wait, false);
-        let ran = world.line("SET new value");
-        assert_eq!((ran.outcome, ran.written.len()), (Err(Retry), 0));
+        let result = world.line("SET new value");
+        assert_eq!((result.outcome, result.written.len()), (Err(Retry), 0));
         assert_eq!(world.node.counters().evicted_keys, 0);
     }
 }
@@ -308,7 +308,7 @@ fn run(
         .any(|name| line.starts_with(name))
         && !line.ends_with("ABORT f o")
         && !line.contains("COMPLETE");
-    let ran = world.line(line);
+    let result = world.line(line);
     let gone = evicted(world, first);
     for key in &gone {
         let (has_deadline, is_idem) = kinds[key];
@@ -318,10 +318,10 @@ fn run(
             "{line} evicted {key:?}"
         );
     }
-    let wrote_itself = ran.written.iter().filter(|record| *record != "clock").count() > gone.len();
-    if ran.text() == OOM {
-        prop_assert!(before > bytes && !wrote_itself, "{line}: {:?}", ran.written);
-    } else if ran.outcome == Err(Retry) {
+    let wrote_itself = result.written.iter().filter(|record| *record != "clock").count() > gone.len();
+    if result.text() == OOM {
+        prop_assert!(before > bytes && !wrote_itself, "{line}: {:?}", result.written);
+    } else if result.outcome == Err(Retry) {
         prop_assert!(before > bytes && !gone.is_empty() && !wrote_itself);
     } else if grows && wrote_itself && gone.is_empty() && before > bytes {
         // Removing expired keys must have freed the memory.

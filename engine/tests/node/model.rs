@@ -93,7 +93,7 @@ impl Model {
     }
 
     /// The expected reply. With `full`, writes are refused.
-    fn answer(&mut self, step: &Step, now: u64, full: bool) -> String {
+    fn reply(&mut self, step: &Step, now: u64, full: bool) -> String {
         const FULL: &str = "-MISCONF";
         match *step {
             Step::Begin {
@@ -243,16 +243,16 @@ proptest! {
                     world.log.reports_stall = reports_stall || matches!(command, Step::Inspect { .. });
                     let full = world.log.mode == Mode::NoSpace;
                     let now = if full { world.node.log_time().get() } else { world.now };
-                    let expected = model.answer(command, now, full);
+                    let expected = model.reply(command, now, full);
                     let line = line(command).expect("a command");
-                    let ran = world.line(&line);
-                    let actual = ran.text();
+                    let result = world.line(&line);
+                    let actual = result.text();
                     let same = if expected == "-MISCONF" { actual.starts_with(&expected) } else { actual == expected };
                     prop_assert!(same, "{} at {}: {} instead of {}", line, now, actual, expected);
                     if !matches!(command, Step::Begin { .. } | Step::Complete { .. } | Step::Abort { .. }) {
-                        prop_assert!(ran.written.iter().all(|record| record == "clock"));
+                        prop_assert!(result.written.iter().all(|record| record == "clock"));
                     }
-                    prop_assert!(ran.written.len() <= 1, "one record per transition");
+                    prop_assert!(result.written.len() <= 1, "one record per transition");
                 }
             }
         }

@@ -71,9 +71,9 @@ fn waiting_leaves_no_trace() {
         "KEYS *",
     ];
     for line in writes {
-        let ran = world.line(line);
-        assert_eq!(ran.outcome, Err(Retry), "{line}");
-        assert_eq!(ran.reply, None, "{line}");
+        let result = world.line(line);
+        assert_eq!(result.outcome, Err(Retry), "{line}");
+        assert_eq!(result.reply, None, "{line}");
         assert!(snapshot_of(&world) == before, "{line} left a trace");
     }
     // Commands that write nothing are not delayed.
@@ -188,12 +188,12 @@ fn one_reservation_for_one_command() {
             .iter()
             .flat_map(|field| [field.as_slice(), value.as_slice()]),
     );
-    let ran = world.run(&arguments);
+    let result = world.run(&arguments);
     assert!(
-        ran.text().starts_with("-ERR the command needs 570425"),
+        result.text().starts_with("-ERR the command needs 570425"),
         "{}",
-        ran.text()
+        result.text()
     );
-    assert!(ran.written.is_empty());
+    assert!(result.written.is_empty());
     check_in(&mut world, "EXISTS h => 0");
 }

@@ -133,8 +133,12 @@ fn several_keys_depend_on_the_newest() {
         ("MSETNX a 1 c 1", stable),
         ("DEL none nowhere", stable),
     ] {
-        let ran = world.line(line);
-        assert_eq!((ran.depends_on, ran.written.len()), (depends_on, 0), "{line}");
+        let result = world.line(line);
+        assert_eq!(
+            (result.depends_on, result.written.len()),
+            (depends_on, 0),
+            "{line}"
+        );
     }
     for line in ["MSET a 1 c 1", "DEL a b"] {
         assert_eq!(world.line(line).depends_on, world.node.appended(), "{line}");

@@ -81,11 +81,11 @@ fn full_memory_refuses_a_transaction_as_a_whole() {
     // An eviction is a separate record before the transaction's.
     limit(&mut world, used - 1, EvictionPolicy::AllkeysRandom);
     check_in(&mut world, "MULTI => OK\n SET t 1 => QUEUED\n GET s => QUEUED");
-    let ran = world.line("EXEC");
+    let result = world.line("EXEC");
     assert_eq!(
-        (ran.text().as_str(), ran.written.len()),
+        (result.text().as_str(), result.written.len()),
         ("[OK nil]", 2),
-        "{ran:?}"
+        "{result:?}"
     );
 }
 
@@ -138,12 +138,12 @@ fn a_bound_over_the_record_limit_aborts_before_the_first_command() {
     for _ in 0..512 {
         world.line("APPEND long x");
     }
-    let ran = world.line("EXEC");
+    let result = world.line("EXEC");
     assert!(
-        ran.text().starts_with("-EXECABORT") && ran.text().contains("bytes of the log"),
-        "{ran:?}"
+        result.text().starts_with("-EXECABORT") && result.text().contains("bytes of the log"),
+        "{result:?}"
     );
-    assert_eq!((ran.depends_on, ran.written.len()), (set.depends_on, 0));
+    assert_eq!((result.depends_on, result.written.len()), (set.depends_on, 0));
     check_in(&mut world, "EXEC => -ERR EXEC without MULTI\n GET done => nil");
 }
 
@@ -164,9 +164,9 @@ fn a_command_over_the_reply_limit_fails_and_is_not_applied() {
     for line in ["GETDEL big", "INCR after", "EXISTS big"] {
         world.line(line);
     }
-    let ran = world.line("EXEC");
-    assert_eq!(ran.written, ["all of (put after 0 1)"]);
-    let replies = ran.reply.as_ref().unwrap().as_items().unwrap();
+    let result = world.line("EXEC");
+    assert_eq!(result.written, ["all of (put after 0 1)"]);
+    let replies = result.reply.as_ref().unwrap().as_items().unwrap();
     assert_eq!(replies[46].as_bytes().unwrap().len(), 1 << 20);
     assert!(replies[47].as_error().unwrap().contains("replies too large"));
     assert_eq!((replies[48].as_int(), replies[49].as_int()), (Some(1), Some(1)));
@@ -179,8 +179,11 @@ fn too_many_oversized_replies_fail_the_remaining_commands() {
         world.line("GET big");
     }
     world.line("INCR after");
-    let ran = world.line("EXEC");
-    assert_eq!((ran.depends_on, ran.written.len()), (world.node.appended(), 0));
+    let result = world.line("EXEC");
+    assert_eq!(
+        (result.depends_on, result.written.len()),
+        (world.node.appended(), 0)
+    );
     assert_eq!(world.node.counters().errors.total(), 1025);
 }
 

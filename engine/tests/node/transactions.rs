@@ -201,10 +201,10 @@ fn watching() {
         }
         check_in(&mut world, "MULTI => OK\n SET done 1 => QUEUED");
         let expected = if runs { "[OK]" } else { "nil" };
-        let ran = world.line("EXEC");
-        assert_eq!(ran.text(), expected, "{before}; {between}");
+        let result = world.line("EXEC");
+        assert_eq!(result.text(), expected, "{before}; {between}");
         if !runs {
-            assert_eq!(ran.depends_on, world.node.appended(), "{before}; {between}");
+            assert_eq!(result.depends_on, world.node.appended(), "{before}; {between}");
         }
         // EXEC always removes the watches.
         check_in(&mut world, "SET k 5 => OK\n MULTI => OK\n EXEC => []");
@@ -351,9 +351,9 @@ proptest! {
             for command in &commands {
                 prop_assert_eq!(batched.line(command).text(), "QUEUED");
             }
-            let ran = batched.line("EXEC");
-            prop_assert_eq!(ran.text(), format!("[{}]", replies.join(" ")), "{:?}", commands);
-            prop_assert!(ran.written.len() <= 1, "one record: {:?}", ran.written);
+            let result = batched.line("EXEC");
+            prop_assert_eq!(result.text(), format!("[{}]", replies.join(" ")), "{:?}", commands);
+            prop_assert!(result.written.len() <= 1, "one record: {:?}", result.written);
             let db = single.session.db;
             prop_assert_eq!(state(&mut single), state(&mut batched));
             single.line(&format!("SELECT {db}"));

@@ -124,7 +124,8 @@ impl Core {
             TaskEvent::SpareFailed { bytes, reason } => {
                 if self.log.space.failed(bytes, now) {
                     tracing::error!(
-                        "cannot allocate log space ({bytes} bytes): {reason}; writes that need it get MISCONF until disk space is freed"
+                        "cannot allocate log space ({bytes} bytes): {reason}; writes that need it get MISCONF until \
+                         disk space is freed"
                     );
                 }
                 self.clients.log_moved();

@@ -262,7 +262,7 @@ pub struct Shard {
 }
 
 impl Shard {
-    /// A shard around `core`.
+    /// Wraps `core` for sharing between tasks.
     pub fn new(core: Core) -> Rc<Shard> {
         let options = core.config.shared();
         Rc::new(Shard {

@@ -141,9 +141,9 @@ fn client_reply_suppresses_replies() {
 fn a_suppressed_reply_keeps_its_dependency() {
     let mut world = World::new();
     world.line("CLIENT REPLY OFF");
-    let ran = world.line("SET k v");
-    assert_eq!((ran.reply, ran.depends_on), (None, world.node.appended()));
-    assert!(ran.depends_on > Lsn::ZERO);
+    let result = world.line("SET k v");
+    assert_eq!((result.reply, result.depends_on), (None, world.node.appended()));
+    assert!(result.depends_on > Lsn::ZERO);
 }
 
 #[test]
@@ -238,9 +238,9 @@ fn check(lines: &str, reply: &str, killed: &[u64], closes: bool) {
     let mut world = World::new();
     let others = [world.connect(), world.connect()];
     let mut results: Vec<_> = lines.lines().map(|line| world.line(line)).collect();
-    let ran = results.pop().unwrap();
-    assert_eq!(ran.text(), reply, "{lines}");
-    assert_eq!(ran.actions == [ServerAction::Close], closes, "{lines}");
+    let result = results.pop().unwrap();
+    assert_eq!(result.text(), reply, "{lines}");
+    assert_eq!(result.actions == [ServerAction::Close], closes, "{lines}");
     let dropped = others.iter().filter(|client| client.dropped().is_some());
     assert_eq!(
         dropped.map(|client| client.id).collect::<Vec<_>>(),

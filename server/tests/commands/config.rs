@@ -38,13 +38,16 @@ fn only_a_valid_command_creates_an_action() {
             "-ERR The server is running without a config file",
         ),
     ] {
-        let ran = world.line(line);
-        assert!(ran.text().starts_with(error) && ran.actions.is_empty(), "{ran:?}");
+        let result = world.line(line);
+        assert!(
+            result.text().starts_with(error) && result.actions.is_empty(),
+            "{result:?}"
+        );
     }
     check_in(&mut world, r#"CONFIG GET timeout => ["timeout" "0"]"#);
-    let ran = world.line("CONFIG SET timeout 60 maxclients 30");
+    let result = world.line("CONFIG SET timeout 60 maxclients 30");
     assert_eq!(
-        ran.actions,
+        result.actions,
         [configure(&[("timeout", "60"), ("maxclients", "30")])]
     );
     assert_eq!(world.line("CONFIG RESETSTAT").actions, [ServerAction::ResetStats]);
@@ -61,11 +64,11 @@ fn a_transaction_sees_its_own_changes() {
     world.line("CONFIG SET proto-max-bulk-len 30mb");
     world.line("CONFIG SET client-query-buffer-limit 20mb");
     world.line("CONFIG GET proto-max-bulk-len");
-    let ran = world.line("EXEC");
-    let text = ran.text();
+    let result = world.line("EXEC");
+    let text = result.text();
     assert!(text.starts_with("[OK -ERR CONFIG SET failed"), "{text}");
     assert!(text.ends_with(r#"["proto-max-bulk-len" "31457280"]]"#), "{text}");
-    assert_eq!(ran.actions, [configure(&[("proto-max-bulk-len", "31457280")])]);
+    assert_eq!(result.actions, [configure(&[("proto-max-bulk-len", "31457280")])]);
 }
 
 #[test]
@@ -76,10 +79,10 @@ fn an_aborted_transaction_changes_no_option() {
         "MULTI => OK\nCONFIG SET timeout 5 => QUEUED\nSET k v => QUEUED",
     );
     world.log.is_full = true;
-    let ran = world.line("EXEC");
+    let result = world.line("EXEC");
     assert!(
-        ran.text().starts_with("-EXECABORT") && ran.actions.is_empty(),
-        "{ran:?}"
+        result.text().starts_with("-EXECABORT") && result.actions.is_empty(),
+        "{result:?}"
     );
     check_in(&mut world, r#"CONFIG GET timeout => ["timeout" "0"]"#);
 }

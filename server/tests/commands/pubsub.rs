@@ -51,10 +51,10 @@ fn publish_creates_an_action_only_if_there_are_receivers() {
     for line in ["PUBLISH a x", "SUBSCRIBE a", "PSUBSCRIBE ?"] {
         assert_eq!(world.line(line).actions, [], "{line}");
     }
-    let ran = world.line("PUBLISH a x");
-    assert_eq!(ran.text(), "2");
-    let [ServerAction::Publish(publication)] = ran.actions.as_slice() else {
-        panic!("{ran:?}")
+    let result = world.line("PUBLISH a x");
+    assert_eq!(result.text(), "2");
+    let [ServerAction::Publish(publication)] = result.actions.as_slice() else {
+        panic!("{result:?}")
     };
     let receivers: Vec<_> = world.state.pubsub.receivers(publication).collect();
     let own = [world.client.id];
@@ -72,9 +72,9 @@ fn no_reply_depends_on_data() {
     let mut world = World::new().resp3();
     world.line("SET k v");
     for command in ["SUBSCRIBE a", "PUBLISH a x", "PUBSUB CHANNELS", "UNSUBSCRIBE"] {
-        let ran = world.line(command);
-        assert_eq!(ran.blocked, None, "{command}");
-        assert_eq!(ran.depends_on.get(), 0, "{command}");
+        let result = world.line(command);
+        assert_eq!(result.blocked, None, "{command}");
+        assert_eq!(result.depends_on.get(), 0, "{command}");
         assert_eq!(world.log.records, 1, "{command}");
     }
 }
@@ -172,9 +172,12 @@ fn a_message_over_the_transaction_limit_fails_alone() {
         }
         world.line("PUBLISH news small");
         assert_eq!(world.line("INCR rounds").actions, []);
-        let ran = world.line("EXEC");
+        let result = world.line("EXEC");
         let error = "-ERR transaction messages exceed 32 MiB over all receivers; message not published";
-        assert_eq!(ran.text(), format!("[{}{error} 4 {round}]", "4 ".repeat(7)));
-        assert_eq!((ran.actions.len(), ran.depends_on), (8, world.node.appended()));
+        assert_eq!(result.text(), format!("[{}{error} 4 {round}]", "4 ".repeat(7)));
+        assert_eq!(
+            (result.actions.len(), result.depends_on),
+            (8, world.node.appended())
+        );
     }
 }

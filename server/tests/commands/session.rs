@@ -145,8 +145,8 @@ fn replies_that_reveal_no_data_do_not_wait() {
         "IDEM k BEGIN f a 0",
         "SELECT 99",
     ] {
-        let ran = world.line(line);
-        assert_eq!(ran.depends_on, Lsn::ZERO, "{line}");
+        let result = world.line(line);
+        assert_eq!(result.depends_on, Lsn::ZERO, "{line}");
         assert_eq!(world.log.records, 1, "{line}");
     }
     check("PING => PONG");
@@ -215,9 +215,9 @@ fn names_and_patterns_are_bounded() {
         let text = world.run(&call).text();
         assert!(!text.starts_with('-'), "{words:?} with {BOUND}: {text:.100}");
         call.push(b"get");
-        let ran = world.run(&call);
+        let result = world.run(&call);
         assert_eq!(
-            ran.text(),
+            result.text(),
             "-ERR more than 1024 names or patterns in one call, ask for fewer",
             "{words:?}"
         );
@@ -295,10 +295,10 @@ fn debug_requires_enable_debug_command() {
         "#,
     );
     for (seconds, expected_ms) in [("0", 0), ("0.25", 250), ("30", 30_000)] {
-        let ran = world.line(&format!("debug sleep {seconds}"));
-        assert_eq!(ran.text(), "OK");
+        let result = world.line(&format!("debug sleep {seconds}"));
+        assert_eq!(result.text(), "OK");
         assert_eq!(
-            ran.actions,
+            result.actions,
             [ServerAction::Sleep(Duration::from_millis(expected_ms))]
         );
     }

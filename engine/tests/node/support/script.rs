@@ -52,19 +52,19 @@ fn command(world: &mut World, line: &str) {
         Some((reply, written)) => (reply.trim(), Some(written.trim())),
         None => (expected.trim(), None),
     };
-    let ran = world.line(command.trim());
-    let text = ran.text();
+    let result = world.line(command.trim());
+    let text = result.text();
     let same = if reply.starts_with('-') {
         text.starts_with(reply)
     } else {
         text == reply
     };
-    assert!(same, "{command}\n  answered {text}\n  expected {reply}");
+    assert!(same, "{command}\n  got      {text}\n  expected {reply}");
     if let Some(written) = written {
-        let found = if ran.written.is_empty() {
+        let found = if result.written.is_empty() {
             "nothing".to_owned()
         } else {
-            ran.written.join("; ")
+            result.written.join("; ")
         };
         assert_eq!(found, written, "{command} wrote");
     }
