@@ -15,7 +15,7 @@ use crate::decision::Decision;
 use crate::keyspace::ValueRef;
 use crate::view::View;
 
-const SYNTAX: &str = "ERR syntax error: expected [SLIDING or TOKENS [COST n]] [WITHRETRY] after window_ms";
+const SYNTAX: &str = "ERR syntax error: the options are SLIDING or TOKENS [COST n], then WITHRETRY";
 
 struct LimitArgs {
     call: limit::Call,
