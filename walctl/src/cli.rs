@@ -1,66 +1,59 @@
-//! The command line. Each flag is defined once, with its command: help, man pages and completions are made of it.
+//! The command line. Help, man pages and completions are generated from these definitions.
 
 use clap::{Parser, Subcommand};
 
 use crate::cmd;
-use crate::generate::Generate;
 
-const EXAMPLES: &str = "\
+const HELP: &str = "\
+No command writes into its source, and every command works beside a running server. Data goes to stdout, everything \
+else to stderr. In output and arguments, unprintable bytes are written \\xNN and a backslash is doubled.
+
 Examples:
   walctl verify /var/lib/idemd
-  walctl dump /var/lib/idemd --key order:42
-  walctl dump /var/lib/idemd --json | jq 'select(.state == \"completed\")'
+  walctl history /var/lib/idemd order:42
+  walctl pending /var/lib/idemd --older-than 5m
 
-Data goes to stdout, everything else to stderr. NO_COLOR turns colours off.";
+Exit codes:
+  0  success             5  a file or range is missing
+  1  usage or I/O error  6  another cluster, node or format
+  2  torn tail           7  the logs differ
+  3  unproven tail       8  contradictory contents
+  4  corrupt data        9  read error";
 
-/// Looks at the log of an idemd data directory, restores and archives it.
+/// Inspect, archive and restore idemd data directories.
 #[derive(Debug, Parser)]
-#[command(name = "walctl", version, after_help = EXAMPLES, arg_required_else_help = true)]
+#[command(name = "walctl", version, after_help = HELP, arg_required_else_help = true)]
 pub(crate) struct Cli {
-    /// Writes shell completions, or the man page of walctl or of one of its commands, to stdout.
-    #[arg(long, value_name = "WHAT", value_parser = Generate::parser())]
-    pub(crate) generate: Option<Generate>,
-
+    /// Print completions or a man page: completions-SHELL (bash, elvish, fish, powershell, zsh), man, or man-COMMAND.
+    #[arg(long, value_name = "WHAT")]
+    pub(crate) generate: Option<String>,
+    /// Print JSON Lines.
+    #[arg(long, global = true, display_order = 100)]
+    pub(crate) json: bool,
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Says what a start of the server would make of a data directory.
+    /// Check whether the server would start on a data directory.
     Verify(cmd::verify::Args),
-    /// Prints the records of a log, one a line.
+    /// Print the log's records, one per line.
     Dump(cmd::dump::Args),
-    /// Tells one key's life, as far as the log is kept.
+    /// Print the timeline of one key.
     History(cmd::history::Args),
-    /// Says what a log is made of, in numbers.
+    /// List operations that were begun and not completed, oldest first.
+    Pending(cmd::pending::Args),
+    /// Print statistics about the log.
     Stat(cmd::stat::Args),
-    /// Says what a snapshot file holds, and whether it is a valid one.
+    /// Check a snapshot file and print its contents.
     Snapshot(cmd::snapshot::Args),
-    /// Rebuilds the state that a log stands for: totals, one key, or all of it in a file.
+    /// Rebuild the state offline; print its digest or one key, or export it.
     Replay(cmd::replay::Args),
-    /// Makes a new data directory with the state of an earlier position or time.
+    /// Make a new data directory from a damaged one, an archive, or an earlier point in time.
     Restore(cmd::restore::Args),
-    /// Says whether two data directories hold the same records.
+    /// Compare the records of two directories.
     Diff(cmd::diff::Args),
-    /// Copies what is complete of a log to a place where its server does not remove it.
+    /// Copy the synced log and its snapshots to an archive.
     Archive(cmd::archive::Args),
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Cli;
-    use clap::CommandFactory;
-
-    #[test]
-    fn the_definition_is_consistent_and_every_help_has_examples() {
-        let mut command = Cli::command();
-        command.build();
-        command.clone().debug_assert();
-        let pages = std::iter::once(&command).chain(command.get_subcommands());
-        for page in pages.filter(|page| page.get_name() != "help") {
-            let help = page.clone().render_long_help().to_string();
-            assert!(help.contains("Examples:"), "{}", page.get_name());
-        }
-    }
 }

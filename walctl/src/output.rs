@@ -1,212 +1,141 @@
-//! Stdout: buffered, coloured for people, and out of the progress bar's way.
+//! Data on stdout, as text or JSON Lines, and messages on stderr.
 
 use std::fmt::{self, Display};
-use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
-use std::os::fd::AsFd;
-use std::sync::Arc;
+use std::time::Duration;
 
-use serde::Serialize;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use serde::{Serialize, Serializer};
+use serde_json::Value;
 
-use crate::exit::{Exit, Failure};
-use crate::progress::Meter;
+use crate::exit::{Context, Result};
+use crate::progress;
 
-/// How much is gathered before it is written; on a terminal each line is shown at once.
-const BUFFER_BYTES: usize = 1 << 16;
-
-/// Where data goes.
-pub(crate) struct Out {
-    buffer: BufWriter<Shared>,
-    terminal: bool,
-    paint: Paint,
+/// Prints a message on stderr. Unlike `eprintln!`, it does not panic when stderr is closed.
+macro_rules! note {
+    ($($format:tt)*) => { $crate::output::write_note(format_args!($($format)*)) };
 }
 
-/// Stdout, with the bar taken off the screen while something is written to it.
-struct Shared {
-    stdout: Stdout,
-    meter: Option<Arc<Meter>>,
+/// Builds an [`Object`] from `name: value` pairs.
+macro_rules! object {
+    ($($name:ident: $value:expr),* $(,)?) => {
+        $crate::output::Object(vec![$((stringify!($name), serde_json::json!($value))),*])
+    };
 }
 
-impl Write for Shared {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let stdout = &mut self.stdout;
-        match &self.meter {
-            Some(meter) => meter.aside(|| stdout.write(bytes)),
-            None => stdout.write(bytes),
-        }
-    }
+pub(crate) use {note, object};
 
-    fn flush(&mut self) -> io::Result<()> {
-        self.stdout.flush()
-    }
+pub(crate) fn write_note(message: fmt::Arguments<'_>) {
+    let _ = progress::suspend(|| writeln!(io::stderr(), "walctl: {message}"));
 }
 
-impl Out {
-    /// Stdout; with colours when `colour` is wanted, stdout is a terminal and `NO_COLOR` is not set.
-    pub(crate) fn stdout(colour: bool) -> Out {
-        let stdout = io::stdout();
-        let terminal = stdout.is_terminal();
-        let refused = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
-            || std::env::var_os("TERM").is_some_and(|value| value == "dumb");
-        Out {
-            paint: Paint {
-                enabled: colour && terminal && !refused,
-            },
-            terminal,
-            buffer: BufWriter::with_capacity(BUFFER_BYTES, Shared { stdout, meter: None }),
-        }
-    }
+/// Named fields in a fixed order. Null fields are omitted. The text form has one field per line.
+#[derive(Default)]
+pub(crate) struct Object(pub(crate) Vec<(&'static str, Value)>);
 
-    /// Takes `meter`'s bar off the screen for every write.
-    pub(crate) fn beside(mut self, meter: Arc<Meter>) -> Out {
-        self.buffer.get_mut().meter = Some(meter);
+impl Object {
+    /// Appends the fields of `other`.
+    pub(crate) fn and(mut self, other: Object) -> Object {
+        self.0.extend(other.0);
         self
     }
 
-    /// The colours of this output.
-    pub(crate) fn paint(&self) -> Paint {
-        self.paint
-    }
-
-    /// To be called after each line of a long listing.
-    pub(crate) fn end_line(&mut self) -> io::Result<()> {
-        self.buffer.write_all(b"\n")?;
-        if self.terminal { self.flush() } else { Ok(()) }
+    fn fields(&self) -> impl Iterator<Item = (&str, &Value)> {
+        self.0.iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (*name, value))
     }
 }
 
-impl Write for Out {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.buffer.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.buffer.flush()
+impl Serialize for Object {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.fields())
     }
 }
 
-/// Whether a bar beside this stdout is of use: with stdout on the terminal (the lines push it down) or in a file, not when
-/// another program shows what comes through a pipe.
-pub(crate) fn leaves_room_for_a_bar() -> bool {
-    let stdout = io::stdout();
-    let is_file = || {
-        let copy = stdout.as_fd().try_clone_to_owned();
-        copy.and_then(|fd| File::from(fd).metadata())
-            .is_ok_and(|metadata| metadata.is_file())
-    };
-    stdout.is_terminal() || is_file()
-}
-
-/// What became of data that was written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Printed {
-    /// It is on its way.
-    All,
-    /// Nobody reads any more: go on without printing, or stop; it is no failure.
-    Closed,
-}
-
-/// Tells a closed pipe from a failure.
-pub(crate) fn printed(result: io::Result<()>) -> Result<Printed, Failure> {
-    match result {
-        Ok(()) => Ok(Printed::All),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Printed::Closed),
-        Err(error) => Err(Failure::io("writing to stdout")(error)),
+impl Display for Object {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let width = self.fields().map(|(name, _)| name.len()).max().unwrap_or(0);
+        let lines = self.fields().map(|(name, value)| match value {
+            Value::String(text) => format!("{name:width$}  {text}"),
+            other => format!("{name:width$}  {other}"),
+        });
+        f.write_str(&lines.collect::<Vec<_>>().join("\n"))
     }
 }
 
-/// What went wrong, for a program that reads JSON Lines.
-#[derive(Serialize)]
-struct ErrorLine {
-    error: String,
+/// Buffered stdout. After the reader closes the pipe, further output is dropped without an error.
+pub(crate) struct Output {
+    stdout: BufWriter<Stdout>,
+    json: bool,
+    terminal: bool,
+    closed: bool,
 }
 
-/// With `--json` a failure is an object on stdout, too, beside the line on stderr and the exit code.
-pub(crate) fn failing_in_json(json: bool, result: Result<Exit, Failure>) -> Result<Exit, Failure> {
-    if let (true, Err(failure)) = (json, &result) {
-        let line = ErrorLine {
-            error: failure.to_string(),
-        };
-        let mut out = Out::stdout(false);
-        // When it is stdout that cannot be written to, stderr has to do.
-        let _ = serde_json::to_writer(&mut out, &line)
-            .map_err(io::Error::from)
-            .and_then(|()| out.end_line())
-            .and_then(|()| out.flush());
-    }
-    result
-}
-
-/// Colours, or none.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Paint {
-    enabled: bool,
-}
-
-/// What a colour says.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Tone {
-    Good,
-    Warning,
-    Bad,
-    Quiet,
-}
-
-impl Paint {
-    /// `text` in the colour of `tone`.
-    pub(crate) fn tone<T: Display>(self, tone: Tone, text: T) -> Painted<T> {
-        Painted {
-            tone: self.enabled.then_some(tone),
-            text,
+impl Output {
+    pub(crate) fn new(json: bool) -> Output {
+        Output {
+            stdout: BufWriter::with_capacity(1 << 16, io::stdout()),
+            json,
+            terminal: io::stdout().is_terminal(),
+            closed: false,
         }
     }
-}
 
-/// Something to be shown, in a colour or not. Width and alignment apply to the text without the colour.
-pub(crate) struct Painted<T> {
-    tone: Option<Tone>,
-    text: T,
-}
-
-impl<T: Display> Display for Painted<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(tone) = self.tone else {
-            return self.text.fmt(f);
-        };
-        let code = match tone {
-            Tone::Good => 32,
-            Tone::Warning => 33,
-            Tone::Bad => 31,
-            Tone::Quiet => 2,
-        };
-        write!(f, "\x1b[{code}m")?;
-        self.text.fmt(f)?;
-        f.write_str("\x1b[0m")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_colour_does_not_count_as_width() {
-        let plain = Paint { enabled: false };
-        let bright = Paint { enabled: true };
-        assert_eq!(format!("[{:<5}]", plain.tone(Tone::Good, "abc")), "[abc  ]");
-        assert_eq!(
-            format!("[{:<5}]", bright.tone(Tone::Good, "abc")),
-            "[\x1b[32mabc  \x1b[0m]"
-        );
+    pub(crate) fn is_json(&self) -> bool {
+        self.json
     }
 
-    #[test]
-    fn a_closed_pipe_is_no_failure_and_a_full_disk_is_one() {
-        assert_eq!(
-            printed(Err(io::ErrorKind::BrokenPipe.into())).unwrap(),
-            Printed::Closed
-        );
-        assert_eq!(printed(Ok(())).unwrap(), Printed::All);
-        assert!(printed(Err(io::ErrorKind::StorageFull.into())).is_err());
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed
+    }
+
+    /// Prints `value` in the format that the operator chose.
+    pub(crate) fn print(&mut self, value: &(impl Serialize + Display)) -> Result<()> {
+        self.json_or_text(value, value)
+    }
+
+    /// Prints `json` with `--json`, and `text` otherwise.
+    pub(crate) fn json_or_text(&mut self, json: &impl Serialize, text: impl Display) -> Result<()> {
+        if !self.json {
+            return self.text(text);
+        }
+        self.line(|stdout| Ok(serde_json::to_writer(stdout, json)?))
+    }
+
+    pub(crate) fn text(&mut self, text: impl Display) -> Result<()> {
+        self.line(|stdout| write!(stdout, "{text}"))
+    }
+
+    pub(crate) fn flush(&mut self) -> Result<()> {
+        let result = self.stdout.flush();
+        self.check(result)
+    }
+
+    /// Sleeps for `duration`, or until the reader closes the pipe.
+    pub(crate) fn sleep(&mut self, duration: Duration) {
+        let timeout = Timespec::try_from(duration).expect("the duration is short");
+        // With no flags, poll reports only errors and hang-ups.
+        let mut fds = [PollFd::new(self.stdout.get_ref(), PollFlags::empty())];
+        self.closed |= poll(&mut fds, Some(&timeout)).is_ok_and(|ready| ready > 0);
+    }
+
+    fn line(&mut self, write: impl FnOnce(&mut BufWriter<Stdout>) -> io::Result<()>) -> Result<()> {
+        if self.closed {
+            return Ok(());
+        }
+        let mut result = write(&mut self.stdout).and_then(|()| self.stdout.write_all(b"\n"));
+        if self.terminal {
+            result = result.and_then(|()| progress::suspend(|| self.stdout.flush()));
+        }
+        self.check(result)
+    }
+
+    fn check(&mut self, result: io::Result<()>) -> Result<()> {
+        match result {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                self.closed = true;
+                Ok(())
+            }
+            other => other.context("writing to stdout"),
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Values on the command line: what is accepted, and what is said about the rest.
+//! Parsers for command-line values.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -9,21 +9,21 @@ use idem_protocol::wal::Opcode;
 use idem_protocol::{Lsn, UnixMs};
 use jiff::Timestamp;
 
-/// Any bytes; a type of its own, because the command line takes a plain vector for a list of values.
+/// A binary argument. It needs its own type because clap treats a `Vec` as a list of arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Bytes(pub(crate) Vec<u8>);
 
-/// For a key or a part of one.
+/// Parses a key or a key prefix.
 pub(crate) fn bytes() -> impl TypedValueParser<Value = Bytes> {
     OsStringValueParser::new().try_map(|text: OsString| unescape_bytes(text.as_bytes()).map(Bytes))
 }
 
-/// Bytes in the escaped form: `\xNN` for a byte, `\\` for a backslash, anything else stands for itself, also what is no UTF-8.
+/// Decodes `\xNN` and `\\`. All other bytes, including invalid UTF-8, are taken literally.
 fn unescape_bytes(text: &[u8]) -> Result<Vec<u8>, UnescapeError> {
     let mut out = Vec::with_capacity(text.len());
     let mut begin = 0;
     for chunk in text.utf8_chunks() {
-        // An escape is of plain letters, so none reaches from one part into the next.
+        // Escape sequences are ASCII, so they never span two chunks.
         let valid = unescape(chunk.valid()).map_err(|error| UnescapeError { at: begin + error.at })?;
         out.extend_from_slice(&valid);
         out.extend_from_slice(chunk.invalid());
@@ -32,14 +32,24 @@ fn unescape_bytes(text: &[u8]) -> Result<Vec<u8>, UnescapeError> {
     Ok(out)
 }
 
-/// A position in the log.
+/// Parses a duration such as `90s`, `5m` or `1h30m` into milliseconds. A day is 24 hours.
+pub(crate) fn duration_ms(text: &str) -> Result<u64, String> {
+    let days = jiff::SpanRelativeTo::days_are_24_hours();
+    let duration = text.parse::<jiff::Span>().and_then(|span| span.to_duration(days));
+    duration
+        .ok()
+        .and_then(|duration| u64::try_from(duration.as_millis()).ok())
+        .ok_or_else(|| "expected a duration with a unit, such as 500ms, 90s, 5m, 2h or 1d".to_owned())
+}
+
+/// Parses an lsn.
 pub(crate) fn lsn(text: &str) -> Result<Lsn, String> {
     text.parse()
         .map(Lsn::new)
-        .map_err(|_| "a position in the log is a number of bytes, 0 to 2^64 - 1".to_owned())
+        .map_err(|_| "expected a position in the log, from 0 to 2^64 - 1".to_owned())
 }
 
-/// The kind of a record, by its number or by its name in any case.
+/// Parses an opcode number or a case-insensitive opcode name.
 pub(crate) fn opcode(text: &str) -> Result<Opcode, String> {
     let by_name = Opcode::ALL
         .into_iter()
@@ -47,16 +57,16 @@ pub(crate) fn opcode(text: &str) -> Result<Opcode, String> {
     let by_number = || text.parse().ok().and_then(Opcode::from_byte);
     by_name.or_else(by_number).ok_or_else(|| {
         let known = Opcode::ALL.map(|opcode| format!("{} {}", opcode.to_byte(), opcode.name()));
-        format!("no such kind of record; there are {}", known.join(", "))
+        format!("unknown opcode; expected one of {}", known.join(", "))
     })
 }
 
-/// Unix milliseconds, or RFC 3339 **with an offset**: without one, the same words would mean another moment on another
-/// machine. Fractions beyond the millisecond are cut off.
+/// Parses Unix milliseconds or RFC 3339, truncated to milliseconds. The offset is required, so that the result does not
+/// depend on the machine's time zone.
 pub(crate) fn time(text: &str) -> Result<UnixMs, String> {
     let outside = || {
         format!(
-            "outside of the times that a log can have, 0 to {} Unix ms",
+            "the time must be between 0 and {} Unix ms",
             UnixMs::MAX
         )
     };
@@ -72,8 +82,8 @@ pub(crate) fn time(text: &str) -> Result<UnixMs, String> {
     Ok(UnixMs::new(ms))
 }
 
-/// The parser behind takes more than RFC 3339: offsets up to a day and more, offsets in seconds, names of zones that it then
-/// ignores. Whoever writes one of these may mean something else.
+/// Parses strict RFC 3339. jiff alone also accepts oversized offsets and ignores zone names, which would hide typing
+/// errors.
 fn rfc3339(text: &str) -> Result<Timestamp, String> {
     const FORM: &[u8] = b"0000-00-00T00:00:00";
     let (head, rest) = text.as_bytes().split_at(FORM.len().min(text.len()));
@@ -99,11 +109,11 @@ fn rfc3339(text: &str) -> Result<Timestamp, String> {
                 .to_owned(),
         );
     }
-    // Digits of equal number stand in the order of their values.
+    // Two-digit numbers compare correctly as bytes.
     if is_offset && (offset[1..3] > b"23"[..] || offset[4..6] > b"59"[..]) {
-        return Err("an offset reaches from -23:59 to +23:59".to_owned());
+        return Err("the offset must be from -23:59 to +23:59".to_owned());
     }
-    // Nanoseconds are as fine as the parser goes.
+    // jiff accepts at most nine fractional digits.
     let finest = FORM.len() + fraction.len().min(10);
     let offset_at = FORM.len() + fraction.len();
     format!("{}{}", &text[..finest], &text[offset_at..])
@@ -116,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_taken_as_they_are_and_escapes_among_them() {
+    fn raw_bytes_and_escapes_can_be_mixed() {
         for (text, expected) in [
             (&b""[..], Some(&b""[..])),
             (b"plain", Some(b"plain")),
@@ -151,7 +161,7 @@ mod tests {
             ("2026-01-01T00:00:00", None),
             ("2026-01-01 00:00:00", None),
             ("2026-01-01", None),
-            // The offsets that RFC 3339 knows.
+            // The limits of RFC 3339 offsets.
             ("2026-01-01T23:59:00+23:59", Some(1_767_225_600_000)),
             ("2025-12-31T00:01:00-23:59", Some(1_767_225_600_000)),
             ("2026-01-01T00:00:00-00:00", Some(1_767_225_600_000)),
@@ -162,7 +172,7 @@ mod tests {
             ("2026-01-01T00:00:00-25:00", None),
             ("2026-01-01T00:00:00+01:60", None),
             ("2026-01-01T00:00:00+99:99", None),
-            // What is no RFC 3339, and other standards have.
+            // Valid in other standards, but not in RFC 3339.
             ("2026-01-01T00:00:00+01", None),
             ("2026-01-01T00:00:00+0100", None),
             ("2026-01-01T00:00:00+01:00:30", None),
@@ -175,7 +185,7 @@ mod tests {
             ("2026-01-01T00:00:00.Z", None),
             ("2026-01-01T00:00:00\u{2212}01:00", None),
             ("２026-01-01T00:00:00Z", None),
-            // Right in form, and in no calendar.
+            // Well-formed dates that do not exist.
             ("2026-02-29T00:00:00Z", None),
             ("2026-01-01T24:00:00Z", None),
             ("2026-01-01T00:60:00Z", None),
@@ -190,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_printed_as_a_time_is_accepted_as_one() {
+    fn printed_times_parse_back() {
         for ms in [0, 1, 999, 1_767_225_600_007, 253_402_207_199_999] {
             let printed = crate::text::Time::from(UnixMs::new(ms)).to_string();
             check_time(&printed, Some(ms));
@@ -198,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_have_numbers_and_names() {
+    fn opcodes_parse_by_number_and_name() {
         for (text, expected) in [
             ("53", Some(Opcode::IdempotencyPut)),
             ("IdempotencyPut", Some(Opcode::IdempotencyPut)),

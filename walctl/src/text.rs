@@ -1,8 +1,7 @@
-//! How bytes and times look, in every command and in both kinds of output.
+//! Formatting of bytes and times.
 //!
-//! JSON has bytes in the escaped form and no more than that: whoever reads it is a program. For people the characters that
-//! are not seen, or that change the order in which a terminal shows the others, are written as their bytes too: a key must
-//! not be able to look like another one, nor to hide what follows it on the line. Both forms are accepted back.
+//! Text output also escapes invisible and bidirectional characters. Otherwise a key could imitate another key or hide
+//! the rest of its line. JSON leaves these characters unchanged. The command line accepts both forms.
 
 use std::fmt;
 
@@ -11,8 +10,8 @@ use idem_protocol::{Deadline, UnixMs};
 use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 
-/// Bytes in the escaped form, written piece by piece: a result of megabytes is never held a second time. As text it is the
-/// form for people, serialised the one for programs.
+/// Bytes in `\xNN` notation: `Display` for terminals, `Serialize` for JSON. Large values are escaped in pieces to bound
+/// memory.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Escaped<'a>(pub(crate) &'a [u8]);
 
@@ -21,7 +20,7 @@ const PIECE_BYTES: usize = 1 << 16;
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        pieces(self.0, PIECE_BYTES).try_for_each(|piece| Shown(&escape(piece)).fmt(f))
+        pieces(self.0, PIECE_BYTES).try_for_each(|piece| Visible(&escape(piece)).fmt(f))
     }
 }
 
@@ -31,7 +30,7 @@ impl Serialize for Escaped<'_> {
     }
 }
 
-/// The escaped form itself.
+/// The JSON form.
 struct Exact<'a>(&'a [u8]);
 
 impl fmt::Display for Exact<'_> {
@@ -40,17 +39,17 @@ impl fmt::Display for Exact<'_> {
     }
 }
 
-/// Text that is escaped already, or has words around what is: as people are shown it.
+/// Text whose invisible characters are escaped when it is displayed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Shown<'a>(pub(crate) &'a str);
+struct Visible<'a>(&'a str);
 
-impl fmt::Display for Shown<'_> {
+impl fmt::Display for Visible<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest = self.0;
         if rest.is_ascii() {
             return f.write_str(rest);
         }
-        while let Some((at, character)) = rest.char_indices().find(|(_, character)| deceives(*character)) {
+        while let Some((at, character)) = rest.char_indices().find(|(_, character)| is_invisible(*character)) {
             let (before, after) = rest.split_at(at);
             f.write_str(before)?;
             for byte in character.encode_utf8(&mut [0; 4]).bytes() {
@@ -62,18 +61,18 @@ impl fmt::Display for Shown<'_> {
     }
 }
 
-/// Whether a character is not seen, ends a line, or turns the order of the others around; controls are escaped anyway.
-fn deceives(character: char) -> bool {
+/// Whether a character is invisible, breaks the line or changes the text direction.
+fn is_invisible(character: char) -> bool {
     matches!(
         character,
         '\u{ad}'
             | '\u{61c}'
             | '\u{180e}'
-            // Of no width; marks for the order of writing.
+            // Zero-width characters and direction marks.
             | '\u{200b}'..='\u{200f}'
-            // Separators of lines and paragraphs; embeddings, overrides and their end.
+            // Line and paragraph separators, embeddings and overrides.
             | '\u{2028}'..='\u{202e}'
-            // Invisible operators; isolates and their end.
+            // Invisible operators and isolates.
             | '\u{2060}'..='\u{206f}'
             | '\u{feff}'
             | '\u{fff9}'..='\u{fffb}'
@@ -81,7 +80,7 @@ fn deceives(character: char) -> bool {
     )
 }
 
-/// Cuts `bytes` into pieces of about `size` bytes, never within a character: each piece escapes to its part of the whole.
+/// Splits `bytes` into pieces of at most `size` bytes, never inside a UTF-8 character.
 fn pieces(bytes: &[u8], size: usize) -> impl Iterator<Item = &[u8]> {
     assert!(size >= 4, "a piece has room for any character");
     let mut rest = bytes;
@@ -89,8 +88,7 @@ fn pieces(bytes: &[u8], size: usize) -> impl Iterator<Item = &[u8]> {
         if rest.is_empty() {
             return None;
         }
-        // A character has at most three continuation bytes. Where four stand in a row the text is none anyway, and a cut
-        // before the last of them parts nothing that belongs together.
+        // A character has at most three continuation bytes. Four in a row are invalid UTF-8 and may be split anywhere.
         let continues = |at: usize| rest.get(at).is_some_and(|byte| byte & 0xc0 == 0x80);
         let cut = (0..4)
             .map(|back| size - back)
@@ -103,7 +101,7 @@ fn pieces(bytes: &[u8], size: usize) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// A time as RFC 3339 in UTC with milliseconds; one that the calendar does not reach as plain milliseconds.
+/// Displays a time as RFC 3339 in UTC, or as milliseconds if it is beyond the year 9999.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Time(u64);
 
@@ -131,14 +129,9 @@ impl fmt::Display for Time {
     }
 }
 
-/// A checksum as messages show it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Crc(pub(crate) u32);
-
-impl fmt::Display for Crc {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:08x}", self.0)
-    }
+/// The wall clock, in Unix milliseconds.
+pub(crate) fn now_ms() -> u64 {
+    u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -147,7 +140,7 @@ mod tests {
     use idem_protocol::escape::unescape;
 
     #[test]
-    fn pieces_escape_to_what_the_whole_does() {
+    fn escaping_in_pieces_equals_escaping_at_once() {
         let texts: [&[u8]; 7] = [
             b"",
             b"plain and \\ and \x00 and \x7f",
@@ -170,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_every_character_that_a_terminal_would_hide_or_obey() {
+    fn invisible_characters_are_escaped_for_terminals() {
         for (bytes, json, human) in [
             ("plain é 漢 🦀 \\", "plain é 漢 🦀 \\\\", "plain é 漢 🦀 \\\\"),
             ("a\u{202e}b", "a\u{202e}b", "a\\xe2\\x80\\xaeb"),
@@ -200,7 +193,7 @@ mod tests {
             let escaped = Escaped(bytes.as_bytes());
             assert_eq!(escaped.to_string(), human);
             assert_eq!(serde_json::to_value(escaped).unwrap(), json);
-            // Copied from either, it is the same key.
+            // Both forms parse back to the same key.
             for text in [json, human] {
                 assert_eq!(unescape(text).unwrap(), bytes.as_bytes());
             }
@@ -208,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_readable_as_far_as_the_calendar_goes() {
+    fn times_beyond_the_calendar_print_as_milliseconds() {
         for (ms, expected) in [
             (0, "1970-01-01T00:00:00.000Z"),
             (1_767_225_600_007, "2026-01-01T00:00:00.007Z"),

@@ -1,176 +1,156 @@
-//! `walctl archive DIR --into STORE`: what is sealed of a log, kept where its server cannot remove it.
+//! `walctl archive`: copies the synced log and its snapshots into a store.
 //!
-//! The source is never judged as a whole and never written: each piece that is copied is checked for itself, so that a log
-//! with a rotten end still gives what is good before it; nothing behind damage is copied ([`sealed`]). See [`store`](crate::store) for what a store looks like.
-//!
-//! Order, each step durable before the next: a file, then the manifest that names it; at last the control file. A run that
-//! was killed is finished by the next one, and until its first run is finished an archive has no control file and is read by
-//! nothing.
+//! A store has the layout of a data directory. The command copies segments oldest first, then snapshots, and writes
+//! `control` last. Each file is synced and renamed before the next, so the next run can finish an interrupted one.
 
-mod args;
-mod check;
-mod copy;
-mod execute;
-mod plan;
-mod report;
-mod sealed;
+mod store;
 
-use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::io;
+use std::path::PathBuf;
 
-use idem_wal::storage::{Dir, Storage};
+use idem_protocol::Lsn;
+use idem_protocol::wal::{FRAME_HEADER_BYTES, SEGMENT_HEADER_BYTES, segment_name, snapshot_name};
+use idem_wal::reader::snapshot::read_file;
+use idem_wal::recovery::Verdict;
+use idem_wal::storage::{Dir, Storage, StorageFile};
 
-pub(crate) use self::args::Args;
-use self::check::Rotten;
-use self::execute::{Done, execute};
-use self::plan::{Planned, plan};
-use self::sealed::Damage;
-use crate::claimed;
-use crate::confirm;
-use crate::exit::{Exit, Failure};
-use crate::log_end;
-use crate::output::{self, Out};
-use crate::progress::Meter;
-use crate::store::{self, Gap};
-use crate::view::View;
+use self::store::Store;
+use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
+use crate::log::{Cause, Event, Gap, Log};
+use crate::output::{Output, note, object};
+use crate::source::{Source, SourceFile};
+use crate::verdict;
 
-/// How often a run begins anew because the server removed what was about to be copied.
-const ATTEMPTS: usize = 5;
-/// How long another run on the same history is waited for.
-const LOCK_WAIT: Duration = Duration::from_millis(200);
+const HELP: &str = "\
+Each run copies the new segments and snapshots, and the synced part of the newest segment. Run it from a timer, more \
+often than the server writes wal-keep-bytes of log. It never removes files from STORE.
 
-/// Whether `path`, or what there is of it already, lies in `dir`.
-fn is_below(path: &Path, dir: &Path) -> bool {
-    let Ok(dir) = std::fs::canonicalize(dir) else {
-        return false;
+Every walctl command reads STORE like a data directory. Do not start a server in STORE; use walctl restore.
+
+Exit codes:
+  5  the server removed log before it was archived; the rest was copied
+  6  STORE belongs to another cluster or node
+  7  DIR does not continue the log in STORE
+Damage in DIR stops the copy there and gives the exit code of walctl verify.
+
+Examples:
+  walctl archive /var/lib/idemd --into /mnt/backup/idemd
+  walctl verify --deep /mnt/backup/idemd";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// The data directory.
+    dir: PathBuf,
+    /// The archive. It is created if it does not exist.
+    #[arg(long, value_name = "STORE")]
+    into: PathBuf,
+    /// Accepted so that scripts can pass it to both restore and archive. Archiving never asks.
+    #[arg(long = "yes", hide = true)]
+    _yes: bool,
+}
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let source = Source::directory(&args.dir)?;
+    source.first_lsn()?;
+    let mut store = Store::open(&args.into, &source)?;
+    let damage = retry_if_overtaken(|| archive(&source, &mut store))?;
+    out.print(&object! {
+        first_lsn: store.contents.first_lsn().ok().map(Lsn::get),
+        end_lsn: store.end.map(Lsn::get),
+        segments_copied: store.segments_copied,
+        snapshots_copied: store.snapshots_copied,
+        bytes_copied: store.bytes_copied,
+    })?;
+    match damage {
+        Some(error) => Err(error),
+        None if store.has_new_hole => Ok(Exit::Hole),
+        None => Ok(Exit::Clean),
+    }
+}
+
+/// Copies everything before the first damage in the source, and returns that damage.
+fn archive(source: &Source, store: &mut Store) -> Result<Option<Error>> {
+    // Listed before the verdict, so that each snapshot ends within the log that this run copies.
+    let snapshots = source.snapshots()?;
+    let report = verdict::check(source);
+    let control = match (&report.control, report.verdict) {
+        (_, Verdict::New) => return Err(source.no_log()),
+        (None, _) | (_, Verdict::Foreign | Verdict::Bug) => return Err(verdict::refusal(source, &report)),
+        (Some(control), _) => control,
     };
-    let mut there = path.ancestors().filter_map(|part| {
-        let part = if part.as_os_str().is_empty() {
-            Path::new(".")
-        } else {
-            part
+    let end = if report.live { verdict::await_sync(source, &report)?.synced } else { report.end_lsn };
+    let gap = copy_segments(source, store, end)?;
+    let archived = store.contents.snapshots()?;
+    for start in snapshots.into_iter().filter(|start| !archived.contains(start)) {
+        copy_snapshot(source, store, start)?;
+    }
+    store.write_control(control)?;
+    let refusal = || report.row.refuses().then(|| verdict::refusal(source, &report));
+    Ok(gap.map(|gap| verdict::gap_error(source, &gap)).or_else(refusal))
+}
+
+/// A source segment whose frames were checked up to `valid_bytes`.
+struct Segment {
+    name: String,
+    file: SourceFile,
+    first: Lsn,
+    end: Lsn,
+    valid_bytes: u64,
+}
+
+/// Checks and copies the log up to `end`, starting with the store's newest segment. Stops at a gap and returns it.
+fn copy_segments(source: &Source, store: &mut Store, end: Lsn) -> Result<Option<Gap>> {
+    let from = store.contents.segments()?.pop().unwrap_or_default();
+    let mut log = Log::open(source, from..Lsn::MAX)?;
+    let mut current: Option<Segment> = None;
+    let gap = loop {
+        let frame = match log.next()? {
+            Some(Event::Frame(frame)) => frame,
+            Some(Event::Record(_)) => continue,
+            Some(Event::Gap(gap)) if gap.cause == Cause::Retention => return Err(Error::Overtaken),
+            Some(Event::Gap(gap)) => break Some(gap).filter(|gap| gap.from < end),
+            None => break None,
         };
-        std::fs::canonicalize(part).ok()
-    });
-    there.next().is_some_and(|part| part.starts_with(&dir))
-}
-
-/// Copies what is not there yet.
-pub(crate) fn run(args: &Args) -> Result<Exit, Failure> {
-    output::failing_in_json(args.form.json, archive(args))
-}
-
-fn archive(args: &Args) -> Result<Exit, Failure> {
-    if args.into.join(store::MANIFEST_NAME).exists() || args.into.join("wal").exists() {
-        return Err(Failure::usage(format!(
-            "{}: this is one log, not a store; --into takes the directory that holds the histories",
-            args.into.display()
-        )));
-    }
-    if is_below(&args.into, &args.dir) {
-        return Err(Failure::usage(format!(
-            "{} is in the data directory; an archive belongs elsewhere",
-            args.into.display()
-        )));
-    }
-    claimed::refuse(&args.into, "an archive")?;
-    let meter = Arc::new(Meter::new(output::leaves_room_for_a_bar()));
-    let view = View::open(&args.dir, Arc::clone(&meter))?;
-    let mut out = Out::stdout(!args.form.json).beside(Arc::clone(&meter));
-    let mut asked = args.consent.yes;
-    for _ in 0..ATTEMPTS {
-        let mut plan = match plan(&view, &args.into)? {
-            Planned::Plan(plan) => plan,
-            Planned::Damaged(damage) => {
-                meter.finish();
-                let printed = report::nothing(&mut out, Some(&damage), None, args.form.json);
-                output::printed(printed)?;
-                eprintln!(
-                    "walctl: {}: no good segment before it is sealed; nothing was archived",
-                    args.dir.display()
-                );
-                return Ok(say(&view, &args.dir, &damage));
+        if frame.offset == SEGMENT_HEADER_BYTES as u64 {
+            let first = frame.header.lsn;
+            let name = segment_name(first);
+            let file = open(source, Dir::Wal, &name)?;
+            if let Some(finished) = current.replace(Segment { name, file, first, end: first, valid_bytes: frame.offset }) {
+                let bytes = finished.file.len().context(&finished.name)?;
+                store.copy(Dir::Wal, &finished.name, &finished.file, bytes, 0)?;
+                store.extend(finished.first, finished.end);
             }
-            Planned::Unsealed(gap) => {
-                meter.finish();
-                output::printed(report::nothing(&mut out, None, gap.as_ref(), args.form.json))?;
-                return unsealed(&view, args, gap);
-            }
-        };
-        for note in &plan.notes {
-            meter.aside(|| eprintln!("walctl: note: {note}"));
         }
-        if args.consent.dry_run {
-            meter.finish();
-            output::printed(report::plan(&mut out, &plan, args.form.json))?;
-            let damage = plan.damage.as_ref();
-            return Ok(damage.map_or(Exit::Clean, |damage| say(&view, &args.dir, damage)));
-        }
-        let has_work = !(plan.segments.is_empty() && plan.snapshots.is_empty());
-        let question = || format!("Copy {} bytes to {}?", plan.bytes(), plan.path.display());
-        asked = asked || !has_work || confirm::ask(false, &question())?;
-        if !asked {
-            return Err(Failure::usage("not confirmed; nothing was written"));
-        }
-        let (totals, exit) = match execute(&view, &mut plan)? {
-            Done::Copied(totals) => (totals, Exit::Clean),
-            Done::Damaged(totals, damage) => (totals, say(&view, &args.dir, &damage)),
-            Done::Gone => continue,
+        let (Some(segment), Some(frame_end)) = (&mut current, frame.header.end().filter(|lsn| *lsn <= end)) else {
+            break None;
         };
-        meter.finish();
-        let mut rotten = if args.check {
-            check::check(&view, &plan)?
-        } else {
-            Vec::new()
-        };
-        let exit = match exit {
-            Exit::Clean if !rotten.is_empty() => Exit::Rot,
-            Exit::Clean if args.check && plan.gap.is_some() => Exit::Hole,
-            exit => exit,
-        };
-        let gap = plan.gap.as_ref().filter(|_| args.check);
-        rotten.extend(gap.map(|gap| Rotten::gap(gap, &plan.path)));
-        for line in rotten.iter().flat_map(Rotten::lines) {
-            eprintln!("walctl: {line}");
-        }
-        let printed = report::rotten(&mut out, &rotten, args.form.json)
-            .and_then(|()| report::totals(&mut out, &totals, args.form.json));
-        output::printed(printed).map_err(|failure| {
-            failure.after(format_args!(
-                "what is sealed is archived in {}",
-                plan.path.display()
-            ))
-        })?;
-        return Ok(exit);
-    }
-    Err(Failure::usage(
-        "segments are removed faster than they are copied; a larger wal-keep-bytes keeps them longer",
-    ))
-}
-
-/// A log whose first segment is not full yet; or none.
-fn unsealed(view: &View, args: &Args, gap: Option<Gap>) -> Result<Exit, Failure> {
-    let dir = args.dir.display();
-    if view.list(Dir::Wal).map_err(Failure::io(&dir))?.is_empty() {
-        // Perhaps a volume that is not mounted: a timer that archives nothing has to be noticed.
-        return Err(Failure::usage(format!("{dir}: there is no log here")));
-    }
-    eprintln!("walctl: {dir}: no segment is sealed yet; nothing to archive");
-    let Some(gap) = gap else {
-        return Ok(Exit::Clean);
+        (segment.end, segment.valid_bytes) = (frame_end, frame.offset + frame.header.frame_bytes());
     };
-    eprintln!("walctl: note: {gap}");
-    Ok(if args.check { Exit::Hole } else { Exit::Clean })
+    let is_trusted = |segment: &Segment| gap.as_ref().is_none_or(|gap| gap.from >= segment.end);
+    if let Some(newest) = current.filter(|segment| Some(segment.end) > store.end && is_trusted(segment)) {
+        // Without room for a seal, the verdict would report the copy as truncated.
+        store.copy(Dir::Wal, &newest.name, &newest.file, newest.valid_bytes, FRAME_HEADER_BYTES as u64)?;
+        store.extend(newest.first, newest.end);
+    }
+    Ok(gap)
 }
 
-/// Says what was not copied, and answers the code for it.
-fn say(view: &View, dir: &Path, damage: &Damage) -> Exit {
-    let advice = log_end::advice(view, dir, damage.what.file.as_deref());
-    eprintln!(
-        "walctl: {}: {}; nothing that follows is archived\nwalctl: {advice}",
-        dir.display(),
-        damage.what.words
-    );
-    damage.exit
+fn copy_snapshot(source: &Source, store: &mut Store, start: Lsn) -> Result<()> {
+    let name = snapshot_name(start);
+    let file = open(source, Dir::Snap, &name)?;
+    match read_file(open(source, Dir::Snap, &name)?, &name, &mut |_| Ok(()), &mut |_, _| {}) {
+        Ok(snapshot) if Some(snapshot.trailer.end_lsn) <= store.end => store.copy(Dir::Snap, &name, &file, snapshot.bytes, 0)?,
+        Ok(_) => note!("skipped snap/{name}: it ends after the archived log"),
+        Err(problem) => note!("skipped snap/{name}: {problem}"),
+    }
+    Ok(())
+}
+
+/// Opens a file that was just listed. Once open, it stays readable even if the server removes it.
+fn open(source: &Source, dir: Dir, name: &str) -> Result<SourceFile> {
+    match source.open(dir, name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && source.is_live() => Err(Error::Overtaken),
+        other => other.context(source.describe(dir, name)),
+    }
 }

@@ -1,167 +1,138 @@
-//! `walctl restore DIR --into NEW`: point-in-time recovery into a new data directory.
+//! `walctl restore`: point-in-time recovery and repair, always into a new directory.
 //!
-//! The state at the target is rebuilt in memory, shown, and written as a snapshot with an epoch of its own behind it
-//! ([`idem_wal::recovery::restore`]). The old directory is only read.
+//! The command builds the state in memory and reports any loss. It then writes the state as one snapshot, followed by
+//! a new epoch.
 
-mod args;
-mod origin;
-mod place;
+mod staging;
 mod write;
 
-use std::io::{self, Write};
-use std::path::Path;
-use std::sync::Arc;
+use std::io::{self, IsTerminal};
+use std::path::PathBuf;
 
+use idem_protocol::{ClusterId, NodeId};
 use idem_wal::recovery::restore::Origin;
-use serde::Serialize;
 
-pub(crate) use self::args::Args;
-use crate::confirm;
-use crate::exit::{Exit, Failure};
-use crate::output::{self, Out};
-use crate::progress::Meter;
-use crate::shell;
-use crate::state::{Answer, State, rebuild};
+use self::staging::Staging;
+use self::write::random;
+use crate::exit::{Context, Error, Exit, Result};
+use crate::output::{Output, note, object};
+use crate::progress;
+use crate::source::Source;
+use crate::state::{self, Built, Point, Target};
 use crate::text::Time;
-use crate::view::View;
 
-/// Rebuilds, shows, asks, writes.
-pub(crate) fn run(args: &Args) -> Result<Exit, Failure> {
-    output::failing_in_json(args.form.json, restore(args))
-}
+const HELP: &str = "\
+With --to-time or --to-lsn, NEW gets the exact state at that point. A data directory reaches back to the end of its \
+older snapshot, or to lsn 0 while it has all segments. Use walctl archive to reach further back.
 
-fn restore(args: &Args) -> Result<Exit, Failure> {
-    let dir = args.source()?;
-    // Whatever is in the way is said before the log is read.
-    place::check(&args.into, &dir)?;
-    if !args.consent.dry_run {
-        confirm::check(args.consent.yes)?;
-    }
-    let meter = Arc::new(Meter::new(true));
-    let view = View::open(&dir, Arc::clone(&meter))?;
-    let answer = rebuild(&view, args.until(), &mut ());
-    meter.finish();
-    let rebuilt = match answer? {
-        Answer::State(rebuilt) => rebuilt,
-        Answer::Refused(refusal) => return refusal.complain(&dir, args.form.json),
-    };
-    for note in rebuilt.notes() {
-        eprintln!("walctl: note: {note}");
-    }
-    let state = &rebuilt.state;
-    let origin = origin::origin(&view, &rebuilt, args.same_cluster)?;
-    let mut summary = Summary::new(state, &origin);
-    if args.consent.dry_run {
-        summary.dry_run = true;
-        return print(args, &summary);
-    }
-    let question = format!(
-        "Restore {} keys as of lsn {}, {}, into {}?",
-        summary.keys,
-        state.lsn(),
-        Time::from(state.time()),
-        args.into.display()
-    );
-    if !confirm::ask(args.consent.yes, &question)? {
-        return Err(Failure::usage("not confirmed; nothing was written"));
-    }
-    let command = again(args, state)?;
-    let end = write::write(state, &origin, &args.into, summary.bytes, &command)?;
-    summary.end_lsn = Some(end.get());
-    summary.node = Some(origin.node.to_string());
-    summary.cluster = Some(origin.cluster.to_string());
-    // Whoever reads that this failed must not throw away, or make again, what is there.
-    print(args, &summary).map_err(|failure| {
-        let path = args.into.display();
-        failure.after(format_args!(
-            "the restore is complete at {path}, lsn {}",
-            summary.lsn
-        ))
-    })
-}
+Without a point, restore recovers as much as possible. DIR may be damaged, incomplete or without a control file. \
+Restore applies every record up to the first damage, and every readable IDEM record after it. It needs the log from \
+lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the missing range.
 
-/// The command that makes the same state again, from anywhere; the new directory comes last.
-fn again(args: &Args, state: &State) -> Result<String, Failure> {
-    let word = |path: &Path| -> Result<String, Failure> {
-        let path = std::path::absolute(path).map_err(Failure::io(path.display()))?;
-        Ok(shell::word(&path))
-    };
-    let source = match (&args.from, &args.dir) {
-        (Some(store), _) => format!("--from {}", word(store)?),
-        (None, Some(dir)) => word(dir)?,
-        (None, None) => String::new(),
-    };
-    let same = if args.same_cluster { " --same-cluster" } else { "" };
-    Ok(format!(
-        "walctl restore {source} --to-lsn {}{same}{}{}",
-        state.lsn(),
-        place::INTO,
-        word(&args.into)?
-    ))
-}
+Restore first reports what it leaves behind. A loss needs confirmation, or --yes when there is no terminal.
 
-/// What was, or would be, restored.
-#[derive(Serialize)]
-struct Summary {
-    lsn: u64,
-    time_ms: u64,
-    epoch: u64,
-    keys: usize,
-    digest: String,
-    /// The end of the new log, behind its first record.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    end_lsn: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    node: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cluster: Option<String>,
-    /// What it takes up on disk at first.
-    bytes: u64,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+DIR is never changed. NEW appears only when it is complete. It gets the owner and mode of DIR, a new node id, a new \
+cluster id and a higher epoch.
+
+Examples:
+  walctl restore /var/lib/idemd --into /var/lib/idemd.restored
+  walctl restore /mnt/backup/idemd --into /srv/new --to-time 2026-01-31T14:05:00+01:00";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// A data directory or archive.
+    dir: PathBuf,
+    /// The new data directory. It must not exist, or be empty.
+    #[arg(long, value_name = "NEW")]
+    into: PathBuf,
+    #[command(flatten)]
+    point: Point,
+    /// Keep the cluster id. Use this only when the old cluster is permanently gone.
+    #[arg(long)]
+    same_cluster: bool,
+    /// Print the report and write nothing.
+    #[arg(long)]
     dry_run: bool,
+    /// Accept the reported loss without asking.
+    #[arg(long)]
+    yes: bool,
 }
 
-impl Summary {
-    fn new(state: &State, origin: &Origin) -> Summary {
-        Summary {
-            lsn: state.lsn().get(),
-            time_ms: state.time().get(),
-            epoch: origin.highest_epoch.saturating_add(1),
-            keys: state.keys(),
-            digest: state.digest().to_string(),
-            end_lsn: None,
-            node: None,
-            cluster: None,
-            bytes: write::bytes(state, origin),
-            dry_run: false,
-        }
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let source = Source::directory(&args.dir)?;
+    let destination = staging::check_destination(&args.into, &args.dir)?;
+    let built = state::build(&source, args.point.target().unwrap_or(Target::Repair))?;
+    let origin = origin(&source, &built, args.same_cluster)?;
+    let Built { state, loss, .. } = built;
+    progress::finish();
+    loss.report();
+    if source.control().is_none() {
+        note!("without a valid control file, walctl cannot detect missing segments at the end of the log");
     }
-}
-
-fn print(args: &Args, summary: &Summary) -> Result<Exit, Failure> {
-    let mut out = Out::stdout(!args.form.json);
-    let written = if args.form.json {
-        serde_json::to_writer(&mut out, summary)
-            .map_err(io::Error::from)
-            .and_then(|()| out.end_line())
-    } else {
-        human(&mut out, summary, &args.into)
-    };
-    output::printed(written.and_then(|()| out.flush()))?;
+    let bytes = write::required_bytes(&state);
+    if !args.dry_run {
+        if !loss.is_empty() && !args.yes {
+            confirm()?;
+        }
+        let staging = Staging::create(&destination, bytes)?;
+        write::write(&staging.storage()?, &state, &origin).context(args.into.display())?;
+        staging.publish(&source)?;
+        note!("restored into {}", args.into.display());
+    }
+    out.print(&object! {
+        lsn: state.lsn.get(),
+        time_ms: out.is_json().then_some(state.time.get()),
+        time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
+        epoch: origin.highest_epoch.saturating_add(1),
+        keys: state.live().count(),
+        digest: state.digest().to_string(),
+        node: (!args.dry_run).then(|| origin.node.to_string()),
+        cluster: (!args.dry_run).then(|| origin.cluster.to_string()),
+        bytes: bytes,
+        damage_lsn: loss.first_damage.map(|lsn| lsn.get()),
+        lost_ranges: loss.gap_count,
+        dropped_records: loss.dropped,
+        salvaged_records: loss.salvaged,
+        dry_run: args.dry_run.then_some(true),
+    })?;
     Ok(Exit::Clean)
 }
 
-fn human(out: &mut Out, summary: &Summary, into: &Path) -> io::Result<()> {
-    let verb = if summary.dry_run { "would be" } else { "is" };
-    let time = Time::from(idem_protocol::UnixMs::new(summary.time_ms));
-    writeln!(out, "{} {verb} the state at lsn {}", into.display(), summary.lsn)?;
-    writeln!(out, "time     {time}")?;
-    writeln!(out, "keys     {}", summary.keys)?;
-    writeln!(out, "digest   {}", summary.digest)?;
-    writeln!(out, "epoch    {}", summary.epoch)?;
-    if let (Some(node), Some(cluster)) = (&summary.node, &summary.cluster) {
-        writeln!(out, "node     {node}")?;
-        writeln!(out, "cluster  {cluster}")?;
+/// Chooses the new ids, and finds the highest epoch that any file of the source mentions.
+fn origin(source: &Source, built: &Built, same_cluster: bool) -> Result<Origin> {
+    let state = &built.state;
+    let cluster = if same_cluster {
+        let known = source.identity().map(|(cluster, _)| cluster).or(state.cluster);
+        known.ok_or_else(|| Error::usage("--same-cluster: no readable file contains the cluster id"))?
+    } else {
+        ClusterId(random()?)
+    };
+    let highest_epoch = source
+        .headers()
+        .map(|header| header.epoch.number)
+        .chain(source.control().map(|control| control.promised_epoch))
+        .chain(state.history.last().map(|entry| entry.epoch.number))
+        .fold(built.highest_epoch, u64::max);
+    Ok(Origin {
+        node: NodeId(random()?),
+        cluster,
+        lsn: state.lsn,
+        log_time: state.time,
+        last_record_crc: state.last_crc,
+        history: state.history.clone(),
+        highest_epoch,
+    })
+}
+
+fn confirm() -> Result<()> {
+    let mut answer = String::new();
+    if io::stdin().is_terminal() && io::stderr().is_terminal() {
+        note!("accept this loss? [y/N]");
+        io::stdin().read_line(&mut answer).context("reading the answer")?;
     }
-    writeln!(out, "bytes    {}", summary.bytes)
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Error::usage("nothing was written; add --yes to accept this loss")),
+    }
 }

@@ -1,0 +1,138 @@
+//! The directory that `archive` writes.
+
+use std::io;
+use std::path::Path;
+
+use idem_protocol::Lsn;
+use idem_protocol::control::Control;
+use idem_wal::control::ControlFile;
+use idem_wal::lock::{DirLock, LOCK_WAIT};
+use idem_wal::storage::durable::{read_exact_or_end, write_all_at};
+use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
+
+use crate::compare::{Comparison, compare};
+use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
+use crate::log::Log;
+use crate::output::note;
+use crate::output_guard;
+use crate::source::{Source, SourceFile};
+use crate::verdict;
+
+/// The name of a file while it is being copied. The next copy replaces a leftover.
+const TEMPORARY: &str = "archive.tmp";
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// A locked store, and the totals of this run.
+pub(super) struct Store {
+    /// Holds the directory lock, which excludes servers and other runs.
+    disk: DiskStorage,
+    pub(super) contents: Source,
+    /// The end of the archived log. `None` if the store has no segment.
+    pub(super) end: Option<Lsn>,
+    pub(super) has_new_hole: bool,
+    pub(super) segments_copied: u64,
+    pub(super) snapshots_copied: u64,
+    pub(super) bytes_copied: u64,
+}
+
+impl Store {
+    /// Opens or creates the store. Fails unless `source` continues the archived log.
+    pub(super) fn open(path: &Path, source: &Source) -> Result<Store> {
+        let resolved = output_guard::check(path, source.path())?;
+        for dir in [Dir::Wal, Dir::Snap] {
+            output_guard::check_outside_source(&path.join(dir.path()), source.path())?;
+        }
+        DiskStorage::create(&resolved).context(path.display())?;
+        let lock = DirLock::exclusive(&resolved, LOCK_WAIT).context(path.display())?;
+        let disk = lock.storage().context(path.display())?;
+        let contents = Source::directory(path)?;
+        let end = retry_if_overtaken(|| check_continuation(source, &contents))?;
+        for dir in [Dir::Wal, Dir::Snap] {
+            disk.create_dir(dir).context(disk.describe(dir, ""))?;
+        }
+        // Also covers the last rename of a run that was killed.
+        for dir in [Dir::Wal, Dir::Snap, Dir::Root] {
+            disk.sync_dir(dir).context(disk.describe(dir, ""))?;
+        }
+        Ok(Store { disk, contents, end, has_new_hole: false, segments_copied: 0, snapshots_copied: 0, bytes_copied: 0 })
+    }
+
+    /// Durably replaces `name` with the first `bytes` of `from`, followed by `padding` zeros.
+    pub(super) fn copy(&mut self, dir: Dir, name: &str, from: &SourceFile, bytes: u64, padding: u64) -> Result<()> {
+        let copy = || -> io::Result<()> {
+            let to = self.disk.create(dir, TEMPORARY)?;
+            let mut chunk = vec![0; CHUNK_BYTES];
+            for offset in (0..bytes).step_by(CHUNK_BYTES) {
+                chunk.truncate(usize::try_from(bytes - offset).unwrap_or(CHUNK_BYTES));
+                let read = read_exact_or_end(from, offset, &mut chunk)?;
+                write_all_at(&to, offset, &chunk[..read])?;
+            }
+            to.set_len(bytes + padding)?;
+            to.sync_data()?;
+            self.disk.rename(dir, TEMPORARY, name)?;
+            self.disk.sync_dir(dir)
+        };
+        copy()
+            .inspect_err(|_| drop(self.disk.remove(dir, TEMPORARY)))
+            .context(format_args!("copying to {}", self.disk.describe(dir, name)))?;
+        self.segments_copied += u64::from(dir == Dir::Wal);
+        self.snapshots_copied += u64::from(dir == Dir::Snap);
+        self.bytes_copied += bytes;
+        Ok(())
+    }
+
+    /// Records that the segment from `first` to `end` was archived.
+    pub(super) fn extend(&mut self, first: Lsn, end: Lsn) {
+        if let Some(previous) = self.end.replace(end).filter(|previous| *previous < first) {
+            self.has_new_hole = true;
+            note!("lsn {previous} to {first} was removed before it was archived; archive more often or raise wal-keep-bytes");
+        }
+    }
+
+    /// Writes a control file that describes only the archived part of the log.
+    pub(super) fn write_control(&self, source: &Control) -> Result<()> {
+        let Some(end) = self.end else { return Ok(()) };
+        let mut control = Control {
+            newest_segment: self.contents.segments()?.pop(),
+            newest_snapshot: self.contents.snapshots()?.pop(),
+            clean_end: None,
+            ..source.clone()
+        };
+        control.history.retain(|epoch| epoch.first_lsn < end);
+        if self.contents.control().as_ref() != Some(&control) {
+            ControlFile::create(self.disk.clone(), control).context("writing the archive's control file")?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the end of the archived log, after checking that copying `source` cannot overwrite different records.
+fn check_continuation(source: &Source, store: &Source) -> Result<Option<Lsn>> {
+    let refuse = |exit, problem: &str| {
+        let path = store.path().display();
+        Err(Error::Failed(exit, format!("cannot archive into {path}: {problem}; use a new directory")))
+    };
+    if let Some((cluster, node)) = store.identity().filter(|ids| Some(*ids) != source.identity()) {
+        return refuse(Exit::Foreign, &format!("it belongs to another cluster or node (cluster {cluster}, node {node})"));
+    }
+    if store.control().is_some_and(|control| control.clean_end.is_some()) {
+        return refuse(Exit::Failed, "it is a server's data directory");
+    }
+    let Some(newest) = store.segments()?.pop() else { return Ok(None) };
+    let mut log = Log::open(store, newest..Lsn::MAX)?;
+    while let Some(next) = log.next_record()? {
+        next.map_err(|gap| verdict::gap_error(store, &gap))?;
+    }
+    let end = log.lsn();
+    if source.first_lsn()?.max(newest) >= end {
+        return Ok(Some(end));
+    }
+    match compare(source, store, newest)? {
+        Comparison::Equal { to, .. } if to == end => Ok(Some(end)),
+        Comparison::Equal { to, .. } => refuse(Exit::Differs, &format!("it reaches lsn {end}, but the source ends at lsn {to}")),
+        Comparison::Different(found) if found.exit == Exit::Differs => {
+            refuse(Exit::Differs, &format!("its log differs from the source at lsn {}", found.lsn))
+        }
+        Comparison::Different(damage) => Err(Error::Failed(damage.exit, damage.message)),
+    }
+}

@@ -1,0 +1,154 @@
+//! `walctl history`: prints the timeline of one key from the retained log.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use idem_engine::Keyspace;
+use idem_protocol::idem::IdemState;
+use idem_protocol::wal::{DeleteReason, RawRecord, Record};
+use idem_protocol::{Lsn, UnixMs};
+
+use crate::exit::{Exit, Result};
+use crate::line::Line;
+use crate::log::{Log, Part};
+use crate::output::{Output, note};
+use crate::parse::{self, Bytes};
+use crate::source::Source;
+use crate::state::idem_record;
+use crate::text::Escaped;
+use crate::verdict::GapPolicy;
+
+const HELP: &str = "\
+Columns: lsn, time (UTC), event, database, details.
+
+Events:
+  acquired, completed, aborted  a successful IDEM BEGIN, COMPLETE or ABORT
+  expired                       the log's time passed the deadline (there is no record)
+  set, overwritten              a string was stored; overwritten: over an IDEM record
+  fields_set, fields_removed    a hash changed
+  deadline, persisted           the deadline was changed or removed
+  deleted, evicted, flushed     the key was removed
+
+Replies that change nothing, such as pending and conflict, are not logged. This command does not read snapshots. For \
+the key's current value, use walctl replay DIR --key KEY.
+
+Example:
+  walctl history /var/lib/idemd order:42 --values";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// A data directory, archive or segment file.
+    dir: PathBuf,
+    /// The key.
+    #[arg(value_parser = parse::bytes(), allow_hyphen_values = true)]
+    key: Bytes,
+    /// Only this database [default: all].
+    #[arg(long, value_name = "N")]
+    db: Option<u8>,
+    /// Also print values, hash fields and stored results.
+    #[arg(long)]
+    values: bool,
+    /// Skip damage and continue at the next valid record or frame.
+    #[arg(long)]
+    past_damage: bool,
+}
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let source = Source::at(&args.dir)?;
+    let first = source.first_lsn()?;
+    let mut gaps = GapPolicy::new(&source, args.past_damage);
+    let mut log = Log::open(&source, first..Lsn::MAX)?.salvage(gaps.skips);
+    let mut timeline = KeyTimeline { args, keyspace: Keyspace::new(256, [0; 4]), databases: BTreeSet::new() };
+    while !out.is_closed() && let Some(next) = log.next_record()? {
+        match next {
+            Ok(entry) => {
+                timeline.expire(&entry.raw, out)?;
+                entry.parts().try_for_each(|part| timeline.apply(&entry.raw, part, out))?;
+            }
+            Err(gap) => {
+                // The key may have changed inside the gap, so its deadline is no longer known.
+                timeline.keyspace.clear();
+                gaps.handle(gap)?;
+            }
+        }
+    }
+    let (dir, key) = (args.dir.display(), Escaped(&args.key.0));
+    if timeline.databases.is_empty() {
+        note!("found no record of the key {key}");
+    }
+    if first > Lsn::ZERO && !source.is_single_file() {
+        note!("the retained log starts at lsn {first}. For the current value: walctl replay {dir} --key {key}");
+    }
+    Ok(gaps.exit())
+}
+
+/// Tracks the key's value, to detect expiries and flushes.
+struct KeyTimeline<'a> {
+    args: &'a Args,
+    /// Holds only this key.
+    keyspace: Keyspace,
+    /// The databases in which the key has appeared.
+    databases: BTreeSet<u8>,
+}
+
+impl KeyTimeline<'_> {
+    /// Prints and removes the values that had expired when `next` was written, earliest first.
+    fn expire(&mut self, next: &RawRecord<'_>, out: &mut Output) -> Result<()> {
+        let key = &self.args.key.0;
+        loop {
+            let entries = self.databases.iter().filter_map(|db| Some((*db, self.keyspace.get(*db, key)?)));
+            let expired = entries.filter(|(_, entry)| entry.deadline().has_ended(next.time));
+            let Some((db, entry)) = expired.min_by_key(|(_, entry)| entry.deadline().get()) else {
+                return Ok(());
+            };
+            Line::with_entry(db, entry, false, |mut line| {
+                line.event = Some("expired");
+                line.position = Some((next.lsn, UnixMs::new(entry.deadline().get())));
+                out.print(&line)
+            })?;
+            let reason = DeleteReason::Command;
+            self.keyspace.apply(next.time, db, &Record::Delete { reason, key });
+        }
+    }
+
+    fn apply(&mut self, raw: &RawRecord<'_>, part: Part<'_>, out: &mut Output) -> Result<()> {
+        let key = &self.args.key.0[..];
+        if let Some(changed) = part.key() {
+            if changed != key || self.args.db.is_some_and(|db| db != part.db) {
+                return Ok(());
+            }
+            self.databases.insert(part.db);
+        }
+        for &db in self.databases.iter().filter(|db| part.changes_db(**db)) {
+            if let Some(event) = self.event_name(db, &part.record) {
+                let mut line = Line::new(raw, part, self.args.values);
+                (line.event, line.db, line.key) = (Some(event), Some(db), Some(key));
+                out.print(&line)?;
+            }
+        }
+        self.keyspace.apply(raw.time, part.db, &part.record);
+        Ok(())
+    }
+
+    fn event_name(&self, db: u8, record: &Record<'_>) -> Option<&'static str> {
+        let before = self.keyspace.get(db, &self.args.key.0);
+        Some(match record {
+            Record::IdempotencyPut { record, .. } => match record.state {
+                IdemState::Pending => "acquired",
+                IdemState::Completed => "completed",
+                IdemState::Aborted => "aborted",
+            },
+            Record::StringPut { .. } if before.and_then(idem_record).is_some() => "overwritten",
+            Record::StringPut { .. } => "set",
+            Record::HashPut { .. } => "fields_set",
+            Record::HashDelete { .. } => "fields_removed",
+            Record::DeadlinePut { deadline, .. } if deadline.is_none() => "persisted",
+            Record::DeadlinePut { .. } => "deadline",
+            Record::Delete { reason, .. } if *reason == DeleteReason::Evicted => "evicted",
+            Record::Delete { .. } => "deleted",
+            Record::FlushDb | Record::FlushAll if before.is_some() => "flushed",
+            _ => return None,
+        })
+    }
+}

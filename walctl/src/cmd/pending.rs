@@ -1,0 +1,118 @@
+//! `walctl pending`: lists operations that were begun and not completed.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::path::PathBuf;
+
+use idem_protocol::idem::IdemState;
+use idem_protocol::wal::Record;
+use idem_protocol::{Deadline, Lsn, UnixMs};
+use serde::Serialize;
+
+use crate::exit::{Exit, Result};
+use crate::line::deadline_text;
+use crate::log::Log;
+use crate::output::{Output, note};
+use crate::parse::{self, Bytes};
+use crate::source::Source;
+use crate::state::{self, State, Target, idem_record};
+use crate::text::{Escaped, Time, now_ms};
+
+const HELP: &str = "\
+Columns: time of the BEGIN (UTC), database, key, deadline, owner, fingerprint.
+
+If the retained log no longer holds the BEGIN, its time is unknown (null in JSON). These operations come first, and \
+--older-than never hides them. Operations that had expired at the time of the newest record are not listed.
+
+Example:
+  walctl pending /var/lib/idemd --older-than 5m --prefix order:";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// A data directory or archive.
+    dir: PathBuf,
+    /// Only operations begun at least this long ago, such as 90s, 5m or 2h.
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration_ms)]
+    older_than: Option<u64>,
+    /// Only keys with this prefix.
+    #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
+    prefix: Option<Bytes>,
+}
+
+#[derive(Serialize)]
+struct Operation<'a> {
+    db: u8,
+    key: Escaped<'a>,
+    owner: Escaped<'a>,
+    fingerprint: Escaped<'a>,
+    since_ms: Option<u64>,
+    /// Always null, because this version of the server writes no holds.
+    hold_until_ms: Option<u64>,
+    deadline_ms: Option<u64>,
+    /// Orders operations that began in the same millisecond.
+    #[serde(skip)]
+    begin_lsn: Option<Lsn>,
+}
+
+impl fmt::Display for Operation<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let since = self.since_ms.map_or("unknown".to_owned(), |ms| Time::from(UnixMs::new(ms)).to_string());
+        let deadline = deadline_text(self.deadline_ms.map_or(Deadline::NONE, Deadline::at));
+        write!(f, "{since:24}  {:>3}  {:24}  {deadline}", self.db, self.key.to_string())?;
+        write!(f, "  owner {}  fingerprint {}", self.owner, self.fingerprint)
+    }
+}
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let source = Source::directory(&args.dir)?;
+    let state = state::build(&source, Target::End)?.state;
+    let mut operations = pending_operations(&state, args.prefix.as_ref().map_or(&[], |prefix| &prefix.0));
+    find_begins(&source, state.lsn, &mut operations)?;
+    // The log's time stops while the server is idle, so ages are measured by the wall clock.
+    let cutoff = now_ms().max(state.time.get()).saturating_sub(args.older_than.unwrap_or(0));
+    operations.retain(|operation| operation.since_ms.is_none_or(|since| since <= cutoff));
+    operations.sort_unstable_by_key(|operation| (operation.begin_lsn, operation.db, operation.key.0));
+    operations.iter().try_for_each(|operation| out.print(operation))?;
+    Ok(Exit::Clean)
+}
+
+fn pending_operations<'a>(state: &'a State, prefix: &[u8]) -> Vec<Operation<'a>> {
+    let entries = state.live().filter(|(_, entry)| entry.key().starts_with(prefix));
+    let operations = entries.filter_map(|(db, entry)| {
+        let record = idem_record(entry).filter(|record| record.state == IdemState::Pending)?;
+        Some(Operation {
+            db,
+            key: Escaped(entry.key()),
+            owner: Escaped(record.owner),
+            fingerprint: Escaped(record.fingerprint),
+            since_ms: None,
+            hold_until_ms: None,
+            deadline_ms: entry.deadline().is_some().then(|| entry.deadline().get()),
+            begin_lsn: None,
+        })
+    });
+    operations.collect()
+}
+
+/// Fills in each operation's latest BEGIN. Snapshots do not store its time, so this reads the whole retained log.
+fn find_begins(source: &Source, end: Lsn, operations: &mut [Operation<'_>]) -> Result<()> {
+    let keys = operations.iter().map(|operation| (operation.db, operation.key.0));
+    let index: HashMap<_, usize> = keys.zip(0..).collect();
+    let mut log = Log::open(source, Lsn::ZERO..end)?.salvage(true);
+    while !index.is_empty() && let Some(next) = log.next_record()? {
+        let Ok(entry) = next.inspect_err(|gap| note!("skipped: {gap}")) else { continue };
+        for part in entry.parts() {
+            if let Record::IdempotencyPut { key, record, .. } = part.record
+                && let Some(&at) = index.get(&(part.db, key))
+            {
+                let operation = &mut operations[at];
+                let is_begin = record.state == IdemState::Pending
+                    && (record.owner, record.fingerprint) == (operation.owner.0, operation.fingerprint.0);
+                operation.since_ms = is_begin.then_some(entry.raw.time.get());
+                operation.begin_lsn = is_begin.then_some(entry.raw.lsn);
+            }
+        }
+    }
+    Ok(())
+}

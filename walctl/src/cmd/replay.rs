@@ -1,0 +1,120 @@
+//! `walctl replay`: rebuilds the state offline and prints or exports it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use idem_protocol::Lsn;
+
+use crate::exit::{Context, Error, Exit, Result};
+use crate::line::Line;
+use crate::log::Log;
+use crate::output::{Output, note, object};
+use crate::output_guard;
+use crate::parse::{self, Bytes};
+use crate::source::Source;
+use crate::state::{self, Point, State, Target};
+use crate::text::{Escaped, Time};
+
+const HELP: &str = "\
+Replay loads a snapshot and applies the log after it, as the server does. Keys expire by the log's time. The digest \
+depends only on keys, values and deadlines, so equal states have equal digests. In a live directory, only synced \
+changes are applied.
+
+Damage before the requested point gives the exit code of walctl verify.
+
+Examples:
+  walctl replay /var/lib/idemd --to-time 2026-01-31T14:05:00+01:00
+  walctl replay /var/lib/idemd --key order:42 --values
+  walctl replay /var/lib/idemd --export state.jsonl";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// A data directory or archive.
+    dir: PathBuf,
+    #[command(flatten)]
+    point: Point,
+    /// Print this key instead of the totals.
+    #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
+    key: Option<Bytes>,
+    /// With --key: only this database [default: all].
+    #[arg(long, value_name = "N", requires = "key")]
+    db: Option<u8>,
+    /// With --key: also print the value, hash fields or stored result.
+    #[arg(long, requires = "key")]
+    values: bool,
+    /// Write all live keys to this new file as JSON Lines, in no particular order.
+    #[arg(long, value_name = "FILE", conflicts_with = "key")]
+    export: Option<PathBuf>,
+}
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let source = Source::directory(&args.dir)?;
+    let export_path = args.export.as_ref().map(|path| output_guard::check(path, &args.dir)).transpose()?;
+    if let Some(path) = export_path.as_ref().filter(|path| path.exists()) {
+        return Err(Error::usage(format!("{} already exists; choose a new file name", path.display())));
+    }
+    let state = state::build(&source, args.point.target().unwrap_or(Target::End))?.state;
+    if let Some(path) = export_path {
+        export(&state, &path).context(path.display())?;
+    }
+    match &args.key {
+        Some(key) => print_key(args, &source, &state, &key.0, out)?,
+        None => out.print(&object! {
+            lsn: state.lsn.get(),
+            time_ms: out.is_json().then_some(state.time.get()),
+            time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
+            keys: state.live().count(),
+            digest: state.digest().to_string(),
+        })?,
+    }
+    Ok(Exit::Clean)
+}
+
+/// Prints the key's value in each database, with its last record if the retained log still holds that record.
+fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut Output) -> Result<()> {
+    let databases = args.db.map_or(0..=u8::MAX, |db| db..=db);
+    let entries: Vec<_> = databases.filter_map(|db| Some((db, state.get(db, key)?))).collect();
+    if entries.is_empty() {
+        note!("the key {} does not exist at lsn {}; walctl history shows its past", Escaped(key), state.lsn);
+        return Ok(());
+    }
+    let mut last_records = BTreeMap::new();
+    let mut log = Log::open(source, Lsn::ZERO..state.lsn)?;
+    while let Some(next) = log.next_record()? {
+        let Ok(entry) = next else {
+            last_records.clear();
+            continue;
+        };
+        for part in entry.parts().filter(|part| part.key() == Some(key)) {
+            last_records.insert(part.db, ((entry.raw.lsn, entry.raw.time), part.record.opcode()));
+        }
+    }
+    entries.into_iter().try_for_each(|(db, entry)| {
+        Line::with_entry(db, entry, args.values, |mut line| {
+            (line.position, line.opcode) = last_records.get(&db).copied().unzip();
+            out.print(&line)
+        })
+    })
+}
+
+/// Writes the export under a temporary name, so that `path` exists only when it is complete.
+fn export(state: &State, path: &Path) -> io::Result<()> {
+    let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
+    // The export contains client data, so it is no more readable than a segment.
+    let file = File::options().write(true).create_new(true).mode(0o640).open(&temporary)?;
+    let write = || {
+        let mut writer = BufWriter::new(&file);
+        for (db, entry) in state.live() {
+            Line::with_entry(db, entry, true, |line| serde_json::to_writer(&mut writer, &line))?;
+            writer.write_all(b"\n")?;
+        }
+        writer.flush()?;
+        file.sync_all()?;
+        output_guard::publish(&temporary, path)
+    };
+    write().inspect_err(|_| drop(fs::remove_file(&temporary)))
+}

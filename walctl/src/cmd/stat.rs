@@ -1,0 +1,197 @@
+//! `walctl stat`: prints statistics about the retained log.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::fmt::{self, Display};
+use std::path::PathBuf;
+
+use hdrhistogram::Histogram;
+use idem_protocol::wal::Opcode;
+use idem_protocol::{Lsn, UnixMs};
+use serde::Serialize;
+
+use crate::exit::{Exit, Result};
+use crate::log::{Entry, Event, Log};
+use crate::output::{Object, Output, object};
+use crate::source::Source;
+use crate::text::{Escaped, Time};
+use crate::verdict::GapPolicy;
+
+/// The time histogram doubles its step until it has at most this many rows.
+const TIME_ROWS_MAX: usize = 24;
+const QUANTILES: [(&str, f64); 5] = [("min", 0.0), ("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("max", 1.0)];
+
+const HELP: &str = "\
+Sizes include the 24-byte record header. A Transaction counts as one record; its inner records count towards their \
+databases and keys. Percentiles have three significant digits.
+
+The largest keys are those with the most bytes written to the log. Finding them needs memory for every distinct key; \
+--top 0 turns this off.
+
+Counting stops at damage, with the exit code of walctl verify.
+
+Example:
+  walctl stat /var/lib/idemd --json | jq '.by_opcode[\"53\"].records'";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// A data directory, archive or segment file.
+    dir: PathBuf,
+    /// How many of the largest keys to print.
+    #[arg(long, value_name = "N", default_value_t = 10)]
+    top: usize,
+}
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let source = Source::at(&args.dir)?;
+    let mut gaps = GapPolicy::new(&source, false);
+    let mut log = Log::open(&source, source.first_lsn()?..Lsn::MAX)?.salvage(gaps.skips);
+    let mut stats = Stats { top: args.top, time_step_ms: 1000, ..Stats::default() };
+    let mut result = Ok(());
+    while result.is_ok() && let Some(event) = log.next()? {
+        match event {
+            Event::Frame(frame) if frame.header.seal => stats.seals += 1,
+            Event::Frame(frame) => {
+                stats.group_records.add(frame.header.count.into());
+                stats.group_bytes.add(frame.header.payload_bytes.into());
+            }
+            Event::Record(entry) => stats.add(&entry),
+            Event::Gap(gap) => result = gaps.handle(gap),
+        }
+    }
+    out.json_or_text(&stats.json(), &stats)?;
+    result.map(|()| gaps.exit())
+}
+
+#[derive(Clone, Copy, Default, Serialize)]
+struct Count {
+    records: u64,
+    bytes: u64,
+}
+
+impl Count {
+    fn add(&mut self, records: u64, bytes: u64) {
+        self.records += records;
+        self.bytes += bytes;
+    }
+}
+
+struct Distribution(Histogram<u64>);
+
+impl Default for Distribution {
+    fn default() -> Self {
+        Distribution(Histogram::new_with_max(u32::MAX.into(), 3).expect("the bounds are valid"))
+    }
+}
+
+impl Distribution {
+    fn add(&mut self, value: u64) {
+        self.0.saturating_record(value);
+    }
+
+    fn quantiles(&self) -> [(&'static str, u64); 5] {
+        QUANTILES.map(|(name, quantile)| (name, self.0.value_at_quantile(quantile)))
+    }
+}
+
+#[derive(Default)]
+struct Stats {
+    top: usize,
+    total: Count,
+    seals: u64,
+    by_opcode: BTreeMap<u8, Count>,
+    by_db: BTreeMap<u8, Count>,
+    by_key: HashMap<(u8, Vec<u8>), Count>,
+    /// Keyed by the start of each interval, in Unix milliseconds.
+    by_time: BTreeMap<u64, Count>,
+    time_step_ms: u64,
+    record_bytes: Distribution,
+    group_records: Distribution,
+    group_bytes: Distribution,
+}
+
+impl Stats {
+    fn add(&mut self, entry: &Entry<'_>) {
+        let bytes = entry.raw.bytes.len() as u64;
+        self.total.add(1, bytes);
+        self.record_bytes.add(bytes);
+        self.by_opcode.entry(entry.raw.opcode).or_default().add(1, bytes);
+        self.interval(entry.raw.time.get()).add(1, bytes);
+        while self.by_time.len() > TIME_ROWS_MAX {
+            self.time_step_ms *= 2;
+            for (ms, count) in std::mem::take(&mut self.by_time) {
+                self.interval(ms).add(count.records, count.bytes);
+            }
+        }
+        for part in entry.parts() {
+            let Some(db) = part.single_db() else { continue };
+            let bytes = part.record.encoded_len();
+            self.by_db.entry(db).or_default().add(1, bytes);
+            if let Some(key) = part.key().filter(|_| self.top > 0) {
+                self.by_key.entry((db, key.to_vec())).or_default().add(1, bytes);
+            }
+        }
+    }
+
+    fn interval(&mut self, ms: u64) -> &mut Count {
+        self.by_time.entry(ms - ms % self.time_step_ms).or_default()
+    }
+
+    fn largest_keys(&self) -> impl Iterator<Item = (u8, Escaped<'_>, &Count)> {
+        let mut keys: Vec<_> = self.by_key.iter().collect();
+        keys.sort_unstable_by_key(|(key, count)| (Reverse(count.bytes), *key));
+        keys.into_iter().take(self.top).map(|((db, key), count)| (*db, Escaped(key), count))
+    }
+
+    fn json(&self) -> Object {
+        let keys = self.largest_keys().map(|(db, key, count)| {
+            object! { db: db, key: key, records: count.records, bytes: count.bytes }
+        });
+        object! {
+            records: self.total.records,
+            bytes: self.total.bytes,
+            by_opcode: self.by_opcode,
+            by_db: self.by_db,
+            by_time: self.by_time,
+            time_step_ms: self.time_step_ms,
+            groups: self.group_records.0.len(),
+            seals: self.seals,
+            record_bytes: BTreeMap::from(self.record_bytes.quantiles()),
+            group_records: BTreeMap::from(self.group_records.quantiles()),
+            group_bytes: BTreeMap::from(self.group_bytes.quantiles()),
+            largest_keys: keys.collect::<Vec<_>>(),
+        }
+    }
+}
+
+impl Display for Stats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Count { records, bytes } = self.total;
+        let (groups, seals) = (self.group_records.0.len(), self.seals);
+        writeln!(f, "{records} records, {bytes} bytes, {groups} groups, {seals} seals")?;
+        for (title, distribution) in [
+            ("bytes per record", &self.record_bytes),
+            ("records per group", &self.group_records),
+            ("bytes per group", &self.group_bytes),
+        ] {
+            let cells = distribution.quantiles().map(|(name, value)| format!("{name} {value}"));
+            write!(f, "\n{title:19}{}", cells.join(", "))?;
+        }
+        let opcodes = self.by_opcode.iter().map(|(opcode, count)| {
+            let name = Opcode::from_byte(*opcode).map_or("", Opcode::name);
+            (format!("{opcode:>2} {name}"), count)
+        });
+        table(f, "opcode", opcodes)?;
+        table(f, "database", self.by_db.iter())?;
+        let times = self.by_time.iter().map(|(ms, count)| (Time::from(UnixMs::new(*ms)), count));
+        table(f, &format!("time, in steps of {} s", self.time_step_ms / 1000), times)?;
+        let keys = self.largest_keys().map(|(db, key, count)| (format!("db {db}  {key}"), count));
+        table(f, "largest keys", keys)
+    }
+}
+
+fn table<'a>(f: &mut fmt::Formatter<'_>, title: &str, mut rows: impl Iterator<Item = (impl Display, &'a Count)>) -> fmt::Result {
+    write!(f, "\n\n{:>12}  {:>14}  {title}", "records", "bytes")?;
+    rows.try_for_each(|(label, count)| write!(f, "\n{:>12}  {:>14}  {label}", count.records, count.bytes))
+}

@@ -1,0 +1,171 @@
+//! The output of `verify`, as text and as JSON.
+
+use idem_protocol::{Lsn, UnixMs};
+use idem_wal::recovery::restore::restore_command;
+use idem_wal::recovery::{Finding, FindingKind, Location, LogReport, Row, SkippedSegment};
+use idem_wal::storage::Dir;
+
+use super::deep::DeepReport;
+use crate::exit::Result;
+use crate::output::{Object, Output, object};
+use crate::source::Source;
+use crate::text::Time;
+use crate::verdict::next_step;
+
+pub(super) fn print(source: &Source, report: &LogReport, deep: Option<&DeepReport>, out: &mut Output) -> Result<()> {
+    if !out.is_json() {
+        let live = if source.is_live() { ", live" } else { "" };
+        out.text(format_args!("{} (row {}{live}): {}", report.verdict.word(), report.letter(), meaning(report)))?;
+    }
+    for finding in &report.findings {
+        let letter = match finding.kind {
+            FindingKind::Row(row) => Some(row.letter()),
+            FindingKind::Warning => None,
+        };
+        let json = object! { finding: finding.message, letter: letter }.and(location_json(finding));
+        let also = if letter == Some(report.letter()) { "" } else { "also: " };
+        out.json_or_text(&json, format_args!("  {also}{}", finding_text(finding)))?;
+    }
+    for (json, text) in deep.iter().flat_map(|deep| &deep.findings) {
+        out.json_or_text(json, format_args!("  deep: {text}"))?;
+    }
+    let next = match deep {
+        Some(deep) if !deep.findings.is_empty() && !report.row.refuses() => {
+            "Next: keep a copy and investigate the deep findings. They do not prevent a start.".to_owned()
+        }
+        _ => next_step(source, report),
+    };
+    let sections = [summary_text(report, deep), segment_table(report), next];
+    let text: Vec<_> = sections.into_iter().filter(|section| !section.is_empty()).collect();
+    out.json_or_text(&verdict_json(source, report, deep), format_args!("\n{}", text.join("\n\n")))
+}
+
+fn meaning(report: &LogReport) -> &'static str {
+    match report.row {
+        Row::New => "the directory has no log; the server would start an empty one",
+        Row::A => "the log is complete and was shut down cleanly",
+        Row::B if report.live => "the log is valid up to the newest synced mark",
+        Row::B => "the log is valid",
+        Row::C => "stray bytes follow a cleanly closed log; the server saves and truncates them",
+        Row::D => "the last write is incomplete; the server saves and truncates it",
+        Row::E => "the log ends in invalid bytes with no evidence of a sync; the server saves and truncates them",
+        Row::F => "synced data is corrupt; the server refuses to start",
+        Row::G => "a file is missing or too short; the server refuses to start",
+        Row::H => "a file is from another node, cluster or newer version; the server refuses to start",
+        Row::I => "a read failed; the server refuses to start",
+        Row::J => "checksums are valid but the contents contradict each other; the server refuses to start",
+    }
+}
+
+fn file_name(at: &Location) -> String {
+    match at.dir.join(&at.name).trim_end_matches('/') {
+        "" => ".".to_owned(),
+        path => path.to_owned(),
+    }
+}
+
+fn finding_text(finding: &Finding) -> String {
+    let mut text = match &finding.location {
+        Some(at) if at.offset > 0 => format!("{} offset {}: {}", file_name(at), at.offset, finding.message),
+        Some(at) => format!("{}: {}", file_name(at), finding.message),
+        None => finding.message.clone(),
+    };
+    let numbers = [
+        finding.lsn.map(|lsn| format!("lsn {lsn}")),
+        finding.known_durable_lsn.map(|lsn| format!("known durable lsn {lsn}")),
+        finding.expected_crc.map(|crc| format!("expected CRC {crc:08x}")),
+        finding.found_crc.map(|crc| format!("found CRC {crc:08x}")),
+    ];
+    let numbers: Vec<_> = numbers.into_iter().flatten().collect();
+    if !numbers.is_empty() {
+        text += &format!("\n    {}", numbers.join(", "));
+    }
+    text
+}
+
+fn summary_text(report: &LogReport, deep: Option<&DeepReport>) -> String {
+    let mut text = format!("log end   lsn {}, {} records", report.end_lsn, report.records);
+    if report.log_time > UnixMs::ZERO {
+        text += &format!(", newest {}", Time::from(report.log_time));
+    }
+    if !report.live && report.control.as_ref().is_some_and(|control| control.clean_end.is_none()) {
+        text += "\nshutdown  not recorded: a crash, an archive or a live copy";
+    }
+    if let Some(used) = &report.snapshot {
+        text += &format!("\nsnapshot  snap/{}, lsn {} to {}, {} items", used.name, used.start, used.end, used.items);
+    }
+    if let Some(deep) = deep {
+        text += &format!(
+            "\ndeep      {} records and {} snapshots checked, {} contradictions, {} damaged ranges",
+            deep.records, deep.snapshots, deep.contradictions, deep.gaps
+        );
+    }
+    text
+}
+
+fn segment_table(report: &LogReport) -> String {
+    let mut rows = Vec::new();
+    for segment in &report.skipped_segments {
+        rows.push(format!("wal/{}  before the snapshot; only --deep reads it", segment.name));
+    }
+    for segment in &report.segments {
+        let numbers = [segment.end.get(), segment.records, segment.frames, segment.seals, segment.used_bytes, segment.file_bytes];
+        rows.push(format!("wal/{}{}", segment.name, numbers.map(|number| format!(" {number:>11}")).concat()));
+    }
+    for segment in &report.unread_segments {
+        rows.push(format!("wal/{}  not read because of the damage", segment.name));
+    }
+    if !rows.is_empty() {
+        let titles = ["end lsn", "records", "groups", "seals", "used bytes", "file bytes"];
+        rows.insert(0, format!("{:28}{}", "segment", titles.map(|title| format!(" {title:>11}")).concat()));
+    }
+    rows.join("\n")
+}
+
+fn location_json(finding: &Finding) -> Object {
+    object! {
+        file: finding.location.as_ref().map(file_name),
+        offset: finding.location.as_ref().map(|at| at.offset),
+        lsn: finding.lsn.map(Lsn::get),
+        known_durable_lsn: finding.known_durable_lsn.map(Lsn::get),
+        expected_crc: finding.expected_crc,
+        found_crc: finding.found_crc,
+    }
+}
+
+fn verdict_json(source: &Source, report: &LogReport, deep: Option<&DeepReport>) -> Object {
+    let reason = report.reasons().next();
+    let names = |segments: &[SkippedSegment]| -> Option<Vec<_>> {
+        (!segments.is_empty()).then(|| segments.iter().map(|segment| Dir::Wal.join(&segment.name)).collect())
+    };
+    let segments = report.segments.iter().map(|segment| {
+        object! {
+            file: Dir::Wal.join(&segment.name), first_lsn: segment.first.get(), end_lsn: segment.end.get(),
+            records: segment.records, groups: segment.frames, seals: segment.seals,
+            used_bytes: segment.used_bytes, file_bytes: segment.file_bytes,
+        }
+    });
+    let verdict = object! {
+        verdict: report.verdict.word(),
+        letter: report.letter(),
+        end_lsn: report.end_lsn.get(),
+        records: report.records,
+        live: source.is_live().then_some(true),
+        log_time_ms: report.log_time.get(),
+        reason: reason.map(|finding| &finding.message),
+    };
+    let details = object! {
+        snapshot: report.snapshot.as_ref().map(|used| object! {
+            file: Dir::Snap.join(&used.name), start_lsn: used.start.get(), end_lsn: used.end.get(), items: used.items,
+        }),
+        deep: deep.map(|deep| object! {
+            from_lsn: deep.from.unwrap_or(report.end_lsn).get(), records: deep.records, snapshots: deep.snapshots,
+            findings: deep.contradictions + deep.gaps,
+        }),
+        segments: segments.collect::<Vec<_>>(),
+        skipped_segments: names(&report.skipped_segments),
+        unread_segments: names(&report.unread_segments),
+        next_command: report.row.refuses().then(|| restore_command(source.path())),
+    };
+    verdict.and(reason.map(location_json).unwrap_or_default()).and(details)
+}

@@ -1,0 +1,42 @@
+//! Checks that the server could have written an IdempotencyPut in the state before it.
+//!
+//! Other records are not checked, because SET, DEL and EXPIRE may change any key.
+
+use idem_protocol::idem::transition::{self, Abort, Complete};
+use idem_protocol::idem::{IdemState, TTL_MS_MAX};
+use idem_protocol::wal::Record;
+
+use crate::log::Part;
+use crate::state::{State, idem_record};
+
+pub(super) struct InvalidTransition {
+    /// A fixed word for scripts.
+    pub(super) kind: &'static str,
+    pub(super) message: &'static str,
+}
+
+pub(super) fn check(state: &State, part: &Part<'_>) -> Option<InvalidTransition> {
+    let Record::IdempotencyPut { key, deadline, record } = part.record else { return None };
+    let invalid = |kind, message| Some(InvalidTransition { kind, message });
+    let entry = state.get(part.db, key);
+    let before = entry.and_then(idem_record);
+    let ttl_ms = deadline.get().saturating_sub(state.time.get());
+    match record.state {
+        IdemState::Pending if entry.is_some() => invalid("begun_while_live", "BEGIN on a key that already exists"),
+        IdemState::Pending if (1..=TTL_MS_MAX).contains(&ttl_ms) => None,
+        IdemState::Pending => invalid("deadline_out_of_bounds", "BEGIN with a TTL outside 1 ms to 7 days"),
+        IdemState::Completed => match transition::complete(before, record.fingerprint, record.owner, record.result) {
+            Complete::Store => None,
+            Complete::AlreadyStored => invalid("completed_twice", "COMPLETE was logged twice"),
+            Complete::Refused => invalid("completed_without_pending", "COMPLETE without a matching pending record"),
+        },
+        IdemState::Aborted => match transition::abort(before, record.fingerprint, record.owner) {
+            Abort::Remove => None,
+            Abort::Refused => invalid("aborted_without_pending", "ABORT without a matching pending record"),
+        },
+    }
+    .or_else(|| {
+        entry.filter(|entry| entry.deadline() != deadline)?;
+        invalid("deadline_changed", "COMPLETE or ABORT changed the deadline")
+    })
+}

@@ -1,0 +1,217 @@
+//! One record as a line of text or JSON. All commands use the same columns and field names.
+
+use std::fmt::{self, Display};
+
+use idem_engine::keyspace::{EntryRef, ValueRef};
+use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, Pairs, RawRecord, Record};
+use idem_protocol::{Deadline, Lsn, UnixMs};
+use serde::ser::{Serialize, SerializeMap, Serializer};
+
+use crate::log::Part;
+use crate::text::{Escaped, Time};
+
+/// A record with its context. Fields that are `None` are omitted.
+pub(crate) struct Line<'a> {
+    pub(crate) position: Option<(Lsn, UnixMs)>,
+    pub(crate) opcode: Option<Opcode>,
+    /// The event name in `history`. In text it replaces the opcode name and the key.
+    pub(crate) event: Option<&'static str>,
+    pub(crate) db: Option<u8>,
+    pub(crate) key: Option<&'a [u8]>,
+    /// File and offset.
+    pub(crate) location: Option<(&'a str, u64)>,
+    /// For a keyspace entry: `idem`, `string` or `hash`.
+    value_type: Option<&'static str>,
+    part: Part<'a>,
+    values: bool,
+}
+
+impl<'a> Line<'a> {
+    /// The line for `part` of the record `raw`. Values and results are included if `values` is set.
+    pub(crate) fn new(raw: &RawRecord<'_>, part: Part<'a>, values: bool) -> Line<'a> {
+        Line { position: Some((raw.lsn, raw.time)), opcode: Some(part.record.opcode()), ..Line::bare(part, values) }
+    }
+
+    /// Calls `print` with the line for a keyspace entry.
+    pub(crate) fn with_entry<R>(db: u8, entry: EntryRef<'_>, values: bool, print: impl FnOnce(Line<'_>) -> R) -> R {
+        let (key, deadline) = (entry.key(), entry.deadline());
+        let pairs: Vec<_>;
+        let (value_type, record) = match entry.value() {
+            ValueRef::String(value) => match IdemRecord::decode_stored(value) {
+                Ok(record) => ("idem", Record::IdempotencyPut { key, deadline, record }),
+                Err(_) => ("string", Record::StringPut { key, deadline, value }),
+            },
+            ValueRef::Hash(hash) => {
+                pairs = hash.iter().collect();
+                let fields = Pairs::from(&pairs[..]);
+                ("hash", Record::HashPut { key, deadline, fields })
+            }
+        };
+        print(Line { value_type: Some(value_type), ..Line::bare(Part::new(db, record), values) })
+    }
+
+    fn bare(part: Part<'a>, values: bool) -> Line<'a> {
+        Line { position: None, opcode: None, event: None, db: part.single_db(), key: part.key(), location: None, value_type: None, part, values }
+    }
+
+    fn deadline(&self) -> Option<Deadline> {
+        match self.part.record {
+            Record::StringPut { deadline, .. }
+            | Record::DeadlinePut { deadline, .. }
+            | Record::HashPut { deadline, .. }
+            | Record::IdempotencyPut { deadline, .. } => Some(deadline),
+            _ => None,
+        }
+    }
+
+    fn idem(&self) -> Option<IdemRecord<'a>> {
+        match self.part.record {
+            Record::IdempotencyPut { record, .. } => Some(record),
+            // Snapshots store IDEM records as strings.
+            Record::StringPut { value, .. } => IdemRecord::decode_stored(value).ok(),
+            _ => None,
+        }
+    }
+
+    fn result(&self) -> Option<&'a [u8]> {
+        self.idem().filter(|idem| idem.state == IdemState::Completed).map(|idem| idem.result)
+    }
+
+    fn value_bytes(&self) -> Option<usize> {
+        match self.part.record {
+            Record::StringPut { value, .. } => Some(value.len()),
+            Record::HashPut { fields, .. } => Some(fields.iter().map(|(field, value)| field.len() + value.len()).sum()),
+            _ => None,
+        }
+    }
+
+    fn field_count(&self) -> Option<usize> {
+        match self.part.record {
+            Record::HashPut { fields, .. } => Some(fields.len()),
+            Record::HashDelete { fields, .. } => Some(fields.len()),
+            _ => None,
+        }
+    }
+
+    fn reason(&self) -> Option<&'static str> {
+        match self.part.record {
+            Record::Delete { reason, .. } => Some(match reason {
+                DeleteReason::Command => "command",
+                DeleteReason::Evicted => "evicted",
+            }),
+            Record::EpochStart { reason, .. } => Some(match reason {
+                EpochReason::Start => "start",
+                EpochReason::Promotion => "promotion",
+                EpochReason::Restore => "restore",
+            }),
+            _ => None,
+        }
+    }
+
+    /// The text columns after the key, without values.
+    fn details(&self) -> Vec<String> {
+        let idem = self.idem();
+        let epoch = match self.part.record {
+            Record::EpochStart { epoch, node, .. } => Some((epoch.number, node)),
+            _ => None,
+        };
+        let columns = [
+            idem.map(|idem| format!("{:9}", idem.state.word())),
+            self.deadline().map(deadline_text),
+            idem.map(|idem| format!("owner {}", Escaped(idem.owner))),
+            idem.map(|idem| format!("fingerprint {}", Escaped(idem.fingerprint))),
+            self.field_count().map(|count| format!("fields {count}")),
+            self.value_bytes().map(|bytes| format!("value {bytes} B")),
+            self.result().map(|result| format!("result {} B", result.len())),
+            epoch.map(|(number, _)| format!("epoch {number}")),
+            self.reason().filter(|_| self.event.is_none()).map(str::to_owned),
+            epoch.map(|(_, node)| format!("node {node}")),
+            self.part.tx.map(|(index, count)| format!("part {} of {count}", index + 1)),
+            self.location.map(|(file, offset)| format!("{file} offset {offset}")),
+        ];
+        columns.into_iter().flatten().collect()
+    }
+}
+
+pub(crate) fn deadline_text(deadline: Deadline) -> String {
+    if deadline.is_some() { format!("until {}", Time::from(deadline)) } else { "no deadline".to_owned() }
+}
+
+impl Display for Line<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some((lsn, time)) = self.position {
+            write!(f, "{:>12}  {}  ", lsn.get(), Time::from(time))?;
+        }
+        let name = self.event.or(self.opcode.map(Opcode::name)).or(self.value_type);
+        let db = self.db.map(|db| db.to_string()).unwrap_or_default();
+        let mut columns = vec![format!("{:14}  {db:>3}", name.unwrap_or_default())];
+        if self.event.is_none() {
+            columns.push(format!("{:24}", Escaped(self.key.unwrap_or_default()).to_string()));
+        }
+        columns.extend(self.details());
+        f.write_str(columns.join("  ").trim_end())?;
+        match (self.result(), self.part.record) {
+            _ if !self.values => Ok(()),
+            (Some(value), _) | (None, Record::StringPut { value, .. }) if !value.is_empty() => write!(f, "  = {}", Escaped(value)),
+            (_, Record::HashPut { fields, .. }) => {
+                fields.iter().try_for_each(|(field, value)| write!(f, "  {} = {}", Escaped(field), Escaped(value)))
+            }
+            (_, Record::HashDelete { fields, .. }) => fields.iter().try_for_each(|field| write!(f, "  {}", Escaped(field))),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn put<M: SerializeMap>(map: &mut M, name: &str, value: Option<impl Serialize>) -> Result<(), M::Error> {
+    value.map_or(Ok(()), |value| map.serialize_entry(name, &value))
+}
+
+impl Serialize for Line<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = serializer.serialize_map(None)?;
+        let (map, idem) = (&mut object, self.idem());
+        put(map, "event", self.event)?;
+        put(map, "lsn", self.position.map(|(lsn, _)| lsn.get()))?;
+        put(map, "time_ms", self.position.map(|(_, time)| time.get()))?;
+        put(map, "opcode", self.opcode.map(Opcode::to_byte))?;
+        put(map, "name", self.opcode.map(Opcode::name))?;
+        put(map, "tx_index", self.part.tx.map(|(index, _)| index))?;
+        put(map, "tx_count", self.part.tx.map(|(_, count)| count))?;
+        put(map, "db", self.db)?;
+        put(map, "key", self.key.map(Escaped))?;
+        put(map, "type", self.value_type)?;
+        let deadline = self.deadline().map(|at| at.is_some().then(|| at.get()));
+        put(map, "deadline_ms", deadline)?;
+        put(map, "state", idem.map(|idem| idem.state.word()))?;
+        put(map, "fingerprint", idem.map(|idem| Escaped(idem.fingerprint)))?;
+        put(map, "owner", idem.map(|idem| Escaped(idem.owner)))?;
+        put(map, "result_bytes", idem.map(|idem| idem.result.len()))?;
+        put(map, "value_bytes", self.value_bytes())?;
+        put(map, "fields", self.field_count())?;
+        put(map, "reason", self.reason())?;
+        put(map, "result", self.result().filter(|_| self.values).map(Escaped))?;
+        match self.part.record {
+            Record::EpochStart { epoch, node, previous, .. } => {
+                // Nonces are hex strings because many JSON parsers round 64-bit numbers.
+                map.serialize_entry("epoch", &epoch.number)?;
+                map.serialize_entry("nonce", &format!("{:016x}", epoch.nonce))?;
+                map.serialize_entry("previous_epoch", &previous.number)?;
+                map.serialize_entry("previous_nonce", &format!("{:016x}", previous.nonce))?;
+                map.serialize_entry("node", &node.to_string())?;
+            }
+            Record::StringPut { value, .. } if self.values => map.serialize_entry("value", &Escaped(value))?,
+            Record::HashPut { fields, .. } if self.values => {
+                let pairs = fields.iter().map(|(field, value)| [field, value].map(Escaped));
+                map.serialize_entry("value", &pairs.collect::<Vec<_>>())?;
+            }
+            Record::HashDelete { fields, .. } if self.values => {
+                map.serialize_entry("value", &fields.iter().map(Escaped).collect::<Vec<_>>())?;
+            }
+            _ => {}
+        }
+        put(map, "file", self.location.map(|(file, _)| file))?;
+        put(map, "offset", self.location.map(|(_, offset)| offset))?;
+        object.end()
+    }
+}

@@ -1,0 +1,149 @@
+//! The items that the log iterator yields.
+
+use std::fmt;
+
+use idem_protocol::wal::{FrameHeader, RawRecord, Record};
+use idem_protocol::{Epoch, Lsn};
+
+use crate::exit::Exit;
+
+pub(crate) enum Event<'a> {
+    /// A group commit or a seal. Its records follow.
+    Frame(FrameInfo<'a>),
+    Record(Entry<'a>),
+    Gap(Gap),
+}
+
+/// A frame header and its location.
+pub(crate) struct FrameInfo<'a> {
+    pub(crate) file: &'a str,
+    pub(crate) offset: u64,
+    pub(crate) header: FrameHeader,
+}
+
+/// A valid record and its location.
+pub(crate) struct Entry<'a> {
+    pub(crate) file: &'a str,
+    pub(crate) offset: u64,
+    pub(crate) epoch: Epoch,
+    pub(crate) raw: RawRecord<'a>,
+    pub(crate) record: Record<'a>,
+}
+
+impl<'a> Entry<'a> {
+    /// The inner records of a Transaction, or else the record itself.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = Part<'a>> + use<'a> {
+        let (plain, inner) = match self.record {
+            Record::Transaction { records } => (None, Some(records)),
+            record => (Some(Part::new(self.raw.db, record)), None),
+        };
+        let inner = inner.into_iter().flat_map(|records| {
+            records.iter().enumerate().map(move |(index, (db, record))| Part { db, record, tx: Some((index, records.len())) })
+        });
+        plain.into_iter().chain(inner)
+    }
+}
+
+/// A plain record, or one inner record of a Transaction.
+#[derive(Clone, Copy)]
+pub(crate) struct Part<'a> {
+    pub(crate) db: u8,
+    pub(crate) record: Record<'a>,
+    /// The index in the Transaction, and the number of its inner records.
+    pub(crate) tx: Option<(usize, usize)>,
+}
+
+impl<'a> Part<'a> {
+    pub(crate) fn new(db: u8, record: Record<'a>) -> Part<'a> {
+        Part { db, record, tx: None }
+    }
+
+    pub(crate) fn key(&self) -> Option<&'a [u8]> {
+        match self.record {
+            Record::StringPut { key, .. }
+            | Record::Delete { key, .. }
+            | Record::DeadlinePut { key, .. }
+            | Record::HashPut { key, .. }
+            | Record::HashDelete { key, .. }
+            | Record::IdempotencyPut { key, .. } => Some(key),
+            Record::FlushDb | Record::FlushAll | Record::Transaction { .. } | Record::EpochStart { .. } | Record::Clock => None,
+        }
+    }
+
+    /// The database, if the record changes exactly one.
+    pub(crate) fn single_db(&self) -> Option<u8> {
+        (self.key().is_some() || matches!(self.record, Record::FlushDb)).then_some(self.db)
+    }
+
+    pub(crate) fn changes_db(&self, db: u8) -> bool {
+        self.single_db() == Some(db) || matches!(self.record, Record::FlushAll)
+    }
+
+    /// False for Clock and EpochStart.
+    pub(crate) fn changes_data(&self) -> bool {
+        self.changes_db(self.db)
+    }
+}
+
+/// A range of the log that could not be read or cannot be trusted.
+#[derive(Clone, Debug)]
+pub(crate) struct Gap {
+    pub(crate) cause: Cause,
+    pub(crate) file: String,
+    pub(crate) offset: u64,
+    pub(crate) from: Lsn,
+    /// `None` if the extent is unknown.
+    pub(crate) to: Option<Lsn>,
+    pub(crate) message: String,
+    /// The expected and the computed checksum.
+    pub(crate) crcs: Option<(u32, u32)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Corrupt,
+    Missing,
+    Unreadable,
+    /// A newer format, or a segment of another node. The iterator never continues after it.
+    Foreign,
+    /// The running server removed old segments before the iterator reached them. This is not damage.
+    Retention,
+}
+
+impl Gap {
+    pub(crate) fn new(cause: Cause, file: &str, offset: u64, from: Lsn, message: impl Into<String>) -> Gap {
+        Gap { cause, file: file.to_owned(), offset, from, to: None, message: message.into(), crcs: None }
+    }
+
+    pub(crate) fn up_to(self, to: Lsn) -> Gap {
+        Gap { to: Some(to), ..self }
+    }
+
+    /// False if the damaged bytes held no record, for example a seal.
+    pub(crate) fn loses_records(&self) -> bool {
+        self.to != Some(self.from)
+    }
+
+    pub(crate) fn exit(&self) -> Exit {
+        match self.cause {
+            Cause::Corrupt => Exit::Rot,
+            Cause::Missing | Cause::Retention => Exit::Hole,
+            Cause::Unreadable => Exit::ReadError,
+            Cause::Foreign => Exit::Foreign,
+        }
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} offset {}, lsn {}", self.file, self.offset, self.from)?;
+        match self.to {
+            Some(to) => write!(f, " to {to}: {}", self.message)?,
+            None => write!(f, " onward: {}", self.message)?,
+        }
+        match self.crcs {
+            Some((expected, found)) => write!(f, " (expected CRC {expected:08x}, found {found:08x})"),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! The log iterator. Every command that reads records uses it.
+//!
+//! [`Log`] yields the frames and records of an lsn range in order. It yields a [`Gap`] for each range that it cannot
+//! read, and the caller decides whether to continue. Damage before the requested range is ignored. In a live directory,
+//! an incomplete last frame is still being written and is not a gap.
+
+mod damage;
+mod event;
+mod queue;
+
+use std::io;
+use std::ops::Range;
+
+use crc32fast::Hasher;
+use idem_protocol::control::Control;
+use idem_protocol::wal::{FrameHeader, SegmentHeader, segment_name};
+use idem_protocol::{ClusterId, Lsn, NodeId};
+use idem_wal::reader::{LogReader, LogStep, Refresh, Resync};
+
+pub(crate) use self::event::{Cause, Entry, Event, FrameInfo, Gap, Part};
+use self::queue::Queue;
+use crate::exit::{Context, Error, Result};
+use crate::source::Source;
+
+/// An iterator over the log. Events borrow from it, so it cannot implement [`Iterator`].
+pub(crate) struct Log {
+    source: Source,
+    reader: LogReader<Source>,
+    queue: Queue,
+    start: Lsn,
+    /// Read before the segments, so it never describes a longer log than the reader finds.
+    control: Option<Control>,
+    identity: Option<(ClusterId, NodeId)>,
+    segment: Option<SegmentHeader>,
+    /// The checksum of the current segment's records so far. `None` after a gap.
+    segment_crc: Option<Hasher>,
+    salvage: bool,
+    following: bool,
+}
+
+impl Log {
+    /// Iterates over the records that start in `range`. A range before the oldest segment starts at that segment.
+    pub(crate) fn open(source: &Source, range: Range<Lsn>) -> Result<Log> {
+        Ok(Log {
+            source: source.clone(),
+            control: source.control(),
+            identity: source.identity(),
+            reader: LogReader::open(source, range.start).context(source.path().display())?,
+            start: range.start,
+            queue: Queue::new(range),
+            segment: None,
+            segment_crc: None,
+            salvage: false,
+            following: false,
+        })
+    }
+
+    /// Also yields the valid records inside a damaged frame. By default the whole frame is one gap, as in recovery.
+    pub(crate) fn salvage(self, salvage: bool) -> Log {
+        Log { salvage, ..self }
+    }
+
+    /// The next event, or `None` at the end of the range or the log.
+    pub(crate) fn next(&mut self) -> Result<Option<Event<'_>>> {
+        self.fill()?;
+        Ok(self.queue.pop())
+    }
+
+    /// Like [`Log::next`], without frames.
+    pub(crate) fn next_record(&mut self) -> Result<Option<Result<Entry<'_>, Gap>>> {
+        self.fill()?;
+        while self.queue.skip_frame() {
+            self.fill()?;
+        }
+        Ok(self.queue.pop().map(|event| match event {
+            Event::Record(entry) => Ok(entry),
+            Event::Gap(gap) => Err(gap),
+            Event::Frame(_) => unreachable!("frames were skipped"),
+        }))
+    }
+
+    /// The end of the last frame that was read.
+    pub(crate) fn lsn(&self) -> Lsn {
+        self.reader.lsn()
+    }
+
+    /// Resumes after the end of the log, to read newly appended frames. Fails if the log was rewritten.
+    pub(crate) fn refresh(&mut self) -> Result<()> {
+        if self.reader.refresh().context("reading the log")? == Refresh::Changed {
+            let lsn = self.lsn();
+            return Err(Error::usage(format!("the log was truncated or replaced before lsn {lsn}; run the command again")));
+        }
+        (self.following, self.queue.finished) = (true, false);
+        Ok(())
+    }
+
+    fn fill(&mut self) -> Result<()> {
+        while self.queue.is_empty() && !self.queue.finished && self.lsn() < self.queue.range.end {
+            self.read_step()?;
+        }
+        Ok(())
+    }
+
+    fn read_step(&mut self) -> Result<()> {
+        match self.reader.next_step() {
+            Ok(LogStep::Frame { file, frame }) => {
+                let header = frame.header;
+                self.queue.load(self.source.segment_label(file), &frame)?;
+                self.push_frame(header, false);
+            }
+            Ok(LogStep::Removed { from, to }) => {
+                let cause = if self.source.is_live() { Cause::Retention } else { Cause::Missing };
+                let file = self.source.segment_label(&segment_name(from));
+                self.push_gap(Gap::new(cause, &file, 0, from, "removed while walctl was reading").up_to(to));
+            }
+            // Diagnosing the tail reads the rest of the segment, which is too slow for every poll.
+            Ok(LogStep::End { segments_left: 0, .. }) if self.following => self.queue.finished = true,
+            Ok(LogStep::End { file, .. }) if file.is_empty() => {
+                self.queue.finished = true;
+                self.push_gap(Gap::new(Cause::Missing, "wal", 0, self.start, "all segments are missing"));
+            }
+            Ok(LogStep::End { file, offset, lsn, stop, segments_left }) => {
+                let gap = damage::diagnose(&self.source, &file, offset, lsn, stop);
+                if gap.cause == Cause::Missing && segments_left == 0 {
+                    self.finish(gap);
+                } else {
+                    self.skip_damage(gap, stop.is_some())?;
+                }
+            }
+            Err(error) => self.skip_unreadable(error)?,
+        }
+        Ok(())
+    }
+
+    fn push_frame(&mut self, header: FrameHeader, damaged: bool) {
+        let segment = *self.reader.header().expect("a frame was read");
+        if self.segment != Some(segment) {
+            if self.identity.is_some_and(|ids| ids != (segment.cluster, segment.node)) {
+                let message = "the segment belongs to another node or cluster";
+                return self.push_gap(Gap::new(Cause::Foreign, &self.queue.file, 0, header.lsn, message));
+            }
+            self.check_predecessor(&segment);
+            self.segment = Some(segment);
+            self.segment_crc = (header.lsn == segment.first_lsn).then(Hasher::new);
+            self.queue.epoch = segment.epoch;
+        }
+        match &mut self.segment_crc {
+            Some(crc) if !damaged => crc.update(&self.queue.payload),
+            _ => self.segment_crc = None,
+        }
+        self.queue.push_frame(header, damaged);
+    }
+
+    /// Detects segments that are valid on their own but come from diverged copies of the log.
+    /// The resulting gap covers records that were already yielded.
+    fn check_predecessor(&mut self, next: &SegmentHeader) {
+        let found = self.segment_crc.take().map(Hasher::finalize);
+        if let (Some(found), Some(previous), Some(expected)) = (found, self.segment, next.predecessor)
+            && found != expected.crc
+        {
+            let file = self.source.segment_label(&segment_name(previous.first_lsn));
+            let message = "the records do not match the checksum in the next segment's header";
+            let mut gap = Gap::new(Cause::Corrupt, &file, 0, previous.first_lsn, message);
+            gap.crcs = Some((expected.crc, found));
+            self.queue.push_gap_unfiltered(gap.up_to(next.first_lsn));
+        }
+    }
+
+    fn push_gap(&mut self, gap: Gap) {
+        if gap.loses_records() {
+            self.segment_crc = None;
+        }
+        self.queue.push_gap(gap);
+    }
+
+    /// Ends the iteration at a position that looks like the normal end of the log.
+    fn finish(&mut self, end: Gap) {
+        self.queue.finished = true;
+        let segment = self.reader.header().or(self.segment.as_ref()).map(|header| header.first_lsn);
+        if let Some(gap) = self.control.as_ref().and_then(|control| damage::missing_tail(control, segment, end)) {
+            self.push_gap(gap);
+        }
+    }
+
+    /// Moves the reader past the damage that starts at `gap`. `in_frames` is false for a bad segment header.
+    fn skip_damage(&mut self, gap: Gap, in_frames: bool) -> Result<()> {
+        let live = self.source.is_live();
+        match self.reader.skip_damage(live) {
+            Ok(Resync::Retry) => {}
+            Ok(Resync::Gap(skipped)) => self.push_gap(gap.up_to(skipped.to)),
+            Ok(Resync::DamagedFrame { file, frame, .. }) if self.salvage => {
+                let header = frame.header;
+                self.queue.load(self.source.segment_label(file), &frame)?;
+                self.push_frame(header, true);
+            }
+            Ok(Resync::DamagedFrame { .. }) => self.push_gap(gap.up_to(self.lsn())),
+            Ok(Resync::End) if live && in_frames => self.queue.finished = true,
+            Ok(Resync::End) => {
+                self.queue.finished = true;
+                let clean_end = self.control.as_ref().and_then(|control| control.clean_end);
+                let to = clean_end.filter(|end| *end >= gap.from);
+                self.push_gap(Gap { to, ..gap });
+            }
+            Err(error) => self.skip_unreadable(error)?,
+        }
+        Ok(())
+    }
+
+    fn skip_unreadable(&mut self, error: io::Error) -> Result<()> {
+        // A lack of memory is not damage. Skipping would drop valid records.
+        let skipped = match error.kind() {
+            io::ErrorKind::OutOfMemory => None,
+            _ => self.reader.skip_unreadable(&error).context("reading the log")?,
+        };
+        let Some(skipped) = skipped else {
+            return Err(error).context(format_args!("reading the log at lsn {}", self.lsn()));
+        };
+        let file = self.source.segment_label(&skipped.gap.file);
+        let message = format!("read failed: {error}");
+        let gap = Gap::new(Cause::Unreadable, &file, skipped.gap.offset, skipped.gap.from, message);
+        self.queue.finished = !skipped.follows;
+        self.push_gap(Gap { to: skipped.follows.then_some(skipped.gap.to), ..gap });
+        Ok(())
+    }
+}

@@ -1,0 +1,190 @@
+//! The read-only storage through which every command reads its source.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use idem_protocol::control::Control;
+use idem_protocol::wal::{SegmentHeader, parse_segment_name, parse_snapshot_name, segment_name, snapshot_name};
+use idem_protocol::{ClusterId, Lsn, NodeId};
+use idem_wal::lock::{Liveness, probe_shared};
+use idem_wal::reader::HeaderPage;
+use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
+
+use crate::exit::{Context, Error, Result};
+use crate::progress;
+
+/// A data directory, an archive, or a single segment file. Every write operation fails.
+#[derive(Clone, Debug)]
+pub(crate) struct Source {
+    path: PathBuf,
+    disk: DiskStorage,
+    /// The name and first lsn of a single file. It is presented as the only segment of a directory.
+    single_file: Option<(String, Lsn)>,
+    was_live: bool,
+}
+
+/// A file that is open for reading. Reads advance the progress bar.
+#[derive(Debug)]
+pub(crate) struct SourceFile(DiskFile);
+
+impl SourceFile {
+    /// Opens a regular file anywhere on disk.
+    pub(crate) fn at(path: &Path) -> Result<SourceFile> {
+        let (disk, name) = open_parent(path)?;
+        disk.open(Dir::Root, &name).map(SourceFile).context(path.display())
+    }
+}
+
+fn open_parent(path: &Path) -> Result<(DiskStorage, String)> {
+    let absolute = std::path::absolute(path).context(path.display())?;
+    let disk = DiskStorage::open(absolute.parent().unwrap_or(&absolute)).context(path.display())?;
+    Ok((disk, absolute.file_name().unwrap_or_default().to_string_lossy().into_owned()))
+}
+
+impl Source {
+    /// Opens a directory, or a file with a segment header such as `wal/cut-*.bin`.
+    pub(crate) fn at(path: &Path) -> Result<Source> {
+        if !path.is_file() {
+            return Source::directory(path);
+        }
+        let page = HeaderPage::read(&SourceFile::at(path)?).context(path.display())?;
+        let header = page.header().context(format_args!("{} is not a segment", path.display()))?;
+        let (disk, name) = open_parent(path)?;
+        Ok(Source::new(path, disk, Some((name, header.first_lsn))))
+    }
+
+    pub(crate) fn directory(path: &Path) -> Result<Source> {
+        Ok(Source::new(path, DiskStorage::open(path).context(path.display())?, None))
+    }
+
+    fn new(path: &Path, disk: DiskStorage, single_file: Option<(String, Lsn)>) -> Source {
+        let mut source = Source { path: path.to_owned(), disk, single_file, was_live: false };
+        source.was_live = source.is_live();
+        let segments = source.segments().into_iter().flatten().map(|lsn| (Dir::Wal, segment_name(lsn)));
+        let snapshots = source.snapshots().into_iter().flatten().map(|lsn| (Dir::Snap, snapshot_name(lsn)));
+        for (dir, name) in segments.chain(snapshots) {
+            progress::add_total(source.open(dir, &name).and_then(|file| file.len()).unwrap_or(0));
+        }
+        source
+    }
+
+    /// The path as the operator typed it.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn is_single_file(&self) -> bool {
+        self.single_file.is_some()
+    }
+
+    /// Whether a server holds the directory now, or held it when the command started.
+    pub(crate) fn is_live(&self) -> bool {
+        self.was_live || matches!(probe_shared(&self.path), Ok(Liveness::Live))
+    }
+
+    /// The first lsn of each segment, ascending.
+    pub(crate) fn segments(&self) -> Result<Vec<Lsn>> {
+        self.lsns(Dir::Wal, parse_segment_name)
+    }
+
+    /// The start lsn of each snapshot, ascending.
+    pub(crate) fn snapshots(&self) -> Result<Vec<Lsn>> {
+        self.lsns(Dir::Snap, parse_snapshot_name)
+    }
+
+    fn lsns(&self, dir: Dir, parse: fn(&str) -> Option<Lsn>) -> Result<Vec<Lsn>> {
+        let names = self.list(dir).context(self.describe(dir, ""))?;
+        Ok(names.iter().filter_map(|name| parse(name)).collect())
+    }
+
+    /// The lsn at which the retained log starts. Fails if there is no segment.
+    pub(crate) fn first_lsn(&self) -> Result<Lsn> {
+        self.segments()?.first().copied().ok_or_else(|| self.no_log())
+    }
+
+    pub(crate) fn no_log(&self) -> Error {
+        Error::usage(format!("{} contains no log; check the path", self.path.display()))
+    }
+
+    /// The valid segment headers, oldest first.
+    pub(crate) fn headers(&self) -> impl DoubleEndedIterator<Item = SegmentHeader> {
+        self.segments().into_iter().flatten().filter_map(|first| {
+            let file = self.open(Dir::Wal, &segment_name(first)).ok()?;
+            HeaderPage::read(&file).ok()?.header().ok()
+        })
+    }
+
+    /// The control file, unless it is missing or damaged.
+    pub(crate) fn control(&self) -> Option<Control> {
+        READ_CONTROL
+    }
+
+    /// The ids in the control file or, without one, in the newest valid segment header.
+    pub(crate) fn identity(&self) -> Option<(ClusterId, NodeId)> {
+        let from_control = self.control().map(|control| (control.cluster, control.node));
+        from_control.or_else(|| self.headers().next_back().map(|header| (header.cluster, header.node)))
+    }
+
+    /// The name of a segment as the output shows it.
+    pub(crate) fn segment_label(&self, name: &str) -> String {
+        self.single_file.as_ref().map_or_else(|| Dir::Wal.join(name), |(name, _)| name.clone())
+    }
+}
+
+fn read_only<T>() -> io::Result<T> {
+    Err(io::ErrorKind::ReadOnlyFilesystem.into())
+}
+
+impl Storage for Source {
+    type File = SourceFile;
+
+    fn list(&self, dir: Dir) -> io::Result<Vec<String>> {
+        match &self.single_file {
+            None => self.disk.list(dir),
+            Some((_, first)) if dir == Dir::Wal => Ok(vec![segment_name(*first)]),
+            Some(_) => Ok(Vec::new()),
+        }
+    }
+
+    fn open(&self, dir: Dir, name: &str) -> io::Result<SourceFile> {
+        match &self.single_file {
+            None => self.disk.open(dir, name).map(SourceFile),
+            Some((name, _)) if dir == Dir::Wal => self.disk.open(Dir::Root, name).map(SourceFile),
+            Some(_) => Err(io::ErrorKind::NotFound.into()),
+        }
+    }
+
+    fn obstacle(&self, dir: Dir, name: &str) -> io::Result<Option<String>> { self.disk.obstacle(dir, name) }
+
+    fn available_bytes(&self) -> io::Result<u64> { self.disk.available_bytes() }
+
+    fn describe(&self, dir: Dir, name: &str) -> String { self.disk.describe(dir, name) }
+
+    fn open_write(&self, _: Dir, _: &str) -> io::Result<SourceFile> { read_only() }
+
+    fn create(&self, _: Dir, _: &str) -> io::Result<SourceFile> { read_only() }
+
+    fn rename(&self, _: Dir, _: &str, _: &str) -> io::Result<()> { read_only() }
+
+    fn remove(&self, _: Dir, _: &str) -> io::Result<()> { read_only() }
+
+    fn sync_dir(&self, _: Dir) -> io::Result<()> { read_only() }
+
+    fn create_dir(&self, _: Dir) -> io::Result<()> { read_only() }
+}
+
+impl StorageFile for SourceFile {
+    fn len(&self) -> io::Result<u64> { self.0.len() }
+
+    fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
+        self.0.read_at(offset, buf).inspect(|bytes| progress::advance(*bytes))
+    }
+
+    fn write_at(&self, _: u64, _: &[u8]) -> io::Result<usize> { read_only() }
+
+    fn sync_data(&self) -> io::Result<()> { read_only() }
+
+    fn sync_all(&self) -> io::Result<()> { read_only() }
+
+    fn set_len(&self, _: u64) -> io::Result<()> { read_only() }
+}

@@ -1,0 +1,149 @@
+//! The server's verdict on a source, and the limits and exit codes that follow from it.
+
+use std::time::{Duration, Instant};
+
+use idem_protocol::Lsn;
+use idem_wal::recovery::restore::restore_command;
+use idem_wal::recovery::{LogReport, NullSink, Verdict, VerifyOptions, verify_log};
+
+use crate::exit::{Error, Exit, Result};
+use crate::log::{Cause, Event, Gap, Log};
+use crate::output::note;
+use crate::source::Source;
+
+/// Long enough for a sync under `appendfsync everysec` and the seal after it.
+const SYNC_WAIT: Duration = Duration::from_secs(2);
+const SYNC_POLL: Duration = Duration::from_millis(25);
+
+/// Runs the recovery check as a server start does.
+pub(crate) fn check(source: &Source) -> LogReport {
+    check_with(source, VerifyOptions::default())
+}
+
+pub(crate) fn check_with(source: &Source, options: VerifyOptions) -> LogReport {
+    let run = |live| verify_log(source, &VerifyOptions { live, ..options }, &mut NullSink);
+    let live = source.is_live();
+    let report = run(live);
+    // A server may have started during the check. Its writes would look like damage.
+    if !live && report.verdict != Verdict::Clean && source.is_live() {
+        return run(true);
+    }
+    report
+}
+
+/// The error for a directory that the server would refuse.
+pub(crate) fn refusal(source: &Source, report: &LogReport) -> Error {
+    let reason = report.reasons().next().map_or(String::new(), |finding| match &finding.location {
+        Some(at) => format!("{}: {}", at.dir.join(&at.name), finding.message),
+        None => finding.message.clone(),
+    });
+    let (word, letter) = (report.verdict.word(), report.letter());
+    Error::Failed(report.verdict.into(), format!("{word} (row {letter}): {reason}\n{}", next_step(source, report)))
+}
+
+/// Advice for the operator. If the server would refuse the directory, the last line is the restore command.
+pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
+    let advice = match report.verdict {
+        Verdict::New => return "Next: if you expected a log here, check the path and the mount.".to_owned(),
+        Verdict::Clean if report.live => return "Next: nothing; the server is running.".to_owned(),
+        Verdict::Clean | Verdict::TornTail | Verdict::UnprovenTail => {
+            return format!("Next: the server can start. The log is usable up to lsn {}.", report.end_lsn);
+        }
+        Verdict::Foreign => "use the version that wrote these files, or move the foreign files away. If damage remains",
+        Verdict::IoError => "check the permissions and the disk. If the file stays unreadable",
+        Verdict::Rot | Verdict::Hole | Verdict::Bug => "restore into a new directory. The command reports any loss first",
+    };
+    format!("Next: {advice}:\n  {}", restore_command(source.path()))
+}
+
+/// The error for a command that stops at `gap`.
+pub(crate) fn gap_error(source: &Source, gap: &Gap) -> Error {
+    if gap.cause == Cause::Retention {
+        return Error::Overtaken;
+    }
+    let path = source.path().display();
+    Error::Failed(gap_exit(source, gap), format!("{gap}\nFor details: walctl verify --deep {path}"))
+}
+
+/// Only the verdict can tell a torn tail from corruption. It does not cover segments before the newest snapshot.
+pub(crate) fn gap_exit(source: &Source, gap: &Gap) -> Exit {
+    if source.is_single_file() {
+        return gap.exit();
+    }
+    let report = check(source);
+    if report.row.refuses() || (report.row.truncates() && gap.from >= report.end_lsn) {
+        report.verdict.into()
+    } else {
+        gap.exit()
+    }
+}
+
+/// How `dump`, `history` and `stat` treat gaps: stop at the first one, or report each one and continue.
+pub(crate) struct GapPolicy<'a> {
+    source: &'a Source,
+    pub(crate) skips: bool,
+    first_skipped: Option<Gap>,
+}
+
+impl GapPolicy<'_> {
+    /// Damage in a single file is always skipped, because a `cut-*.bin` file starts with damage.
+    pub(crate) fn new(source: &Source, past_damage: bool) -> GapPolicy<'_> {
+        GapPolicy { source, skips: past_damage || source.is_single_file(), first_skipped: None }
+    }
+
+    pub(crate) fn handle(&mut self, gap: Gap) -> Result<()> {
+        let is_cut_file = self.source.is_single_file() && self.source.path().extension().is_some_and(|end| end == "bin");
+        match gap.cause {
+            Cause::Retention => {}
+            Cause::Corrupt if is_cut_file => {}
+            Cause::Corrupt | Cause::Missing | Cause::Unreadable if self.skips => {
+                self.first_skipped.get_or_insert_with(|| gap.clone());
+            }
+            _ => return Err(gap_error(self.source, &gap)),
+        }
+        note!("skipped: {gap}");
+        Ok(())
+    }
+
+    pub(crate) fn exit(&self) -> Exit {
+        self.first_skipped.as_ref().map_or(Exit::Clean, |gap| gap_exit(self.source, gap))
+    }
+}
+
+/// How far a live log reaches.
+pub(crate) struct LiveEnd {
+    /// A frame header proves that the log is on disk up to here.
+    pub(crate) synced: Lsn,
+    /// The end of the log when the verdict was made.
+    pub(crate) written: Lsn,
+}
+
+/// Waits briefly until the writes that `report` saw are known to be synced.
+///
+/// The proof of a sync is in the next frame, which an idle server writes 100 ms later. Without this wait, a command
+/// would miss the most recently acknowledged writes.
+pub(crate) fn await_sync(source: &Source, report: &LogReport) -> Result<LiveEnd> {
+    let written = report.segments.last().map_or(report.end_lsn, |segment| segment.end);
+    let (mut synced, mut last_write) = (report.end_lsn, report.end_lsn);
+    let deadline = Instant::now() + SYNC_WAIT;
+    let mut log = Log::open(source, synced..Lsn::MAX)?;
+    while synced < written {
+        match log.next()? {
+            Some(Event::Frame(frame)) => synced = synced.max(frame.header.synced),
+            // No seal follows a Clock or EpochStart record, so waiting for one would always time out.
+            Some(Event::Record(entry)) if entry.parts().any(|part| part.changes_data()) => last_write = entry.raw.end(),
+            Some(Event::Record(_)) => {}
+            Some(Event::Gap(gap)) => return Err(gap_error(source, &gap)),
+            None if synced >= last_write => break,
+            None if Instant::now() >= deadline => {
+                note!("the server has not synced lsn {synced} to {written} yet; these records are not included");
+                break;
+            }
+            None => {
+                std::thread::sleep(SYNC_POLL);
+                log.refresh()?;
+            }
+        }
+    }
+    Ok(LiveEnd { synced: synced.min(written), written })
+}
