@@ -41,7 +41,7 @@ struct State {
 }
 
 /// Reads each copy separately, so that a read error in one slot does not hide the other.
-pub(crate) fn read_copies(file: &impl StorageFile) -> [io::Result<Result<ControlCopy, HeaderError>>; 2] {
+pub fn read_copies(file: &impl StorageFile) -> [io::Result<Result<ControlCopy, HeaderError>>; 2] {
     let mut slot = vec![0; SLOT_BYTES];
     [0, SLOT_BYTES].map(|offset| {
         let length = read_exact_or_end(file, widen(offset), &mut slot)?;

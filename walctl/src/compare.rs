@@ -13,7 +13,11 @@ use crate::verdict;
 
 pub(crate) enum Comparison {
     /// The common range is identical. `longer` names the side that continues after it.
-    Equal { from: Lsn, to: Lsn, longer: Option<&'static str> },
+    Equal {
+        from: Lsn,
+        to: Lsn,
+        longer: Option<&'static str>,
+    },
     Different(Difference),
 }
 
@@ -27,7 +31,12 @@ pub(crate) struct Difference {
 
 impl Comparison {
     pub(crate) fn different(lsn: Lsn, reason: &'static str, message: String) -> Comparison {
-        Comparison::Different(Difference { lsn, reason, message, exit: Exit::Differs })
+        Comparison::Different(Difference {
+            lsn,
+            reason,
+            message,
+            exit: Exit::Differs,
+        })
     }
 }
 
@@ -37,7 +46,11 @@ pub(crate) fn compare(a: &Source, b: &Source, from: Lsn) -> Result<Comparison> {
     if let (Some((a, _)), Some((b, _))) = (a.identity(), b.identity())
         && a != b
     {
-        return Ok(Comparison::different(from, "cluster", format!("A belongs to cluster {a}, B to cluster {b}")));
+        return Ok(Comparison::different(
+            from,
+            "cluster",
+            format!("A belongs to cluster {a}, B to cluster {b}"),
+        ));
     }
     let (mut log_a, mut log_b) = (Log::open(a, from..Lsn::MAX)?, Log::open(b, from..Lsn::MAX)?);
     let mut to = from;
@@ -55,7 +68,11 @@ pub(crate) fn compare(a: &Source, b: &Source, from: Lsn) -> Result<Comparison> {
         }
         match (next_a.and_then(Result::ok), next_b.and_then(Result::ok)) {
             (Some(a), Some(b)) if a.epoch != b.epoch => {
-                return Ok(Comparison::different(to, "epoch", format!("A is in epoch {}, B in epoch {}", a.epoch, b.epoch)));
+                return Ok(Comparison::different(
+                    to,
+                    "epoch",
+                    format!("A is in epoch {}, B in epoch {}", a.epoch, b.epoch),
+                ));
             }
             (Some(a), Some(b)) if a.raw.bytes != b.raw.bytes => {
                 let message = format!("the records differ\n  A {}\n  B {}", line(&a), line(&b));
@@ -66,7 +83,11 @@ pub(crate) fn compare(a: &Source, b: &Source, from: Lsn) -> Result<Comparison> {
         }
     };
     if to == from {
-        return Ok(Comparison::different(from, "no_common_range", "the logs have no lsn range in common".to_owned()));
+        return Ok(Comparison::different(
+            from,
+            "no_common_range",
+            "the logs have no lsn range in common".to_owned(),
+        ));
     }
     Ok(Comparison::Equal { from, to, longer })
 }
@@ -82,7 +103,12 @@ fn damage(source: &Source, gap: &Gap) -> Result<Option<Difference>> {
         note!("{message}; recovery would truncate this tail, so it is not compared");
         return Ok(None);
     }
-    Ok(Some(Difference { lsn: gap.from, reason: "damage", message, exit }))
+    Ok(Some(Difference {
+        lsn: gap.from,
+        reason: "damage",
+        message,
+        exit,
+    }))
 }
 
 fn line<'a>(entry: &Entry<'a>) -> Line<'a> {

@@ -21,7 +21,9 @@ pub(crate) fn run(what: &str, out: &mut Output) -> Result<Exit> {
             Some(name) => command.find_subcommand(name).cloned(),
             None => (what == "man").then_some(command),
         };
-        Man::new(page.ok_or_else(unknown)?).render(&mut text).context("rendering the man page")?;
+        Man::new(page.ok_or_else(unknown)?)
+            .render(&mut text)
+            .context("rendering the man page")?;
     }
     out.text(String::from_utf8_lossy(&text).trim_end())?;
     Ok(Exit::Clean)

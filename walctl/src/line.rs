@@ -30,29 +30,65 @@ pub(crate) struct Line<'a> {
 impl<'a> Line<'a> {
     /// The line for `part` of the record `raw`. Values and results are included if `values` is set.
     pub(crate) fn new(raw: &RawRecord<'_>, part: Part<'a>, values: bool) -> Line<'a> {
-        Line { position: Some((raw.lsn, raw.time)), opcode: Some(part.record.opcode()), ..Line::bare(part, values) }
+        Line {
+            position: Some((raw.lsn, raw.time)),
+            opcode: Some(part.record.opcode()),
+            ..Line::bare(part, values)
+        }
     }
 
     /// Calls `print` with the line for a keyspace entry.
-    pub(crate) fn with_entry<R>(db: u8, entry: EntryRef<'_>, values: bool, print: impl FnOnce(Line<'_>) -> R) -> R {
+    pub(crate) fn with_entry<R>(
+        db: u8,
+        entry: EntryRef<'_>,
+        values: bool,
+        print: impl FnOnce(Line<'_>) -> R,
+    ) -> R {
         let (key, deadline) = (entry.key(), entry.deadline());
         let pairs: Vec<_>;
         let (value_type, record) = match entry.value() {
             ValueRef::String(value) => match IdemRecord::decode_stored(value) {
-                Ok(record) => ("idem", Record::IdempotencyPut { key, deadline, record }),
+                Ok(record) => (
+                    "idem",
+                    Record::IdempotencyPut {
+                        key,
+                        deadline,
+                        record,
+                    },
+                ),
                 Err(_) => ("string", Record::StringPut { key, deadline, value }),
             },
             ValueRef::Hash(hash) => {
                 pairs = hash.iter().collect();
                 let fields = Pairs::from(&pairs[..]);
-                ("hash", Record::HashPut { key, deadline, fields })
+                (
+                    "hash",
+                    Record::HashPut {
+                        key,
+                        deadline,
+                        fields,
+                    },
+                )
             }
         };
-        print(Line { value_type: Some(value_type), ..Line::bare(Part::new(db, record), values) })
+        print(Line {
+            value_type: Some(value_type),
+            ..Line::bare(Part::new(db, record), values)
+        })
     }
 
     fn bare(part: Part<'a>, values: bool) -> Line<'a> {
-        Line { position: None, opcode: None, event: None, db: part.single_db(), key: part.key(), location: None, value_type: None, part, values }
+        Line {
+            position: None,
+            opcode: None,
+            event: None,
+            db: part.single_db(),
+            key: part.key(),
+            location: None,
+            value_type: None,
+            part,
+            values,
+        }
     }
 
     fn deadline(&self) -> Option<Deadline> {
@@ -75,13 +111,20 @@ impl<'a> Line<'a> {
     }
 
     fn result(&self) -> Option<&'a [u8]> {
-        self.idem().filter(|idem| idem.state == IdemState::Completed).map(|idem| idem.result)
+        self.idem()
+            .filter(|idem| idem.state == IdemState::Completed)
+            .map(|idem| idem.result)
     }
 
     fn value_bytes(&self) -> Option<usize> {
         match self.part.record {
             Record::StringPut { value, .. } => Some(value.len()),
-            Record::HashPut { fields, .. } => Some(fields.iter().map(|(field, value)| field.len() + value.len()).sum()),
+            Record::HashPut { fields, .. } => Some(
+                fields
+                    .iter()
+                    .map(|(field, value)| field.len() + value.len())
+                    .sum(),
+            ),
             _ => None,
         }
     }
@@ -127,15 +170,22 @@ impl<'a> Line<'a> {
             epoch.map(|(number, _)| format!("epoch {number}")),
             self.reason().filter(|_| self.event.is_none()).map(str::to_owned),
             epoch.map(|(_, node)| format!("node {node}")),
-            self.part.tx.map(|(index, count)| format!("part {} of {count}", index + 1)),
-            self.location.map(|(file, offset)| format!("{file} offset {offset}")),
+            self.part
+                .tx
+                .map(|(index, count)| format!("part {} of {count}", index + 1)),
+            self.location
+                .map(|(file, offset)| format!("{file} offset {offset}")),
         ];
         columns.into_iter().flatten().collect()
     }
 }
 
 pub(crate) fn deadline_text(deadline: Deadline) -> String {
-    if deadline.is_some() { format!("until {}", Time::from(deadline)) } else { "no deadline".to_owned() }
+    if deadline.is_some() {
+        format!("until {}", Time::from(deadline))
+    } else {
+        "no deadline".to_owned()
+    }
 }
 
 impl Display for Line<'_> {
@@ -147,17 +197,24 @@ impl Display for Line<'_> {
         let db = self.db.map(|db| db.to_string()).unwrap_or_default();
         let mut columns = vec![format!("{:14}  {db:>3}", name.unwrap_or_default())];
         if self.event.is_none() {
-            columns.push(format!("{:24}", Escaped(self.key.unwrap_or_default()).to_string()));
+            columns.push(format!(
+                "{:24}",
+                Escaped(self.key.unwrap_or_default()).to_string()
+            ));
         }
         columns.extend(self.details());
         f.write_str(columns.join("  ").trim_end())?;
         match (self.result(), self.part.record) {
             _ if !self.values => Ok(()),
-            (Some(value), _) | (None, Record::StringPut { value, .. }) if !value.is_empty() => write!(f, "  = {}", Escaped(value)),
-            (_, Record::HashPut { fields, .. }) => {
-                fields.iter().try_for_each(|(field, value)| write!(f, "  {} = {}", Escaped(field), Escaped(value)))
+            (Some(value), _) | (None, Record::StringPut { value, .. }) if !value.is_empty() => {
+                write!(f, "  = {}", Escaped(value))
             }
-            (_, Record::HashDelete { fields, .. }) => fields.iter().try_for_each(|field| write!(f, "  {}", Escaped(field))),
+            (_, Record::HashPut { fields, .. }) => fields
+                .iter()
+                .try_for_each(|(field, value)| write!(f, "  {} = {}", Escaped(field), Escaped(value))),
+            (_, Record::HashDelete { fields, .. }) => fields
+                .iter()
+                .try_for_each(|field| write!(f, "  {}", Escaped(field))),
             _ => Ok(()),
         }
     }
@@ -192,7 +249,12 @@ impl Serialize for Line<'_> {
         put(map, "reason", self.reason())?;
         put(map, "result", self.result().filter(|_| self.values).map(Escaped))?;
         match self.part.record {
-            Record::EpochStart { epoch, node, previous, .. } => {
+            Record::EpochStart {
+                epoch,
+                node,
+                previous,
+                ..
+            } => {
                 // Nonces are hex strings because many JSON parsers round 64-bit numbers.
                 map.serialize_entry("epoch", &epoch.number)?;
                 map.serialize_entry("nonce", &format!("{:016x}", epoch.nonce))?;
@@ -200,7 +262,9 @@ impl Serialize for Line<'_> {
                 map.serialize_entry("previous_nonce", &format!("{:016x}", previous.nonce))?;
                 map.serialize_entry("node", &node.to_string())?;
             }
-            Record::StringPut { value, .. } if self.values => map.serialize_entry("value", &Escaped(value))?,
+            Record::StringPut { value, .. } if self.values => {
+                map.serialize_entry("value", &Escaped(value))?
+            }
             Record::HashPut { fields, .. } if self.values => {
                 let pairs = fields.iter().map(|(field, value)| [field, value].map(Escaped));
                 map.serialize_entry("value", &pairs.collect::<Vec<_>>())?;

@@ -59,10 +59,12 @@ fn main() -> ExitCode {
     let result = run(&cli, &mut out);
     progress::finish();
     let flushed = out.flush();
-    let exit = result.and_then(|exit| flushed.map(|()| exit)).unwrap_or_else(|error| {
-        note!("{error}");
-        error.exit()
-    });
+    let exit = result
+        .and_then(|exit| flushed.map(|()| exit))
+        .unwrap_or_else(|error| {
+            note!("{error}");
+            error.exit()
+        });
     ExitCode::from(exit as u8)
 }
 

@@ -41,7 +41,10 @@ impl Object {
     }
 
     fn fields(&self) -> impl Iterator<Item = (&str, &Value)> {
-        self.0.iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (*name, value))
+        self.0
+            .iter()
+            .filter(|(_, value)| !value.is_null())
+            .map(|(name, value)| (*name, value))
     }
 }
 

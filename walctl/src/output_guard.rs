@@ -13,7 +13,8 @@ use crate::exit::{Context, Error, Result};
 /// Checks that a command reading `source` may write to `output`. Returns the absolute path with symlinks resolved.
 pub(crate) fn check(output: &Path, source: &Path) -> Result<PathBuf> {
     let resolved = check_outside_source(output, source)?;
-    let is_data_directory = |dir: &&Path| dir.join(CONTROL_NAME).is_file() && dir.join(Dir::Wal.path()).is_dir();
+    let is_data_directory =
+        |dir: &&Path| dir.join(CONTROL_NAME).is_file() && dir.join(Dir::Wal.path()).is_dir();
     match resolved.ancestors().skip(1).find(is_data_directory) {
         Some(dir) => Err(inside(output, dir)),
         None => Ok(resolved),
@@ -22,11 +23,21 @@ pub(crate) fn check(output: &Path, source: &Path) -> Result<PathBuf> {
 
 /// Like [`check`], but allows a path inside another data directory.
 pub(crate) fn check_outside_source(output: &Path, source: &Path) -> Result<PathBuf> {
-    let resolved = std::path::absolute(output).and_then(|path| resolve(&path)).context(output.display())?;
+    let resolved = std::path::absolute(output)
+        .and_then(|path| resolve(&path))
+        .context(output.display())?;
     // `wal` and `snap` may be symlinks to other disks. Comparing inodes also detects bind mounts.
-    let protected = [source.to_owned(), source.join(Dir::Wal.path()), source.join(Dir::Snap.path())];
+    let protected = [
+        source.to_owned(),
+        source.join(Dir::Wal.path()),
+        source.join(Dir::Snap.path()),
+    ];
     let protected = protected.map(|dir| file_id(&dir));
-    if resolved.ancestors().filter_map(file_id).any(|id| protected.contains(&Some(id))) {
+    if resolved
+        .ancestors()
+        .filter_map(file_id)
+        .any(|id| protected.contains(&Some(id)))
+    {
         return Err(inside(output, source));
     }
     Ok(resolved)
@@ -34,20 +45,26 @@ pub(crate) fn check_outside_source(output: &Path, source: &Path) -> Result<PathB
 
 fn inside(output: &Path, dir: &Path) -> Error {
     let (output, dir) = (output.display(), dir.display());
-    Error::usage(format!("{output} is inside the data directory {dir}; choose a path outside it"))
+    Error::usage(format!(
+        "{output} is inside the data directory {dir}; choose a path outside it"
+    ))
 }
 
 /// Canonicalizes a path whose last components may not exist yet. A dangling symlink is an error.
 fn resolve(path: &Path) -> io::Result<PathBuf> {
     match (path.parent(), path.file_name()) {
-        (Some(parent), Some(name)) if fs::symlink_metadata(parent.join(name)).is_err() => Ok(resolve(parent)?.join(name)),
+        (Some(parent), Some(name)) if fs::symlink_metadata(parent.join(name)).is_err() => {
+            Ok(resolve(parent)?.join(name))
+        }
         _ => fs::canonicalize(path),
     }
 }
 
 /// The device and inode that `path` refers to.
 pub(crate) fn file_id(path: &Path) -> Option<(u64, u64)> {
-    fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()))
+    fs::metadata(path)
+        .ok()
+        .map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 /// Renames finished output to `path`, which [`check`] returned, and syncs the parent directory.

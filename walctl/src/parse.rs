@@ -64,12 +64,7 @@ pub(crate) fn opcode(text: &str) -> Result<Opcode, String> {
 /// Parses Unix milliseconds or RFC 3339, truncated to milliseconds. The offset is required, so that the result does not
 /// depend on the machine's time zone.
 pub(crate) fn time(text: &str) -> Result<UnixMs, String> {
-    let outside = || {
-        format!(
-            "the time must be between 0 and {} Unix ms",
-            UnixMs::MAX
-        )
-    };
+    let outside = || format!("the time must be between 0 and {} Unix ms", UnixMs::MAX);
     let ms = if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         text.parse().map_err(|_| outside())?
     } else {

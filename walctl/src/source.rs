@@ -4,8 +4,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use idem_protocol::control::Control;
-use idem_protocol::wal::{SegmentHeader, parse_segment_name, parse_snapshot_name, segment_name, snapshot_name};
+use idem_protocol::wal::{
+    HeaderError, SegmentHeader, parse_segment_name, parse_snapshot_name, segment_name, snapshot_name,
+};
 use idem_protocol::{ClusterId, Lsn, NodeId};
+use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::{Liveness, probe_shared};
 use idem_wal::reader::HeaderPage;
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
@@ -31,14 +34,23 @@ impl SourceFile {
     /// Opens a regular file anywhere on disk.
     pub(crate) fn at(path: &Path) -> Result<SourceFile> {
         let (disk, name) = open_parent(path)?;
-        disk.open(Dir::Root, &name).map(SourceFile).context(path.display())
+        disk.open(Dir::Root, &name)
+            .map(SourceFile)
+            .context(path.display())
     }
 }
 
 fn open_parent(path: &Path) -> Result<(DiskStorage, String)> {
     let absolute = std::path::absolute(path).context(path.display())?;
     let disk = DiskStorage::open(absolute.parent().unwrap_or(&absolute)).context(path.display())?;
-    Ok((disk, absolute.file_name().unwrap_or_default().to_string_lossy().into_owned()))
+    Ok((
+        disk,
+        absolute
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned(),
+    ))
 }
 
 impl Source {
@@ -48,20 +60,39 @@ impl Source {
             return Source::directory(path);
         }
         let page = HeaderPage::read(&SourceFile::at(path)?).context(path.display())?;
-        let header = page.header().context(format_args!("{} is not a segment", path.display()))?;
+        let header = page
+            .header()
+            .context(format_args!("{} is not a segment", path.display()))?;
         let (disk, name) = open_parent(path)?;
         Ok(Source::new(path, disk, Some((name, header.first_lsn))))
     }
 
     pub(crate) fn directory(path: &Path) -> Result<Source> {
-        Ok(Source::new(path, DiskStorage::open(path).context(path.display())?, None))
+        Ok(Source::new(
+            path,
+            DiskStorage::open(path).context(path.display())?,
+            None,
+        ))
     }
 
     fn new(path: &Path, disk: DiskStorage, single_file: Option<(String, Lsn)>) -> Source {
-        let mut source = Source { path: path.to_owned(), disk, single_file, was_live: false };
+        let mut source = Source {
+            path: path.to_owned(),
+            disk,
+            single_file,
+            was_live: false,
+        };
         source.was_live = source.is_live();
-        let segments = source.segments().into_iter().flatten().map(|lsn| (Dir::Wal, segment_name(lsn)));
-        let snapshots = source.snapshots().into_iter().flatten().map(|lsn| (Dir::Snap, snapshot_name(lsn)));
+        let segments = source
+            .segments()
+            .into_iter()
+            .flatten()
+            .map(|lsn| (Dir::Wal, segment_name(lsn)));
+        let snapshots = source
+            .snapshots()
+            .into_iter()
+            .flatten()
+            .map(|lsn| (Dir::Snap, snapshot_name(lsn)));
         for (dir, name) in segments.chain(snapshots) {
             progress::add_total(source.open(dir, &name).and_then(|file| file.len()).unwrap_or(0));
         }
@@ -116,18 +147,25 @@ impl Source {
 
     /// The control file, unless it is missing or damaged.
     pub(crate) fn control(&self) -> Option<Control> {
-        READ_CONTROL
+        let copies = read_copies(&self.open(Dir::Root, CONTROL_NAME).ok()?);
+        Control::from_copies(copies.map(|copy| copy.unwrap_or(Err(HeaderError::Damaged)))).ok()
     }
 
     /// The ids in the control file or, without one, in the newest valid segment header.
     pub(crate) fn identity(&self) -> Option<(ClusterId, NodeId)> {
         let from_control = self.control().map(|control| (control.cluster, control.node));
-        from_control.or_else(|| self.headers().next_back().map(|header| (header.cluster, header.node)))
+        from_control.or_else(|| {
+            self.headers()
+                .next_back()
+                .map(|header| (header.cluster, header.node))
+        })
     }
 
     /// The name of a segment as the output shows it.
     pub(crate) fn segment_label(&self, name: &str) -> String {
-        self.single_file.as_ref().map_or_else(|| Dir::Wal.join(name), |(name, _)| name.clone())
+        self.single_file
+            .as_ref()
+            .map_or_else(|| Dir::Wal.join(name), |(name, _)| name.clone())
     }
 }
 
@@ -154,37 +192,67 @@ impl Storage for Source {
         }
     }
 
-    fn obstacle(&self, dir: Dir, name: &str) -> io::Result<Option<String>> { self.disk.obstacle(dir, name) }
+    fn obstacle(&self, dir: Dir, name: &str) -> io::Result<Option<String>> {
+        self.disk.obstacle(dir, name)
+    }
 
-    fn available_bytes(&self) -> io::Result<u64> { self.disk.available_bytes() }
+    fn available_bytes(&self) -> io::Result<u64> {
+        self.disk.available_bytes()
+    }
 
-    fn describe(&self, dir: Dir, name: &str) -> String { self.disk.describe(dir, name) }
+    fn describe(&self, dir: Dir, name: &str) -> String {
+        self.disk.describe(dir, name)
+    }
 
-    fn open_write(&self, _: Dir, _: &str) -> io::Result<SourceFile> { read_only() }
+    fn open_write(&self, _: Dir, _: &str) -> io::Result<SourceFile> {
+        read_only()
+    }
 
-    fn create(&self, _: Dir, _: &str) -> io::Result<SourceFile> { read_only() }
+    fn create(&self, _: Dir, _: &str) -> io::Result<SourceFile> {
+        read_only()
+    }
 
-    fn rename(&self, _: Dir, _: &str, _: &str) -> io::Result<()> { read_only() }
+    fn rename(&self, _: Dir, _: &str, _: &str) -> io::Result<()> {
+        read_only()
+    }
 
-    fn remove(&self, _: Dir, _: &str) -> io::Result<()> { read_only() }
+    fn remove(&self, _: Dir, _: &str) -> io::Result<()> {
+        read_only()
+    }
 
-    fn sync_dir(&self, _: Dir) -> io::Result<()> { read_only() }
+    fn sync_dir(&self, _: Dir) -> io::Result<()> {
+        read_only()
+    }
 
-    fn create_dir(&self, _: Dir) -> io::Result<()> { read_only() }
+    fn create_dir(&self, _: Dir) -> io::Result<()> {
+        read_only()
+    }
 }
 
 impl StorageFile for SourceFile {
-    fn len(&self) -> io::Result<u64> { self.0.len() }
-
-    fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
-        self.0.read_at(offset, buf).inspect(|bytes| progress::advance(*bytes))
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
     }
 
-    fn write_at(&self, _: u64, _: &[u8]) -> io::Result<usize> { read_only() }
+    fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
+        self.0
+            .read_at(offset, buf)
+            .inspect(|bytes| progress::advance(*bytes))
+    }
 
-    fn sync_data(&self) -> io::Result<()> { read_only() }
+    fn write_at(&self, _: u64, _: &[u8]) -> io::Result<usize> {
+        read_only()
+    }
 
-    fn sync_all(&self) -> io::Result<()> { read_only() }
+    fn sync_data(&self) -> io::Result<()> {
+        read_only()
+    }
 
-    fn set_len(&self, _: u64) -> io::Result<()> { read_only() }
+    fn sync_all(&self) -> io::Result<()> {
+        read_only()
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        read_only()
+    }
 }

@@ -49,7 +49,10 @@ impl fmt::Display for Visible<'_> {
         if rest.is_ascii() {
             return f.write_str(rest);
         }
-        while let Some((at, character)) = rest.char_indices().find(|(_, character)| is_invisible(*character)) {
+        while let Some((at, character)) = rest
+            .char_indices()
+            .find(|(_, character)| is_invisible(*character))
+        {
             let (before, after) = rest.split_at(at);
             f.write_str(before)?;
             for byte in character.encode_utf8(&mut [0; 4]).bytes() {

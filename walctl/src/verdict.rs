@@ -33,12 +33,18 @@ pub(crate) fn check_with(source: &Source, options: VerifyOptions) -> LogReport {
 
 /// The error for a directory that the server would refuse.
 pub(crate) fn refusal(source: &Source, report: &LogReport) -> Error {
-    let reason = report.reasons().next().map_or(String::new(), |finding| match &finding.location {
-        Some(at) => format!("{}: {}", at.dir.join(&at.name), finding.message),
-        None => finding.message.clone(),
-    });
+    let reason = report
+        .reasons()
+        .next()
+        .map_or(String::new(), |finding| match &finding.location {
+            Some(at) => format!("{}: {}", at.dir.join(&at.name), finding.message),
+            None => finding.message.clone(),
+        });
     let (word, letter) = (report.verdict.word(), report.letter());
-    Error::Failed(report.verdict.into(), format!("{word} (row {letter}): {reason}\n{}", next_step(source, report)))
+    Error::Failed(
+        report.verdict.into(),
+        format!("{word} (row {letter}): {reason}\n{}", next_step(source, report)),
+    )
 }
 
 /// Advice for the operator. If the server would refuse the directory, the last line is the restore command.
@@ -47,11 +53,18 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
         Verdict::New => return "Next: if you expected a log here, check the path and the mount.".to_owned(),
         Verdict::Clean if report.live => return "Next: nothing; the server is running.".to_owned(),
         Verdict::Clean | Verdict::TornTail | Verdict::UnprovenTail => {
-            return format!("Next: the server can start. The log is usable up to lsn {}.", report.end_lsn);
+            return format!(
+                "Next: the server can start. The log is usable up to lsn {}.",
+                report.end_lsn
+            );
         }
-        Verdict::Foreign => "use the version that wrote these files, or move the foreign files away. If damage remains",
+        Verdict::Foreign => {
+            "use the version that wrote these files, or move the foreign files away. If damage remains"
+        }
         Verdict::IoError => "check the permissions and the disk. If the file stays unreadable",
-        Verdict::Rot | Verdict::Hole | Verdict::Bug => "restore into a new directory. The command reports any loss first",
+        Verdict::Rot | Verdict::Hole | Verdict::Bug => {
+            "restore into a new directory. The command reports any loss first"
+        }
     };
     format!("Next: {advice}:\n  {}", restore_command(source.path()))
 }
@@ -62,7 +75,10 @@ pub(crate) fn gap_error(source: &Source, gap: &Gap) -> Error {
         return Error::Overtaken;
     }
     let path = source.path().display();
-    Error::Failed(gap_exit(source, gap), format!("{gap}\nFor details: walctl verify --deep {path}"))
+    Error::Failed(
+        gap_exit(source, gap),
+        format!("{gap}\nFor details: walctl verify --deep {path}"),
+    )
 }
 
 /// Only the verdict can tell a torn tail from corruption. It does not cover segments before the newest snapshot.
@@ -88,11 +104,16 @@ pub(crate) struct GapPolicy<'a> {
 impl GapPolicy<'_> {
     /// Damage in a single file is always skipped, because a `cut-*.bin` file starts with damage.
     pub(crate) fn new(source: &Source, past_damage: bool) -> GapPolicy<'_> {
-        GapPolicy { source, skips: past_damage || source.is_single_file(), first_skipped: None }
+        GapPolicy {
+            source,
+            skips: past_damage || source.is_single_file(),
+            first_skipped: None,
+        }
     }
 
     pub(crate) fn handle(&mut self, gap: Gap) -> Result<()> {
-        let is_cut_file = self.source.is_single_file() && self.source.path().extension().is_some_and(|end| end == "bin");
+        let is_cut_file =
+            self.source.is_single_file() && self.source.path().extension().is_some_and(|end| end == "bin");
         match gap.cause {
             Cause::Retention => {}
             Cause::Corrupt if is_cut_file => {}
@@ -106,7 +127,9 @@ impl GapPolicy<'_> {
     }
 
     pub(crate) fn exit(&self) -> Exit {
-        self.first_skipped.as_ref().map_or(Exit::Clean, |gap| gap_exit(self.source, gap))
+        self.first_skipped
+            .as_ref()
+            .map_or(Exit::Clean, |gap| gap_exit(self.source, gap))
     }
 }
 
@@ -123,7 +146,10 @@ pub(crate) struct LiveEnd {
 /// The proof of a sync is in the next frame, which an idle server writes 100 ms later. Without this wait, a command
 /// would miss the most recently acknowledged writes.
 pub(crate) fn await_sync(source: &Source, report: &LogReport) -> Result<LiveEnd> {
-    let written = report.segments.last().map_or(report.end_lsn, |segment| segment.end);
+    let written = report
+        .segments
+        .last()
+        .map_or(report.end_lsn, |segment| segment.end);
     let (mut synced, mut last_write) = (report.end_lsn, report.end_lsn);
     let deadline = Instant::now() + SYNC_WAIT;
     let mut log = Log::open(source, synced..Lsn::MAX)?;
@@ -131,12 +157,16 @@ pub(crate) fn await_sync(source: &Source, report: &LogReport) -> Result<LiveEnd>
         match log.next()? {
             Some(Event::Frame(frame)) => synced = synced.max(frame.header.synced),
             // No seal follows a Clock or EpochStart record, so waiting for one would always time out.
-            Some(Event::Record(entry)) if entry.parts().any(|part| part.changes_data()) => last_write = entry.raw.end(),
+            Some(Event::Record(entry)) if entry.parts().any(|part| part.changes_data()) => {
+                last_write = entry.raw.end()
+            }
             Some(Event::Record(_)) => {}
             Some(Event::Gap(gap)) => return Err(gap_error(source, &gap)),
             None if synced >= last_write => break,
             None if Instant::now() >= deadline => {
-                note!("the server has not synced lsn {synced} to {written} yet; these records are not included");
+                note!(
+                    "the server has not synced lsn {synced} to {written} yet; these records are not included"
+                );
                 break;
             }
             None => {
@@ -145,5 +175,8 @@ pub(crate) fn await_sync(source: &Source, report: &LogReport) -> Result<LiveEnd>
             }
         }
     }
-    Ok(LiveEnd { synced: synced.min(written), written })
+    Ok(LiveEnd {
+        synced: synced.min(written),
+        written,
+    })
 }

@@ -6,12 +6,12 @@
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::wal::{RawRecord, Record};
+use idem_wal::recovery::restore::restore_command;
 use idem_wal::recovery::{
     self, Finding, FindingKind, LogReport, RecordLocation, Sink, Verdict, VerifyOptions,
 };
 use idem_wal::storage::DiskStorage;
 
-use super::directory;
 use super::error::StartError;
 use crate::config::Options;
 use crate::exit::Exit;
@@ -162,19 +162,10 @@ fn refusal(report: &LogReport, options: &Options, by_option: bool) -> String {
     for finding in report.reasons() {
         write!(text, "\n  {}", describe(finding)).expect("a string takes every write");
     }
-    if directory::is_archive(&options.dir) {
-        write!(
-            text,
-            "\nthis is a log that `walctl archive` keeps, and no server goes on with it; nothing was changed. `walctl restore \
-             --from {dir} --into NEW --to-lsn {}` makes a data directory of it",
-            report.end_lsn
-        )
-        .expect("a string takes every write");
-        return text;
-    }
     write!(
         text,
-        "\nnothing was changed; `walctl verify {dir}` shows everything that was found, `walctl repair {dir}` what can be done about it"
+        "\nnothing was changed; `walctl verify {dir}` shows all findings. To recover into a new directory:\n  {}",
+        restore_command(&options.dir)
     )
     .expect("a string takes every write");
     text

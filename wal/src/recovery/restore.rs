@@ -1,16 +1,16 @@
-//! A new log that begins in the middle: a snapshot of some state, and an epoch of its own that goes on from there.
+//! Creates a log that starts at an arbitrary lsn, for `walctl restore`: one snapshot, followed by a new epoch.
 //!
 //! ```text
-//! begin:  wal/ and snap/, their names synced · segment of the cut lsn, synced and named · snapshot, under a temporary name
-//! finish: (snapshot synced) its name, synced · EpochStart (restore), synced · control
+//! begin:  directories ─▶ first segment ─▶ snapshot under a temporary name
+//! finish: rename the snapshot ─▶ EpochStart ─▶ control file
 //! ```
 //!
-//! The segment comes first and the control file last: in between the directory has a segment and no control file, which no
-//! start accepts, nor takes for an empty one. A copy that was interrupted is never served, and with the control file
-//! everything that it needs is on disk. (At lsn 0 the state is that of an empty directory.)
+//! Each step is synced before the next. Until the segment exists, recovery would treat the directory as new. The caller
+//! must therefore work under a temporary name.
 //!
-//! The new log has a node of its own and an epoch above all that the old one knew, so that where both have the same lsn
-//! they are never taken for the same record.
+//! The new log has its own node id and a higher epoch, so its records cannot be confused with those of the source.
+
+use std::path::Path;
 
 use idem_protocol::control::{Control, Role};
 use idem_protocol::wal::{EpochReason, SEGMENT_HEADER_BYTES, Salt, SegmentHeader, snapshot_name};
@@ -27,22 +27,54 @@ use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
 use crate::writer::WriterPosition;
 
-/// Where a new log begins, and whose it is.
+/// The shell command that repairs `dir` into an unused directory beside it. The server and `walctl verify` print it.
+pub fn restore_command(dir: &Path) -> String {
+    // Paths such as `.` have no name to extend, and a leading `-` would be parsed as an option.
+    let dir = if dir.file_name().is_none() || dir.to_string_lossy().starts_with('-') {
+        dir.canonicalize().unwrap_or_else(|_| dir.to_owned())
+    } else {
+        dir.to_owned()
+    };
+    let mut new = dir.with_added_extension("restored");
+    for number in 2..100 {
+        if new.exists() {
+            new = dir.with_added_extension(format!("restored-{number}"));
+        }
+    }
+    format!(
+        "walctl restore {} --into {}",
+        shell_quote(&dir),
+        shell_quote(&new)
+    )
+}
+
+fn shell_quote(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    if text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/._-+,:@".contains(c))
+    {
+        return text.into_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// The identity and starting position of a restored log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// The new node.
+    /// The new node id.
     pub node: NodeId,
-    /// The history that it belongs to: a new one, or the old one's when that is gone.
+    /// A new cluster id, or the source's id if that cluster is gone.
     pub cluster: ClusterId,
     /// The end of the last record in the state.
     pub lsn: Lsn,
-    /// The log's time there; EpochStart carries it, too, so that it ends no key.
+    /// The log's time at `lsn`. EpochStart reuses it, so the restore itself expires no key.
     pub log_time: UnixMs,
-    /// CRC of the record that ends there, 0 at lsn 0.
+    /// The CRC of the record that ends at `lsn`, or 0 at lsn 0.
     pub last_record_crc: u32,
-    /// The epochs that began below it, in order.
+    /// The epochs that started before `lsn`, oldest first.
     pub history: Vec<HistoryEntry>,
-    /// The highest epoch that anything in the old directory knows of; the new one is the next.
+    /// The highest epoch in the source. The restored log starts the next one.
     pub highest_epoch: u64,
 }
 
@@ -53,7 +85,7 @@ impl Origin {
     }
 }
 
-/// A restore that has begun.
+/// A restore in progress.
 pub struct Restoration<S: Storage> {
     storage: S,
     origin: Origin,
@@ -63,15 +95,14 @@ pub struct Restoration<S: Storage> {
 }
 
 impl<S: Storage> Restoration<S> {
-    /// Makes the directories and the segment in an empty data directory, and begins the snapshot of the state at
-    /// `origin.lsn`. `params.now` is not used.
+    /// Creates the first segment in an empty directory and starts the snapshot at `origin.lsn`. Ignores `params.now`.
     pub fn begin(
         storage: &S,
         origin: Origin,
         mut params: OpenParams,
     ) -> Result<(Restoration<S>, SnapshotWriter<S>), OpenError> {
         for dir in [Dir::Wal, Dir::Snap] {
-            let what = || format!("making the directory {}", storage.describe(dir, ""));
+            let what = || format!("creating the directory {}", storage.describe(dir, ""));
             storage
                 .create_dir(dir)
                 .map_err(|error| OpenError::space(what(), 0, error))?;
@@ -86,8 +117,8 @@ impl<S: Storage> Restoration<S> {
             epoch: origin.epoch(),
             predecessor: None,
         };
-        let least = SEGMENT_HEADER_BYTES as u64 + 2 * epoch_start_bytes();
-        let segment_bytes = params.segment_bytes.max(least);
+        let min_bytes = SEGMENT_HEADER_BYTES as u64 + 2 * epoch_start_bytes();
+        let segment_bytes = params.segment_bytes.max(min_bytes);
         create_segment(storage, &header, segment_bytes)
             .map_err(|error| OpenError::write("the first segment", segment_bytes, error))?;
         let snapshot = SnapshotWriter::begin(storage.clone(), origin.cluster, origin.lsn)
@@ -102,8 +133,7 @@ impl<S: Storage> Restoration<S> {
         Ok((restoration, snapshot))
     }
 
-    /// Names the snapshot, which is the finished one of [`Restoration::begin`], opens the epoch, and last of all writes the
-    /// control file.
+    /// Publishes the snapshot from [`Restoration::begin`], starts the epoch, and writes the control file last.
     pub fn finish(self, snapshot: &FinishedSnapshot) -> Result<Opened<S>, OpenError> {
         let Restoration {
             storage,
@@ -116,16 +146,16 @@ impl<S: Storage> Restoration<S> {
         assert_eq!(
             (snapshot.start, snapshot.end),
             (lsn, lsn),
-            "the snapshot is of the state at the cut"
+            "the snapshot starts and ends at the restored lsn"
         );
         let name = snapshot_name(lsn);
         storage
             .rename(Dir::Snap, &snapshot.temporary, &name)
-            .map_err(|error| OpenError::space(format!("naming snap/{name}"), 0, error))?;
+            .map_err(|error| OpenError::space(format!("renaming snap/{name}"), 0, error))?;
         sync_directory(&storage, Dir::Snap)?;
 
         let surplus = origin.history.len().saturating_sub(HISTORY_MAX - 1);
-        // Held in memory: the first change, which is made after EpochStart is on disk, writes it.
+        // The file is created by its first update, after EpochStart is synced.
         let control = ControlFile::adopt(
             storage.clone(),
             Control {

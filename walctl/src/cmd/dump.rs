@@ -94,14 +94,21 @@ impl Args {
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let source = Source::at(&args.dir)?;
     let directory_id = file_id(&args.dir);
-    let (from, to) = (args.from_lsn.unwrap_or(Lsn::ZERO), args.to_lsn.unwrap_or(Lsn::MAX));
+    let (from, to) = (
+        args.from_lsn.unwrap_or(Lsn::ZERO),
+        args.to_lsn.unwrap_or(Lsn::MAX),
+    );
     let first = source.first_lsn()?;
     if from < first {
         note!("the retained log starts at lsn {first}");
     }
     let mut gaps = GapPolicy::new(&source, args.past_damage);
     let mut log = Log::open(&source, from..to)?.salvage(gaps.skips);
-    let mut printer = Printer { args, frame: None, any_matched: false };
+    let mut printer = Printer {
+        args,
+        frame: None,
+        any_matched: false,
+    };
     let mut last_pass = !args.follow;
     while !out.is_closed() {
         match log.next()? {
@@ -117,9 +124,13 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 progress::finish();
                 out.sleep(FOLLOW_POLL);
                 if file_id(&args.dir) != directory_id {
-                    return Err(Error::usage("the directory was moved or replaced; run the command again"));
+                    return Err(Error::usage(
+                        "the directory was moved or replaced; run the command again",
+                    ));
                 }
-                last_pass = args.to_time.is_some_and(|to| now_ms() > to.get() + FOLLOW_GRACE_MS);
+                last_pass = args
+                    .to_time
+                    .is_some_and(|to| now_ms() > to.get() + FOLLOW_GRACE_MS);
                 log.refresh()?;
             }
         }
@@ -167,10 +178,17 @@ impl Printer<'_> {
 
 fn print_frame(file: &str, offset: u64, header: &FrameHeader, out: &mut Output) -> Result<()> {
     let kind = if header.seal { "seal" } else { "group" };
-    let (lsn, synced, records, bytes) = (header.lsn.get(), header.synced.get(), header.count, header.payload_bytes);
+    let (lsn, synced, records, bytes) = (
+        header.lsn.get(),
+        header.synced.get(),
+        header.count,
+        header.payload_bytes,
+    );
     let json = object! {
         frame: kind, lsn: lsn, synced_lsn: synced, records: records, record_bytes: bytes, file: file, offset: offset,
     };
-    let text = format!("{lsn:>12}  -- {kind}: records {records}, bytes {bytes}, synced lsn {synced}, {file} offset {offset}");
+    let text = format!(
+        "{lsn:>12}  -- {kind}: records {records}, bytes {bytes}, synced lsn {synced}, {file} offset {offset}"
+    );
     out.json_or_text(&json, text)
 }

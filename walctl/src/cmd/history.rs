@@ -59,12 +59,20 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let first = source.first_lsn()?;
     let mut gaps = GapPolicy::new(&source, args.past_damage);
     let mut log = Log::open(&source, first..Lsn::MAX)?.salvage(gaps.skips);
-    let mut timeline = KeyTimeline { args, keyspace: Keyspace::new(256, [0; 4]), databases: BTreeSet::new() };
-    while !out.is_closed() && let Some(next) = log.next_record()? {
+    let mut timeline = KeyTimeline {
+        args,
+        keyspace: Keyspace::new(256, [0; 4]),
+        databases: BTreeSet::new(),
+    };
+    while !out.is_closed()
+        && let Some(next) = log.next_record()?
+    {
         match next {
             Ok(entry) => {
                 timeline.expire(&entry.raw, out)?;
-                entry.parts().try_for_each(|part| timeline.apply(&entry.raw, part, out))?;
+                entry
+                    .parts()
+                    .try_for_each(|part| timeline.apply(&entry.raw, part, out))?;
             }
             Err(gap) => {
                 // The key may have changed inside the gap, so its deadline is no longer known.
@@ -78,7 +86,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         note!("found no record of the key {key}");
     }
     if first > Lsn::ZERO && !source.is_single_file() {
-        note!("the retained log starts at lsn {first}. For the current value: walctl replay {dir} --key {key}");
+        note!(
+            "the retained log starts at lsn {first}. For the current value: walctl replay {dir} --key {key}"
+        );
     }
     Ok(gaps.exit())
 }
@@ -97,8 +107,11 @@ impl KeyTimeline<'_> {
     fn expire(&mut self, next: &RawRecord<'_>, out: &mut Output) -> Result<()> {
         let key = &self.args.key.0;
         loop {
-            let entries = self.databases.iter().filter_map(|db| Some((*db, self.keyspace.get(*db, key)?)));
-            let expired = entries.filter(|(_, entry)| entry.deadline().has_ended(next.time));
+            let entries = self
+                .databases
+                .iter()
+                .filter_map(|db| Some((*db, self.keyspace.get(*db, key)?)));
+            let expired = entries.filter(|(_, entry)| entry.deadline().has_expired(next.time));
             let Some((db, entry)) = expired.min_by_key(|(_, entry)| entry.deadline().get()) else {
                 return Ok(());
             };
@@ -108,7 +121,8 @@ impl KeyTimeline<'_> {
                 out.print(&line)
             })?;
             let reason = DeleteReason::Command;
-            self.keyspace.apply(next.time, db, &Record::Delete { reason, key });
+            self.keyspace
+                .apply(next.time, db, &Record::Delete { reason, key });
         }
     }
 

@@ -57,9 +57,16 @@ struct Operation<'a> {
 
 impl fmt::Display for Operation<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let since = self.since_ms.map_or("unknown".to_owned(), |ms| Time::from(UnixMs::new(ms)).to_string());
+        let since = self
+            .since_ms
+            .map_or("unknown".to_owned(), |ms| Time::from(UnixMs::new(ms)).to_string());
         let deadline = deadline_text(self.deadline_ms.map_or(Deadline::NONE, Deadline::at));
-        write!(f, "{since:24}  {:>3}  {:24}  {deadline}", self.db, self.key.to_string())?;
+        write!(
+            f,
+            "{since:24}  {:>3}  {:24}  {deadline}",
+            self.db,
+            self.key.to_string()
+        )?;
         write!(f, "  owner {}  fingerprint {}", self.owner, self.fingerprint)
     }
 }
@@ -70,7 +77,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let mut operations = pending_operations(&state, args.prefix.as_ref().map_or(&[], |prefix| &prefix.0));
     find_begins(&source, state.lsn, &mut operations)?;
     // The log's time stops while the server is idle, so ages are measured by the wall clock.
-    let cutoff = now_ms().max(state.time.get()).saturating_sub(args.older_than.unwrap_or(0));
+    let cutoff = now_ms()
+        .max(state.time.get())
+        .saturating_sub(args.older_than.unwrap_or(0));
     operations.retain(|operation| operation.since_ms.is_none_or(|since| since <= cutoff));
     operations.sort_unstable_by_key(|operation| (operation.begin_lsn, operation.db, operation.key.0));
     operations.iter().try_for_each(|operation| out.print(operation))?;
@@ -100,8 +109,12 @@ fn find_begins(source: &Source, end: Lsn, operations: &mut [Operation<'_>]) -> R
     let keys = operations.iter().map(|operation| (operation.db, operation.key.0));
     let index: HashMap<_, usize> = keys.zip(0..).collect();
     let mut log = Log::open(source, Lsn::ZERO..end)?.salvage(true);
-    while !index.is_empty() && let Some(next) = log.next_record()? {
-        let Ok(entry) = next.inspect_err(|gap| note!("skipped: {gap}")) else { continue };
+    while !index.is_empty()
+        && let Some(next) = log.next_record()?
+    {
+        let Ok(entry) = next.inspect_err(|gap| note!("skipped: {gap}")) else {
+            continue;
+        };
         for part in entry.parts() {
             if let Record::IdempotencyPut { key, record, .. } = part.record
                 && let Some(&at) = index.get(&(part.db, key))

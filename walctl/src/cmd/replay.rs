@@ -53,9 +53,16 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let source = Source::directory(&args.dir)?;
-    let export_path = args.export.as_ref().map(|path| output_guard::check(path, &args.dir)).transpose()?;
+    let export_path = args
+        .export
+        .as_ref()
+        .map(|path| output_guard::check(path, &args.dir))
+        .transpose()?;
     if let Some(path) = export_path.as_ref().filter(|path| path.exists()) {
-        return Err(Error::usage(format!("{} already exists; choose a new file name", path.display())));
+        return Err(Error::usage(format!(
+            "{} already exists; choose a new file name",
+            path.display()
+        )));
     }
     let state = state::build(&source, args.point.target().unwrap_or(Target::End))?.state;
     if let Some(path) = export_path {
@@ -77,9 +84,15 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 /// Prints the key's value in each database, with its last record if the retained log still holds that record.
 fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut Output) -> Result<()> {
     let databases = args.db.map_or(0..=u8::MAX, |db| db..=db);
-    let entries: Vec<_> = databases.filter_map(|db| Some((db, state.get(db, key)?))).collect();
+    let entries: Vec<_> = databases
+        .filter_map(|db| Some((db, state.get(db, key)?)))
+        .collect();
     if entries.is_empty() {
-        note!("the key {} does not exist at lsn {}; walctl history shows its past", Escaped(key), state.lsn);
+        note!(
+            "the key {} does not exist at lsn {}; walctl history shows its past",
+            Escaped(key),
+            state.lsn
+        );
         return Ok(());
     }
     let mut last_records = BTreeMap::new();
@@ -105,7 +118,11 @@ fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut 
 fn export(state: &State, path: &Path) -> io::Result<()> {
     let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
     // The export contains client data, so it is no more readable than a segment.
-    let file = File::options().write(true).create_new(true).mode(0o640).open(&temporary)?;
+    let file = File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o640)
+        .open(&temporary)?;
     let write = || {
         let mut writer = BufWriter::new(&file);
         for (db, entry) in state.live() {

@@ -48,7 +48,11 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         header = object! { cluster: found.cluster.to_string(), start_lsn: found.start_lsn.get() };
         if parse_snapshot_name(&name).is_some_and(|start| start != found.start_lsn) {
             let what = "the file name does not match the start lsn".to_owned();
-            return Err(SnapshotProblem::Damaged { what, offset: 0, crcs: None });
+            return Err(SnapshotProblem::Damaged {
+                what,
+                offset: 0,
+                crcs: None,
+            });
         }
         Ok(())
     };
@@ -88,5 +92,8 @@ fn describe_problem(problem: &SnapshotProblem) -> (Exit, Object) {
         SnapshotProblem::NewerFormat(_) | SnapshotProblem::OtherCluster(_) => (Exit::Foreign, None, None),
     };
     let (expected, found) = crcs.unzip();
-    (exit, object! { reason: problem.to_string(), offset: offset, expected_crc: expected, found_crc: found })
+    (
+        exit,
+        object! { reason: problem.to_string(), offset: offset, expected_crc: expected, found_crc: found },
+    )
 }

@@ -19,7 +19,13 @@ use crate::verdict::GapPolicy;
 
 /// The time histogram doubles its step until it has at most this many rows.
 const TIME_ROWS_MAX: usize = 24;
-const QUANTILES: [(&str, f64); 5] = [("min", 0.0), ("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("max", 1.0)];
+const QUANTILES: [(&str, f64); 5] = [
+    ("min", 0.0),
+    ("p50", 0.5),
+    ("p90", 0.9),
+    ("p99", 0.99),
+    ("max", 1.0),
+];
 
 const HELP: &str = "\
 Sizes include the 24-byte record header. A Transaction counts as one record; its inner records count towards their \
@@ -47,9 +53,15 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let source = Source::at(&args.dir)?;
     let mut gaps = GapPolicy::new(&source, false);
     let mut log = Log::open(&source, source.first_lsn()?..Lsn::MAX)?.salvage(gaps.skips);
-    let mut stats = Stats { top: args.top, time_step_ms: 1000, ..Stats::default() };
+    let mut stats = Stats {
+        top: args.top,
+        time_step_ms: 1000,
+        ..Stats::default()
+    };
     let mut result = Ok(());
-    while result.is_ok() && let Some(event) = log.next()? {
+    while result.is_ok()
+        && let Some(event) = log.next()?
+    {
         match event {
             Event::Frame(frame) if frame.header.seal => stats.seals += 1,
             Event::Frame(frame) => {
@@ -141,7 +153,9 @@ impl Stats {
     fn largest_keys(&self) -> impl Iterator<Item = (u8, Escaped<'_>, &Count)> {
         let mut keys: Vec<_> = self.by_key.iter().collect();
         keys.sort_unstable_by_key(|(key, count)| (Reverse(count.bytes), *key));
-        keys.into_iter().take(self.top).map(|((db, key), count)| (*db, Escaped(key), count))
+        keys.into_iter()
+            .take(self.top)
+            .map(|((db, key), count)| (*db, Escaped(key), count))
     }
 
     fn json(&self) -> Object {
@@ -169,13 +183,18 @@ impl Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Count { records, bytes } = self.total;
         let (groups, seals) = (self.group_records.0.len(), self.seals);
-        writeln!(f, "{records} records, {bytes} bytes, {groups} groups, {seals} seals")?;
+        writeln!(
+            f,
+            "{records} records, {bytes} bytes, {groups} groups, {seals} seals"
+        )?;
         for (title, distribution) in [
             ("bytes per record", &self.record_bytes),
             ("records per group", &self.group_records),
             ("bytes per group", &self.group_bytes),
         ] {
-            let cells = distribution.quantiles().map(|(name, value)| format!("{name} {value}"));
+            let cells = distribution
+                .quantiles()
+                .map(|(name, value)| format!("{name} {value}"));
             write!(f, "\n{title:19}{}", cells.join(", "))?;
         }
         let opcodes = self.by_opcode.iter().map(|(opcode, count)| {
@@ -184,14 +203,27 @@ impl Display for Stats {
         });
         table(f, "opcode", opcodes)?;
         table(f, "database", self.by_db.iter())?;
-        let times = self.by_time.iter().map(|(ms, count)| (Time::from(UnixMs::new(*ms)), count));
-        table(f, &format!("time, in steps of {} s", self.time_step_ms / 1000), times)?;
-        let keys = self.largest_keys().map(|(db, key, count)| (format!("db {db}  {key}"), count));
+        let times = self
+            .by_time
+            .iter()
+            .map(|(ms, count)| (Time::from(UnixMs::new(*ms)), count));
+        table(
+            f,
+            &format!("time, in steps of {} s", self.time_step_ms / 1000),
+            times,
+        )?;
+        let keys = self
+            .largest_keys()
+            .map(|(db, key, count)| (format!("db {db}  {key}"), count));
         table(f, "largest keys", keys)
     }
 }
 
-fn table<'a>(f: &mut fmt::Formatter<'_>, title: &str, mut rows: impl Iterator<Item = (impl Display, &'a Count)>) -> fmt::Result {
+fn table<'a>(
+    f: &mut fmt::Formatter<'_>,
+    title: &str,
+    mut rows: impl Iterator<Item = (impl Display, &'a Count)>,
+) -> fmt::Result {
     write!(f, "\n\n{:>12}  {:>14}  {title}", "records", "bytes")?;
     rows.try_for_each(|(label, count)| write!(f, "\n{:>12}  {:>14}  {label}", count.records, count.bytes))
 }

@@ -15,25 +15,40 @@ use crate::source::Source;
 /// Describes a position where the reader found no valid frame. `error` is `None` for an invalid segment header.
 ///
 /// The cause is [`Cause::Missing`] if only zeros follow. In the newest segment, that is the normal end of the log.
-pub(super) fn diagnose(source: &Source, segment: &str, offset: u64, lsn: Lsn, error: Option<FrameError>) -> Gap {
+pub(super) fn diagnose(
+    source: &Source,
+    segment: &str,
+    offset: u64,
+    lsn: Lsn,
+    error: Option<FrameError>,
+) -> Gap {
     let gap = |cause, message: &str| Gap::new(cause, &source.segment_label(segment), offset, lsn, message);
     let inspect = || -> io::Result<Gap> {
         let file = source.open(Dir::Wal, segment)?;
         let (cause, message) = match error {
             None => match HeaderPage::read(&file)?.header() {
-                Err(HeaderError::NewerFormat(_)) => (Cause::Foreign, "the segment has a newer format; upgrade walctl"),
-                _ if is_zero_from(&file, SEGMENT_HEADER_BYTES as u64)? => (Cause::Missing, "the segment is empty"),
+                Err(HeaderError::NewerFormat(_)) => {
+                    (Cause::Foreign, "the segment has a newer format; upgrade walctl")
+                }
+                _ if is_zero_from(&file, SEGMENT_HEADER_BYTES as u64)? => {
+                    (Cause::Missing, "the segment is empty")
+                }
                 _ => (Cause::Corrupt, "both copies of the segment header are corrupt"),
             },
             Some(FrameError::EndOfFile | FrameError::NoHeader) if is_zero_from(&file, offset)? => {
                 (Cause::Missing, "these records are missing")
             }
-            Some(FrameError::EndOfFile | FrameError::PayloadOutsideFile(_)) => (Cause::Corrupt, "the file ends inside a frame"),
+            Some(FrameError::EndOfFile | FrameError::PayloadOutsideFile(_)) => {
+                (Cause::Corrupt, "the file ends inside a frame")
+            }
             Some(FrameError::NoHeader) => (Cause::Corrupt, "corrupt frame header"),
             Some(FrameError::LsnGap(_)) => (Cause::Corrupt, "the frame has the wrong lsn"),
             Some(FrameError::Payload(..)) => (Cause::Corrupt, "the frame contains a corrupt record"),
         };
-        Ok(Gap { crcs: error.and_then(|error| error.crcs()), ..gap(cause, message) })
+        Ok(Gap {
+            crcs: error.and_then(|error| error.crcs()),
+            ..gap(cause, message)
+        })
     };
     inspect().unwrap_or_else(|error| gap(Cause::Unreadable, &error.to_string()))
 }

@@ -38,7 +38,11 @@ impl<'a> Entry<'a> {
             record => (Some(Part::new(self.raw.db, record)), None),
         };
         let inner = inner.into_iter().flat_map(|records| {
-            records.iter().enumerate().map(move |(index, (db, record))| Part { db, record, tx: Some((index, records.len())) })
+            records.iter().enumerate().map(move |(index, (db, record))| Part {
+                db,
+                record,
+                tx: Some((index, records.len())),
+            })
         });
         plain.into_iter().chain(inner)
     }
@@ -66,7 +70,11 @@ impl<'a> Part<'a> {
             | Record::HashPut { key, .. }
             | Record::HashDelete { key, .. }
             | Record::IdempotencyPut { key, .. } => Some(key),
-            Record::FlushDb | Record::FlushAll | Record::Transaction { .. } | Record::EpochStart { .. } | Record::Clock => None,
+            Record::FlushDb
+            | Record::FlushAll
+            | Record::Transaction { .. }
+            | Record::EpochStart { .. }
+            | Record::Clock => None,
         }
     }
 
@@ -112,7 +120,15 @@ pub(crate) enum Cause {
 
 impl Gap {
     pub(crate) fn new(cause: Cause, file: &str, offset: u64, from: Lsn, message: impl Into<String>) -> Gap {
-        Gap { cause, file: file.to_owned(), offset, from, to: None, message: message.into(), crcs: None }
+        Gap {
+            cause,
+            file: file.to_owned(),
+            offset,
+            from,
+            to: None,
+            message: message.into(),
+            crcs: None,
+        }
     }
 
     pub(crate) fn up_to(self, to: Lsn) -> Gap {

@@ -88,7 +88,9 @@ impl Log {
     pub(crate) fn refresh(&mut self) -> Result<()> {
         if self.reader.refresh().context("reading the log")? == Refresh::Changed {
             let lsn = self.lsn();
-            return Err(Error::usage(format!("the log was truncated or replaced before lsn {lsn}; run the command again")));
+            return Err(Error::usage(format!(
+                "the log was truncated or replaced before lsn {lsn}; run the command again"
+            )));
         }
         (self.following, self.queue.finished) = (true, false);
         Ok(())
@@ -109,7 +111,11 @@ impl Log {
                 self.push_frame(header, false);
             }
             Ok(LogStep::Removed { from, to }) => {
-                let cause = if self.source.is_live() { Cause::Retention } else { Cause::Missing };
+                let cause = if self.source.is_live() {
+                    Cause::Retention
+                } else {
+                    Cause::Missing
+                };
                 let file = self.source.segment_label(&segment_name(from));
                 self.push_gap(Gap::new(cause, &file, 0, from, "removed while walctl was reading").up_to(to));
             }
@@ -117,9 +123,21 @@ impl Log {
             Ok(LogStep::End { segments_left: 0, .. }) if self.following => self.queue.finished = true,
             Ok(LogStep::End { file, .. }) if file.is_empty() => {
                 self.queue.finished = true;
-                self.push_gap(Gap::new(Cause::Missing, "wal", 0, self.start, "all segments are missing"));
+                self.push_gap(Gap::new(
+                    Cause::Missing,
+                    "wal",
+                    0,
+                    self.start,
+                    "all segments are missing",
+                ));
             }
-            Ok(LogStep::End { file, offset, lsn, stop, segments_left }) => {
+            Ok(LogStep::End {
+                file,
+                offset,
+                lsn,
+                stop,
+                segments_left,
+            }) => {
                 let gap = damage::diagnose(&self.source, &file, offset, lsn, stop);
                 if gap.cause == Cause::Missing && segments_left == 0 {
                     self.finish(gap);
@@ -135,7 +153,10 @@ impl Log {
     fn push_frame(&mut self, header: FrameHeader, damaged: bool) {
         let segment = *self.reader.header().expect("a frame was read");
         if self.segment != Some(segment) {
-            if self.identity.is_some_and(|ids| ids != (segment.cluster, segment.node)) {
+            if self
+                .identity
+                .is_some_and(|ids| ids != (segment.cluster, segment.node))
+            {
                 let message = "the segment belongs to another node or cluster";
                 return self.push_gap(Gap::new(Cause::Foreign, &self.queue.file, 0, header.lsn, message));
             }
@@ -176,8 +197,16 @@ impl Log {
     /// Ends the iteration at a position that looks like the normal end of the log.
     fn finish(&mut self, end: Gap) {
         self.queue.finished = true;
-        let segment = self.reader.header().or(self.segment.as_ref()).map(|header| header.first_lsn);
-        if let Some(gap) = self.control.as_ref().and_then(|control| damage::missing_tail(control, segment, end)) {
+        let segment = self
+            .reader
+            .header()
+            .or(self.segment.as_ref())
+            .map(|header| header.first_lsn);
+        if let Some(gap) = self
+            .control
+            .as_ref()
+            .and_then(|control| damage::missing_tail(control, segment, end))
+        {
             self.push_gap(gap);
         }
     }
@@ -217,9 +246,18 @@ impl Log {
         };
         let file = self.source.segment_label(&skipped.gap.file);
         let message = format!("read failed: {error}");
-        let gap = Gap::new(Cause::Unreadable, &file, skipped.gap.offset, skipped.gap.from, message);
+        let gap = Gap::new(
+            Cause::Unreadable,
+            &file,
+            skipped.gap.offset,
+            skipped.gap.from,
+            message,
+        );
         self.queue.finished = !skipped.follows;
-        self.push_gap(Gap { to: skipped.follows.then_some(skipped.gap.to), ..gap });
+        self.push_gap(Gap {
+            to: skipped.follows.then_some(skipped.gap.to),
+            ..gap
+        });
         Ok(())
     }
 }

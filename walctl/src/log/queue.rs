@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use idem_protocol::wal::{BodyError, FRAME_HEADER_BYTES, FrameHeader, Opcode, RawRecord, Record, RecordError, scan};
+use idem_protocol::wal::{
+    BodyError, FRAME_HEADER_BYTES, FrameHeader, Opcode, RawRecord, Record, RecordError, scan,
+};
 use idem_protocol::{Epoch, Lsn};
 use idem_wal::reader::{Frame, Salvaged, salvage};
 
@@ -33,13 +35,19 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new(range: Range<Lsn>) -> Queue {
-        Queue { range, file: "wal".to_owned(), ..Queue::default() }
+        Queue {
+            range,
+            file: "wal".to_owned(),
+            ..Queue::default()
+        }
     }
 
     /// Copies a frame out of the reader's buffer.
     pub(super) fn load(&mut self, file: String, frame: &Frame<'_>) -> Result<()> {
         self.payload.clear();
-        self.payload.try_reserve_exact(frame.payload.len()).context(&file)?;
+        self.payload
+            .try_reserve_exact(frame.payload.len())
+            .context(&file)?;
         self.payload.extend_from_slice(frame.payload);
         (self.file, self.frame_offset) = (file, frame.offset);
         Ok(())
@@ -111,7 +119,9 @@ impl Queue {
 
     /// Drops the next event if it is a frame.
     pub(super) fn skip_frame(&mut self) -> bool {
-        self.items.pop_front_if(|item| matches!(item, Item::Frame(_))).is_some()
+        self.items
+            .pop_front_if(|item| matches!(item, Item::Frame(_)))
+            .is_some()
     }
 
     pub(super) fn pop(&mut self) -> Option<Event<'_>> {
@@ -119,13 +129,27 @@ impl Queue {
         let (at, epoch) = match self.items.pop_front()? {
             Item::Record(at, epoch) => (at, epoch),
             Item::Gap(gap) => return Some(Event::Gap(*gap)),
-            Item::Frame(header) => return Some(Event::Frame(FrameInfo { file, offset: self.frame_offset, header })),
+            Item::Frame(header) => {
+                return Some(Event::Frame(FrameInfo {
+                    file,
+                    offset: self.frame_offset,
+                    header,
+                }));
+            }
         };
         let offset = self.file_offset(at);
-        let (_, raw) = scan::records(&self.payload[at..]).next().expect("a valid record was queued");
+        let (_, raw) = scan::records(&self.payload[at..])
+            .next()
+            .expect("a valid record was queued");
         let gap = |cause, error: BodyError| Gap::new(cause, file, offset, raw.lsn, error.to_string());
         Some(match raw.decode() {
-            Ok(record) => Event::Record(Entry { file, offset, epoch, raw, record }),
+            Ok(record) => Event::Record(Entry {
+                file,
+                offset,
+                epoch,
+                raw,
+                record,
+            }),
             Err(error @ BodyError::UnknownOpcode(_)) => {
                 self.items.clear();
                 self.finished = true;

@@ -48,7 +48,8 @@ pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Res
 /// The error for a log that is missing from lsn 0 to `missing_to`, or entirely.
 pub(super) fn no_base(missing_to: Option<Lsn>) -> Error {
     let to = missing_to.map_or("the end".to_owned(), |lsn| lsn.to_string());
-    let message = format!("log lsn 0 to {to} is missing and no usable snapshot covers it; use an archive or a backup");
+    let message =
+        format!("log lsn 0 to {to} is missing and no usable snapshot covers it; use an archive or a backup");
     Error::Failed(Exit::Hole, message)
 }
 
@@ -76,7 +77,9 @@ pub(crate) fn load_snapshot(source: &Source, start: Lsn, target: Target) -> Resu
     let mut log = Log::open(source, segment.unwrap_or(start)..end)?.salvage(true);
     while let Some(next) = log.next_record()? {
         match next {
-            Ok(entry) if entry.raw.end() >= end && (entry.raw.end(), entry.raw.crc) != (end, trailer.end_crc) => {
+            Ok(entry)
+                if entry.raw.end() >= end && (entry.raw.end(), entry.raw.crc) != (end, trailer.end_crc) =>
+            {
                 return invalid(format!("it does not match the log at lsn {end}"));
             }
             Ok(entry) if entry.raw.lsn == state.lsn => state.apply(&entry),
@@ -88,9 +91,15 @@ pub(crate) fn load_snapshot(source: &Source, start: Lsn, target: Target) -> Resu
         }
     }
     if state.lsn != end {
-        return invalid(format!("it also needs log lsn {} to {end}, which is missing or damaged", state.lsn));
+        return invalid(format!(
+            "it also needs log lsn {} to {end}, which is missing or damaged",
+            state.lsn
+        ));
     }
-    if source.headers().any(|header| header.first_lsn == end && header.epoch != trailer.epoch) {
+    if source
+        .headers()
+        .any(|header| header.first_lsn == end && header.epoch != trailer.epoch)
+    {
         return invalid(format!("the log has another epoch at lsn {end}"));
     }
     (state.time, state.last_crc) = (trailer.log_time, trailer.end_crc);

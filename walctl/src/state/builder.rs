@@ -34,7 +34,11 @@ pub(crate) fn build(source: &Source, target: Target) -> Result<Built> {
             (Verdict::Foreign, Target::Repair) => return Err(verdict::refusal(source, &report)),
             (_, Target::End) if report.row.refuses() => return Err(verdict::refusal(source, &report)),
             (Verdict::Clean, _) => {}
-            (other, _) => note!("the source has verdict {} (row {})", other.word(), report.letter()),
+            (other, _) => note!(
+                "the source has verdict {} (row {})",
+                other.word(),
+                report.letter()
+            ),
         }
         replay(source, target, &report)
     })
@@ -57,7 +61,10 @@ fn replay(source: &Source, target: Target, report: &LogReport) -> Result<Built> 
         synced,
         read_to: Some(state.lsn),
         stopped: target == Target::Lsn(state.lsn),
-        highest_epoch: report.snapshot.as_ref().map_or(0, |snapshot| snapshot.trailer.epoch.number),
+        highest_epoch: report
+            .snapshot
+            .as_ref()
+            .map_or(0, |snapshot| snapshot.trailer.epoch.number),
         loss: Loss::default(),
         state,
     };
@@ -118,7 +125,10 @@ impl Builder<'_> {
         let problem = match target {
             Target::Lsn(_) if !included => format!("is inside a record; use lsn {from} or {to}"),
             Target::Time(_) if !included && from == Lsn::ZERO => {
-                format!("is before the first record, written at {}", Time::from(entry.raw.time))
+                format!(
+                    "is before the first record, written at {}",
+                    Time::from(entry.raw.time)
+                )
             }
             Target::Lsn(_) | Target::Time(_) if included && unsynced => {
                 format!("is not synced yet; retry later, or use --to-lsn {from}")
@@ -135,7 +145,8 @@ impl Builder<'_> {
         }
         self.read_to = gap.to.map(|to| to.max(self.read_to.unwrap_or(to)));
         // A checksum mismatch between two segments is found late, and can cover records that were already applied.
-        let affects_state = !self.stopped || (gap.from < self.state.lsn && gap.to.is_some() && gap.crcs.is_some());
+        let affects_state =
+            !self.stopped || (gap.from < self.state.lsn && gap.to.is_some() && gap.crcs.is_some());
         if affects_state {
             if self.target != Target::Repair || matches!(gap.cause, Cause::Foreign | Cause::Retention) {
                 return Err(verdict::gap_error(self.source, &gap));
@@ -151,36 +162,67 @@ impl Builder<'_> {
         let Some(from) = self.read_to.filter(|read_to| *read_to < lsn) else {
             return Ok(());
         };
-        let cause = if self.source.is_live() { Cause::Retention } else { Cause::Missing };
+        let cause = if self.source.is_live() {
+            Cause::Retention
+        } else {
+            Cause::Missing
+        };
         self.gap(Gap::new(cause, "wal", 0, from, "these records are missing").up_to(lsn))
     }
 
     /// Uses the verdict's evidence that the log was once longer.
     fn check_tail(&mut self, report: &LogReport) -> Result<()> {
-        let durable = report.findings.iter().filter_map(|finding| finding.known_durable_lsn);
+        let durable = report
+            .findings
+            .iter()
+            .filter_map(|finding| finding.known_durable_lsn);
         let snapshot_end = report.snapshot.as_ref().map(|snapshot| snapshot.end);
         self.expect_log_up_to(durable.chain(snapshot_end).max().unwrap_or_default())?;
         let clean_end = report.control.as_ref().and_then(|control| control.clean_end);
-        if let Some(end) = report.end.as_ref().filter(|_| report.is_truncated() && clean_end.is_none()) {
+        if let Some(end) = report
+            .end
+            .as_ref()
+            .filter(|_| report.is_truncated() && clean_end.is_none())
+        {
             let message = "the newest segment is truncated; later records may be missing";
             let file = self.source.segment_label(&end.segment);
-            self.loss.add_gap(Gap::new(Cause::Missing, &file, end.offset, report.end_lsn, message));
+            self.loss.add_gap(Gap::new(
+                Cause::Missing,
+                &file,
+                end.offset,
+                report.end_lsn,
+                message,
+            ));
         }
         Ok(())
     }
 
     fn finish(self) -> Result<Built> {
-        let Builder { state, loss, highest_epoch, target, .. } = self;
+        let Builder {
+            state,
+            loss,
+            highest_epoch,
+            target,
+            ..
+        } = self;
         let end = format!("the log ends at lsn {} ({})", state.lsn, Time::from(state.time));
         match target {
             // An empty directory is not a repair: it would let every operation run again.
-            Target::Repair if state.lsn == Lsn::ZERO && !loss.is_empty() => return Err(base::no_base(self.read_to)),
+            Target::Repair if state.lsn == Lsn::ZERO && !loss.is_empty() => {
+                return Err(base::no_base(self.read_to));
+            }
             Target::End | Target::Repair => {}
             _ if self.stopped => {}
             Target::Time(time) if time <= state.time => {}
-            Target::Time(time) if time.get() <= now_ms() => note!("{end}, before {target}; using the end of the log"),
+            Target::Time(time) if time.get() <= now_ms() => {
+                note!("{end}, before {target}; using the end of the log")
+            }
             _ => return Err(Error::usage(format!("{target} is outside the log; {end}"))),
         }
-        Ok(Built { state, loss, highest_epoch })
+        Ok(Built {
+            state,
+            loss,
+            highest_epoch,
+        })
     }
 }

@@ -61,24 +61,32 @@ impl State {
             }
         }
         if let Record::EpochStart { epoch, node, .. } = entry.record {
-            self.history.push(HistoryEntry { epoch, node, first_lsn: raw.lsn });
+            self.history.push(HistoryEntry {
+                epoch,
+                node,
+                first_lsn: raw.lsn,
+            });
         }
         (self.lsn, self.last_crc) = (raw.end(), raw.crc);
         self.records += 1;
         if self.records.is_multiple_of(CLEANUP_INTERVAL_RECORDS) {
             self.keyspace.maintain(raw.time, CLEANUP_BUDGET);
-            self.keyspace.reclaim(raw.time, CLEANUP_BUDGET);
+            self.keyspace.remove_expired(raw.time, CLEANUP_BUDGET);
         }
     }
 
     /// The entry for `key`, unless it has expired.
     pub(crate) fn get(&self, db: u8, key: &[u8]) -> Option<EntryRef<'_>> {
-        self.keyspace.get(db, key).filter(|entry| !entry.deadline().has_ended(self.time))
+        self.keyspace
+            .get(db, key)
+            .filter(|entry| !entry.deadline().has_expired(self.time))
     }
 
     /// All unexpired entries with their databases, in no particular order.
     pub(crate) fn live(&self) -> impl Iterator<Item = (u8, EntryRef<'_>)> {
-        self.keyspace.iter().filter(|(_, entry)| !entry.deadline().has_ended(self.time))
+        self.keyspace
+            .iter()
+            .filter(|(_, entry)| !entry.deadline().has_expired(self.time))
     }
 
     pub(crate) fn digest(&self) -> Digest {

@@ -60,19 +60,28 @@ impl Loss {
             note!("lost: {gap}");
         }
         if self.gap_count > self.gaps.len() {
-            note!("lost: {} more ranges; walctl dump --past-damage lists them", self.gap_count - self.gaps.len());
+            note!(
+                "lost: {} more ranges; walctl dump --past-damage lists them",
+                self.gap_count - self.gaps.len()
+            );
         }
         if let Some((from, from_time)) = self.first_dropped {
             let (to, to_time) = self.last_dropped;
             let (from_time, to_time) = (Time::from(from_time), Time::from(to_time));
-            note!("left behind: {} readable records in lsn {from} to {to} ({from_time} to {to_time})", self.dropped);
+            note!(
+                "left behind: {} readable records in lsn {from} to {to} ({from_time} to {to_time})",
+                self.dropped
+            );
         }
         if !self.keys.is_empty() {
             let keys: Vec<_> = self.keys.iter().map(|key| Escaped(key).to_string()).collect();
             note!("their keys include: {}", keys.join(", "));
         }
         if let Some(lsn) = self.first_damage {
-            note!("kept: everything before lsn {lsn}, and {} IDEM records after it", self.salvaged);
+            note!(
+                "kept: everything before lsn {lsn}, and {} IDEM records after it",
+                self.salvaged
+            );
         }
         note!("operations whose records are lost or left behind could run again");
     }

@@ -1,4 +1,4 @@
-//! A restore on the simulated disk, interrupted everywhere.
+//! Restores on the simulated disk, with a crash at every operation.
 
 use std::io;
 
@@ -48,7 +48,7 @@ fn params(now: u64) -> OpenParams {
     }
 }
 
-/// The whole restore of two keys; an error when the disk has one.
+/// Restores a state of two keys.
 fn restore(storage: &SimStorage, origin: &Origin) -> Result<Opened<SimStorage>, OpenError> {
     let (restoration, mut writer) = Restoration::begin(storage, origin.clone(), params(0))?;
     let mut items = Vec::new();
@@ -74,7 +74,7 @@ fn restore(storage: &SimStorage, origin: &Origin) -> Result<Opened<SimStorage>, 
     restoration.finish(&finished)
 }
 
-/// What a start would read.
+/// The items and records that recovery reads.
 #[derive(Default)]
 struct Seen {
     items: usize,
@@ -95,7 +95,7 @@ impl Sink for Seen {
     }
 }
 
-fn judged(disk: &SimDisk) -> (LogReport, Seen) {
+fn verify(disk: &SimDisk) -> (LogReport, Seen) {
     let options = VerifyOptions {
         retain_tail: true,
         ..VerifyOptions::default()
@@ -105,9 +105,9 @@ fn judged(disk: &SimDisk) -> (LogReport, Seen) {
     (report, seen)
 }
 
-/// The restore is there as a whole, and a server goes on in it.
-fn check_whole(disk: &SimDisk, origin: &Origin) {
-    let (report, seen) = judged(disk);
+/// Checks that the restore is complete and that a server can start on it.
+fn check_complete(disk: &SimDisk, origin: &Origin) {
+    let (report, seen) = verify(disk);
     assert_eq!(report.verdict, Verdict::Clean, "{:?}", report.findings);
     assert_eq!((seen.items, seen.records.len()), (2, 1));
     assert!(seen.records[0].contains("Restore"), "{}", seen.records[0]);
@@ -117,25 +117,45 @@ fn check_whole(disk: &SimDisk, origin: &Origin) {
     let opened = open(&disk.storage(), report, params(9000)).unwrap();
     assert_eq!(opened.epoch.number, 11);
     assert_eq!(opened.log_time, UnixMs::new(9000));
-    let (report, seen) = judged(disk);
+    let (report, seen) = verify(disk);
     assert_eq!(report.row, Row::B);
     assert_eq!((seen.items, seen.records.len()), (2, 2));
 }
 
 #[test]
-fn a_restore_is_a_clean_log_with_an_epoch_of_its_own() {
+fn the_restore_command_is_quoted_and_names_an_unused_sibling() {
+    for (dir, arguments) in [
+        ("/no/data/", "/no/data/ --into /no/data.restored"),
+        ("it's here", r"'it'\''s here' --into 'it'\''s here.restored'"),
+    ] {
+        assert_eq!(
+            restore_command(Path::new(dir)),
+            format!("walctl restore {arguments}")
+        );
+    }
+    let parent = tempfile::tempdir().unwrap();
+    std::fs::create_dir(parent.path().join("data.restored")).unwrap();
+    assert!(restore_command(&parent.path().join("data")).ends_with("/data.restored-2"));
+}
+
+#[test]
+fn a_restored_log_is_clean_and_has_a_new_epoch() {
     for lsn in [0, 1000] {
         let disk = SimDisk::new();
         let opened = restore(&disk.storage(), &origin(lsn)).unwrap();
         assert_eq!(opened.epoch.number, 10);
-        assert_eq!(opened.log_time, UnixMs::new(5000), "it ends no key");
+        assert_eq!(
+            opened.log_time,
+            UnixMs::new(5000),
+            "the restore must not expire keys"
+        );
         disk.power_loss(&mut |_| 0);
-        check_whole(&disk, &origin(lsn));
+        check_complete(&disk, &origin(lsn));
     }
 }
 
 #[test]
-fn interrupted_anywhere_it_is_refused_or_whole() {
+fn an_interrupted_restore_never_serves_a_partial_state() {
     let (mut refused, mut whole) = (0, 0);
     for operation in 0.. {
         let disk = SimDisk::new();
@@ -143,22 +163,22 @@ fn interrupted_anywhere_it_is_refused_or_whole() {
         let done = restore(&disk.storage(), &origin(1000)).is_ok();
         let crashed = disk.is_crashed();
         let image = disk.image();
-        // A kill leaves everything, a power loss any part of what was not synced.
+        // Seed 0 is a kill, which keeps unsynced data. The other seeds are power losses.
         for seed in 0..12 {
             let after = SimDisk::from_image(&image);
             if seed > 0 {
                 after.power_loss_seeded(seed);
             }
-            let (report, _) = judged(&after);
+            let (report, _) = verify(&after);
             match report.verdict {
                 Verdict::Hole => {
                     assert!(!done, "operation {operation}, seed {seed}");
                     refused += 1;
                 }
-                // Taken for an empty directory: before anything of the state was in it.
+                // The directory looks new only before the snapshot is started.
                 Verdict::New => assert_eq!(after.names(Dir::Snap), Vec::<String>::new()),
                 _ => {
-                    check_whole(&after, &origin(1000));
+                    check_complete(&after, &origin(1000));
                     whole += 1;
                 }
             }
@@ -171,7 +191,7 @@ fn interrupted_anywhere_it_is_refused_or_whole() {
 }
 
 #[test]
-fn without_space_it_says_so_and_makes_no_log() {
+fn a_full_disk_fails_with_no_space_and_leaves_no_log() {
     for space in (0..220_000).step_by(2991) {
         let disk = SimDisk::new();
         disk.set_space(Some(space));
@@ -182,7 +202,7 @@ fn without_space_it_says_so_and_makes_no_log() {
             }
             Err(error) => panic!("{space} bytes: {error}"),
         }
-        let (report, _) = judged(&disk);
+        let (report, _) = verify(&disk);
         assert!(
             matches!(report.verdict, Verdict::New | Verdict::Hole),
             "{space} bytes"

@@ -79,7 +79,11 @@ fn archive(source: &Source, store: &mut Store) -> Result<Option<Error>> {
         (None, _) | (_, Verdict::Foreign | Verdict::Bug) => return Err(verdict::refusal(source, &report)),
         (Some(control), _) => control,
     };
-    let end = if report.live { verdict::await_sync(source, &report)?.synced } else { report.end_lsn };
+    let end = if report.live {
+        verdict::await_sync(source, &report)?.synced
+    } else {
+        report.end_lsn
+    };
     let gap = copy_segments(source, store, end)?;
     let archived = store.contents.snapshots()?;
     for start in snapshots.into_iter().filter(|start| !archived.contains(start)) {
@@ -116,13 +120,20 @@ fn copy_segments(source: &Source, store: &mut Store, end: Lsn) -> Result<Option<
             let first = frame.header.lsn;
             let name = segment_name(first);
             let file = open(source, Dir::Wal, &name)?;
-            if let Some(finished) = current.replace(Segment { name, file, first, end: first, valid_bytes: frame.offset }) {
+            if let Some(finished) = current.replace(Segment {
+                name,
+                file,
+                first,
+                end: first,
+                valid_bytes: frame.offset,
+            }) {
                 let bytes = finished.file.len().context(&finished.name)?;
                 store.copy(Dir::Wal, &finished.name, &finished.file, bytes, 0)?;
                 store.extend(finished.first, finished.end);
             }
         }
-        let (Some(segment), Some(frame_end)) = (&mut current, frame.header.end().filter(|lsn| *lsn <= end)) else {
+        let (Some(segment), Some(frame_end)) = (&mut current, frame.header.end().filter(|lsn| *lsn <= end))
+        else {
             break None;
         };
         (segment.end, segment.valid_bytes) = (frame_end, frame.offset + frame.header.frame_bytes());
@@ -130,7 +141,13 @@ fn copy_segments(source: &Source, store: &mut Store, end: Lsn) -> Result<Option<
     let is_trusted = |segment: &Segment| gap.as_ref().is_none_or(|gap| gap.from >= segment.end);
     if let Some(newest) = current.filter(|segment| Some(segment.end) > store.end && is_trusted(segment)) {
         // Without room for a seal, the verdict would report the copy as truncated.
-        store.copy(Dir::Wal, &newest.name, &newest.file, newest.valid_bytes, FRAME_HEADER_BYTES as u64)?;
+        store.copy(
+            Dir::Wal,
+            &newest.name,
+            &newest.file,
+            newest.valid_bytes,
+            FRAME_HEADER_BYTES as u64,
+        )?;
         store.extend(newest.first, newest.end);
     }
     Ok(gap)
@@ -139,8 +156,15 @@ fn copy_segments(source: &Source, store: &mut Store, end: Lsn) -> Result<Option<
 fn copy_snapshot(source: &Source, store: &mut Store, start: Lsn) -> Result<()> {
     let name = snapshot_name(start);
     let file = open(source, Dir::Snap, &name)?;
-    match read_file(open(source, Dir::Snap, &name)?, &name, &mut |_| Ok(()), &mut |_, _| {}) {
-        Ok(snapshot) if Some(snapshot.trailer.end_lsn) <= store.end => store.copy(Dir::Snap, &name, &file, snapshot.bytes, 0)?,
+    match read_file(
+        open(source, Dir::Snap, &name)?,
+        &name,
+        &mut |_| Ok(()),
+        &mut |_, _| {},
+    ) {
+        Ok(snapshot) if Some(snapshot.trailer.end_lsn) <= store.end => {
+            store.copy(Dir::Snap, &name, &file, snapshot.bytes, 0)?
+        }
         Ok(_) => note!("skipped snap/{name}: it ends after the archived log"),
         Err(problem) => note!("skipped snap/{name}: {problem}"),
     }

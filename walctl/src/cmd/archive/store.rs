@@ -5,7 +5,7 @@ use std::path::Path;
 
 use idem_protocol::Lsn;
 use idem_protocol::control::Control;
-use idem_wal::control::ControlFile;
+use idem_wal::control::{CONTROL_NAME, ControlFile};
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use idem_wal::storage::durable::{read_exact_or_end, write_all_at};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
@@ -45,6 +45,15 @@ impl Store {
         DiskStorage::create(&resolved).context(path.display())?;
         let lock = DirLock::exclusive(&resolved, LOCK_WAIT).context(path.display())?;
         let disk = lock.storage().context(path.display())?;
+        // The control file is updated in place, so a link could lead into the source.
+        if path.join(CONTROL_NAME).exists()
+            && !disk.is_own(Dir::Root, CONTROL_NAME).context(path.display())?
+        {
+            let control = disk.describe(Dir::Root, CONTROL_NAME);
+            return Err(Error::usage(format!(
+                "{control} is a link; replace it with a copy"
+            )));
+        }
         let contents = Source::directory(path)?;
         let end = retry_if_overtaken(|| check_continuation(source, &contents))?;
         for dir in [Dir::Wal, Dir::Snap] {
@@ -54,11 +63,26 @@ impl Store {
         for dir in [Dir::Wal, Dir::Snap, Dir::Root] {
             disk.sync_dir(dir).context(disk.describe(dir, ""))?;
         }
-        Ok(Store { disk, contents, end, has_new_hole: false, segments_copied: 0, snapshots_copied: 0, bytes_copied: 0 })
+        Ok(Store {
+            disk,
+            contents,
+            end,
+            has_new_hole: false,
+            segments_copied: 0,
+            snapshots_copied: 0,
+            bytes_copied: 0,
+        })
     }
 
     /// Durably replaces `name` with the first `bytes` of `from`, followed by `padding` zeros.
-    pub(super) fn copy(&mut self, dir: Dir, name: &str, from: &SourceFile, bytes: u64, padding: u64) -> Result<()> {
+    pub(super) fn copy(
+        &mut self,
+        dir: Dir,
+        name: &str,
+        from: &SourceFile,
+        bytes: u64,
+        padding: u64,
+    ) -> Result<()> {
         let copy = || -> io::Result<()> {
             let to = self.disk.create(dir, TEMPORARY)?;
             let mut chunk = vec![0; CHUNK_BYTES];
@@ -85,7 +109,9 @@ impl Store {
     pub(super) fn extend(&mut self, first: Lsn, end: Lsn) {
         if let Some(previous) = self.end.replace(end).filter(|previous| *previous < first) {
             self.has_new_hole = true;
-            note!("lsn {previous} to {first} was removed before it was archived; archive more often or raise wal-keep-bytes");
+            note!(
+                "lsn {previous} to {first} was removed before it was archived; archive more often or raise wal-keep-bytes"
+            );
         }
     }
 
@@ -110,15 +136,23 @@ impl Store {
 fn check_continuation(source: &Source, store: &Source) -> Result<Option<Lsn>> {
     let refuse = |exit, problem: &str| {
         let path = store.path().display();
-        Err(Error::Failed(exit, format!("cannot archive into {path}: {problem}; use a new directory")))
+        Err(Error::Failed(
+            exit,
+            format!("cannot archive into {path}: {problem}; use a new directory"),
+        ))
     };
     if let Some((cluster, node)) = store.identity().filter(|ids| Some(*ids) != source.identity()) {
-        return refuse(Exit::Foreign, &format!("it belongs to another cluster or node (cluster {cluster}, node {node})"));
+        return refuse(
+            Exit::Foreign,
+            &format!("it belongs to another cluster or node (cluster {cluster}, node {node})"),
+        );
     }
     if store.control().is_some_and(|control| control.clean_end.is_some()) {
         return refuse(Exit::Failed, "it is a server's data directory");
     }
-    let Some(newest) = store.segments()?.pop() else { return Ok(None) };
+    let Some(newest) = store.segments()?.pop() else {
+        return Ok(None);
+    };
     let mut log = Log::open(store, newest..Lsn::MAX)?;
     while let Some(next) = log.next_record()? {
         next.map_err(|gap| verdict::gap_error(store, &gap))?;
@@ -129,10 +163,14 @@ fn check_continuation(source: &Source, store: &Source) -> Result<Option<Lsn>> {
     }
     match compare(source, store, newest)? {
         Comparison::Equal { to, .. } if to == end => Ok(Some(end)),
-        Comparison::Equal { to, .. } => refuse(Exit::Differs, &format!("it reaches lsn {end}, but the source ends at lsn {to}")),
-        Comparison::Different(found) if found.exit == Exit::Differs => {
-            refuse(Exit::Differs, &format!("its log differs from the source at lsn {}", found.lsn))
-        }
+        Comparison::Equal { to, .. } => refuse(
+            Exit::Differs,
+            &format!("it reaches lsn {end}, but the source ends at lsn {to}"),
+        ),
+        Comparison::Different(found) if found.exit == Exit::Differs => refuse(
+            Exit::Differs,
+            &format!("its log differs from the source at lsn {}", found.lsn),
+        ),
         Comparison::Different(damage) => Err(Error::Failed(damage.exit, damage.message)),
     }
 }

@@ -111,7 +111,7 @@ fn origin(source: &Source, built: &Built, same_cluster: bool) -> Result<Origin> 
     let highest_epoch = source
         .headers()
         .map(|header| header.epoch.number)
-        .chain(source.control().map(|control| control.promised_epoch))
+        .chain(source.control().map(|control| control.newest_epoch.number))
         .chain(state.history.last().map(|entry| entry.epoch.number))
         .fold(built.highest_epoch, u64::max);
     Ok(Origin {

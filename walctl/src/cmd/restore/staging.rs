@@ -20,7 +20,12 @@ use crate::source::Source;
 /// Checks that a restore of `source` can be renamed to `path`. Returns the resolved path.
 pub(super) fn check_destination(path: &Path, source: &Path) -> Result<PathBuf> {
     let destination = output_guard::check(path, source)?;
-    let refuse = |problem: &str| Err(Error::usage(format!("cannot restore into {}: {problem}", path.display())));
+    let refuse = |problem: &str| {
+        Err(Error::usage(format!(
+            "cannot restore into {}: {problem}",
+            path.display()
+        )))
+    };
     let Some((parent_device, _)) = destination.parent().and_then(file_id) else {
         return refuse("its parent directory does not exist");
     };
@@ -28,13 +33,19 @@ pub(super) fn check_destination(path: &Path, source: &Path) -> Result<PathBuf> {
         if device != parent_device {
             return refuse("it is a mount point; choose a new directory inside it");
         }
-        if fs::read_dir(&destination).context(path.display())?.next().is_some() {
+        if fs::read_dir(&destination)
+            .context(path.display())?
+            .next()
+            .is_some()
+        {
             return refuse("it is not empty; choose a new directory");
         }
     }
     // A leftover temporary directory is deleted, so no part of the source may be in it.
     let temporary = temporary_path(&destination);
-    let mut parts = Dir::ALL.iter().filter_map(|dir| fs::canonicalize(source.join(dir.path())).ok());
+    let mut parts = Dir::ALL
+        .iter()
+        .filter_map(|dir| fs::canonicalize(source.join(dir.path())).ok());
     if parts.any(|part| part.starts_with(&temporary)) {
         return refuse("its temporary name is used by the source; choose another name");
     }
@@ -67,10 +78,20 @@ impl Staging {
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         if free < bytes {
             let destination = destination.display();
-            return Err(Error::usage(format!("{destination}: {bytes} bytes are needed, but only {free} are free")));
+            return Err(Error::usage(format!(
+                "{destination}: {bytes} bytes are needed, but only {free} are free"
+            )));
         }
-        DirBuilder::new().mode(0o700).create(&path).context(path.display())?;
-        Ok(Staging { lock: lock()?, path, destination: destination.to_owned(), published: false })
+        DirBuilder::new()
+            .mode(0o700)
+            .create(&path)
+            .context(path.display())?;
+        Ok(Staging {
+            lock: lock()?,
+            path,
+            destination: destination.to_owned(),
+            published: false,
+        })
     }
 
     pub(super) fn storage(&self) -> Result<DiskStorage> {
@@ -80,11 +101,15 @@ impl Staging {
     /// Gives the directory the owner and mode of `source`, and renames it to the destination.
     pub(super) fn publish(mut self, source: &Source) -> Result<()> {
         let model = fs::metadata(source.path()).context(source.path().display())?;
-        let segment = source.segments()?.pop().map(|first| source.path().join(Dir::Wal.join(&segment_name(first))));
+        let segment = source
+            .segments()?
+            .pop()
+            .map(|first| source.path().join(Dir::Wal.join(&segment_name(first))));
         let segment = segment.and_then(|path| fs::metadata(path).ok());
         // The source may be a read-only backup, but the server must be able to write the new files.
         let file_mode = segment.map_or(0o640, |metadata| (metadata.mode() & 0o666) | 0o600);
-        let owned = copy_ownership(&self.path, &model, model.mode(), file_mode).context(self.path.display())?;
+        let owned =
+            copy_ownership(&self.path, &model, model.mode(), file_mode).context(self.path.display())?;
         output_guard::publish(&self.path, &self.destination).context(self.destination.display())?;
         self.published = true;
         if !owned {
@@ -117,7 +142,14 @@ fn copy_ownership(path: &Path, model: &Metadata, dir_mode: u32, file_mode: u32) 
     }
     match fchown(&file, Some(model.uid()), Some(model.gid())) {
         // EINVAL: the owner is not mapped in this user namespace.
-        Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) => owned = false,
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput
+            ) =>
+        {
+            owned = false
+        }
         other => other?,
     }
     file.set_permissions(Permissions::from_mode(mode))?;

@@ -17,7 +17,9 @@ const METADATA_BYTES: u64 = 256 << 10;
 
 /// The disk space that [`write()`] needs.
 pub(super) fn required_bytes(state: &State) -> u64 {
-    let items: u64 = chunks(state, &mut SnapshotCursor::new()).map(|chunk| chunk.len() as u64).sum();
+    let items: u64 = chunks(state, &mut SnapshotCursor::new())
+        .map(|chunk| chunk.len() as u64)
+        .sum();
     items + SEGMENT_BYTES + METADATA_BYTES
 }
 
@@ -28,7 +30,8 @@ pub(super) fn write(storage: &DiskStorage, state: &State, origin: &Origin) -> Re
         segment_bytes: SEGMENT_BYTES,
         entropy: Box::new(|| random().expect("the random source already worked for the node id")),
     };
-    let (restoration, mut writer) = Restoration::begin(storage, origin.clone(), params).context("creating the log")?;
+    let (restoration, mut writer) =
+        Restoration::begin(storage, origin.clone(), params).context("creating the log")?;
     let mut cursor = SnapshotCursor::new();
     for chunk in chunks(state, &mut cursor) {
         writer.items(&chunk).context("writing the snapshot")?;

@@ -47,9 +47,13 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
     let mut state = Some(State::new());
     let mut log = Log::open(source, Lsn::ZERO..end)?.salvage(true);
     while let Some(next) = log.next_record()? {
-        let Ok(entry) = next.inspect_err(|gap| report.add_gap(gap)) else { continue };
+        let Ok(entry) = next.inspect_err(|gap| report.add_gap(gap)) else {
+            continue;
+        };
         state.take_if(|state| state.lsn != entry.raw.lsn);
-        if state.is_none() && let Some((start, _)) = snapshots_by_end.get(&entry.raw.lsn) {
+        if state.is_none()
+            && let Some((start, _)) = snapshots_by_end.get(&entry.raw.lsn)
+        {
             state = load_snapshot(source, *start, Target::End)?.ok();
         }
         let Some(state) = &mut state else { continue };
@@ -87,13 +91,20 @@ impl DeepReport {
         self.records += 1;
         state.apply_if(entry, |before, part| {
             if let Some(invalid) = transition::check(before, part) {
-                let (lsn, db, key) = (entry.raw.lsn.get(), part.db, Escaped(part.key().unwrap_or_default()));
+                let (lsn, db, key) = (
+                    entry.raw.lsn.get(),
+                    part.db,
+                    Escaped(part.key().unwrap_or_default()),
+                );
                 let json = object! {
                     finding: invalid.message, kind: invalid.kind, lsn: lsn, time_ms: entry.raw.time.get(),
                     db: db, key: key, file: entry.file, offset: entry.offset,
                 };
                 self.contradictions += 1;
-                self.list(json, format!("lsn {lsn}, db {db}, key {key}: {}", invalid.message));
+                self.list(
+                    json,
+                    format!("lsn {lsn}, db {db}, key {key}: {}", invalid.message),
+                );
             }
             true
         });
@@ -104,7 +115,8 @@ impl DeepReport {
         if state.digest() != *digest {
             let file = Dir::Snap.join(&snapshot_name(start));
             let message = "the snapshot differs from the replayed log";
-            let json = object! { finding: message, kind: "snapshot_differs", lsn: state.lsn.get(), file: file };
+            let json =
+                object! { finding: message, kind: "snapshot_differs", lsn: state.lsn.get(), file: file };
             self.contradictions += 1;
             self.list(json, format!("{file}: {message}"));
         }

@@ -53,14 +53,22 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     if source.is_single_file() {
         return verify_file(&source, out);
     }
-    let mut report = verdict::check_with(&source, VerifyOptions { all_snapshots: true, ..VerifyOptions::default() });
+    let mut report = verdict::check_with(
+        &source,
+        VerifyOptions {
+            all_snapshots: true,
+            ..VerifyOptions::default()
+        },
+    );
     report.findings.retain(|finding| match finding.kind {
         FindingKind::Warning => !(report.live && was_removed(&source, finding)),
         // The rows that truncate all describe the same tail.
         FindingKind::Row(row) => row == report.row || row.refuses(),
     });
     let is_new = report.verdict == Verdict::New;
-    let deep = (args.deep && !report.segments.is_empty()).then(|| deep::check(&source, report.end_lsn)).transpose()?;
+    let deep = (args.deep && !report.segments.is_empty())
+        .then(|| deep::check(&source, report.end_lsn))
+        .transpose()?;
     report::print(&source, &report, deep.as_ref(), out)?;
     if is_new {
         note!("{}", source.no_log());

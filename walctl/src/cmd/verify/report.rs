@@ -12,10 +12,20 @@ use crate::source::Source;
 use crate::text::Time;
 use crate::verdict::next_step;
 
-pub(super) fn print(source: &Source, report: &LogReport, deep: Option<&DeepReport>, out: &mut Output) -> Result<()> {
+pub(super) fn print(
+    source: &Source,
+    report: &LogReport,
+    deep: Option<&DeepReport>,
+    out: &mut Output,
+) -> Result<()> {
     if !out.is_json() {
         let live = if source.is_live() { ", live" } else { "" };
-        out.text(format_args!("{} (row {}{live}): {}", report.verdict.word(), report.letter(), meaning(report)))?;
+        out.text(format_args!(
+            "{} (row {}{live}): {}",
+            report.verdict.word(),
+            report.letter(),
+            meaning(report)
+        ))?;
     }
     for finding in &report.findings {
         let letter = match finding.kind {
@@ -23,7 +33,11 @@ pub(super) fn print(source: &Source, report: &LogReport, deep: Option<&DeepRepor
             FindingKind::Warning => None,
         };
         let json = object! { finding: finding.message, letter: letter }.and(location_json(finding));
-        let also = if letter == Some(report.letter()) { "" } else { "also: " };
+        let also = if letter == Some(report.letter()) {
+            ""
+        } else {
+            "also: "
+        };
         out.json_or_text(&json, format_args!("  {also}{}", finding_text(finding)))?;
     }
     for (json, text) in deep.iter().flat_map(|deep| &deep.findings) {
@@ -36,8 +50,14 @@ pub(super) fn print(source: &Source, report: &LogReport, deep: Option<&DeepRepor
         _ => next_step(source, report),
     };
     let sections = [summary_text(report, deep), segment_table(report), next];
-    let text: Vec<_> = sections.into_iter().filter(|section| !section.is_empty()).collect();
-    out.json_or_text(&verdict_json(source, report, deep), format_args!("\n{}", text.join("\n\n")))
+    let text: Vec<_> = sections
+        .into_iter()
+        .filter(|section| !section.is_empty())
+        .collect();
+    out.json_or_text(
+        &verdict_json(source, report, deep),
+        format_args!("\n{}", text.join("\n\n")),
+    )
 }
 
 fn meaning(report: &LogReport) -> &'static str {
@@ -48,7 +68,9 @@ fn meaning(report: &LogReport) -> &'static str {
         Row::B => "the log is valid",
         Row::C => "stray bytes follow a cleanly closed log; the server saves and truncates them",
         Row::D => "the last write is incomplete; the server saves and truncates it",
-        Row::E => "the log ends in invalid bytes with no evidence of a sync; the server saves and truncates them",
+        Row::E => {
+            "the log ends in invalid bytes with no evidence of a sync; the server saves and truncates them"
+        }
         Row::F => "synced data is corrupt; the server refuses to start",
         Row::G => "a file is missing or too short; the server refuses to start",
         Row::H => "a file is from another node, cluster or newer version; the server refuses to start",
@@ -72,7 +94,9 @@ fn finding_text(finding: &Finding) -> String {
     };
     let numbers = [
         finding.lsn.map(|lsn| format!("lsn {lsn}")),
-        finding.known_durable_lsn.map(|lsn| format!("known durable lsn {lsn}")),
+        finding
+            .known_durable_lsn
+            .map(|lsn| format!("known durable lsn {lsn}")),
         finding.expected_crc.map(|crc| format!("expected CRC {crc:08x}")),
         finding.found_crc.map(|crc| format!("found CRC {crc:08x}")),
     ];
@@ -88,11 +112,19 @@ fn summary_text(report: &LogReport, deep: Option<&DeepReport>) -> String {
     if report.log_time > UnixMs::ZERO {
         text += &format!(", newest {}", Time::from(report.log_time));
     }
-    if !report.live && report.control.as_ref().is_some_and(|control| control.clean_end.is_none()) {
+    if !report.live
+        && report
+            .control
+            .as_ref()
+            .is_some_and(|control| control.clean_end.is_none())
+    {
         text += "\nshutdown  not recorded: a crash, an archive or a live copy";
     }
     if let Some(used) = &report.snapshot {
-        text += &format!("\nsnapshot  snap/{}, lsn {} to {}, {} items", used.name, used.start, used.end, used.items);
+        text += &format!(
+            "\nsnapshot  snap/{}, lsn {} to {}, {} items",
+            used.name, used.start, used.end, used.items
+        );
     }
     if let Some(deep) = deep {
         text += &format!(
@@ -106,18 +138,46 @@ fn summary_text(report: &LogReport, deep: Option<&DeepReport>) -> String {
 fn segment_table(report: &LogReport) -> String {
     let mut rows = Vec::new();
     for segment in &report.skipped_segments {
-        rows.push(format!("wal/{}  before the snapshot; only --deep reads it", segment.name));
+        rows.push(format!(
+            "wal/{}  before the snapshot; only --deep reads it",
+            segment.name
+        ));
     }
     for segment in &report.segments {
-        let numbers = [segment.end.get(), segment.records, segment.frames, segment.seals, segment.used_bytes, segment.file_bytes];
-        rows.push(format!("wal/{}{}", segment.name, numbers.map(|number| format!(" {number:>11}")).concat()));
+        let numbers = [
+            segment.end.get(),
+            segment.records,
+            segment.frames,
+            segment.seals,
+            segment.used_bytes,
+            segment.file_bytes,
+        ];
+        rows.push(format!(
+            "wal/{}{}",
+            segment.name,
+            numbers.map(|number| format!(" {number:>11}")).concat()
+        ));
     }
     for segment in &report.unread_segments {
         rows.push(format!("wal/{}  not read because of the damage", segment.name));
     }
     if !rows.is_empty() {
-        let titles = ["end lsn", "records", "groups", "seals", "used bytes", "file bytes"];
-        rows.insert(0, format!("{:28}{}", "segment", titles.map(|title| format!(" {title:>11}")).concat()));
+        let titles = [
+            "end lsn",
+            "records",
+            "groups",
+            "seals",
+            "used bytes",
+            "file bytes",
+        ];
+        rows.insert(
+            0,
+            format!(
+                "{:28}{}",
+                "segment",
+                titles.map(|title| format!(" {title:>11}")).concat()
+            ),
+        );
     }
     rows.join("\n")
 }
@@ -136,7 +196,12 @@ fn location_json(finding: &Finding) -> Object {
 fn verdict_json(source: &Source, report: &LogReport, deep: Option<&DeepReport>) -> Object {
     let reason = report.reasons().next();
     let names = |segments: &[SkippedSegment]| -> Option<Vec<_>> {
-        (!segments.is_empty()).then(|| segments.iter().map(|segment| Dir::Wal.join(&segment.name)).collect())
+        (!segments.is_empty()).then(|| {
+            segments
+                .iter()
+                .map(|segment| Dir::Wal.join(&segment.name))
+                .collect()
+        })
     };
     let segments = report.segments.iter().map(|segment| {
         object! {
@@ -167,5 +232,7 @@ fn verdict_json(source: &Source, report: &LogReport, deep: Option<&DeepReport>) 
         unread_segments: names(&report.unread_segments),
         next_command: report.row.refuses().then(|| restore_command(source.path())),
     };
-    verdict.and(reason.map(location_json).unwrap_or_default()).and(details)
+    verdict
+        .and(reason.map(location_json).unwrap_or_default())
+        .and(details)
 }

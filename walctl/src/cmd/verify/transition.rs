@@ -16,23 +16,43 @@ pub(super) struct InvalidTransition {
 }
 
 pub(super) fn check(state: &State, part: &Part<'_>) -> Option<InvalidTransition> {
-    let Record::IdempotencyPut { key, deadline, record } = part.record else { return None };
+    let Record::IdempotencyPut {
+        key,
+        deadline,
+        record,
+    } = part.record
+    else {
+        return None;
+    };
     let invalid = |kind, message| Some(InvalidTransition { kind, message });
     let entry = state.get(part.db, key);
     let before = entry.and_then(idem_record);
     let ttl_ms = deadline.get().saturating_sub(state.time.get());
     match record.state {
-        IdemState::Pending if entry.is_some() => invalid("begun_while_live", "BEGIN on a key that already exists"),
+        IdemState::Pending if entry.is_some() => {
+            invalid("begun_while_live", "BEGIN on a key that already exists")
+        }
         IdemState::Pending if (1..=TTL_MS_MAX).contains(&ttl_ms) => None,
-        IdemState::Pending => invalid("deadline_out_of_bounds", "BEGIN with a TTL outside 1 ms to 7 days"),
-        IdemState::Completed => match transition::complete(before, record.fingerprint, record.owner, record.result) {
-            Complete::Store => None,
-            Complete::AlreadyStored => invalid("completed_twice", "COMPLETE was logged twice"),
-            Complete::Refused => invalid("completed_without_pending", "COMPLETE without a matching pending record"),
-        },
+        IdemState::Pending => invalid(
+            "deadline_out_of_bounds",
+            "BEGIN with a TTL outside 1 ms to 7 days",
+        ),
+        IdemState::Completed => {
+            match transition::complete(before, record.fingerprint, record.owner, record.result) {
+                Complete::Store => None,
+                Complete::AlreadyStored => invalid("completed_twice", "COMPLETE was logged twice"),
+                Complete::Refused => invalid(
+                    "completed_without_pending",
+                    "COMPLETE without a matching pending record",
+                ),
+            }
+        }
         IdemState::Aborted => match transition::abort(before, record.fingerprint, record.owner) {
             Abort::Remove => None,
-            Abort::Refused => invalid("aborted_without_pending", "ABORT without a matching pending record"),
+            Abort::Refused => invalid(
+                "aborted_without_pending",
+                "ABORT without a matching pending record",
+            ),
         },
     }
     .or_else(|| {
