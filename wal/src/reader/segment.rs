@@ -297,24 +297,6 @@ impl<F: StorageFile> SegmentReader<F> {
         Search::new(self.offset(), self.lsn, self.header.salt, self.file_bytes())
     }
 
-    /// Finds the next plausible frame header and its offset. The position is unchanged.
-    pub(crate) fn search(&mut self) -> io::Result<Option<(u64, FrameHeader)>> {
-        let (offset, lsn) = (self.offset(), self.lsn);
-        let mut search = self.start_search();
-        let mut first = None;
-        while first.is_none() {
-            let chunk = self.take_raw(Search::CHUNK_BYTES)?;
-            if chunk.is_empty() {
-                break;
-            }
-            search.feed(chunk, &mut |at, header| {
-                first.get_or_insert((at, header));
-            });
-        }
-        self.seek(offset, lsn)?;
-        Ok(first)
-    }
-
     /// Like [`SegmentReader::search`], but skips unreadable ranges and also returns the first read error. A failed read
     /// can take seconds, so the jump doubles after each failure, up to a limit.
     pub(crate) fn search_readable(&mut self) -> (Option<(u64, FrameHeader)>, Option<io::Error>) {
@@ -369,25 +351,6 @@ impl<F: StorageFile> SegmentReader<F> {
             payload: &bytes[FRAME_HEADER_BYTES..unpadded.min(consumed)],
             bytes,
         }))
-    }
-
-    /// Skips an invalid frame: by its length if the header is valid, else to the next plausible header. Returns false
-    /// without moving if there is no such header.
-    pub fn skip_damage(&mut self) -> io::Result<bool> {
-        let header = FrameHeader::decode(self.window.peek(FRAME_HEADER_BYTES)?, self.header.salt);
-        let here = header.filter(|header| header.lsn == self.lsn && has_plausible_length(header));
-        if let Some(header) = here
-            && let Some(end) = header.end()
-        {
-            let next = self.offset().saturating_add(header.frame_bytes());
-            self.seek(next.min(self.file_bytes()), end)?;
-            return Ok(true);
-        }
-        let Some((offset, header)) = self.search()? else {
-            return Ok(false);
-        };
-        self.seek(offset, header.lsn)?;
-        Ok(true)
     }
 
     /// Consumes the next `count` raw bytes, or fewer at the end of the file.

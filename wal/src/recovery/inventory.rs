@@ -11,7 +11,6 @@ use idem_protocol::{ClusterId, Lsn, NodeId};
 use super::cases::Row;
 use super::report::{Finding, FindingKind};
 use super::sink::Sink;
-use super::target::RecoveryTarget;
 use crate::control::{CONTROL_NAME, read_copies};
 use crate::reader::{HeaderPage, Snapshot, SnapshotProblem, snapshot};
 use crate::storage::{Dir, Storage, StorageFile, durable};
@@ -165,14 +164,13 @@ impl Snapshots {
     }
 }
 
-/// Selects the newest valid snapshot that ends within `until`, and leaves exactly its items in the sink.
+/// Selects the newest valid snapshot, and leaves exactly its items in the sink.
 ///
 /// Older snapshots are fully read if `all` is set. Otherwise only their headers are checked.
 pub(super) fn read_snapshots<S: Storage>(
     storage: &S,
     starts: &[Lsn],
     excluded: &[Lsn],
-    until: RecoveryTarget,
     cluster: Option<ClusterId>,
     all: bool,
     sink: &mut dyn Sink,
@@ -209,12 +207,6 @@ pub(super) fn read_snapshots<S: Storage>(
         };
         match read {
             Ok(None) => {}
-            Ok(Some(snapshot)) if !until.includes(snapshot.trailer.end_lsn, snapshot.trailer.log_time) => {
-                if result.used.is_none() {
-                    sink.reset();
-                }
-                result.others.push(snapshot);
-            }
             Ok(Some(snapshot)) if result.used.is_none() => result.used = Some(snapshot),
             Ok(Some(snapshot)) => result.others.push(snapshot),
             Err(problem) => result

@@ -49,7 +49,6 @@ pub mod restore;
 mod scan;
 mod sink;
 mod tail;
-mod target;
 mod verify;
 
 pub use cases::Row;
@@ -62,5 +61,4 @@ pub use report::{
     Verdict,
 };
 pub use sink::{NullSink, RecordLocation, Sink};
-pub use target::RecoveryTarget;
-pub use verify::{REPAIR_MARK, RESTORE_MARK, verify_log, verify_log_until};
+pub use verify::verify_log;

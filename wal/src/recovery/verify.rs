@@ -1,4 +1,4 @@
-//! The entry points that read a data directory and return its verdict.
+//! The entry point that reads a data directory and returns its verdict.
 
 use idem_protocol::Lsn;
 
@@ -8,26 +8,7 @@ use super::params::VerifyOptions;
 use super::report::{Finding, FindingKind, LogReport};
 use super::scan::{Outcome, Scan};
 use super::sink::Sink;
-use super::target::RecoveryTarget;
 use crate::storage::{Dir, Storage};
-
-/// A file of this name stands in the data directory while `walctl restore` makes it.
-pub const RESTORE_MARK: &str = "restore.incomplete";
-/// A file of this name stands in the data directory while `walctl repair` changes it, and names the backup.
-pub const REPAIR_MARK: &str = "repair.incomplete";
-
-/// The marks of those who change a directory in several steps, and what one that is left says. They come first and go last:
-/// beside one, a part may be missing, not be changed yet, or not be on disk.
-const MARKS: [(&str, &str); 2] = [
-    (
-        RESTORE_MARK,
-        "a restore into this directory did not come to its end; walctl restore can be repeated, with the command in that file",
-    ),
-    (
-        REPAIR_MARK,
-        "a repair of this directory did not come to its end; walctl repair says how to finish it or to take it back",
-    ),
-];
 
 /// The maximum number of scans of a live directory.
 const LIVE_ATTEMPTS: usize = 5;
@@ -37,60 +18,30 @@ const LIVE_ATTEMPTS: usize = 5;
 /// Memory is bounded by the largest frame. `retain_tail` adds the part of the newest segment that is not known to be
 /// durable.
 pub fn verify_log<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut dyn Sink) -> LogReport {
-    verify_log_until(storage, options, RecoveryTarget::End, sink)
-}
-
-/// Like [`verify_log`], but starts from the newest valid snapshot that ends within `until`, or from lsn 0. Newer
-/// snapshots still count as durability evidence.
-///
-/// The verdict and the sink cover the log to its end, so the sink must ignore records beyond `until`. `HOLE` can mean
-/// that retention has removed the log that this target needs.
-pub fn verify_log_until<S: Storage>(
-    storage: &S,
-    options: &VerifyOptions,
-    until: RecoveryTarget,
-    sink: &mut dyn Sink,
-) -> LogReport {
     let attempts = if options.live { LIVE_ATTEMPTS } else { 1 };
-    let mut report = scan_directory(storage, options, until, sink);
+    let mut report = scan_directory(storage, options, sink);
     for _ in 1..attempts {
         // Concurrent writes and removals can look like damage. Real damage persists across scans.
         if !report.row.refuses() {
             break;
         }
         sink.reset();
-        report = scan_directory(storage, options, until, sink);
+        report = scan_directory(storage, options, sink);
     }
     if options.live && !report.row.refuses() && report.row != Row::New {
         limit_to_synced(&mut report);
     }
     report.findings.extend(leftovers::obstacles(storage));
-    for (row, message) in half_done(storage) {
-        if report.row.refuses() {
-            // Nothing starts anyway; that somebody was in the middle of it may be why.
-            if row == Row::G {
-                report.findings.push(Finding::new(FindingKind::Warning, message));
-            }
-            continue;
-        }
-        let finding = Finding::new(FindingKind::Row(row), message);
-        report.findings.insert(0, finding);
-        report.row = row;
-        report.verdict = row.into();
+    if !report.row.refuses()
+        && let Err(error) = storage.list(Dir::Root)
+    {
+        let message = format!("listing the data directory: {error}");
+        report
+            .findings
+            .insert(0, Finding::new(FindingKind::Row(Row::I), message));
+        (report.row, report.verdict) = (Row::I, Row::I.into());
     }
     report
-}
-
-/// What the marks say that are there; or that it is not known which are.
-fn half_done<S: Storage>(storage: &S) -> Vec<(Row, String)> {
-    match storage.list(Dir::Root) {
-        Ok(names) => MARKS
-            .into_iter()
-            .filter(|(mark, _)| names.iter().any(|name| name == mark))
-            .map(|(mark, what)| (Row::G, format!("{mark}: {what}")))
-            .collect(),
-        Err(error) => vec![(Row::I, format!("listing the data directory: {error}"))],
-    }
 }
 
 /// Limits the report of a live directory to the known durable lsn.
@@ -110,17 +61,12 @@ fn limit_to_synced(report: &mut LogReport) {
         .retain(|finding| finding.kind == FindingKind::Warning);
 }
 
-fn scan_directory<S: Storage>(
-    storage: &S,
-    options: &VerifyOptions,
-    until: RecoveryTarget,
-    sink: &mut dyn Sink,
-) -> LogReport {
+fn scan_directory<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut dyn Sink) -> LogReport {
     // A contradicted snapshot is detected only after reading the log up to its end. Each retry excludes one more
     // snapshot.
     let mut excluded: Vec<Lsn> = Vec::new();
     loop {
-        match Scan::new(storage, options, until, &excluded).run(sink) {
+        match Scan::new(storage, options, &excluded).run(sink) {
             Outcome::Done(report) => return *report,
             Outcome::SnapshotContradicted(start) => {
                 assert!(

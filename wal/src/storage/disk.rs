@@ -99,11 +99,6 @@ impl DiskStorage {
         DiskStorage::open(path)
     }
 
-    /// The path that the directory was opened with.
-    pub fn root(&self) -> &Path {
-        &self.handles.path
-    }
-
     /// Turns `sync_dir` into a no-op. Sabotage builds use this to prove that the crash tests detect a missing sync.
     #[cfg(feature = "sabotage")]
     pub fn set_sabotage_no_directory_sync(&mut self) {
@@ -188,16 +183,6 @@ impl Storage for DiskStorage {
                 Ok(names)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            Err(error) => Err(error),
-        }
-    }
-
-    fn has_name(&self, dir: Dir, name: &str) -> io::Result<bool> {
-        match self.handles.with(dir, |directory| {
-            Ok(statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?)
-        }) {
-            Ok(_) => Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             Err(error) => Err(error),
         }
     }

@@ -61,10 +61,6 @@ pub trait Storage: Clone + Send + Sync + 'static {
 
     /// Returns the sorted entries of `dir`, including subdirectories. A missing directory is empty.
     fn list(&self, dir: Dir) -> io::Result<Vec<String>>;
-    /// Whether `dir` has an entry of this name, even a dangling symlink.
-    fn has_name(&self, dir: Dir, name: &str) -> io::Result<bool> {
-        Ok(self.list(dir)?.iter().any(|found| found == name))
-    }
     /// Opens an existing file for reading.
     fn open(&self, dir: Dir, name: &str) -> io::Result<Self::File>;
     /// Opens an existing file for reading and writing.

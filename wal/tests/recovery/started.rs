@@ -2,7 +2,7 @@
 
 use crate::node::{Model, Node, Policy, begin_key, complete};
 use idem_protocol::wal::{FrameHeader, Salt, segment_name};
-use idem_wal::reader::{SegmentReader, Step};
+use idem_wal::reader::{LogReader, LogStep, Resync};
 use idem_wal::recovery::Row;
 use idem_wal::storage::sim::SimDisk;
 use idem_wal::storage::{Dir, Storage};
@@ -95,10 +95,21 @@ fn d_later_frames_do_not_prove_a_loss() {
         (cut.node, cut.cluster, cut.first_lsn),
         (segment.node, segment.cluster, torn.lsn)
     );
-    let mut reader = SegmentReader::new(disk.storage().open(Dir::Wal, &name).unwrap(), cut).unwrap();
-    assert!(reader.skip_damage().unwrap());
+    let copy = SimDisk::new();
+    copy.storage().create_dir(Dir::Wal).unwrap();
+    copy.put(
+        Dir::Wal,
+        &segment_name(cut.first_lsn),
+        &disk.bytes(Dir::Wal, &name).unwrap(),
+    );
+    let mut reader = LogReader::open(&copy.storage(), cut.first_lsn).unwrap();
+    assert!(matches!(reader.next_step().unwrap(), LogStep::End { .. }));
+    assert!(matches!(
+        reader.skip_damage(false).unwrap(),
+        Resync::DamagedFrame { .. }
+    ));
     let last = model.records.values().next_back().unwrap();
-    assert!(matches!(reader.next_frame().unwrap(), Step::Frame(frame) if frame.payload == last));
+    assert!(matches!(reader.next_step().unwrap(), LogStep::Frame { frame, .. } if frame.payload == last));
 }
 
 #[test]

@@ -88,15 +88,8 @@ impl<S: Storage> Scan<'_, S> {
         sink: &mut dyn Sink,
     ) -> Snapshots {
         let all = self.options.all_snapshots;
-        let mut snapshots = inventory::read_snapshots(
-            self.storage,
-            starts,
-            self.excluded,
-            self.until,
-            cluster,
-            all,
-            sink,
-        );
+        let mut snapshots =
+            inventory::read_snapshots(self.storage, starts, self.excluded, cluster, all, sink);
         for finding in std::mem::take(&mut snapshots.findings) {
             self.note(finding);
         }

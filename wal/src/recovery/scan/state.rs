@@ -10,14 +10,12 @@ use crate::recovery::inventory::SegmentFile;
 use crate::recovery::params::VerifyOptions;
 use crate::recovery::report::{Finding, FindingKind, SegmentSummary, SkippedSegment};
 use crate::recovery::tail::TailImage;
-use crate::recovery::target::RecoveryTarget;
 use crate::storage::{Dir, Storage};
 
 /// The state of one scan.
 pub(in crate::recovery) struct Scan<'a, S: Storage> {
     pub(super) storage: &'a S,
     pub(super) options: &'a VerifyOptions,
-    pub(super) until: RecoveryTarget,
     pub(super) excluded: &'a [Lsn],
     pub(super) evidence: Evidence,
     pub(super) findings: Vec<Finding>,
@@ -77,16 +75,10 @@ pub(super) struct ScanEnd<S: Storage> {
 }
 
 impl<'a, S: Storage> Scan<'a, S> {
-    pub(in crate::recovery) fn new(
-        storage: &'a S,
-        options: &'a VerifyOptions,
-        until: RecoveryTarget,
-        excluded: &'a [Lsn],
-    ) -> Self {
+    pub(in crate::recovery) fn new(storage: &'a S, options: &'a VerifyOptions, excluded: &'a [Lsn]) -> Self {
         Scan {
             storage,
             options,
-            until,
             excluded,
             evidence: Evidence::default(),
             findings: Vec::new(),
