@@ -75,7 +75,13 @@ pub(crate) fn compare(a: &Source, b: &Source, from: Lsn) -> Result<Comparison> {
                 ));
             }
             (Some(a), Some(b)) if a.raw.bytes != b.raw.bytes => {
-                let message = format!("the records differ\n  A {}\n  B {}", line(&a), line(&b));
+                let message = format!(
+                    "the records differ (CRC {:08x} and {:08x})\n  A {}\n  B {}",
+                    a.raw.crc,
+                    b.raw.crc,
+                    line(&a),
+                    line(&b)
+                );
                 return Ok(Comparison::different(to, "record", message));
             }
             (Some(a), Some(_)) => to = a.raw.end(),

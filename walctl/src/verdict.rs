@@ -77,7 +77,7 @@ pub(crate) fn gap_error(source: &Source, gap: &Gap) -> Error {
     let path = source.path().display();
     Error::Failed(
         gap_exit(source, gap),
-        format!("{gap}\nFor details: walctl verify --deep {path}"),
+        format!("{gap}\nFor details: walctl verify {path} --deep"),
     )
 }
 
@@ -126,10 +126,16 @@ impl GapPolicy<'_> {
         Ok(())
     }
 
-    pub(crate) fn exit(&self) -> Exit {
-        self.first_skipped
-            .as_ref()
-            .map_or(Exit::Clean, |gap| gap_exit(self.source, gap))
+    /// Returns the exit code for the gaps that were skipped.
+    pub(crate) fn finish(self) -> Exit {
+        let Some(gap) = self.first_skipped else {
+            return Exit::Clean;
+        };
+        note!(
+            "for details: walctl verify {} --deep",
+            self.source.path().display()
+        );
+        gap_exit(self.source, &gap)
     }
 }
 

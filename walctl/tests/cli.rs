@@ -1,20 +1,20 @@
-//! The command line itself: help, version, refusals, completions and man pages.
+//! Help, version, usage errors, completions and man pages.
 
 use std::process::Stdio;
 
 use crate::support::*;
 
 #[test]
-fn help_and_version_are_data() {
-    for (arguments, words) in [
+fn help_and_version_go_to_stdout() {
+    for (arguments, message) in [
         (&["--version"][..], "walctl "),
         (&["--help"], "walctl verify /var/lib/idemd"),
         (&["--help"], "--generate"),
-        (&["restore", "--help"], "end of the older of the two snapshots"),
+        (&["restore", "--help"], "--same-cluster"),
         (&["restore", "--help"], "walctl archive"),
         (&["verify", "--help"], "UNPROVEN_TAIL"),
         (&["dump", "--help"], "--from-lsn"),
-        (&["history", "--help"], "synthesised"),
+        (&["history", "--help"], "expired"),
         (&["stat", "--help"], "largest keys"),
         (&["snapshot", "--help"], "--items"),
     ] {
@@ -25,7 +25,7 @@ fn help_and_version_are_data() {
             "{arguments:?}"
         );
         assert!(
-            stdout(&output).contains(words),
+            stdout(&output).contains(message),
             "{arguments:?}: {}",
             stdout(&output)
         );
@@ -33,7 +33,7 @@ fn help_and_version_are_data() {
 }
 
 #[test]
-fn a_wrong_command_line_is_code_1() {
+fn usage_errors_exit_with_1() {
     for arguments in [
         &[][..],
         &["verify"],
@@ -54,8 +54,8 @@ fn a_wrong_command_line_is_code_1() {
 }
 
 #[test]
-fn completions_and_pages_come_from_the_same_definition() {
-    for (what, words) in [
+fn completions_and_man_pages_are_generated() {
+    for (what, message) in [
         ("completions-bash", "--from-lsn"),
         ("completions-zsh", "--from-lsn"),
         ("completions-fish", "from-lsn"),
@@ -64,12 +64,12 @@ fn completions_and_pages_come_from_the_same_definition() {
     ] {
         let output = walctl(&["--generate", what]);
         assert_eq!(code(&output), 0, "{what}");
-        assert!(stdout(&output).contains(words), "{what}");
+        assert!(stdout(&output).contains(message), "{what}");
     }
 }
 
 #[test]
-fn a_closed_pipe_is_no_failure_anywhere() {
+fn a_closed_pipe_is_success() {
     let log = sample();
     let dir = log.path().to_str().unwrap();
     for arguments in [

@@ -1,10 +1,10 @@
-//! `walctl verify --deep`: the life of each key, and snapshots against the log.
+//! `walctl verify --deep`: IDEM transitions, snapshots, and the log before the newest snapshot.
 
 use std::collections::BTreeMap;
 use std::process::Output;
 use std::time::Duration;
 
-use crate::support::histories::{Rng, random_log, records};
+use crate::support::model::{Rng, random_log, records};
 use crate::support::snapshots::{cluster_of, write_snapshot};
 use crate::support::*;
 use idem_protocol::idem::IdemState;
@@ -18,11 +18,11 @@ fn verify(log: &TestLog, options: &[&str]) -> Output {
     walctl(&[&["verify", log.path().to_str().unwrap()], options].concat())
 }
 
-/// The findings, and the last object; nothing in the directory may change.
+/// Returns the contradictions and the verdict.
 fn deep(log: &TestLog, expected: i32) -> (Vec<Value>, Value) {
     let before = image(log.path());
     let output = verify(log, &["--deep", "--json"]);
-    assert!(image(log.path()) == before, "looking changed the directory");
+    assert!(image(log.path()) == before, "verify changed the directory");
     assert_eq!(code(&output), expected, "{}{}", stdout(&output), stderr(&output));
     let mut findings = objects(&output);
     let verdict = findings.pop().unwrap();
@@ -43,7 +43,7 @@ fn put(key: &[u8], state: IdemState, deadline_ms: u64) -> Record<'_> {
 }
 
 #[test]
-fn a_record_that_no_server_writes_is_found_with_its_place_and_key() {
+fn invalid_transitions_are_reported_with_location_and_key() {
     use IdemState::{Aborted, Completed, Pending};
     for (kind, state, deadline, known) in [
         ("begun_while_live", Pending, 9_000, Some(Pending)),
@@ -77,7 +77,7 @@ fn a_record_that_no_server_writes_is_found_with_its_place_and_key() {
         );
         assert_eq!(found["file"], "wal/00000000000000000000.wal");
         assert!(found["offset"].as_u64().unwrap() > 4096 && found["finding"].is_string());
-        // A server starts all the same, and without --deep nothing is said.
+        // The verdict is unchanged, because the server still starts.
         assert_eq!(
             (&verdict["verdict"], &verdict["letter"]),
             (&"CLEAN".into(), &"B".into())
@@ -85,23 +85,25 @@ fn a_record_that_no_server_writes_is_found_with_its_place_and_key() {
         assert_eq!(verdict["deep"]["findings"], 1);
         assert_eq!(code(&verify(&log, &[])), 0);
         let human = stdout(&verify(&log, &["--deep"]));
-        assert!(human.contains("1 finding:") && human.contains(kind), "{human}");
+        assert!(
+            human.contains("1 contradictions") && human.contains(kind),
+            "{human}"
+        );
     }
 }
 
-/// A map of what lives, for logs in which every transition is a legal one.
+/// Generates valid transitions.
 #[derive(Default)]
-struct Lives(BTreeMap<Vec<u8>, (u64, IdemState)>);
+struct Generator(BTreeMap<Vec<u8>, (u64, IdemState)>);
 
-impl Lives {
-    /// What may come next for `key` at `ms`.
+impl Generator {
     fn next<'a>(&mut self, rng: &mut Rng, key: &'a [u8], ms: u64) -> Record<'a> {
         let live = self.0.get(key).copied().filter(|(deadline, _)| ms < *deadline);
         let (state, deadline) = match live {
             None => (IdemState::Pending, ms + 1 + rng.below(400)),
             Some((deadline, IdemState::Pending)) if rng.below(3) == 0 => (IdemState::Aborted, deadline),
             Some((deadline, IdemState::Pending)) => (IdemState::Completed, deadline),
-            // Only an operator ends a completed record before its time.
+            // Only DEL removes a completed record early.
             Some(_) => {
                 self.0.remove(key);
                 let reason = DeleteReason::Command;
@@ -118,16 +120,16 @@ impl Lives {
 }
 
 #[test]
-fn a_log_of_legal_lives_has_no_finding_and_one_that_lost_a_record_has() {
+fn valid_random_logs_pass_and_a_missing_begin_is_found() {
     let keys: [&[u8]; 4] = [b"a", b"b", b"order:1", BINARY_KEY];
     let mut found = 0;
     for seed in 0..10 {
-        let (mut rng, mut lives, mut ms) = (Rng(seed), Lives::default(), 1);
+        let (mut rng, mut generator, mut ms) = (Rng(seed), Generator::default(), 1);
         let mut all: Vec<(u64, u8, Record<'_>)> = Vec::new();
         for _ in 0..150 {
             ms += rng.below(40);
             let key = keys[usize::try_from(rng.below(4)).unwrap()];
-            let record = lives.next(&mut rng, key, ms);
+            let record = generator.next(&mut rng, key, ms);
             all.push((ms, 0, record));
         }
         let mut log = TestLog::new(0);
@@ -135,7 +137,7 @@ fn a_log_of_legal_lives_has_no_finding_and_one_that_lost_a_record_has() {
         while !rest.is_empty() {
             let size = rest.len().min(1 + usize::try_from(rng.below(5)).unwrap());
             let group = &rest[..size];
-            // Parts of a Transaction are judged one after the other; they have one time.
+            // Records with the same time can form a Transaction.
             let parts: Vec<_> = group.iter().map(|(_, db, record)| (*db, *record)).collect();
             if group.iter().all(|(ms, _, _)| *ms == group[0].0) {
                 let records = SubRecords::Slice(&parts);
@@ -149,7 +151,7 @@ fn a_log_of_legal_lives_has_no_finding_and_one_that_lost_a_record_has() {
         assert_eq!(findings, [] as [Value; 0], "seed {seed}");
         assert_eq!(verdict["deep"]["records"], verdict["records"]);
 
-        // The begin of a completed life is left out.
+        // Drop the BEGIN of a completed operation.
         let completed = |record: &Record<'_>| matches!(record, Record::IdempotencyPut { record, .. } if record.state == IdemState::Completed);
         let at = all.iter().position(|(_, _, record)| completed(record)).unwrap();
         let key = |record: &Record<'_>| match record {
@@ -174,13 +176,13 @@ fn a_log_of_legal_lives_has_no_finding_and_one_that_lost_a_record_has() {
 }
 
 #[test]
-fn snapshots_of_random_logs_are_what_the_log_makes_of_them() {
+fn snapshots_of_random_logs_match_the_replay() {
     let mut compared = 0;
     for seed in 0..12 {
         let log = random_log(seed, 40);
         let output = verify(&log, &["--deep", "--json"]);
         let lines = objects(&output);
-        // Its IDEM records come in no order, and are found; its snapshots are right.
+        // The random IDEM transitions are invalid, but the snapshots are correct.
         assert!(
             lines.iter().all(|line| line["kind"] != "snapshot_differs"),
             "seed {seed}"
@@ -193,7 +195,7 @@ fn snapshots_of_random_logs_are_what_the_log_makes_of_them() {
     assert!(compared > 5, "{compared}");
 }
 
-/// A snapshot that says of itself what a good one would, with these items.
+/// Writes a snapshot with a correct trailer and arbitrary items.
 fn snapshot(log: &TestLog, start: Lsn, items: &[(u64, u8, Record<'_>)]) {
     let all = records(log.path());
     let last = all.last().unwrap();
@@ -211,9 +213,9 @@ fn snapshot(log: &TestLog, start: Lsn, items: &[(u64, u8, Record<'_>)]) {
 }
 
 #[test]
-fn a_snapshot_of_another_state_is_found_where_the_log_reaches_back() {
+fn a_snapshot_with_the_wrong_contents_is_found() {
     let (one, two) = ((1, 0, string(b"a", b"1")), (1, 0, string(b"b", b"2")));
-    let ends = Record::StringPut {
+    let expiring = Record::StringPut {
         key: b"b",
         deadline: Deadline::at(START_MS + 9_000),
         value: b"2",
@@ -222,7 +224,7 @@ fn a_snapshot_of_another_state_is_found_where_the_log_reaches_back() {
         (vec![one, two], 0),
         // Another value, another deadline, one missing, one too many.
         (vec![one, (1, 0, string(b"b", b"other"))], 1),
-        (vec![one, (1, 0, ends)], 1),
+        (vec![one, (1, 0, expiring)], 1),
         (vec![one], 1),
         (vec![one, two, (1, 1, string(b"b", b"2"))], 1),
     ] {
@@ -246,8 +248,7 @@ fn a_snapshot_of_another_state_is_found_where_the_log_reaches_back() {
 }
 
 #[test]
-fn what_is_not_kept_is_not_judged() {
-    // The log begins above 0: the snapshot is the base, and stands for what its items say.
+fn checking_starts_at_the_snapshot_when_lsn_0_is_gone() {
     let mut log = TestLog::new(0);
     for number in 0..7 {
         log.group(&[(number, 0, string(b"filler", &[b'v'; 20_000]))]);
@@ -271,9 +272,9 @@ fn what_is_not_kept_is_not_judged() {
     }
     let (findings, verdict) = deep(&log, 0);
     assert_eq!(findings.len(), 0);
-    let judged = &verdict["deep"];
+    let checked = &verdict["deep"];
     assert_eq!(
-        (&judged["from_lsn"], &judged["records"]),
+        (&checked["from_lsn"], &checked["records"]),
         (&start.get().into(), &1.into())
     );
     log.group(&[(9, 0, put(b"other", IdemState::Completed, 9_000))]);
@@ -281,35 +282,38 @@ fn what_is_not_kept_is_not_judged() {
 }
 
 #[test]
-fn a_log_that_no_server_starts_with_is_not_replayed() {
-    let mut log = TestLog::new(0);
-    for number in 0..3 {
-        log.group(&[(number, 0, string(format!("key-{number}").as_bytes(), b"value"))]);
+fn damage_before_the_snapshots_is_a_finding_and_checking_resumes_after_it() {
+    let first = "data/wal/00000000000000000000.wal";
+    let faults: [fn(&mut Vec<u8>); 5] = [
+        |bytes| bytes[4200] ^= 1,
+        |bytes| bytes[4100] ^= 1,
+        |bytes| bytes[..4096].fill(0),
+        |bytes| bytes[4208..].fill(0),
+        |bytes| bytes.truncate(5000),
+    ];
+    for (index, fault) in faults.into_iter().enumerate() {
+        let sandbox = Sandbox::new("two-snapshots");
+        sandbox.edit(first, fault);
+        assert_eq!(objects(&sandbox.run("verify data --json", 0)).len(), 1);
+        let lines = objects(&sandbox.run("verify data --deep --json", 0));
+        assert_eq!(lines[0]["file"], first["data/".len()..], "fault {index}");
+        assert_eq!(lines[0]["expected_crc"] != lines[0]["found_crc"], index == 0);
+        assert_eq!(lines.last().unwrap()["deep"]["snapshots"], 1, "fault {index}");
     }
-    let at = log.find(b"key-1");
-    log.damage(|bytes| bytes[at] ^= 1);
-    let output = verify(&log, &["--deep", "--json"]);
-    assert_eq!(code(&output), 4);
-    assert!(
-        stderr(&output).contains("--deep was left out"),
-        "{}",
-        stderr(&output)
-    );
-    assert_eq!(objects(&output).pop().unwrap()["deep"], Value::Null);
 }
 
 #[test]
-fn of_many_findings_a_hundred_are_shown_and_all_are_counted() {
+fn a_hundred_findings_are_listed_and_all_are_counted() {
     let mut log = TestLog::new(0);
     let again = |ms| (ms, 0, put(b"k", IdemState::Aborted, 9_000));
     log.group(&(0..250).map(again).collect::<Vec<_>>());
     let (findings, verdict) = deep(&log, 8);
     assert_eq!((findings.len(), &verdict["deep"]["findings"]), (100, &250.into()));
-    assert!(stdout(&verify(&log, &["--deep"])).contains("and 150 more"));
+    assert_contains(&stdout(&verify(&log, &["--deep"])), "250 contradictions");
 }
 
 #[test]
-fn a_log_in_use_is_judged_as_far_as_it_is_synced() {
+fn a_live_log_is_checked_up_to_its_synced_mark() {
     let mut log = TestLog::new(0);
     log.group(&[(1, 0, put(b"k", IdemState::Pending, 9_000))]);
     log.group(&[(2, 0, put(b"k", IdemState::Completed, 9_000))]);
@@ -325,7 +329,7 @@ fn a_log_in_use_is_judged_as_far_as_it_is_synced() {
 }
 
 #[test]
-fn what_it_says_to_people_and_to_programs() {
+fn output_matches_the_golden_files() {
     let mut log = TestLog::new(0);
     let [begun, done] = [IdemState::Pending, IdemState::Completed].map(|state| put(BINARY_KEY, state, 9_000));
     log.group(&[(1, 3, begun), (2, 3, done), (3, 3, done)]);

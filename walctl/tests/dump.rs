@@ -1,4 +1,4 @@
-//! `walctl dump`: what it prints, what the filters keep, and how it ends.
+//! `walctl dump`: output, filters and exit codes.
 
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader};
@@ -14,7 +14,7 @@ fn dump(log: &TestLog, options: &[&str]) -> std::process::Output {
 }
 
 #[test]
-fn every_kind_of_record_for_people_and_for_programs() {
+fn every_opcode_prints_as_text_and_json() {
     let log = sample();
     for (name, options) in [
         ("dump.txt", &[][..]),
@@ -28,7 +28,7 @@ fn every_kind_of_record_for_people_and_for_programs() {
     }
 }
 
-/// The lines that are left, as `name key` or `name`, with the index of parts.
+/// Checks the selected lines, written as `name key #tx_index`.
 fn check_filter(log: &TestLog, options: &[&str], expected: &[&str]) {
     let output = dump(log, &[options, &["--json"]].concat());
     assert_eq!(code(&output), 0, "{options:?}: {}", stderr(&output));
@@ -49,7 +49,7 @@ fn check_filter(log: &TestLog, options: &[&str], expected: &[&str]) {
         })
         .collect();
     assert_eq!(lines, expected, "{options:?}");
-    // The same lines for people.
+    // The text output has the same lines.
     let human = dump(log, options);
     assert_eq!(stdout(&human).lines().count(), expected.len(), "{options:?}");
     let none = stderr(&human).contains("no record matches");
@@ -57,7 +57,7 @@ fn check_filter(log: &TestLog, options: &[&str], expected: &[&str]) {
 }
 
 #[test]
-fn filters_keep_what_they_say() {
+fn filters_select_the_right_records() {
     let log = sample();
     let pay_1 = ["IdempotencyPut pay:1", "IdempotencyPut pay:1"];
     let pay_2 = ["IdempotencyPut pay:2", "IdempotencyPut pay:2"];
@@ -89,7 +89,7 @@ fn filters_keep_what_they_say() {
     check_filter(&log, &["--db", "1"], &["FlushAll", parts[1]]);
     check_filter(&log, &["--db", "1", "--opcode", "53"], &[parts[1]]);
 
-    // Positions: from is the first, to is the first that is left out.
+    // An lsn range excludes its end.
     check_filter(&log, &["--to-lsn", &lsn_of(1)], &["EpochStart"]);
     check_filter(&log, &["--from-lsn", &lsn_of(1), "--to-lsn", &lsn_of(3)], &pay_1);
     check_filter(&log, &["--from-lsn", "1", "--to-lsn", &lsn_of(2)], &pay_1[..1]);
@@ -101,7 +101,7 @@ fn filters_keep_what_they_say() {
     check_filter(&log, &["--from-lsn", "18446744073709551615"], &[]);
     check_filter(&log, &["--to-lsn", "0"], &[]);
 
-    // Times: both ends belong to it; any offset, or milliseconds.
+    // A time range includes both ends.
     check_filter(&log, &["--to-time", "2026-01-01T00:00:00Z"], &["EpochStart"]);
     check_filter(
         &log,
@@ -120,7 +120,7 @@ fn filters_keep_what_they_say() {
 
 #[test]
 fn wrong_values_are_refused_before_anything_is_read() {
-    for (options, words) in [
+    for (options, message) in [
         (["--from-time", "2026-01-01T00:00:00"], "with an offset"),
         (["--to-time", "2026-01-01"], "with an offset"),
         (
@@ -142,7 +142,7 @@ fn wrong_values_are_refused_before_anything_is_read() {
         let output = walctl(&[&["dump", "/nonexistent"], &options[..]].concat());
         assert_eq!(code(&output), 1, "{options:?}");
         assert!(
-            stderr(&output).contains(words),
+            stderr(&output).contains(message),
             "{options:?}: {}",
             stderr(&output)
         );
@@ -151,7 +151,7 @@ fn wrong_values_are_refused_before_anything_is_read() {
 }
 
 #[test]
-fn any_key_that_is_printed_is_found_by_what_was_printed() {
+fn a_printed_key_can_be_used_as_a_filter() {
     let mut log = TestLog::new(0);
     let keys: Vec<Vec<u8>> = (0..=255u8)
         .map(|byte| vec![byte])
@@ -169,7 +169,7 @@ fn any_key_that_is_printed_is_found_by_what_was_printed() {
     log.group(&records);
     let printed = objects(&dump(&log, &["--json", "--values", "--opcode", "1"]));
     assert_eq!(printed.len(), keys.len());
-    // One in sixteen of the single bytes keeps the number of processes small; all of them are checked by the codec's tests.
+    // A sample keeps the number of processes small. The codec's tests cover every byte.
     for (line, key) in printed
         .iter()
         .zip(&keys)
@@ -178,7 +178,7 @@ fn any_key_that_is_printed_is_found_by_what_was_printed() {
         assert_eq!(line["key"], line["value"]);
         let text = line["key"].as_str().unwrap();
         if text.len() > 100_000 {
-            // Longer than one argument may be.
+            // Too long for a command-line argument.
             continue;
         }
         let found = objects(&dump(&log, &["--json", "--key", text]));
@@ -188,7 +188,7 @@ fn any_key_that_is_printed_is_found_by_what_was_printed() {
 }
 
 #[test]
-fn a_log_of_several_segments_is_one_log() {
+fn dump_reads_across_segments() {
     let mut log = TestLog::new(0);
     let value = vec![b'v'; 20_000];
     for number in 0..12u8 {
@@ -198,23 +198,23 @@ fn a_log_of_several_segments_is_one_log() {
     let lines = objects(&dump(&log, &["--json", "--frames"]));
     let keys: String = lines.iter().filter_map(|line| line["key"].as_str()).collect();
     assert_eq!(keys, "abcdefghijkl");
-    // From a position in a later segment on, the earlier ones are not even opened.
+    // --from-lsn does not read earlier segments.
     std::fs::write(&log.segments()[0], b"no segment at all").unwrap();
     let from = lines.last().unwrap()["lsn"].to_string();
     let output = dump(&log, &["--json", "--from-lsn", &from]);
     assert_eq!(code(&output), 0, "{}", stderr(&output));
     assert_eq!(objects(&output)[0]["key"], "l");
     let output = dump(&log, &[]);
-    assert_eq!(code(&output), 1);
+    assert_eq!(code(&output), 5);
     assert!(
-        stderr(&output).contains("segments were not read"),
+        stderr(&output).contains("00000000000000000000.wal offset 0"),
         "{}",
         stderr(&output)
     );
 }
 
 #[test]
-fn what_is_no_end_of_a_log_is_named_with_its_place() {
+fn damage_is_reported_with_its_location() {
     let mut log = TestLog::new(0);
     log.group(&[(1, 0, string(b"first", b"1"))]);
     let end = log.group(&[(2, 0, string(b"second", b"2"))]);
@@ -222,32 +222,32 @@ fn what_is_no_end_of_a_log_is_named_with_its_place() {
     let at = log.find(b"third");
     log.damage(|bytes| bytes[at] ^= 1);
     let output = dump(&log, &[]);
-    assert_eq!(code(&output), 1);
-    assert_eq!(stdout(&output).lines().count(), 3, "what is good is printed");
-    let words = stderr(&output);
+    assert_eq!(code(&output), 3);
+    assert_eq!(stdout(&output).lines().count(), 3, "valid records are printed");
+    let message = stderr(&output);
     for part in [
         "wal/00000000000000000000.wal offset ".to_owned(),
-        format!("lsn {end}: a group with a bad record"),
+        format!("lsn {end} to {}: the frame contains a corrupt record", log.end()),
         "CRC ".to_owned(),
         format!("walctl verify {}", log.path().display()),
     ] {
-        assert!(words.contains(&part), "{part:?} in {words}");
+        assert!(message.contains(&part), "{part:?} in {message}");
     }
-    // What a running server is writing is no damage.
+    // In a live directory, the last frame may still be in progress.
     let _server = DirLock::exclusive(log.path(), std::time::Duration::ZERO).unwrap();
     assert_eq!(code(&dump(&log, &[])), 0);
 }
 
 #[test]
-fn a_directory_without_a_log_is_said_to_be_one() {
+fn a_directory_without_a_log_is_an_error() {
     let empty = tempfile::tempdir().unwrap();
     let output = walctl(&["dump", empty.path().to_str().unwrap()]);
     assert_eq!((code(&output), stdout(&output)), (1, String::new()));
-    assert!(stderr(&output).contains("no segment"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("contains no log"), "{}", stderr(&output));
 }
 
 #[test]
-fn a_reader_that_has_seen_enough_is_no_failure() {
+fn closing_the_pipe_midway_is_success() {
     let mut log = TestLog::new(0);
     let keys: Vec<[u8; 8]> = (0..4000u64).map(u64::to_be_bytes).collect();
     for keys in keys.chunks(400) {
@@ -271,7 +271,7 @@ fn a_reader_that_has_seen_enough_is_no_failure() {
 }
 
 #[test]
-fn a_full_disk_behind_stdout_is_a_failure() {
+fn a_failed_write_to_stdout_is_an_error() {
     let log = sample();
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full");
     let Ok(full) = full else {
@@ -289,7 +289,7 @@ fn a_full_disk_behind_stdout_is_a_failure() {
     );
 }
 
-/// Each with what people see of it.
+/// Keys with invisible characters, and their text form.
 const DECEPTIVE: [(&str, &str); 7] = [
     ("pay\u{202e}1", "pay\\xe2\\x80\\xae1"),
     ("pay\u{2066}1\u{2069}", "pay\\xe2\\x81\\xa61\\xe2\\x81\\xa9"),
@@ -301,7 +301,7 @@ const DECEPTIVE: [(&str, &str); 7] = [
 ];
 
 #[test]
-fn no_key_can_make_a_terminal_lie_and_json_has_it_as_it_is() {
+fn invisible_characters_are_escaped_in_text_only() {
     let mut log = TestLog::new(0);
     let records: Vec<_> = DECEPTIVE
         .iter()
@@ -324,7 +324,7 @@ fn no_key_can_make_a_terminal_lie_and_json_has_it_as_it_is() {
         let object: serde_json::Value = serde_json::from_str(object).unwrap();
         let text = object["key"].as_str().unwrap();
         assert_eq!(&text, if raw.contains('\u{9b}') { shown } else { raw });
-        // From either output, and as it is.
+        // All three forms find the key.
         for given in [shown, text, raw] {
             let found = objects(&dump(&log, &["--json", "--key", given]));
             assert_eq!(found.len(), 1, "{given:?}");
@@ -343,16 +343,16 @@ fn no_key_can_make_a_terminal_lie_and_json_has_it_as_it_is() {
 }
 
 #[test]
-fn a_key_of_any_bytes_can_be_given_as_it_is() {
+fn keys_can_be_passed_as_raw_bytes() {
     let mut log = TestLog::new(0);
     let key = b"\xff\xfe\\\x80";
     log.group(&[(0, 0, string(key, b"1")), (0, 0, string(b"other", b"1"))]);
-    // A backslash is one only when it is doubled.
+    // A literal backslash must be doubled.
     let given = OsStr::from_bytes(b"\xff\\xfe\\\\\x80");
     let dir = log.path().as_os_str();
     let run = |arguments: &[&OsStr]| command(&[]).args(arguments).output().unwrap();
-    let of = |words: &[&'static str]| -> Vec<&'static OsStr> {
-        words.iter().map(|word| OsStr::new(*word)).collect()
+    let of = |message: &[&'static str]| -> Vec<&'static OsStr> {
+        message.iter().map(|word| OsStr::new(*word)).collect()
     };
     for (before, after) in [
         (of(&["dump", "--json", "--key"]), vec![given, dir]),
@@ -382,7 +382,7 @@ fn a_key_of_any_bytes_can_be_given_as_it_is() {
 }
 
 #[test]
-fn a_time_after_the_newest_record_is_only_a_limit() {
+fn a_time_limit_after_the_log_is_not_an_error() {
     let mut log = TestLog::new(0);
     log.group(&[(1, 0, string(b"a", b"1"))]);
     log.seal();

@@ -1,17 +1,15 @@
-//! Goal: what `walctl dump` prints is the log: every record that was written is exactly one line, in order, and a
-//! Transaction one line for each of its parts.
+//! `walctl dump` prints exactly one line per record, in order.
 //!
-//! Method: random logs through the log's own writer, over segments, seals, restarts and groups of any size, beside a list of
-//! what was written that no reader has made.
+//! The test writes random logs and builds the expected lines while writing, without using a reader.
 
-use crate::support::histories::Rng;
+use crate::support::model::Rng;
 use crate::support::*;
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{DeleteReason, Pairs, Record, Strings, SubRecords};
 use serde_json::Value;
 
-/// A line that has to come.
+/// An expected line.
 #[derive(Debug, PartialEq, Eq)]
 struct Row {
     lsn: u64,
@@ -28,7 +26,7 @@ const KEYS: [(&[u8], &str); 4] = [
     (BINARY_KEY, BINARY_KEY_TEXT),
 ];
 
-/// The text of the key of a record that has one.
+/// The record's key in escaped form.
 fn key(record: &Record<'_>) -> Option<String> {
     let bytes = match record {
         Record::StringPut { key, .. }
@@ -43,15 +41,15 @@ fn key(record: &Record<'_>) -> Option<String> {
     Some(known.unwrap().1.to_owned())
 }
 
-/// What records are made of.
-struct Stuff {
+/// Generates random records and owns their values.
+struct Generator {
     values: [Vec<u8>; 4],
 }
 
-impl Stuff {
-    fn new() -> Stuff {
-        Stuff {
-            // Nothing, a line end, something of a frame, and more than a segment holds.
+impl Generator {
+    fn new() -> Generator {
+        Generator {
+            // Empty, a line break, fake frame magic, and larger than a segment.
             values: [
                 Vec::new(),
                 b"\r\n".to_vec(),
@@ -62,12 +60,12 @@ impl Stuff {
     }
 
     fn value(&self, rng: &mut Rng) -> &[u8] {
-        // The long ones rarely: a log of them is soon a large one.
+        // Large values are rare, to keep the logs small.
         let index = [0, 0, 0, 1, 1, 1, 1, 2, 2, 3][usize::try_from(rng.below(10)).unwrap()];
         &self.values[index]
     }
 
-    /// Whatever may stand in a log by itself.
+    /// Any record except Transaction and EpochStart.
     fn record(&self, rng: &mut Rng, ms: u64) -> Record<'_> {
         match rng.below(12) {
             0 => Record::Clock,
@@ -77,13 +75,13 @@ impl Stuff {
         }
     }
 
-    /// Whatever has a key.
+    /// A record with a key.
     fn part(&self, rng: &mut Rng, ms: u64) -> Record<'_> {
         const PAIRS: [(&[u8], &[u8]); 2] = [(b"f", b"1"), (b"g", b"")];
         const FIELDS: [&[u8]; 2] = [b"f", b"nope"];
         let key = KEYS[usize::try_from(rng.below(4)).unwrap()].0;
-        let ends = ms + 1 + rng.below(500);
-        let deadline = Deadline::at(START_MS + ends);
+        let deadline_ms = ms + 1 + rng.below(500);
+        let deadline = Deadline::at(START_MS + deadline_ms);
         match rng.below(8) {
             0 => Record::Delete {
                 reason: DeleteReason::Command,
@@ -99,9 +97,16 @@ impl Stuff {
                 key,
                 fields: Strings::from(&FIELDS[..]),
             },
-            4 => idem(key, ends, IdemState::Pending, b"fp", b"owner", b""),
-            5 => idem(key, ends, IdemState::Completed, b"fp", b"owner", self.value(rng)),
-            6 => idem(key, ends, IdemState::Aborted, b"fp", b"owner", b""),
+            4 => idem(key, deadline_ms, IdemState::Pending, b"fp", b"owner", b""),
+            5 => idem(
+                key,
+                deadline_ms,
+                IdemState::Completed,
+                b"fp",
+                b"owner",
+                self.value(rng),
+            ),
+            6 => idem(key, deadline_ms, IdemState::Aborted, b"fp", b"owner", b""),
             _ => Record::StringPut {
                 key,
                 deadline,
@@ -113,9 +118,9 @@ impl Stuff {
 
 /// A log, and all lines of its dump.
 fn random(seed: u64) -> (TestLog, Vec<Row>) {
-    let (stuff, mut rng) = (Stuff::new(), Rng(seed));
+    let (generator, mut rng) = (Generator::new(), Rng(seed));
     let mut log = TestLog::new(0);
-    // A start writes its epoch.
+    // Each start writes an EpochStart.
     let epoch = |lsn: u64, ms: u64| Row {
         lsn,
         time_ms: START_MS + ms,
@@ -128,7 +133,7 @@ fn random(seed: u64) -> (TestLog, Vec<Row>) {
         let parts: Vec<Vec<(u8, Record<'_>)>> = (0..1 + rng.below(6))
             .map(|_| match rng.below(4) {
                 0 => (0..1 + rng.below(4))
-                    .map(|db| (u8::try_from(db).unwrap(), stuff.part(&mut rng, ms)))
+                    .map(|db| (u8::try_from(db).unwrap(), generator.part(&mut rng, ms)))
                     .collect(),
                 _ => Vec::new(),
             })
@@ -138,7 +143,7 @@ fn random(seed: u64) -> (TestLog, Vec<Row>) {
         for parts in &parts {
             ms += rng.below(3);
             let record = match &parts[..] {
-                [] => stuff.record(&mut rng, ms),
+                [] => generator.record(&mut rng, ms),
                 parts => Record::Transaction {
                     records: SubRecords::Slice(parts),
                 },
@@ -158,13 +163,13 @@ fn random(seed: u64) -> (TestLog, Vec<Row>) {
             lsn += record.encoded_len();
             group.push((ms, 0, record));
         }
-        // Synced or not: what was written is there.
+        // Unsynced groups are printed too.
         let end = if rng.below(3) == 0 {
             log.write(&group)
         } else {
             log.group(&group)
         };
-        assert_eq!(end.get(), lsn, "the list knows where each record is");
+        assert_eq!(end.get(), lsn, "the expected lsns match the writer");
         match rng.below(10) {
             0 if group
                 .iter()

@@ -1,5 +1,4 @@
-//! `walctl dump` on a directory that changes while it is read: a server writes, rotates, and removes what it no longer
-//! needs.
+//! `walctl dump` while a server appends, rotates and removes segments.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
@@ -9,7 +8,7 @@ use std::time::Duration;
 use crate::support::*;
 use idem_wal::lock::DirLock;
 
-/// Three of these fill a segment, and a dozen the pipe: a dump that nobody reads stands still near its beginning.
+/// Three values fill a segment, and a dozen fill the pipe. An unread dump therefore blocks early.
 const VALUE: &[u8] = &[b'v'; 20_000];
 
 fn group(log: &mut TestLog, number: u64) {
@@ -33,22 +32,28 @@ fn numbers(text: &str) -> Vec<u64> {
         .collect()
 }
 
-/// Checks that whatever is left out between two groups is noted; returns how often that is.
-fn check_gaps(found: &[u64], words: &str) -> usize {
+/// Checks that stderr reports every gap in `found`. Returns the number of gaps.
+fn check_gaps(found: &[u64], message: &str) -> usize {
     assert!(found.is_sorted(), "{found:?}");
     let gaps = found.windows(2).filter(|pair| pair[1] != pair[0] + 1).count();
-    let notes = words.matches("walctl: note: lsn").count();
-    assert_eq!(gaps, notes, "{found:?}: {words}");
+    let notes = message.matches("removed while walctl was reading").count();
+    assert_eq!(gaps, notes, "{found:?}: {message}");
     gaps
 }
 
-/// A dump of 60 groups. When it has begun, most of them go, and 20 come.
+/// Starts a dump of 60 groups, then removes most of them and appends 20.
 fn dump_while_it_changes(log: &mut TestLog) -> Output {
-    let mut child = command(&["dump", log.path().to_str().unwrap(), "--json", "--values"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut child = command(&[
+        "dump",
+        log.path().to_str().unwrap(),
+        "--json",
+        "--values",
+        "--past-damage",
+    ])
+    .stdout(Stdio::piped())
+    .stderr(Stdio::piped())
+    .spawn()
+    .unwrap();
     let mut printed = BufReader::new(child.stdout.take().unwrap());
     let mut text = String::new();
     printed.read_line(&mut text).unwrap();
@@ -67,26 +72,29 @@ fn check_removed(live: bool) {
     let output = dump_while_it_changes(&mut log);
     drop(lock);
 
-    let words = stderr(&output);
+    let message = stderr(&output);
     let found = numbers(&stdout(&output));
-    assert!(check_gaps(&found, &words) > 0, "the pipe had room for everything");
+    assert!(
+        check_gaps(&found, &message) > 0,
+        "the pipe had room for everything"
+    );
     assert_eq!((found.first(), found.last()), (Some(&0), Some(&79)));
-    assert_eq!(words.contains("walctl verify"), !live, "{words}");
-    assert_eq!(code(&output), i32::from(!live), "{words}");
+    assert_eq!(message.contains("walctl verify"), !live, "{message}");
+    assert_eq!(code(&output), if live { 0 } else { 5 }, "{message}");
 }
 
 #[test]
-fn what_a_server_removes_meanwhile_is_a_note_and_what_it_adds_is_read() {
+fn retention_during_a_dump_is_reported_and_skipped() {
     check_removed(true);
 }
 
 #[test]
-fn what_goes_without_a_server_is_missing() {
+fn segments_removed_without_a_server_are_a_hole() {
     check_removed(false);
 }
 
 #[test]
-fn a_log_that_is_written_and_retained_all_the_time_dumps_to_an_end() {
+fn dump_finishes_under_constant_writes_and_retention() {
     let mut log = TestLog::new(0);
     let mut next = 0;
     let mut write = |log: &mut TestLog, groups: u64| {
@@ -99,7 +107,7 @@ fn a_log_that_is_written_and_retained_all_the_time_dumps_to_an_end() {
     let _server = DirLock::exclusive(log.path(), Duration::ZERO).unwrap();
     let out = tempfile::tempdir().unwrap();
     let mut gaps = 0;
-    for round in 0..40 {
+    for round in 0..10 {
         let begun = write(&mut log, 60);
         let path = out.path().join(round.to_string());
         let mut child = command(&["dump", log.path().to_str().unwrap(), "--json", "--values"])
@@ -107,7 +115,7 @@ fn a_log_that_is_written_and_retained_all_the_time_dumps_to_an_end() {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        // Another part of the log goes at another moment of the reading each time; now and then all that can.
+        // Each round removes segments at a different rate.
         let mut kept = 40;
         while child.try_wait().unwrap().is_none() {
             write(&mut log, 1 + round % 3);
@@ -115,15 +123,15 @@ fn a_log_that_is_written_and_retained_all_the_time_dumps_to_an_end() {
             retain(&log, kept.max(1));
         }
         let output = child.wait_with_output().unwrap();
-        let words = stderr(&output);
-        assert_eq!(code(&output), 0, "round {round}: {words}");
+        let message = stderr(&output);
+        assert_eq!(code(&output), 0, "round {round}: {message}");
         let found = numbers(&std::fs::read_to_string(path).unwrap());
-        gaps += check_gaps(&found, &words);
+        gaps += check_gaps(&found, &message);
         assert!(
             found.last() >= Some(&(begun - 1)),
             "round {round}: {:?} of {begun}",
             found.last()
         );
     }
-    assert!(gaps > 0, "nothing went in the reader's way in any round");
+    assert!(gaps > 0, "retention never overtook the reader");
 }

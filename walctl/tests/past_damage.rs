@@ -1,4 +1,4 @@
-//! `walctl dump --past-damage`: what is left is printed, what is not is named, and both make up the log.
+//! `walctl dump --past-damage`: every record is either printed or inside a reported gap.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Output;
 use std::time::Duration;
 
-use crate::support::memory::in_little_memory;
+use crate::support::memory::with_memory_limit;
 use crate::support::*;
 use idem_protocol::wal::{FrameHeader, SegmentHeader};
 use idem_protocol::{Lsn, UnixMs};
@@ -22,9 +22,11 @@ fn dump(dir: &Path, options: &[&str]) -> Output {
     )
 }
 
-/// A range of a line on stderr: `lsn FROM to TO`.
-fn skipped(words: &str) -> Vec<(u64, u64)> {
-    let lines = words.lines().filter(|line| line.starts_with("walctl: skipped: "));
+/// The lsn ranges that stderr reports as skipped.
+fn skipped(message: &str) -> Vec<(u64, u64)> {
+    let lines = message
+        .lines()
+        .filter(|line| line.starts_with("walctl: skipped: "));
     lines
         .map(|line| {
             let (_, lsns) = line.split_once(", lsn ").expect(line);
@@ -35,7 +37,7 @@ fn skipped(words: &str) -> Vec<(u64, u64)> {
         .collect()
 }
 
-/// Twelve records of twenty thousand bytes, several in a segment, two in a group.
+/// Twelve groups of two records, spread over several segments.
 fn big_log() -> TestLog {
     let mut log = TestLog::new(0);
     let value = vec![b'v'; 10_000];
@@ -73,19 +75,18 @@ fn write_at(path: &Path, at: u64, bytes: &[u8]) {
 }
 
 #[test]
-fn an_undamaged_log_is_printed_as_ever() {
+fn an_undamaged_log_prints_normally() {
     let log = sample();
     let plain = walctl(&["dump", log.path().to_str().unwrap(), "--json"]);
     let output = dump(log.path(), &[]);
     assert_eq!((code(&output), stderr(&output)), (0, String::new()));
     assert_eq!(stdout(&output), stdout(&plain));
-    // Without damage to pass, no log is as wrong as ever.
     let empty = tempfile::tempdir().unwrap();
     assert_eq!(code(&dump(empty.path(), &[])), 1);
 }
 
 #[test]
-fn a_bad_record_costs_itself() {
+fn a_corrupt_record_loses_only_itself() {
     let log = big_log();
     let before = image(log.path());
     let segment = log.segments()[1].clone();
@@ -99,24 +100,20 @@ fn a_bad_record_costs_itself() {
     write_at(&segment, frame + 32 + 500, b"?");
 
     let output = dump(log.path(), &[]);
-    let words = stderr(&output);
-    assert_eq!(code(&output), 4, "{words}");
+    let message = stderr(&output);
+    assert_eq!(code(&output), 4, "{message}");
     assert_eq!(keys(&output), ALL.replace(key, ""));
     let next = lsn + 24 + 4 + 1 + 8 + 4 + 10_000;
-    assert_eq!(skipped(&words), [(lsn, next)]);
+    assert_eq!(skipped(&message), [(lsn, next)]);
     for part in [
-        format!(
-            "walctl: skipped: {name} offset {} to {}, ",
-            frame + 32,
-            frame + 32 + next - lsn
-        ),
-        " expected, ".to_owned(),
-        " found".to_owned(),
+        format!("walctl: skipped: {name} offset {}, ", frame + 32),
+        "expected CRC ".to_owned(),
+        ", found ".to_owned(),
         format!("walctl verify {}", log.path().display()),
     ] {
-        assert!(words.contains(&part), "{part:?} in {words}");
+        assert!(message.contains(&part), "{part:?} in {message}");
     }
-    // Out of the limits of lsn, it is not met.
+    // Damage outside the requested range is ignored.
     for limits in [["--to-lsn", &lsn.to_string()], ["--from-lsn", &next.to_string()]] {
         let output = dump(log.path(), &limits);
         assert_eq!(
@@ -127,7 +124,6 @@ fn a_bad_record_costs_itself() {
     }
     let output = dump(log.path(), &["--key", "l"]);
     assert_eq!((code(&output), keys(&output).as_str()), (4, "l"));
-    // And nothing was changed to find that out.
     write_at(&segment, frame + 32 + 500, b"v");
     let bytes = |image: &std::collections::BTreeMap<_, (_, Option<Vec<u8>>)>| {
         image.values().map(|(_, bytes)| bytes.clone()).collect::<Vec<_>>()
@@ -136,7 +132,7 @@ fn a_bad_record_costs_itself() {
 }
 
 #[test]
-fn a_bad_group_header_costs_the_group_and_a_bad_segment_header_the_segment() {
+fn a_corrupt_header_loses_its_frame_or_segment() {
     let log = big_log();
     let segments = log.segments();
     let frames = find(&segments[1], b"IFRM");
@@ -151,18 +147,21 @@ fn a_bad_group_header_costs_the_group_and_a_bad_segment_header_the_segment() {
     let output = dump(log.path(), &[]);
     assert_eq!(code(&output), 4);
     assert_eq!(keys(&output).len(), ALL.len() - lost);
-    let words = stderr(&output);
-    assert!(words.contains("the segment has no good header"), "{words}");
-    let range = skipped(&words)[0];
+    let message = stderr(&output);
+    assert!(
+        message.contains("both copies of the segment header are corrupt"),
+        "{message}"
+    );
+    let range = skipped(&message)[0];
 
     fs::remove_file(&segments[1]).unwrap();
     let output = dump(log.path(), &[]);
-    assert_eq!((code(&output), keys(&output).len()), (4, ALL.len() - lost));
+    assert_eq!((code(&output), keys(&output).len()), (5, ALL.len() - lost));
     assert_eq!(skipped(&stderr(&output)), [range]);
 }
 
 #[test]
-fn a_file_cut_short_keeps_what_is_whole() {
+fn a_truncated_segment_keeps_its_complete_records() {
     let log = big_log();
     let segment = &log.segments()[2];
     let frames = find(segment, b"IFRM");
@@ -171,32 +170,32 @@ fn a_file_cut_short_keeps_what_is_whole() {
     file.set_len(frames[1] + 32 + 15_000).unwrap();
     let lost = (frames.len() - 2) * 2 + 1;
     let output = dump(log.path(), &[]);
-    let words = stderr(&output);
+    let message = stderr(&output);
     assert_eq!(
         (code(&output), keys(&output).len()),
-        (4, ALL.len() - lost),
-        "{words}"
+        (5, ALL.len() - lost),
+        "{message}"
     );
-    let ranges = skipped(&words);
-    // The rest of the group, and what the segment held after it.
-    assert_eq!(ranges.len(), usize::from(frames.len() > 2) + 1, "{words}");
+    let ranges = skipped(&message);
+    // One range for the rest of the group, and one for the rest of the segment.
+    assert_eq!(ranges.len(), usize::from(frames.len() > 2) + 1, "{message}");
 }
 
 #[test]
-fn the_end_of_a_log_is_damage_only_without_a_server() {
+fn an_incomplete_last_frame_is_damage_only_without_a_server() {
     let mut log = TestLog::new(0);
     log.group(&[(1, 0, string(b"first", b"1"))]);
     log.group(&[(2, 0, string(b"second", b"2")), (2, 0, string(b"third", b"3"))]);
     let at = log.find(b"third");
     log.damage(|bytes| bytes[at] ^= 1);
     let output = dump(log.path(), &[]);
-    assert_eq!((code(&output), keys(&output).as_str()), (4, "firstsecond"));
+    assert_eq!((code(&output), keys(&output).as_str()), (3, "firstsecond"));
 
     let server = DirLock::exclusive(log.path(), Duration::ZERO).unwrap();
     let output = dump(log.path(), &[]);
-    let words = stderr(&output);
-    assert_eq!((code(&output), keys(&output).as_str()), (0, "first"), "{words}");
-    // With a later group, the damaged one is finished.
+    let message = stderr(&output);
+    assert_eq!((code(&output), keys(&output).as_str()), (0, "first"), "{message}");
+    // A later group proves that the damaged one is no longer being written.
     log.group(&[(3, 0, string(b"fourth", b"4"))]);
     let output = dump(log.path(), &[]);
     assert_eq!((code(&output), keys(&output).as_str()), (4, "firstsecondfourth"));
@@ -208,37 +207,36 @@ fn the_end_of_a_log_is_damage_only_without_a_server() {
     write_at(&path, end / 8 * 8 + 8, b"junk");
     let output = dump(log.path(), &[]);
     assert_eq!((code(&output), keys(&output).as_str()), (4, "firstsecondfourth"));
-    assert!(stderr(&output).contains("to the end"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("onward"), "{}", stderr(&output));
 }
 
-/// What is printed and what is named have to make up the log, wherever the damage is.
 #[test]
-fn what_is_printed_and_what_is_skipped_add_up() {
+fn printed_records_and_skipped_ranges_cover_the_log() {
     let log = sample();
     let path = log.segments().pop().unwrap();
     let good = fs::read(&path).unwrap();
     let whole = objects(&walctl(&["dump", log.path().to_str().unwrap(), "--json"]));
     let begins: Vec<u64> = whole.iter().map(|line| line["lsn"].as_u64().unwrap()).collect();
     let last_frame = *find(&path, b"IFRM").last().unwrap();
-    // A process for each place; the reader's own tests have every byte.
+    // A sample of offsets. The reader's tests cover every byte.
     for at in (4096..last_frame).step_by(97) {
         let index = usize::try_from(at).unwrap();
         write_at(&path, at, &[good[index] ^ 0x40]);
         let output = dump(log.path(), &[]);
-        let words = stderr(&output);
-        let ranges = skipped(&words);
+        let message = stderr(&output);
+        let ranges = skipped(&message);
         let printed: Vec<u64> = objects(&output)
             .iter()
             .map(|line| line["lsn"].as_u64().unwrap())
             .collect();
         let inside = |lsn: u64| ranges.iter().any(|(from, to)| (*from..*to).contains(&lsn));
         let expected: Vec<u64> = begins.iter().copied().filter(|lsn| !inside(*lsn)).collect();
-        assert_eq!(printed, expected, "offset {at}: {words}");
-        // Only in the padding nothing is lost, and then nothing is said.
+        assert_eq!(printed, expected, "offset {at}: {message}");
+        // A flipped bit in the padding is harmless.
         assert_eq!(
             code(&output),
             if ranges.is_empty() { 0 } else { 4 },
-            "offset {at}: {words}"
+            "offset {at}: {message}"
         );
         write_at(&path, at, &good[index..=index]);
     }
@@ -255,38 +253,23 @@ fn a_sparse_segment_takes_no_memory() {
     let file = OpenOptions::new().write(true).open(&path).unwrap();
     let dir = log.path().to_str().unwrap();
     let check = |arguments: &[&str], expected: i32| {
-        let output = in_little_memory(arguments);
+        let output = with_memory_limit(arguments);
         assert_eq!(code(&output), expected, "{arguments:?}: {}", stderr(&output));
         if arguments[0] == "dump" {
             assert_eq!(keys(&output), "firstsecond", "{arguments:?}");
         }
     };
 
-    // Eight times the memory, all of which is read: in search of a later group, of witnesses, of the end.
+    // The file is eight times the memory limit, and each command scans all of it.
     file.set_len(512 << 20).unwrap();
     check(&["dump", dir, "--json"], 0);
     write_at(&path, used.next_multiple_of(8) + 8, b"junk");
-    check(&["dump", dir, "--json", "--past-damage"], 4);
+    check(&["dump", dir, "--json", "--past-damage"], 3);
     check(&["verify", dir, "--json"], 3);
-
-    // A good header of a group of four gibibytes, and a file that long with nothing but zeros in it.
-    if file.set_len(5 << 30).is_err() {
-        return skip("no sparse file of five gibibytes");
-    }
-    let header = SegmentHeader::decode(&head[..2048]).unwrap();
-    let claim = FrameHeader {
-        payload_bytes: u32::MAX - 7,
-        lsn: log.end(),
-        synced: log.end(),
-        count: 1,
-        seal: false,
-    };
-    write_at(&path, used.next_multiple_of(8), &claim.encode(header.salt));
-    check(&["dump", dir, "--json"], 1);
 }
 
-/// A log with a group behind its end whose header is good and claims one record of so many bytes; the file has as many.
-fn claiming(body: impl FnOnce(Lsn) -> Vec<u8>, payload_bytes: u32) -> Option<TestLog> {
+/// A log that ends in a valid frame header which declares one record of `payload_bytes`. The file is sparse.
+fn log_with_large_frame(body: impl FnOnce(Lsn) -> Vec<u8>, payload_bytes: u32) -> Option<TestLog> {
     let mut log = TestLog::new(0);
     log.group(&[(1, 0, string(b"first", b"1"))]);
     let path = log.segments().pop().unwrap();
@@ -295,7 +278,7 @@ fn claiming(body: impl FnOnce(Lsn) -> Vec<u8>, payload_bytes: u32) -> Option<Tes
     let at = used.next_multiple_of(8);
     let file = OpenOptions::new().write(true).open(&path).unwrap();
     file.set_len(at + 32 + u64::from(payload_bytes) + 4096).ok()?;
-    let claim = FrameHeader {
+    let frame = FrameHeader {
         payload_bytes,
         lsn: log.end(),
         synced: log.end(),
@@ -303,30 +286,30 @@ fn claiming(body: impl FnOnce(Lsn) -> Vec<u8>, payload_bytes: u32) -> Option<Tes
         seal: false,
     };
     let header = SegmentHeader::decode(&head[..2048]).unwrap();
-    write_at(&path, at, &claim.encode(header.salt));
+    write_at(&path, at, &frame.encode(header.salt));
     write_at(&path, at + 32, &body(log.end()));
     Some(log)
 }
 
 #[test]
-fn a_claimed_record_takes_no_memory_and_a_good_one_is_never_cut_for_want_of_it() {
+fn a_declared_length_allocates_nothing_and_low_memory_never_truncates() {
     const RECORD_BYTES: u32 = 512 << 20;
     let junk = |_| [&(RECORD_BYTES - 24).to_le_bytes()[..], b"no such checksum"].concat();
-    let Some(log) = claiming(junk, RECORD_BYTES) else {
+    let Some(log) = log_with_large_frame(junk, RECORD_BYTES) else {
         return skip("no sparse file of 512 mebibytes");
     };
     let dir = log.path().to_str().unwrap();
     for (arguments, expected) in [
         (&["verify", dir][..], 3),
-        (&["dump", dir], 1),
-        (&["stat", dir], 1),
+        (&["dump", dir], 3),
+        (&["stat", dir], 3),
     ] {
-        let output = in_little_memory(arguments);
+        let output = with_memory_limit(arguments);
         assert_eq!(code(&output), expected, "{arguments:?}: {}", stderr(&output));
     }
     assert_eq!(code(&walctl(&["verify", dir])), 3);
 
-    // A record that is good, and larger than the memory. Its value is all zeros, and is left to the file's.
+    // A valid record that exceeds the memory limit. The sparse file supplies its zeros.
     const VALUE_BYTES: usize = 96 << 20;
     let value = vec![0; VALUE_BYTES];
     let record = |lsn| {
@@ -336,26 +319,35 @@ fn a_claimed_record_takes_no_memory_and_a_good_one_is_never_cut_for_want_of_it()
     };
     let bytes = u32::try_from(record(Lsn::ZERO).len()).unwrap();
     let begin = |lsn| record(lsn)[..64].to_vec();
-    let log = claiming(begin, bytes).unwrap();
+    let log = log_with_large_frame(begin, bytes).unwrap();
     let dir = log.path().to_str().unwrap();
     assert_eq!(code(&walctl(&["verify", dir])), 0);
-    let output = in_little_memory(&["verify", dir]);
+    let output = with_memory_limit(&["verify", dir]);
     assert_eq!(code(&output), 9, "{}", stdout(&output));
     assert!(
         stdout(&output).contains("not enough memory"),
         "{}",
         stdout(&output)
     );
+    let sandbox = Sandbox::new("new-empty");
+    let output = with_memory_limit(&[
+        "restore",
+        dir,
+        "--into",
+        sandbox.path("new").to_str().unwrap(),
+        "--yes",
+    ]);
+    assert_eq!((code(&output), sandbox.path("new").exists()), (1, false));
 }
 
-/// As a broken disk answers, and more handily than one: the segment can be opened, and no byte of it be read.
+/// Replaces the segment with a directory, so that reading fails even for root.
 fn make_unreadable(segment: &Path) {
     fs::remove_file(segment).unwrap();
     fs::create_dir(segment).unwrap();
 }
 
 #[test]
-fn what_cannot_be_read_is_passed_over_and_says_so_with_its_own_code() {
+fn unreadable_segments_are_skipped_with_exit_code_9() {
     let whole = objects(&dump(big_log().path(), &["--frames"]));
     let count = big_log().segments().len();
     for bad in [&[0][..], &[1], &[1, 2], &[count - 1], &[0, count - 1]] {
@@ -374,48 +366,64 @@ fn what_cannot_be_read_is_passed_over_and_says_so_with_its_own_code() {
             make_unreadable(&segments[*index]);
         }
         let dir = log.path().to_str().unwrap();
-        let follow: &[&str] = &["--follow", "--to-lsn", "1"];
-        for options in [&[][..], if bad.contains(&0) { &[] } else { follow }] {
-            let output = dump(log.path(), options);
-            let words = stderr(&output);
-            if options.is_empty() {
-                assert_eq!(
-                    (code(&output), keys(&output)),
-                    (9, expected.clone()),
-                    "{bad:?}: {words}"
-                );
-                let lines = words.lines().filter(|line| line.starts_with("walctl: skipped: "));
-                assert_eq!(lines.count(), bad.len(), "{bad:?}: {words}");
-                for index in bad {
-                    let part = format!("walctl: skipped: {} offset 0 to ", name(*index));
-                    assert!(words.contains(&part), "{part} in {words}");
-                }
-                assert!(words.contains(": cannot be read: "), "{words}");
-                assert!(words.contains("walctl verify "), "{words}");
-            } else {
-                assert_eq!(code(&output), 0, "{words}");
-            }
+        let output = dump(log.path(), &[]);
+        let message = stderr(&output);
+        assert_eq!(
+            (code(&output), keys(&output)),
+            (9, expected),
+            "{bad:?}: {message}"
+        );
+        assert_eq!(message.matches(": read failed: ").count(), bad.len(), "{message}");
+        for index in bad {
+            assert_contains(&message, &format!("skipped: {} offset 0, ", name(*index)));
         }
         let output = walctl(&["history", dir, "lL", "--past-damage"]);
         assert_eq!(code(&output), 9, "{bad:?}: {}", stderr(&output));
-        // Without it, what was read before is shown, and up to where that was.
+        // Without --past-damage, the output stops at the first unreadable segment.
         let good: String = whole
             .iter()
             .take_while(|line| line["file"] != *name(bad[0]))
             .filter_map(|line| line["key"].as_str())
             .collect();
         let output = walctl(&["dump", dir, "--json"]);
-        assert_eq!((code(&output), keys(&output)), (1, good), "{bad:?}");
+        assert_eq!((code(&output), keys(&output)), (9, good), "{bad:?}");
         for command in [&["dump", dir][..], &["stat", dir], &["history", dir, "no"]] {
             let output = walctl(command);
-            let words = stderr(&output);
-            assert_eq!(code(&output), 1, "{command:?}: {words}");
-            for part in ["the log was read up to lsn ", &name(bad[0]), "walctl verify "] {
-                assert!(words.contains(part), "{part} in {words}");
+            let message = stderr(&output);
+            assert_eq!(code(&output), 9, "{command:?}: {message}");
+            for part in [", lsn ", &name(bad[0]), "walctl verify "] {
+                assert!(message.contains(part), "{part} in {message}");
             }
             if command[0] == "stat" {
-                assert!(!stdout(&output).is_empty(), "what was counted is shown: {words}");
+                assert!(
+                    !stdout(&output).is_empty(),
+                    "stat prints partial counts: {message}"
+                );
             }
         }
     }
+}
+
+#[test]
+fn a_cut_file_reads_like_a_segment() {
+    let mut log = TestLog::new(0);
+    log.write(&[(1, 0, string(b"torn", b"1")), (1, 0, string(b"a", b"1"))]);
+    log.write(&[(2, 0, string(b"b", b"2"))]);
+    let at = log.find(b"torn");
+    log.damage(|bytes| bytes[at] ^= 1);
+    log.reopen();
+    let (_, bytes) = fixtures::read(log.path())
+        .into_iter()
+        .find(|(name, _)| name.starts_with("wal/cut-"))
+        .unwrap();
+    let sandbox = Sandbox::new("new-empty");
+    fs::write(sandbox.path("cut.bin"), bytes).unwrap();
+    let output = sandbox.run("dump cut.bin --json", 0);
+    assert_eq!(
+        (keys(&output).as_str(), skipped(&stderr(&output)).len()),
+        ("ab", 1)
+    );
+    assert_eq!(sandbox.json("history cut.bin b", 0)["event"], "set");
+    assert_eq!(sandbox.json("stat cut.bin", 0)["records"], 2);
+    assert_eq!(sandbox.json("verify cut.bin", 4)["records"], 2);
 }

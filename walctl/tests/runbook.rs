@@ -1,42 +1,39 @@
-//! Goal: every command of `docs/runbook.md` does what the page says that it does.
+//! Runs every `console` block of `docs/runbook.md` and compares the output.
 //!
-//! Method: each fenced `console` block is run, and what it prints is compared with what stands there.
-//!
-//! * `$ walctl …` is a command; `cp` may stand there, too, where an answer needs it. The lines below it are
-//!   its stdout, then its stderr; `? 4` as the last of them is its exit code, which is 0 otherwise.
-//! * `[..]` stands for any text within a line, `...` alone for any lines.
-//! * Absolute paths are those of a reader's machine, and lie below a temporary directory here.
-//! * `<!-- log: rot, clean at /backup/idemd -->` before a block says which of the kept directories (`golden/logs`) stand
-//!   for `/var/lib/idemd` and for other paths. Without it a block goes on with what the block before it left.
+//! * `$ walctl …` or `$ cp …` is a command. Its stdout and then its stderr follow. `? 4` is a nonzero exit code.
+//! * `[..]` matches any text in a line, and `...` matches any lines.
+//! * Absolute paths are mapped into a temporary directory.
+//! * `<!-- log: torn, clean at /backup/idemd -->` installs fixtures for the next block. Without such a comment, a block
+//!   continues with the files of the previous one.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::support::golden;
+use crate::support::fixtures;
 
-/// What a comment that names no other place stands for.
+/// The default path of a fixture.
 const DATA: &str = "/var/lib/idemd";
-/// Somebody reads it at night.
+/// Operators read the runbook during incidents, so it must stay short.
 const LINES_MAX: usize = 340;
 
 #[test]
-fn every_command_of_the_runbook_prints_what_it_says() {
+fn every_runbook_command_prints_the_documented_output() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/runbook.md");
     let text = std::fs::read_to_string(path).unwrap();
     assert!(text.lines().count() <= LINES_MAX, "the page is too long");
     let blocks = parse(&text).unwrap_or_else(|error| panic!("{error}"));
     assert!(blocks.len() > 10, "only {} blocks were found", blocks.len());
     let mut failures = Vec::new();
-    let mut machine = Machine::new();
+    let mut root = FakeRoot::new();
     for block in &blocks {
-        if let Err(failure) = run(block, &mut machine) {
+        if let Err(failure) = run(block, &mut root) {
             failures.push(failure);
         }
     }
     assert!(failures.is_empty(), "docs/runbook.md\n{}", failures.join("\n"));
 }
 
-/// A fenced block: what stands before it for directories, and its commands.
+/// A fenced block with its fixtures and commands.
 #[derive(Debug)]
 struct Block {
     logs: Option<Vec<(String, String)>>,
@@ -45,7 +42,6 @@ struct Block {
 
 #[derive(Debug)]
 struct Step {
-    /// Number of its line.
     line: usize,
     words: Vec<String>,
     expected: Vec<String>,
@@ -110,7 +106,7 @@ fn parse_logs(names: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Words as a shell makes them of blanks and single quotes.
+/// Splits at spaces, except inside single quotes.
 fn split(command: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     for (index, part) in command.split('\'').enumerate() {
@@ -129,14 +125,14 @@ fn split(command: &str) -> Vec<String> {
     words
 }
 
-/// The reader's machine: absolute paths lie below `root`.
-struct Machine {
+/// A temporary directory that acts as the file system root.
+struct FakeRoot {
     directory: tempfile::TempDir,
 }
 
-impl Machine {
-    fn new() -> Machine {
-        Machine {
+impl FakeRoot {
+    fn new() -> FakeRoot {
+        FakeRoot {
             directory: tempfile::tempdir().unwrap(),
         }
     }
@@ -157,8 +153,8 @@ impl Machine {
             false => word.into(),
         });
         let mut command = Command::new(program);
-        command.args(arguments).env_remove("NO_COLOR");
-        let output = golden::output_in_time(command);
+        command.args(arguments);
+        let output = crate::support::output_with_timeout(command);
         let text = crate::support::stdout(&output) + &crate::support::stderr(&output);
         let text = text.replace(self.directory.path().to_str().unwrap(), "");
         let lines = text.lines().map(|line| line.trim_end().to_owned());
@@ -166,19 +162,19 @@ impl Machine {
     }
 }
 
-fn run(block: &Block, machine: &mut Machine) -> Result<(), String> {
+fn run(block: &Block, root: &mut FakeRoot) -> Result<(), String> {
     if let Some(logs) = &block.logs {
-        *machine = Machine::new();
+        *root = FakeRoot::new();
         for (name, path) in logs {
-            let path = machine.path(path);
-            golden::copy(name, &path);
+            let path = root.path(path);
+            fixtures::copy(name, &path);
         }
     }
     for step in &block.commands {
         let command = format!("line {}: {}", step.line, step.words.join(" "));
-        let (found, code) = machine.run(step).map_err(|error| format!("{command}: {error}"))?;
+        let (found, code) = root.run(step).map_err(|error| format!("{command}: {error}"))?;
         if !matches(&step.expected, &found) {
-            return Err(format!("{command}\n{}", difference(&step.expected, &found)));
+            return Err(format!("{command}\n{}", found.join("\n")));
         }
         if code != step.code {
             return Err(format!("{command}: exit code {code} instead of {}", step.code));
@@ -187,7 +183,6 @@ fn run(block: &Block, machine: &mut Machine) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether the lines are the expected ones.
 fn matches(expected: &[String], found: &[String]) -> bool {
     match expected.split_first() {
         None => found.is_empty(),
@@ -208,36 +203,6 @@ fn is_line(pattern: &str, line: &str) -> bool {
     }
 }
 
-/// What is there and not expected (`+`), and the other way round (`-`).
-fn difference(expected: &[String], found: &[String]) -> String {
-    // Length of the longest common part behind each pair of positions.
-    let mut common = vec![vec![0; found.len() + 1]; expected.len() + 1];
-    for a in (0..expected.len()).rev() {
-        for b in (0..found.len()).rev() {
-            common[a][b] = if is_line(&expected[a], &found[b]) {
-                common[a + 1][b + 1] + 1
-            } else {
-                common[a + 1][b].max(common[a][b + 1])
-            };
-        }
-    }
-    let (mut a, mut b, mut lines) = (0, 0, String::new());
-    while a < expected.len() || b < found.len() {
-        let (sign, line) = if a < expected.len() && b < found.len() && is_line(&expected[a], &found[b]) {
-            (a, b) = (a + 1, b + 1);
-            (' ', &found[b - 1])
-        } else if b == found.len() || (a < expected.len() && common[a + 1][b] >= common[a][b + 1]) {
-            a += 1;
-            ('-', &expected[a - 1])
-        } else {
-            b += 1;
-            ('+', &found[b - 1])
-        };
-        lines.push_str(&format!("  {sign} {line}\n"));
-    }
-    lines
-}
-
 // The harness must be able to fail.
 
 fn lines(text: &str) -> Vec<String> {
@@ -245,7 +210,7 @@ fn lines(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn patterns_take_what_they_stand_for_and_nothing_else() {
+fn wildcards_match_text_and_lines() {
     for (expected, found, is_same) in [
         ("", "", true),
         ("a", "a", true),
@@ -265,16 +230,14 @@ fn patterns_take_what_they_stand_for_and_nothing_else() {
         let (expected, found) = (lines(expected), lines(found));
         assert_eq!(matches(&expected, &found), is_same, "{expected:?} and {found:?}");
     }
-    let shown = difference(&lines("a\nb\nc"), &lines("a\nx\nc"));
-    assert_eq!(shown, "    a\n  - b\n  + x\n    c\n");
 }
 
 #[test]
-fn a_page_that_is_wrong_fails() {
+fn an_incorrect_page_fails() {
     let check = |text: &str| {
         let blocks = parse(text)?;
-        let mut machine = Machine::new();
-        blocks.iter().try_for_each(|block| run(block, &mut machine))
+        let mut root = FakeRoot::new();
+        blocks.iter().try_for_each(|block| run(block, &mut root))
     };
     let verify = "<!-- log: killed -->\n```console\n$ walctl verify /var/lib/idemd\n";
     let good = format!("{verify}CLEAN (row B)[..]\n...\n```\n");
@@ -285,10 +248,7 @@ fn a_page_that_is_wrong_fails() {
         ("```\n$ walctl --version\n```\n".to_owned(), "nothing tests"),
         ("```console\n$ walctl --version\n".to_owned(), "not closed"),
         ("```console\n$ rm -r /\n```\n".to_owned(), "rm is not run here"),
-        (
-            format!("{verify}CLEAN (row A)[..]\n...\n```\n"),
-            "- CLEAN (row A)",
-        ),
+        (format!("{verify}CLEAN (row A)[..]\n...\n```\n"), "CLEAN (row B)"),
         (
             format!("{verify}CLEAN (row B)[..]\n...\n? 4\n```\n"),
             "exit code 0 instead of 4",

@@ -1,15 +1,14 @@
-//! What is no regular file, under the name of one: every command refuses it, names it, and waits for nobody.
+//! FIFOs, sockets, devices and directories in place of files. Commands must report them and never block.
 
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::golden::{self, output_in_time};
 use crate::support::*;
 use idem_wal::recovery::{NullSink, Row, VerifyOptions, verify_log};
 use idem_wal::storage::DiskStorage;
 
-/// Puts something else in the place of a file.
+/// Creates a special file at a path.
 type Replace = fn(&Path);
 
 const KINDS: [(&str, Replace); 4] = [
@@ -23,41 +22,39 @@ const KINDS: [(&str, Replace); 4] = [
     ("a directory", |path| std::fs::create_dir(path).unwrap()),
 ];
 
-/// A kept log with two snapshots, and something else under one of its names.
+/// A log with two snapshots in which the file `name` is replaced.
 fn directory(name: &str, replace: Replace) -> tempfile::TempDir {
     // A socket's path has to be short.
     let directory = tempfile::Builder::new().prefix("w").tempdir().unwrap();
-    golden::copy("two-snapshots", directory.path());
+    fixtures::copy("two-snapshots", directory.path());
     let path = directory.path().join(name);
     std::fs::remove_file(&path).unwrap();
     replace(&path);
     directory
 }
 
-/// The newest file of a kind, relative to the log.
-fn newest(below: &str) -> String {
-    let mut names: Vec<String> = std::fs::read_dir(golden::kept().join("two-snapshots").join(below))
+/// The relative path of the newest file in `wal` or `snap`.
+fn newest(dir: &str) -> String {
+    fixtures::files("two-snapshots")
+        .into_keys()
+        .rfind(|name| name.starts_with(dir))
         .unwrap()
-        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-        .filter(|name| name.ends_with(if below == "wal" { ".wal" } else { ".snap" }))
-        .collect();
-    names.sort();
-    format!("{below}/{}", names.pop().unwrap())
 }
 
 #[test]
-fn a_judged_segment_or_the_control_file_is_a_read_error_to_walctl_and_to_the_server() {
+fn a_special_segment_or_control_file_is_a_read_error() {
     for (kind, replace) in KINDS {
         let begin = "wal/00000000000000010981.wal".to_owned();
         for name in ["control".to_owned(), begin, newest("wal")] {
             let directory = directory(&name, replace);
-            let judged = verify_log(
+            let report = verify_log(
                 &DiskStorage::open(directory.path()).unwrap(),
                 &VerifyOptions::default(),
                 &mut NullSink,
             );
-            assert_eq!(judged.row, Row::I, "{kind} as {name}");
-            let output = output_in_time(command(&["verify", directory.path().to_str().unwrap(), "--json"]));
+            assert_eq!(report.row, Row::I, "{kind} as {name}");
+            let output =
+                output_with_timeout(command(&["verify", directory.path().to_str().unwrap(), "--json"]));
             assert_eq!(code(&output), 9, "{kind} as {name}: {}", stderr(&output));
             let mut findings = objects(&output);
             let verdict = findings.pop().unwrap();
@@ -75,7 +72,7 @@ fn a_snapshot_falls_back_to_the_other_one() {
     for (kind, replace) in KINDS {
         let name = newest("snap");
         let directory = directory(&name, replace);
-        let output = output_in_time(command(&["verify", directory.path().to_str().unwrap(), "--json"]));
+        let output = output_with_timeout(command(&["verify", directory.path().to_str().unwrap(), "--json"]));
         assert_eq!(code(&output), 0, "{kind}: {}", stdout(&output));
         let lines = objects(&output);
         let found = lines.iter().find(|line| line["file"] == name).unwrap();
@@ -112,19 +109,19 @@ fn every_command_ends_and_names_the_file() {
         for arguments in commands {
             let arguments: Vec<String> = arguments.iter().map(|word| word.replace("DIR", dir)).collect();
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-            let output = output_in_time(command(&arguments));
-            let said = stdout(&output) + &stderr(&output);
+            let output = output_with_timeout(command(&arguments));
+            let message = stdout(&output) + &stderr(&output);
             assert!(
                 ![0, 101].contains(&code(&output)),
-                "{kind}: {arguments:?}: {said}"
+                "{kind}: {arguments:?}: {message}"
             );
-            assert!(said.contains(&segment), "{kind}: {arguments:?}: {said}");
+            assert!(message.contains(&segment), "{kind}: {arguments:?}: {message}");
         }
     }
 }
 
 #[test]
-fn the_data_directory_and_a_snapshot_that_is_named_may_be_anything_too() {
+fn a_special_file_as_the_argument_is_an_error() {
     for (kind, replace) in KINDS {
         if kind == "a directory" {
             continue;
@@ -133,7 +130,7 @@ fn the_data_directory_and_a_snapshot_that_is_named_may_be_anything_too() {
         let path = directory.path().join("0.snap");
         replace(&path);
         for name in ["verify", "dump", "stat", "replay", "snapshot"] {
-            let output = output_in_time(command(&[name, path.to_str().unwrap()]));
+            let output = output_with_timeout(command(&[name, path.to_str().unwrap()]));
             assert!(
                 (1..=9).contains(&code(&output)),
                 "{kind}: {name}: {}",
@@ -149,17 +146,18 @@ fn the_data_directory_and_a_snapshot_that_is_named_may_be_anything_too() {
 }
 
 #[test]
-fn a_directory_of_the_log_may_be_something_else_too_and_is_named() {
+fn a_special_file_in_place_of_wal_or_snap_is_a_read_error() {
     for (kind, replace) in KINDS {
         if kind == "a directory" {
             continue;
         }
         for name in ["wal", "snap"] {
             let directory = tempfile::Builder::new().prefix("w").tempdir().unwrap();
-            golden::copy("two-snapshots", directory.path());
+            fixtures::copy("two-snapshots", directory.path());
             std::fs::remove_dir_all(directory.path().join(name)).unwrap();
             replace(&directory.path().join(name));
-            let output = output_in_time(command(&["verify", directory.path().to_str().unwrap(), "--json"]));
+            let output =
+                output_with_timeout(command(&["verify", directory.path().to_str().unwrap(), "--json"]));
             let verdict = objects(&output).pop().unwrap();
             assert_eq!((code(&output), &verdict["file"]), (9, &name.into()), "{kind}");
         }

@@ -99,7 +99,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         args.to_lsn.unwrap_or(Lsn::MAX),
     );
     let first = source.first_lsn()?;
-    if from < first {
+    if from < first && !source.is_single_file() {
         note!("the retained log starts at lsn {first}");
     }
     let mut gaps = GapPolicy::new(&source, args.past_damage);
@@ -141,7 +141,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     if !printer.any_matched && !out.is_closed() {
         note!("no record matches");
     }
-    Ok(gaps.exit())
+    Ok(gaps.finish())
 }
 
 /// Prints the selected records. A group and its seal are printed only if one of the group's records is selected.

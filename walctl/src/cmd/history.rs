@@ -90,7 +90,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             "the retained log starts at lsn {first}. For the current value: walctl replay {dir} --key {key}"
         );
     }
-    Ok(gaps.exit())
+    Ok(gaps.finish())
 }
 
 /// Tracks the key's value, to detect expiries and flushes.

@@ -96,7 +96,7 @@ fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut 
         return Ok(());
     }
     let mut last_records = BTreeMap::new();
-    let mut log = Log::open(source, Lsn::ZERO..state.lsn)?;
+    let mut log = Log::open(source, Lsn::ZERO..state.lsn)?.salvage(true);
     while let Some(next) = log.next_record()? {
         let Ok(entry) = next else {
             last_records.clear();

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use idem_protocol::snapshot::{SnapshotHeader, SnapshotTrailer};
 use idem_protocol::wal::parse_snapshot_name;
-use idem_wal::reader::SnapshotProblem;
 use idem_wal::reader::snapshot::read_file;
+use idem_wal::reader::{HeaderPage, SnapshotProblem};
 use idem_wal::storage::StorageFile;
 
-use crate::exit::{Context, Exit, Result};
+use crate::exit::{Context, Error, Exit, Result};
 use crate::line::Line;
 use crate::log::Part;
 use crate::output::{Object, Output, object};
@@ -40,6 +40,12 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let file = SourceFile::at(&args.file)?;
+    if HeaderPage::read(&file).is_ok_and(|page| page.first.is_ok()) {
+        return Err(Error::usage(format!(
+            "{} is a segment; use walctl dump",
+            args.file.display()
+        )));
+    }
     let name = args.file.file_name().unwrap_or_default().to_string_lossy();
     let bytes = file.len().context(args.file.display())?;
     progress::add_total(bytes);

@@ -73,7 +73,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         }
     }
     out.json_or_text(&stats.json(), &stats)?;
-    result.map(|()| gaps.exit())
+    result.map(|()| gaps.finish())
 }
 
 #[derive(Clone, Copy, Default, Serialize)]

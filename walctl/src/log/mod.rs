@@ -15,7 +15,7 @@ use crc32fast::Hasher;
 use idem_protocol::control::Control;
 use idem_protocol::wal::{FrameHeader, SegmentHeader, segment_name};
 use idem_protocol::{ClusterId, Lsn, NodeId};
-use idem_wal::reader::{LogReader, LogStep, Refresh, Resync};
+use idem_wal::reader::{FrameError, LogReader, LogStep, Refresh, Resync};
 
 pub(crate) use self::event::{Cause, Entry, Event, FrameInfo, Gap, Part};
 use self::queue::Queue;
@@ -55,7 +55,8 @@ impl Log {
         })
     }
 
-    /// Also yields the valid records inside a damaged frame. By default the whole frame is one gap, as in recovery.
+    /// Also yields the valid records inside a damaged frame. Callers that continue after a gap must set this.
+    /// By default the whole frame is one gap, as in recovery, and the iteration may end there.
     pub(crate) fn salvage(self, salvage: bool) -> Log {
         Log { salvage, ..self }
     }
@@ -142,7 +143,7 @@ impl Log {
                 if gap.cause == Cause::Missing && segments_left == 0 {
                     self.finish(gap);
                 } else {
-                    self.skip_damage(gap, stop.is_some())?;
+                    self.skip_damage(gap, stop)?;
                 }
             }
             Err(error) => self.skip_unreadable(error)?,
@@ -211,9 +212,22 @@ impl Log {
         }
     }
 
-    /// Moves the reader past the damage that starts at `gap`. `in_frames` is false for a bad segment header.
-    fn skip_damage(&mut self, gap: Gap, in_frames: bool) -> Result<()> {
+    /// Moves the reader past the damage that starts at `gap`. `error` is `None` for a bad segment header.
+    fn skip_damage(&mut self, gap: Gap, error: Option<FrameError>) -> Result<()> {
         let live = self.source.is_live();
+        // Skipping would load the frame, and a corrupt frame can declare a huge length.
+        if let Some(FrameError::Payload(header, _)) = error
+            && !self.salvage
+            && !live
+            && gap.from >= self.start
+        {
+            self.queue.finished = true;
+            self.push_gap(Gap {
+                to: header.end(),
+                ..gap
+            });
+            return Ok(());
+        }
         match self.reader.skip_damage(live) {
             Ok(Resync::Retry) => {}
             Ok(Resync::Gap(skipped)) => self.push_gap(gap.up_to(skipped.to)),
@@ -223,7 +237,7 @@ impl Log {
                 self.push_frame(header, true);
             }
             Ok(Resync::DamagedFrame { .. }) => self.push_gap(gap.up_to(self.lsn())),
-            Ok(Resync::End) if live && in_frames => self.queue.finished = true,
+            Ok(Resync::End) if live && error.is_some() => self.queue.finished = true,
             Ok(Resync::End) => {
                 self.queue.finished = true;
                 let clean_end = self.control.as_ref().and_then(|control| control.clean_end);

@@ -1,4 +1,4 @@
-//! A `walctl dump --follow` whose lines are taken one by one.
+//! Runs `walctl dump --follow` and reads its output line by line.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
@@ -11,7 +11,6 @@ use super::command;
 /// Generous: a busy machine must not fail a test.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A dump that follows. Its lines and its notes come as they are written.
 pub struct Follow {
     child: Child,
     pub lines: Receiver<String>,
@@ -44,7 +43,7 @@ impl Follow {
         }
     }
 
-    /// The next record's key, or its kind.
+    /// The next record's key or, if it has no key, its opcode name.
     pub fn next(&self) -> String {
         let line = self.lines.recv_timeout(TIMEOUT).expect("a line within the time");
         let line: serde_json::Value = serde_json::from_str(&line).unwrap();
@@ -57,15 +56,7 @@ impl Follow {
         }
     }
 
-    pub fn note(&self) -> String {
-        self.notes.recv_timeout(TIMEOUT).expect("a note within the time")
-    }
-
-    pub fn signal(&self, signal: rustix::process::Signal) {
-        rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal).unwrap();
-    }
-
-    /// Waits for the end; there are no further lines. Returns the code and what else was noted.
+    /// Waits for the process to exit without further records. Returns the exit code and stderr.
     pub fn end(mut self) -> (i32, Vec<String>) {
         assert_eq!(
             self.lines.recv_timeout(TIMEOUT),
@@ -76,13 +67,6 @@ impl Follow {
             status.code().expect("it ends by itself"),
             self.notes.iter().collect(),
         )
-    }
-
-    pub fn stop(self) -> Vec<String> {
-        self.signal(rustix::process::Signal::INT);
-        let (code, notes) = self.end();
-        assert_eq!(code, 0, "{notes:?}");
-        notes
     }
 }
 

@@ -1,9 +1,9 @@
-//! The program with little memory.
+//! Runs walctl under a memory limit.
 
 use std::process::{Command, Output};
 
-/// With 64 MiB of address space, and the program itself is a part of that.
-pub fn in_little_memory(arguments: &[&str]) -> Output {
+/// Limits the address space to 64 MiB, including the executable.
+pub fn with_memory_limit(arguments: &[&str]) -> Output {
     let mut command = Command::new("sh");
     command
         .args([

@@ -1,4 +1,4 @@
-//! A naive rebuild of a state, from nothing but the lines that `walctl dump` prints.
+//! Rebuilds a state from the output of `walctl dump` alone.
 
 use idem_engine::Keyspace;
 use idem_protocol::escape::unescape;
@@ -66,7 +66,7 @@ pub fn apply_line(keyspace: &mut Keyspace, line: &Json) {
             },
         },
         "EpochStart" | "Clock" => return,
-        other => panic!("{other} is no kind of record that is printed"),
+        other => panic!("unexpected opcode {other}"),
     };
     let db = line["db"].as_u64().unwrap_or_default();
     let time = UnixMs::new(line["time_ms"].as_u64().unwrap());

@@ -21,8 +21,7 @@ pub fn cluster_of(dir: &Path) -> ClusterId {
     Control::decode(&bytes).unwrap().cluster
 }
 
-/// Writes `snap/<start>.snap` below a directory. The keys of the databases are counted here: one for each item, as long as
-/// no hash has several.
+/// Writes `snap/<start>.snap` in `dir`. Each item counts as one key.
 pub fn write_snapshot(
     dir: &Path,
     cluster: ClusterId,

@@ -47,7 +47,9 @@ impl Store {
         let disk = lock.storage().context(path.display())?;
         // The control file is updated in place, so a link could lead into the source.
         if path.join(CONTROL_NAME).exists()
-            && !disk.is_own(Dir::Root, CONTROL_NAME).context(path.display())?
+            && !disk
+                .is_unshared(Dir::Root, CONTROL_NAME)
+                .context(path.display())?
         {
             let control = disk.describe(Dir::Root, CONTROL_NAME);
             return Err(Error::usage(format!(

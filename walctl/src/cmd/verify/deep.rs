@@ -103,7 +103,10 @@ impl DeepReport {
                 self.contradictions += 1;
                 self.list(
                     json,
-                    format!("lsn {lsn}, db {db}, key {key}: {}", invalid.message),
+                    format!(
+                        "lsn {lsn}, db {db}, key {key}: {} ({})",
+                        invalid.message, invalid.kind
+                    ),
                 );
             }
             true

@@ -224,8 +224,8 @@ fn verdict_json(source: &Source, report: &LogReport, deep: Option<&DeepReport>) 
             file: Dir::Snap.join(&used.name), start_lsn: used.start.get(), end_lsn: used.end.get(), items: used.items,
         }),
         deep: deep.map(|deep| object! {
-            from_lsn: deep.from.unwrap_or(report.end_lsn).get(), records: deep.records, snapshots: deep.snapshots,
-            findings: deep.contradictions + deep.gaps,
+            from_lsn: deep.from.unwrap_or(report.end_lsn).get(), to_lsn: report.end_lsn.get(),
+            records: deep.records, snapshots: deep.snapshots, findings: deep.contradictions + deep.gaps,
         }),
         segments: segments.collect::<Vec<_>>(),
         skipped_segments: names(&report.skipped_segments),

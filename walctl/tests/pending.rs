@@ -1,0 +1,68 @@
+//! `walctl pending`.
+
+use std::time::UNIX_EPOCH;
+
+use idem_protocol::idem::IdemState::{Aborted, Completed};
+use idem_protocol::wal::{Record, SubRecords};
+use serde_json::{Value, json};
+
+use crate::support::*;
+
+const FAR_MS: u64 = 1 << 42;
+
+fn begin(key: &str) -> Record<'_> {
+    pending(key.as_bytes(), FAR_MS, b"fp", b"owner")
+}
+
+#[test]
+fn only_live_pending_operations_are_listed_oldest_first() {
+    let now = u64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap() - START_MS;
+    let records = SubRecords::Slice(&[(3, begin("in-transaction"))]);
+    let mut log = TestLog::new(0);
+    log.group(&[
+        (1, 0, begin("retried")),
+        (2, 0, begin("stuck")),
+        (2, 0, Record::Transaction { records }),
+        (3, 0, begin("done")),
+        (3, 0, begin("overwritten")),
+        (3, 0, pending(b"expired", 10, b"fp", b"owner")),
+        (4, 0, idem(b"done", FAR_MS, Completed, b"fp", b"owner", b"")),
+        (4, 0, idem(b"retried", FAR_MS, Aborted, b"fp", b"owner", b"")),
+        (4, 0, string(b"overwritten", b"1")),
+        (now - 600_000, 0, begin("retried")),
+    ]);
+    let sandbox = Sandbox::copy_of(&log);
+    let keys = |options| sandbox.column(&format!("pending data {options}"), 0, "key");
+    assert_eq!(keys(""), ["stuck", "in-transaction", "retried"]);
+    assert_eq!(keys("--older-than 5m"), keys(""));
+    assert_eq!(keys("--older-than 1h"), ["stuck", "in-transaction"]);
+    assert!(keys("--older-than 99999d").is_empty());
+    let expected = json!({
+        "db": 3, "key": "in-transaction", "owner": "owner", "fingerprint": "fp",
+        "since_ms": START_MS + 2, "hold_until_ms": null, "deadline_ms": START_MS + FAR_MS,
+    });
+    assert_eq!(sandbox.json("pending data --prefix in-", 0), expected);
+    sandbox.expect("pending data --older-than 5", 1, "unit");
+}
+
+#[test]
+fn operations_whose_begin_is_no_longer_in_the_log_come_first() {
+    let mut log = TestLog::new(0);
+    log.group(&[(1, 0, begin("old")), (1, 0, string(b"filler", &[0; 40_000]))]);
+    log.group(&[(2, 0, begin("new")), (2, 0, string(b"filler", &[0; 40_000]))]);
+    fixtures::take_snapshot(&log, log.end());
+    let sandbox = Sandbox::copy_of(&log);
+    assert_eq!(
+        sandbox.column("pending data", 0, "since_ms"),
+        [START_MS + 1, START_MS + 2]
+    );
+    sandbox.remove(&sandbox.list("data/wal")[0]);
+    assert_eq!(
+        sandbox.column("pending data", 0, "since_ms"),
+        [Value::Null, json!(START_MS + 2)]
+    );
+    assert_eq!(
+        sandbox.column("pending data --older-than 99999d", 0, "key"),
+        ["old"]
+    );
+}
