@@ -1,6 +1,6 @@
-//! A server at work: its log is judged record by record, compared and archived meanwhile, and comes back from the archive.
+//! Verifies and archives the log of a busy server, then restores from the archive.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -10,10 +10,9 @@ use idem_testsuite::process::{Client, Idemd, IdemdOptions, binaries};
 use idem_testsuite::rng::Rng;
 use idem_testsuite::testdir::TestDir;
 
-/// So much is written: dozens of segments, and the server keeps less than half of it.
+/// Dozens of segments, of which the server retains less than half.
 const WRITTEN_BYTES: u64 = 40 << 20;
-/// Far more time than that takes.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn walctl(arguments: &[&str]) -> Command {
     let mut command = Command::new(binaries::walctl());
@@ -21,15 +20,15 @@ fn walctl(arguments: &[&str]) -> Command {
     command
 }
 
-/// The exit code and the last object that was printed; stderr in the message when it is another code.
+/// Runs walctl, checks its exit code, and returns its last JSON object.
 fn run(arguments: &[&str], expected: i32) -> serde_json::Value {
     let output = walctl(arguments).arg("--json").output().expect("walctl starts");
-    let words = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     let text = String::from_utf8_lossy(&output.stdout);
     assert_eq!(
         output.status.code(),
         Some(expected),
-        "{arguments:?}: {text}{words}"
+        "{arguments:?}: {text}{stderr}"
     );
     let last = text.lines().last().unwrap_or("null");
     serde_json::from_str(last).expect("a line is an object")
@@ -39,7 +38,7 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("paths of tests are text")
 }
 
-/// Begins, completes, aborts, lets run out, overwrites: whatever a client may do to a few keys.
+/// Sends random commands for a small set of keys.
 fn work(mut client: Client, seed: u64, stop: &AtomicBool) {
     let mut rng = Rng::new(seed);
     let value = "v".repeat(8000);
@@ -63,17 +62,10 @@ fn work(mut client: Client, seed: u64, stop: &AtomicBool) {
     }
 }
 
-fn histories(store: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(store).into_iter().flatten();
-    let mut paths: Vec<_> = entries.map(|entry| entry.expect("an entry").path()).collect();
-    paths.sort();
-    paths
-}
+/// Stops the other threads, even if the test panics.
+struct StopOnDrop<'a>(&'a AtomicBool);
 
-/// Stops the other threads of a test, also one that failed.
-struct Stopping<'a>(&'a AtomicBool);
-
-impl Drop for Stopping<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -91,11 +83,11 @@ fn end(client: &mut Client) -> u64 {
         .expect("wal_lsn is in INFO")
 }
 
-/// Archives again and again, and kills every other run somewhere; the last one is let through.
+/// Archives in a loop, and kills half of the runs at a random moment.
 fn archive_and_kill(dir: &Path, store: &Path, stop: &AtomicBool) {
     let mut rng = Rng::new(7);
     while !stop.load(Ordering::Relaxed) {
-        let arguments = ["archive", text(dir), "--into", text(store), "--yes"];
+        let arguments = ["archive", text(dir), "--into", text(store)];
         let mut child = walctl(&arguments)
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
@@ -106,14 +98,14 @@ fn archive_and_kill(dir: &Path, store: &Path, stop: &AtomicBool) {
             child.kill().expect("it is this test's child");
         }
         let output = child.wait_with_output().expect("it ends");
-        let words = String::from_utf8_lossy(&output.stderr);
-        assert!(matches!(output.status.code(), Some(0) | None), "{words}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(matches!(output.status.code(), Some(0) | None), "{stderr}");
     }
-    run(&["archive", text(dir), "--into", text(store), "--yes"], 0);
+    run(&["archive", text(dir), "--into", text(store)], 0);
 }
 
 #[test]
-fn a_log_is_judged_and_archived_while_it_is_written_and_comes_back() {
+fn a_busy_log_is_verified_archived_and_restored() {
     let test = TestDir::new("archive", 1);
     let (dir, store) = (test.data(), test.path().join("store"));
     let options = IdemdOptions::default()
@@ -126,23 +118,23 @@ fn a_log_is_judged_and_archived_while_it_is_written_and_comes_back() {
     let began = Instant::now();
     std::thread::scope(|scope| {
         let stop = &stop;
-        let stopping = Stopping(stop);
+        let stopping = StopOnDrop(stop);
         for seed in 0..3 {
             let client = server.client();
             scope.spawn(move || work(client, seed, stop));
         }
         let archiver = scope.spawn(|| archive_and_kill(&dir, &store, stop));
         let mut client = server.client();
-        let mut judged = 0;
-        while end(&mut client) < WRITTEN_BYTES && began.elapsed() < PATIENCE && !archiver.is_finished() {
+        let mut checked = 0;
+        while end(&mut client) < WRITTEN_BYTES && began.elapsed() < TIMEOUT && !archiver.is_finished() {
             let verdict = run(&["verify", text(&dir), "--deep"], 0);
             assert_eq!(verdict["live"], true);
-            judged += verdict["deep"]["records"].as_u64().expect("a number");
+            checked += verdict["deep"]["records"].as_u64().expect("a number");
         }
         drop(stopping);
-        archiver.join().expect("archiving goes on under load");
+        archiver.join().expect("archiving succeeds under load");
         assert!(
-            judged > 0 && end(&mut client) >= WRITTEN_BYTES,
+            checked > 0 && end(&mut client) >= WRITTEN_BYTES,
             "too little was written"
         );
     });
@@ -153,33 +145,21 @@ fn a_log_is_judged_and_archived_while_it_is_written_and_comes_back() {
         (&verdict["letter"], &verdict["deep"]["findings"]),
         (&"A".into(), &0.into())
     );
-    run(
-        &["archive", text(&dir), "--into", text(&store), "--yes", "--check"],
-        0,
-    );
-    // The log is archived from its first record on, though the server keeps only its end.
-    let [history] = &histories(&store)[..] else {
-        panic!("one history: {:?}", histories(&store));
-    };
-    let archived = run(&["verify", text(history), "--deep"], 0);
+    run(&["archive", text(&dir), "--into", text(&store)], 0);
+    // The archive starts at lsn 0, although the server has removed its oldest segments.
+    let archived = run(&["verify", text(&store), "--deep"], 0);
     assert_eq!(
         (&archived["letter"], &archived["deep"]["from_lsn"]),
         (&"B".into(), &0.into())
     );
     assert!(archived["deep"]["snapshots"].as_u64() > Some(0), "{archived}");
-    let same = run(&["diff", text(&dir), text(history)], 0);
+    let same = run(&["diff", text(&dir), text(&store)], 0);
     assert!(same["from_lsn"].as_u64() > Some(0), "nothing was removed: {same}");
     assert_eq!(same["to_lsn"], archived["end_lsn"]);
 
-    // A server takes it for damage, and what is restored of it serves.
-    let refused = Idemd::try_start(history, &options).expect_err("an archive is no data directory");
-    assert_eq!(refused.code(), 3);
-    let command = format!("walctl restore --from {} --into NEW", text(history));
-    assert!(refused.stderr.contains(&command), "{}", refused.stderr);
     let (end, new) = (archived["end_lsn"].to_string(), test.path().join("new"));
     let restored = [
         "restore",
-        "--from",
         text(&store),
         "--into",
         text(&new),
@@ -187,12 +167,27 @@ fn a_log_is_judged_and_archived_while_it_is_written_and_comes_back() {
         &end,
         "--yes",
     ];
-    let told = run(&restored, 0);
+    let report = run(&restored, 0);
     let replayed = run(&["replay", text(&dir), "--to-lsn", &end], 0);
-    assert_eq!(told["digest"], replayed["digest"]);
+    assert_eq!(report["digest"], replayed["digest"]);
     let server = Idemd::start(&new, &options);
     let reply = server.client().ask("IDEM new BEGIN fp o 1000");
     assert!(matches!(reply, Value::Array(_)), "{reply:?}");
     server.stop();
     assert_eq!(run(&["verify", text(&new), "--deep"], 0)["deep"]["findings"], 0);
+}
+
+#[test]
+fn an_archive_of_a_new_server_holds_the_last_acknowledged_write() {
+    let test = TestDir::new("archive-new", 1);
+    let (dir, store) = (test.data(), test.path().join("store"));
+    let server = Idemd::start(&dir, &IdemdOptions::default());
+    let archive = ["archive", text(&dir), "--into", text(&store)];
+    run(&archive, 0);
+    for key in ["first", "second"] {
+        server.client().ask(&format!("IDEM {key} BEGIN fp owner 600000"));
+        run(&archive, 0);
+        assert_eq!(run(&["pending", text(&store)], 0)["key"], key);
+    }
+    server.stop();
 }

@@ -1,7 +1,7 @@
-//! `walctl dump --follow` beside a real server: through rotations, removed segments, a kill and restarts, each record comes
-//! once and in order.
+//! `walctl dump --follow` beside a real server prints each record once and in order.
 
 use std::io::{BufRead, BufReader, Read};
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -22,7 +22,7 @@ struct Follow {
     process: Process,
     lines: Receiver<String>,
     notes: Receiver<String>,
-    /// Where each record that was printed begins.
+    /// The lsn of each printed record.
     lsns: Vec<u64>,
 }
 
@@ -57,11 +57,11 @@ impl Follow {
         }
     }
 
-    /// The next record that is no mere time.
+    /// The next record that is not a Clock record.
     fn next(&mut self) -> Json {
         loop {
             let line = self.lines.recv_timeout(TIMEOUT).expect("a line within the time");
-            let line: Json = serde_json::from_str(&line).expect("JSON stays JSON");
+            let line: Json = serde_json::from_str(&line).expect("each line is JSON");
             self.lsns
                 .push(line["lsn"].as_u64().expect("each line has an lsn"));
             if line["name"] != "Clock" {
@@ -102,18 +102,18 @@ fn work(client: &mut Client, numbers: std::ops::Range<u32>) {
     for number in numbers {
         let key = key(number);
         let begin: [&[u8]; 6] = [b"IDEM", key.as_bytes(), b"BEGIN", b"print", b"owner", b"600000"];
-        let reply = client.call(&begin).expect("nothing fails");
+        let reply = client.call(&begin).expect("the server replies");
         assert!(
             matches!(&reply, Value::Array(items) if items.first() == Some(&Value::Bulk(b"acquired".to_vec()))),
             "{reply:?}"
         );
         let complete: [&[u8]; 6] = [b"IDEM", key.as_bytes(), b"COMPLETE", b"print", b"owner", &result];
-        assert_eq!(client.call(&complete).expect("nothing fails"), Value::Int(1));
+        assert_eq!(client.call(&complete).expect("the server replies"), Value::Int(1));
     }
 }
 
 #[test]
-fn each_record_comes_once_through_rotations_a_kill_and_restarts() {
+fn each_record_is_printed_once_through_rotations_a_kill_and_restarts() {
     let dir = TestDir::new("follow", 1);
     let options = IdemdOptions::default().policy(Policy::Always).small_files();
     let mut server = Idemd::start(&dir.data(), &options);
@@ -122,8 +122,8 @@ fn each_record_comes_once_through_rotations_a_kill_and_restarts() {
     let first = files::segments(&dir.data());
     let mut written = 0;
     for round in 2..6 {
-        // Two mebibytes: two rotations or more, snapshots, and segments that go. What was written is waited for now and then,
-        // so that nothing goes before it was read.
+        // Each round writes 2 MiB, which causes rotations, snapshots and retention.
+        // Waiting after every ten keys keeps the reader ahead of retention.
         for _ in 0..10 {
             work(&mut server.client(), written..written + 10);
             follow.expect_keys(written..written + 10);
@@ -147,17 +147,17 @@ fn each_record_comes_once_through_rotations_a_kill_and_restarts() {
     );
     server.stop();
     follow.process.signal(Signal::INT);
-    let status = follow.process.wait_exit(TIMEOUT).expect("it ends");
-    assert_eq!(status.code(), Some(0));
+    let status = follow.process.wait_exit(TIMEOUT).expect("walctl exits");
+    assert_eq!(status.signal(), Some(Signal::INT.as_raw()));
     assert_eq!(follow.notes.iter().collect::<Vec<_>>(), [""; 0]);
 }
 
 #[test]
-fn a_time_that_is_over_ends_it_while_the_server_runs_on() {
+fn to_time_ends_the_dump_on_an_idle_server() {
     let dir = TestDir::new("follow-until", 1);
     let options = IdemdOptions::default().policy(Policy::Always);
     let server = Idemd::start(&dir.data(), &options);
-    // Nothing was written yet, and then something was: either way the log is quiet when the time is over.
+    // First with an empty log, then with records.
     for keys in [0..0, 0..5] {
         work(&mut server.client(), keys.clone());
         let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");

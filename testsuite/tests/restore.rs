@@ -1,4 +1,4 @@
-//! Point-in-time recovery of a running server's directory, and a server on what came of it.
+//! Restores the directory of a real server, and starts a server on the result.
 
 use std::path::Path;
 use std::process::Command;
@@ -26,7 +26,7 @@ fn bulk(text: &str) -> Value {
     Value::Bulk(text.as_bytes().to_vec())
 }
 
-/// `walctl restore … --yes --json`; the object that it prints.
+/// Restores up to `lsn` and returns the JSON report.
 fn restore(dir: &Path, into: &Path, lsn: &str) -> serde_json::Value {
     let output = Command::new(binaries::walctl())
         .arg("restore")
@@ -36,12 +36,12 @@ fn restore(dir: &Path, into: &Path, lsn: &str) -> serde_json::Value {
         .args(["--to-lsn", lsn, "--yes", "--json"])
         .output()
         .expect("walctl starts");
-    let words = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{words}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
     serde_json::from_slice(&output.stdout).expect("one object")
 }
 
-/// The number behind a field of INFO.
+/// The value of an INFO field.
 fn info(client: &mut Client, field: &str) -> String {
     let Value::Bulk(text) = client.ask("INFO") else {
         panic!("INFO answers a string");
@@ -52,9 +52,8 @@ fn info(client: &mut Client, field: &str) -> String {
     found.unwrap_or_else(|| panic!("{field} is in INFO")).to_owned()
 }
 
-/// A BEGIN, a COMPLETE and plain keys; a mistake; back to before it. Both servers go on, each on its own.
 #[test]
-fn a_mistake_is_undone_in_a_new_directory_that_serves() {
+fn a_restore_undoes_an_accidental_flushall() {
     let dir = TestDir::new("restore", 1);
     let options = IdemdOptions::default();
     let server = Idemd::start(&dir.data(), &options);
@@ -69,14 +68,14 @@ fn a_mistake_is_undone_in_a_new_directory_that_serves() {
     server.sigkill();
 
     let into = dir.path().join("restored");
-    let told = restore(&dir.data(), &into, &lsn);
-    assert_eq!(told["lsn"].to_string(), lsn);
-    assert_eq!(told["keys"], 2);
+    let report = restore(&dir.data(), &into, &lsn);
+    assert_eq!(report["lsn"].to_string(), lsn);
+    assert_eq!(report["keys"], 2);
     let verdict = walctl::verify(&into);
     assert_eq!((verdict.code, verdict.letter()), (0, "A"), "{}", verdict.last());
 
     let restored = Idemd::start(&into, &options);
-    assert!(restored.ready().epoch > told["epoch"].as_u64().expect("a number"));
+    assert!(restored.ready().epoch > report["epoch"].as_u64().expect("a number"));
     let mut new = restored.client();
     assert_eq!(get(&mut new, "order:1"), begun);
     assert_eq!(get(&mut new, "kept"), bulk("1"));
@@ -86,7 +85,7 @@ fn a_mistake_is_undone_in_a_new_directory_that_serves() {
     assert_eq!(get(&mut restored.client(), "after"), bulk("3"));
     restored.stop();
 
-    // The one it came from is as it was.
+    // The source is unchanged.
     let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
     assert_eq!(get(&mut client, "order:1"), Value::Null);
@@ -100,16 +99,15 @@ fn now_ms() -> u64 {
     u64::try_from(ms).expect("it is before the year 584554051")
 }
 
-/// Nothing was written since: the end of the log is the state at any moment until now, while the server runs.
 #[test]
-fn a_moment_since_the_last_record_of_a_resting_server_is_the_end_of_its_log() {
+fn the_current_time_on_an_idle_server_means_the_end_of_the_log() {
     for policy in [Policy::Always, Policy::Everysec] {
-        let dir = TestDir::new("resting", 1);
+        let dir = TestDir::new("idle", 1);
         let server = Idemd::start(&dir.data(), &IdemdOptions::default().policy(policy));
         let mut client = server.client();
         client.ask("IDEM order:1 BEGIN fp worker 50");
         set(&mut client, "kept", "1");
-        // That it has ended is told once the log's time says so, in a record that no seal follows.
+        // The expiry writes a Clock record, which no seal follows.
         while get(&mut client, "order:1") != Value::Null {}
         let (lsn, now) = (info(&mut client, "wal_lsn"), now_ms());
         let into = dir.path().join("restored");
@@ -121,10 +119,10 @@ fn a_moment_since_the_last_record_of_a_resting_server_is_the_end_of_its_log() {
             .args(["--to-time", &now.to_string(), "--yes", "--json"])
             .output()
             .expect("walctl starts");
-        let words = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{}: {words}", policy.word());
-        let told: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one object");
-        assert!(told["lsn"].as_u64() <= lsn.parse().ok(), "{told}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{}: {stderr}", policy.word());
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one object");
+        assert!(report["lsn"].as_u64() <= lsn.parse().ok(), "{report}");
         server.sigkill();
         let restored = Idemd::start(&into, &IdemdOptions::default());
         let mut client = restored.client();
@@ -132,7 +130,7 @@ fn a_moment_since_the_last_record_of_a_resting_server_is_the_end_of_its_log() {
         assert_eq!(get(&mut client, "order:1"), Value::Null);
         restored.stop();
 
-        // Tomorrow is no moment of any log.
+        // A time in the future is refused.
         let tomorrow = (now + 86_400_000).to_string();
         let output = Command::new(binaries::walctl())
             .args(["replay", "--json", "--to-time", &tomorrow])
@@ -140,21 +138,17 @@ fn a_moment_since_the_last_record_of_a_resting_server_is_the_end_of_its_log() {
             .output()
             .expect("walctl starts");
         assert_eq!(output.status.code(), Some(1));
-        let refused: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one object");
-        assert!(
-            refused["ranges"][0]["to_lsn"].as_u64() >= lsn.parse().ok(),
-            "{refused}"
-        );
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(stderr.contains(&format!("the log ends at lsn {lsn}")), "{stderr}");
     }
 }
 
-/// Two megabytes onto a disk of less: said before anything is written, in bytes, and nothing is left.
 #[test]
-fn a_disk_that_is_too_small_is_found_out_first() {
+fn a_small_disk_is_detected_before_writing() {
     let (source, small) = (TestDir::new("restore-from", 1), TestDir::new("restore-small", 1));
     let disk = match SmallDisk::mount(small.path(), 2 << 20) {
         Ok(disk) => disk,
-        Err(reason) => return not_permitted("a_disk_that_is_too_small_is_found_out_first", &reason),
+        Err(reason) => return not_permitted("a_small_disk_is_detected_before_writing", &reason),
     };
     let server = Idemd::start(&source.data(), &IdemdOptions::default());
     let mut client = server.client();
@@ -162,9 +156,9 @@ fn a_disk_that_is_too_small_is_found_out_first() {
     let lsn = info(&mut client, "wal_lsn");
     server.stop();
 
-    let mut words = disk.enter().into_iter();
-    let output = Command::new(words.next().expect("there is a program"))
-        .args(words)
+    let mut command = disk.enter().into_iter();
+    let output = Command::new(command.next().expect("there is a program"))
+        .args(command)
         .arg(binaries::walctl())
         .arg("restore")
         .arg(source.data())
@@ -173,9 +167,9 @@ fn a_disk_that_is_too_small_is_found_out_first() {
         .args(["--to-lsn", &lsn, "--yes"])
         .output()
         .expect("walctl starts");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("bytes are needed"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    assert!(stderr.contains("bytes are needed"), "{stderr}");
     let left = std::fs::read_dir(disk.host_path()).expect("the disk can be listed");
-    assert_eq!(left.count(), 0, "nothing is left of it");
+    assert_eq!(left.count(), 0, "the restore left files behind");
 }

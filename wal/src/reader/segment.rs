@@ -297,7 +297,7 @@ impl<F: StorageFile> SegmentReader<F> {
         Search::new(self.offset(), self.lsn, self.header.salt, self.file_bytes())
     }
 
-    /// Like [`SegmentReader::search`], but skips unreadable ranges and also returns the first read error. A failed read
+    /// Finds the next valid frame header, skipping unreadable ranges. Also returns the first read error. A failed read
     /// can take seconds, so the jump doubles after each failure, up to a limit.
     pub(crate) fn search_readable(&mut self) -> (Option<(u64, FrameHeader)>, Option<io::Error>) {
         let mut search = self.start_search();

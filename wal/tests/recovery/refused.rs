@@ -6,7 +6,7 @@ use idem_protocol::control::{ControlCopy, SLOT_BYTES};
 use idem_protocol::snapshot::SNAPSHOT_HEADER_BYTES;
 use idem_protocol::wal::{FrameHeader, Record, SegmentHeader, segment_name};
 use idem_protocol::{ClusterId, Deadline, NodeId, UnixMs};
-use idem_wal::recovery::{FindingKind, Row, Verdict};
+use idem_wal::recovery::{Row, Verdict};
 use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimDisk;
 
