@@ -159,3 +159,11 @@ fn the_next_run_finishes_after_a_fault_at_any_sync_or_write() {
         }
     }
 }
+
+#[test]
+fn a_misnamed_segment_before_the_snapshots_stops_the_archive() {
+    let sandbox = Sandbox::new("two-snapshots");
+    let segments = sandbox.list("data/wal");
+    fs::copy(sandbox.path(&segments[5]), sandbox.path(&segments[0])).unwrap();
+    sandbox.expect(ARCHIVE, 5, "name does not match");
+}

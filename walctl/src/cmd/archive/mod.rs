@@ -119,6 +119,10 @@ fn copy_segments(source: &Source, store: &mut Store, end: Lsn) -> Result<Option<
         if frame.offset == SEGMENT_HEADER_BYTES as u64 {
             let first = frame.header.lsn;
             let name = segment_name(first);
+            if frame.file != Dir::Wal.join(&name) {
+                let message = "the segment's name does not match its contents";
+                break Some(Gap::new(Cause::Missing, frame.file, 0, first, message));
+            }
             let file = open(source, Dir::Wal, &name)?;
             if let Some(finished) = current.replace(Segment {
                 name,
