@@ -128,6 +128,31 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
     server.stop();
 }
 
+/// Restarts, rotations into spares and a clean stop all update `control`. None of them may need free space.
+#[test]
+fn a_server_with_spares_restarts_and_rotates_on_a_full_disk() {
+    let Some(mut fixture) = Fixture::new("full-restart", 6 * MIB) else {
+        return;
+    };
+    let server = fixture.start();
+    wait_until("the segment and two spares exist", || {
+        let lengths = fixture.files().into_values().map(|bytes| bytes.len() as u64);
+        lengths.filter(|length| *length == MIB).count() == 3
+    });
+    fixture.fill();
+    server.sigkill();
+    drop(server);
+    let server = fixture.start();
+    fixture
+        .ledger
+        .steps(&mut server.client(), LARGE, 25)
+        .expect("the spares have room");
+    server.stop();
+    let server = fixture.start();
+    fixture.ledger.check(&mut server.client());
+    server.stop();
+}
+
 /// A start on a full disk reports the bytes that it needs and changes no file. With free space, it recovers all writes.
 #[test]
 fn a_start_without_space_reports_the_bytes_needed() {
@@ -138,6 +163,8 @@ fn a_start_without_space_reports_the_bytes_needed() {
     let mut client = server.client();
     fixture.fill();
     fixture.write_until_refused(&mut client);
+    // This record is smaller than EpochStart. Once it no longer fits, a start needs a new segment.
+    while client.ask("SET k v") == Value::Simple("OK".into()) {}
     server.sigkill();
     drop(server);
     let before = fixture.files();
