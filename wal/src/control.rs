@@ -21,7 +21,7 @@ pub const CONTROL_NAME: &str = "control";
 /// The name of the file while it is being created. A start removes it.
 pub const CONTROL_TEMPORARY: &str = "control.tmp";
 /// The length of the file: two slots.
-pub const CONTROL_BYTES_MAX: u64 = 2 * SLOT_BYTES as u64;
+pub const CONTROL_FILE_BYTES: u64 = 2 * SLOT_BYTES as u64;
 
 /// Copies are written in whole pages, so that the kernel does not have to read a page first.
 const PAGE_BYTES: usize = 4096;

@@ -36,16 +36,6 @@ pub enum WriteError {
     Fatal(#[from] FatalError),
 }
 
-impl WriteError {
-    /// Converts to an I/O error, for callers that never retry.
-    pub fn into_io(self) -> io::Error {
-        match self {
-            WriteError::Retry(error) => error,
-            WriteError::Fatal(fatal) => io::Error::new(fatal.source.kind(), fatal.to_string()),
-        }
-    }
-}
-
 /// Whether the error means that the file system or the quota is full.
 pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     matches!(

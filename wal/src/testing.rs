@@ -11,8 +11,9 @@ use crate::batch::{Batch, Group, NotReserved, Position};
 use crate::control::ControlFile;
 use crate::housekeeping::{Housekeeper, HousekeepingParams, Task, TaskEvent};
 use crate::segment::create_segment;
+use crate::storage::durable::read_exact_or_end;
 use crate::storage::sim::SimDisk;
-use crate::storage::{Dir, Storage};
+use crate::storage::{Dir, Storage, StorageFile};
 use crate::writer::{LogWriter, SaltSource, WriteError, WriterParams, WriterPosition};
 
 pub(crate) const NODE: NodeId = NodeId(*b"node-of-the-test");
@@ -212,4 +213,10 @@ pub(crate) fn parse_log(disk: &SimDisk) -> Vec<(Lsn, Option<ParsedSegment>)> {
 /// Decodes the control file on `disk`.
 pub(crate) fn parse_control(disk: &SimDisk) -> Control {
     Control::decode(&disk.bytes(Dir::Root, crate::control::CONTROL_NAME).unwrap()).unwrap()
+}
+
+pub(crate) fn read_all(file: &impl StorageFile) -> std::io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(file.len()?).unwrap()];
+    assert_eq!(read_exact_or_end(file, 0, &mut bytes)?, bytes.len());
+    Ok(bytes)
 }

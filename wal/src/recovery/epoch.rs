@@ -14,7 +14,7 @@ use super::error::OpenError;
 use super::params::OpenParams;
 use super::report::LogReport;
 use crate::batch::{Batch, GROUP_BYTES_MAX, NotReserved, Position, Spare};
-use crate::control::{CONTROL_BYTES_MAX, ControlFile};
+use crate::control::{CONTROL_FILE_BYTES, ControlFile};
 use crate::segment::make_spare;
 use crate::storage::Storage;
 use crate::writer::{LogWriter, SaltSource, WriterParams, WriterPosition};
@@ -199,7 +199,7 @@ pub(super) fn open_epoch<S: Storage>(
             control.newest_epoch = epoch;
             control.history.push(entry);
         })
-        .map_err(|error| OpenError::write("the control file", CONTROL_BYTES_MAX, error))?;
+        .map_err(|error| OpenError::write("the control file", CONTROL_FILE_BYTES, error))?;
     assert_eq!(writer.synced(), batch.appended(), "the whole log is durable");
     Ok(Opened {
         writer,

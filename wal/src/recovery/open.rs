@@ -22,7 +22,7 @@ use super::params::OpenParams;
 use super::report::{LogEnd, LogReport};
 use super::{cut, leftovers, prepare};
 use crate::batch::{Position, Spare};
-use crate::control::{CONTROL_BYTES_MAX, ControlFile};
+use crate::control::{CONTROL_FILE_BYTES, ControlFile};
 use crate::segment::{create_segment, spare_name};
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
@@ -83,7 +83,7 @@ fn create_log<S: Storage>(
         ..Control::default()
     };
     let control = ControlFile::create(storage.clone(), first)
-        .map_err(|error| OpenError::write("the control file", CONTROL_BYTES_MAX, error))?;
+        .map_err(|error| OpenError::write("the control file", CONTROL_FILE_BYTES, error))?;
     let position = Position {
         segment_first: Lsn::ZERO,
         segment_bytes: params.segment_bytes,
@@ -169,7 +169,7 @@ fn recover_log<S: Storage>(
             control.newest_segment = Some(end.segment_first);
             control.history = merged_history(&control.history, &report.epochs, lsn);
         })
-        .map_err(|error| OpenError::write("the control file", CONTROL_BYTES_MAX, error))?;
+        .map_err(|error| OpenError::write("the control file", CONTROL_FILE_BYTES, error))?;
     Ok((
         control,
         Resume {

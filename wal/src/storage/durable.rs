@@ -28,36 +28,6 @@ pub fn read_exact_or_end(file: &impl StorageFile, offset: u64, buf: &mut [u8]) -
     Ok(done)
 }
 
-/// Reads a whole small file. Fails with `FileTooLarge` before reading if the file exceeds `bytes_max`.
-pub fn read_all(file: &impl StorageFile, bytes_max: u64) -> io::Result<Vec<u8>> {
-    const STEP_BYTES: usize = 1 << 20;
-    let file_bytes = file.len()?;
-    let length = usize::try_from(file_bytes)
-        .ok()
-        .filter(|_| file_bytes <= bytes_max)
-        .ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::FileTooLarge,
-                format!("the file has {file_bytes} bytes; the limit is {bytes_max}"),
-            )
-        })?;
-    let mut bytes = Vec::new();
-    while bytes.len() < length {
-        let at = bytes.len();
-        let next = length.min(at + STEP_BYTES);
-        bytes
-            .try_reserve(next - at)
-            .map_err(|_| io::Error::from(io::ErrorKind::OutOfMemory))?;
-        bytes.resize(next, 0);
-        let count = read_exact_or_end(file, widen(at), &mut bytes[at..])?;
-        if at + count < bytes.len() {
-            bytes.truncate(at + count);
-            break;
-        }
-    }
-    Ok(bytes)
-}
-
 /// Writes all of `buf` at `offset`. An error may leave a partial write; the call can be retried.
 pub fn write_all_at(file: &impl StorageFile, offset: u64, buf: &[u8]) -> io::Result<()> {
     let mut done = 0;

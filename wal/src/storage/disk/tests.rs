@@ -1,5 +1,6 @@
 use super::*;
-use crate::storage::durable::{read_all, replace_file, write_all_at, zero_fill};
+use crate::storage::durable::{replace_file, write_all_at, zero_fill};
+use crate::testing::read_all;
 
 #[test]
 fn basic_file_and_directory_operations() {
@@ -15,7 +16,7 @@ fn basic_file_and_directory_operations() {
     assert_eq!(file.len().unwrap(), 600_001);
     storage.rename(Dir::Wal, "b", "a").unwrap();
     storage.sync_dir(Dir::Wal).unwrap();
-    let bytes = read_all(&storage.open(Dir::Wal, "a").unwrap(), 1 << 20).unwrap();
+    let bytes = read_all(&storage.open(Dir::Wal, "a").unwrap()).unwrap();
     assert!(bytes.ends_with(b"\0end") && bytes[..599_998].iter().all(|byte| *byte == 0));
     storage.open_write(Dir::Wal, "a").unwrap().set_len(3).unwrap();
     assert_eq!(storage.open(Dir::Wal, "a").unwrap().len().unwrap(), 3);
@@ -51,10 +52,7 @@ fn a_failed_sync_blocks_changes_through_all_handles() {
     assert!(other.rename(Dir::Root, "a", "b").is_err());
     assert!(other.remove(Dir::Root, "a").is_err());
     assert!(other.sync_dir(Dir::Root).is_err());
-    assert_eq!(
-        read_all(&other.open(Dir::Root, "a").unwrap(), 1 << 20).unwrap(),
-        b"x"
-    );
+    assert_eq!(read_all(&other.open(Dir::Root, "a").unwrap()).unwrap(), b"x");
 }
 
 #[test]
@@ -149,7 +147,7 @@ fn special_files_are_rejected_without_blocking() {
     fs::write(path.join("file"), b"abc").unwrap();
     std::os::unix::fs::symlink("file", path.join("to-file")).unwrap();
     let file = Storage::open(&storage, Dir::Root, "to-file").unwrap();
-    assert_eq!(read_all(&file, 1 << 20).unwrap(), b"abc");
+    assert_eq!(read_all(&file).unwrap(), b"abc");
     let missing = Storage::open(&storage, Dir::Root, "none").unwrap_err();
     assert_eq!(missing.kind(), io::ErrorKind::NotFound);
 }

@@ -1,8 +1,9 @@
 //! One test for each rule of the fault model.
 
-use super::super::durable::{read_all, replace_file, write_all_at, zero_fill};
+use super::super::durable::{replace_file, write_all_at, zero_fill};
 use super::super::{Storage, StorageFile};
 use super::*;
+use crate::testing::read_all;
 
 fn page(byte: u8) -> Vec<u8> {
     vec![byte; 4]
@@ -154,7 +155,7 @@ fn injected_read_list_and_write_faults() {
     disk.heal_writes();
     write_all_at(&file, 0, &[2; 8]).unwrap();
     disk.fail_reads(Dir::Wal, "a");
-    assert!(read_all(&storage.open(Dir::Wal, "a").unwrap(), 1 << 20).is_err());
+    assert!(read_all(&storage.open(Dir::Wal, "a").unwrap()).is_err());
     disk.fail_list(Dir::Wal);
     assert!(storage.list(Dir::Wal).is_err());
     assert!(
