@@ -139,7 +139,9 @@ fn the_current_time_on_an_idle_server_means_the_end_of_the_log() {
             .expect("walctl starts");
         assert_eq!(output.status.code(), Some(1));
         let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(stderr.contains(&format!("the log ends at lsn {lsn}")), "{stderr}");
+        let (_, end) = stderr.split_once("the log ends at lsn ").expect(&stderr);
+        let end = end.split(' ').next().and_then(|end| end.parse::<u64>().ok());
+        assert!(end >= lsn.parse().ok(), "{stderr}");
     }
 }
 

@@ -1,8 +1,8 @@
 //! The callback interface through which recovery delivers snapshot items and records.
 
-use idem_protocol::wal::{FrameHeader, RawRecord, Record};
+use idem_protocol::wal::{RawRecord, Record};
 
-/// The location of a record or a frame.
+/// The location of a record.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordLocation<'a> {
     /// File name of the segment.
@@ -19,10 +19,6 @@ pub trait Sink {
     fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &Record<'_>);
     /// Receives a record at or above the start lsn of the base snapshot.
     fn record(&mut self, at: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>);
-    /// Receives the header of a valid frame, before its records.
-    fn frame(&mut self, at: RecordLocation<'_>, header: &FrameHeader) {
-        let _ = (at, header);
-    }
 }
 
 /// Discards all data, for callers that need only the verdict.

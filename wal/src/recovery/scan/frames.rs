@@ -157,7 +157,6 @@ impl<S: Storage> Scan<'_, S> {
         while let Some(frame) = self.unsynced.pop_front_if(|frame| frame.end <= self.mark) {
             self.synced_time = frame.time;
         }
-        sink.frame(RecordLocation { file, offset }, header);
         for (at, raw) in scan::records(frame.payload) {
             let offset = frame.records_at() + at as u64;
             self.visit_record(RecordLocation { file, offset }, &raw, start, sink);
