@@ -146,9 +146,10 @@ fn each_record_is_printed_once_through_rotations_a_kill_and_restarts() {
         "each record comes once, in order"
     );
     server.stop();
-    follow.process.signal(Signal::INT);
+    // A shell starts background jobs with SIGINT ignored, so the test uses SIGTERM.
+    follow.process.signal(Signal::TERM);
     let status = follow.process.wait_exit(TIMEOUT).expect("walctl exits");
-    assert_eq!(status.signal(), Some(Signal::INT.as_raw()));
+    assert_eq!(status.signal(), Some(Signal::TERM.as_raw()));
     assert_eq!(follow.notes.iter().collect::<Vec<_>>(), [""; 0]);
 }
 

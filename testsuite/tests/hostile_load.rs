@@ -135,7 +135,7 @@ fn many_clients_that_never_read_stay_within_client_buffers_total() {
     let grown = grown(&scenario, before);
     println!("unread-many: {} MiB peak growth", grown / MIB);
     assert!(grown < LIMIT + 48 * MIB, "{grown} bytes");
-    scenario.wait_for_log(&["client dropped", "client-buffers-total", "largest"]);
+    scenario.wait_for_log(&["client dropped", "client-buffers-total", "most memory"]);
     scenario.wait_for_disconnects(descriptors);
     scenario.finish();
 }
