@@ -242,3 +242,25 @@ fn count_lines(log: &str, line: &str, summary: &str) -> LineCounts {
 fn seconds(began: Instant) -> usize {
     usize::try_from(began.elapsed().as_secs()).unwrap() + 1
 }
+
+/// Each transaction reserves more than any spare holds, and then appends only a few bytes.
+#[test]
+fn unused_reservations_do_not_fill_the_disk_with_spares() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.connect();
+    for round in 1..=6 {
+        client.command(&[b"MULTI"]);
+        client.command(&[b"SET", b"k", b"v"]);
+        client.command(&[b"SETNX", b"k", &vec![b'v'; (1 << 20) + round * 8192]]);
+        client.command(&[b"EXEC"]);
+        client.expect(b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n:0\r\n");
+    }
+    // Housekeeping runs its tasks in order, so SAVE replies after the removals.
+    client.check("SAVE", "+OK\r\n");
+    let files = std::fs::read_dir(dir.path().join("wal")).unwrap().count();
+    assert!(
+        files <= 4,
+        "{files} files; expected one segment and at most three spares"
+    );
+}

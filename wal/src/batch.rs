@@ -316,6 +316,20 @@ impl Batch {
         self.spares.push(spare);
     }
 
+    /// Gives up an oversized spare that a larger one has superseded. The caller removes its file.
+    ///
+    /// A transaction can reserve far more than it appends, so its spare may never be used. Such spares would fill the
+    /// disk. The largest spare stays, so the open group still fits.
+    pub fn take_superseded_spare(&mut self) -> Option<Spare> {
+        if self.spares.len() <= SPARES_READY {
+            return None;
+        }
+        self.spares.sort_by_key(|spare| spare.bytes);
+        let second_largest = self.spares.len() - 2;
+        (self.spares[second_largest].bytes > self.segment_bytes_regular)
+            .then(|| self.spares.remove(second_largest))
+    }
+
     /// A spare number above those of all ready spares. After a start, housekeeping numbers its spares from here.
     pub fn next_spare_number(&self) -> u32 {
         self.spares

@@ -33,7 +33,7 @@ use crate::control::ControlFile;
 use crate::error::WriteError;
 use crate::reader::snapshot;
 use crate::retention;
-use crate::segment::make_spare;
+use crate::segment::{make_spare, spare_name};
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
 
@@ -45,6 +45,8 @@ pub enum Task {
         /// The file length.
         bytes: u64,
     },
+    /// Remove a spare that the batch has given up.
+    RemoveSpare(Spare),
     /// Rename a finished snapshot to its final name. The log must be synced up to `end`.
     PublishSnapshot {
         /// The current file name.
@@ -226,6 +228,8 @@ impl<S: Storage> Housekeeper<S> {
                     events(TaskEvent::SpareFailed { bytes, reason });
                 }
             },
+            // If this fails, the next start removes the file.
+            Task::RemoveSpare(spare) => _ = self.storage.remove(Dir::Wal, &spare_name(spare.number)),
             Task::PublishSnapshot {
                 temporary,
                 start,

@@ -118,6 +118,9 @@ impl Core {
                     );
                 }
                 self.log.batch.spare_ready(spare);
+                while let Some(superseded) = self.log.batch.take_superseded_spare() {
+                    self.housekeeping.send(Task::RemoveSpare(superseded));
+                }
                 self.log_size_wanted = true;
                 self.clients.log_moved();
             }
