@@ -142,10 +142,10 @@ impl Node {
         let first_db = session.db;
         let mut records = SubRecordsBuf::default();
         let mut dependency = Dependency::NONE;
-        let mut budget = ReplyBudget::new(out, self.config.bulk_bytes_max);
+        let mut budget = ReplyBudget::new(out, transaction.queue().len(), self.config.bulk_bytes_max);
         out.extend_from_slice(format!("*{}\r\n", transaction.queue().len()).as_bytes());
         for request in transaction.requests(exec.now) {
-            if budget.is_exhausted(out) {
+            if !budget.start_command(out) {
                 self.reply(session, &Reply::error(REPLIES_TOO_LARGE), out);
                 continue;
             }

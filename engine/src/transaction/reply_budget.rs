@@ -17,33 +17,51 @@ const OVERFLOWS_MAX: u32 = 1024;
 
 pub(crate) const REPLIES_TOO_LARGE: &str = "ERR transaction replies too large; command not executed";
 
+const ERROR_BYTES: usize = "-\r\n".len() + REPLIES_TOO_LARGE.len();
+
+/// The errors of the failed commands may exceed the limit by this much. The total then stays below the default
+/// `client-output-buffer-limit`. A transaction with more commands keeps part of its budget free for their errors.
+const ERRORS_BYTES_MAX: usize = 14 << 20;
+
 #[derive(Debug)]
 pub(crate) struct ReplyBudget {
-    /// The maximum length of the output buffer.
+    /// The maximum length of the output buffer, without the errors of later commands.
     end: usize,
+    commands_left: usize,
     overflows: u32,
+    /// Never cleared: a command after a failed SELECT would run in the wrong database.
+    exhausted: bool,
 }
 
 impl ReplyBudget {
-    /// A budget for the replies that follow the current contents of `out`.
-    pub(crate) fn new(out: &[u8], bulk_bytes_max: usize) -> Self {
+    /// A budget for the replies to `commands` commands, which follow the current contents of `out`.
+    pub(crate) fn new(out: &[u8], commands: usize, bulk_bytes_max: usize) -> Self {
         let bytes = REPLY_BYTES_MAX.max(bulk_bytes_max.saturating_add(1 << 20));
         ReplyBudget {
             end: out.len().saturating_add(bytes),
+            commands_left: commands,
             overflows: 0,
+            exhausted: false,
         }
     }
 
-    /// Whether all remaining commands must fail.
-    pub(crate) fn is_exhausted(&self, out: &[u8]) -> bool {
-        out.len() + ROOM_MIN > self.end || self.overflows >= OVERFLOWS_MAX
+    /// Advances to the next command. Returns false if this command and all later ones must fail.
+    pub(crate) fn start_command(&mut self, out: &[u8]) -> bool {
+        self.commands_left -= 1;
+        self.exhausted |= self.room(out) < ROOM_MIN || self.overflows >= OVERFLOWS_MAX;
+        !self.exhausted
     }
 
     /// Whether `reply` may be appended to `out`.
     pub(crate) fn admits(&mut self, reply: &Reply<'_>, out: &[u8]) -> bool {
-        let fits = out.len() + encoded_len_max(reply) <= self.end;
+        let fits = encoded_len_max(reply) <= self.room(out);
         self.overflows += u32::from(!fits);
         fits
+    }
+
+    fn room(&self, out: &[u8]) -> usize {
+        let kept_for_errors = (self.commands_left * ERROR_BYTES).saturating_sub(ERRORS_BYTES_MAX);
+        self.end.saturating_sub(out.len() + kept_for_errors)
     }
 }
 
@@ -68,5 +86,38 @@ fn encoded_len_max(reply: &Reply<'_>) -> usize {
             let items = pairs.iter().flat_map(|(key, value)| [key, value]);
             header(2 * pairs.len()) + items.map(encoded_len_max).sum::<usize>()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use idem_protocol::resp::Protocol;
+    use idem_protocol::resp::encode::{Reply, encode};
+
+    use super::{REPLIES_TOO_LARGE, ReplyBudget};
+    use crate::transaction::COMMANDS_MAX;
+
+    /// Returns the output size and the number of failures of the longest transaction, if each command gets `reply`.
+    fn run_longest(reply: &Reply<'_>) -> (usize, usize) {
+        let (mut out, mut failures) = (Vec::new(), 0);
+        let mut error = Vec::new();
+        encode(&Reply::error(REPLIES_TOO_LARGE), Protocol::Resp2, &mut error);
+        let mut budget = ReplyBudget::new(&out, COMMANDS_MAX, 16 << 20);
+        for _ in 0..COMMANDS_MAX {
+            if budget.start_command(&out) && budget.admits(reply, &out) {
+                encode(reply, Protocol::Resp2, &mut out);
+            } else {
+                out.extend_from_slice(&error);
+                failures += 1;
+            }
+        }
+        (out.len(), failures)
+    }
+
+    #[test]
+    fn replies_and_errors_together_fit_the_default_output_buffer() {
+        let (bytes, _) = run_longest(&Reply::Bulk(&[0; 1000]));
+        assert!(bytes < 63 << 20, "{bytes}");
+        assert_eq!(run_longest(&Reply::Ok), (5 * COMMANDS_MAX, 0));
     }
 }
