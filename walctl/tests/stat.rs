@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::support::memory::with_memory_limit;
 use crate::support::model::{random_log, records};
 use crate::support::*;
 
@@ -53,4 +54,29 @@ fn a_damaged_log_is_counted_up_to_the_damage() {
         Sandbox::new("rot-in-the-middle").json("stat data", 4)["bytes"],
         147
     );
+}
+
+#[test]
+fn memory_does_not_grow_with_the_number_of_keys() {
+    let mut log = TestLog::new(0);
+    log.group(&[(1, 0, string(b"largest", &[0; 9000]))]);
+    // The keys alone exceed the memory limit.
+    let padding = "k".repeat(4000);
+    for group in 0..35 {
+        let keys: Vec<_> = (0..500)
+            .map(|number| format!("{group}:{number}{padding}"))
+            .collect();
+        let records: Vec<_> = keys
+            .iter()
+            .map(|key| (1, 0, string(key.as_bytes(), b"")))
+            .collect();
+        log.write(&records);
+    }
+    let dir = log.path().to_str().unwrap();
+    let output = with_memory_limit(&["stat", dir, "--json"]);
+    assert_contains(&stderr(&output), "lower bounds");
+    assert_eq!(objects(&output)[0]["records"], 2 + 35 * 500);
+    assert_eq!(objects(&output)[0]["largest_keys"][0]["key"], "largest");
+    let output = with_memory_limit(&["history", dir, "largest", "--json"]);
+    assert_eq!((code(&output), objects(&output).len()), (0, 1));
 }

@@ -12,13 +12,17 @@ use serde::Serialize;
 
 use crate::exit::{Exit, Result};
 use crate::log::{Entry, Event, Log};
-use crate::output::{Object, Output, object};
+use crate::output::{Object, Output, note, object};
 use crate::source::Source;
 use crate::text::{Escaped, Time};
 use crate::verdict::GapPolicy;
 
 /// The time histogram doubles its step until it has at most this many rows.
 const TIME_ROWS_MAX: usize = 24;
+/// The memory for the counts per key. Every operation has its own key, so a long log has too many to keep.
+const KEYS_BYTES_MAX: usize = 16 << 20;
+/// The approximate memory of a map entry, without its key.
+const KEY_OVERHEAD_BYTES: usize = 128;
 const QUANTILES: [(&str, f64); 5] = [
     ("min", 0.0),
     ("p50", 0.5),
@@ -31,8 +35,8 @@ const HELP: &str = "\
 Sizes include the 24-byte record header. A Transaction counts as one record; its inner records count towards their \
 databases and keys. Percentiles have three significant digits.
 
-The largest keys are those with the most bytes written to the log. Finding them needs memory for every distinct key; \
---top 0 turns this off.
+The largest keys are those with the most bytes written to the log. With very many distinct keys, stat \
+drops the smaller ones to bound its memory. It then says that the counts per key are lower bounds.
 
 Counting stops at damage, with the exit code of walctl verify.
 
@@ -71,6 +75,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             Event::Record(entry) => stats.add(&entry),
             Event::Gap(gap) => result = gaps.handle(gap),
         }
+    }
+    if stats.dropped_keys {
+        note!("the log has too many keys to count each one; the counts of the largest keys are lower bounds");
     }
     out.json_or_text(&stats.json(), &stats)?;
     result.map(|()| gaps.finish())
@@ -115,6 +122,8 @@ struct Stats {
     by_opcode: BTreeMap<u8, Count>,
     by_db: BTreeMap<u8, Count>,
     by_key: HashMap<(u8, Vec<u8>), Count>,
+    by_key_bytes: usize,
+    dropped_keys: bool,
     /// Keyed by the start of each interval, in Unix milliseconds.
     by_time: BTreeMap<u64, Count>,
     time_step_ms: u64,
@@ -141,8 +150,29 @@ impl Stats {
             let bytes = part.record.encoded_len();
             self.by_db.entry(db).or_default().add(1, bytes);
             if let Some(key) = part.key().filter(|_| self.top > 0) {
-                self.by_key.entry((db, key.to_vec())).or_default().add(1, bytes);
+                self.add_key(db, key, bytes);
             }
+        }
+    }
+
+    /// Counts a record of `key`. When the map is full, drops the half of the keys with the fewest bytes.
+    fn add_key(&mut self, db: u8, key: &[u8], bytes: u64) {
+        let count = self.by_key.entry((db, key.to_vec())).or_default();
+        count.add(1, bytes);
+        if count.records == 1 {
+            self.by_key_bytes += KEY_OVERHEAD_BYTES + key.len();
+        }
+        let kept = self.by_key.len() / 2;
+        if self.by_key_bytes > KEYS_BYTES_MAX && kept >= self.top {
+            let mut keys: Vec<_> = self.by_key.drain().collect();
+            keys.select_nth_unstable_by(kept, |a, b| (b.1.bytes, &a.0).cmp(&(a.1.bytes, &b.0)));
+            keys.truncate(kept);
+            self.by_key_bytes = keys
+                .iter()
+                .map(|((_, key), _)| KEY_OVERHEAD_BYTES + key.len())
+                .sum();
+            self.by_key.extend(keys);
+            self.dropped_keys = true;
         }
     }
 
