@@ -82,6 +82,40 @@ fn the_base_that_reaches_furthest_is_used() {
     }
 }
 
+/// The snapshot covers the corrupt record, so the truncation is the only loss.
+#[test]
+fn a_truncated_newest_segment_is_reported_after_other_damage() {
+    let mut log = TestLog::new(0);
+    log.group(&[(1, 0, string(b"corrupt", b"1"))]);
+    log.group(&[(2, 0, string(b"kept", &[1; 40_000]))]);
+    fixtures::take_snapshot(&log, log.end());
+    let at = log.find(b"corrupt");
+    log.group(&[(3, 0, string(b"also kept", b"1"))]);
+    log.seal();
+    log.group(&[(4, 0, string(b"lost", &[1; 40_000]))]);
+    for (length, live) in [(4096, false), (5000, true)] {
+        let sandbox = Sandbox::copy_of(&log);
+        let _server = live.then(|| sandbox.lock("data"));
+        let segments = sandbox.list("data/wal");
+        sandbox.edit(&segments[0], |bytes| bytes[at] ^= 1);
+        sandbox.edit(&segments[1], |bytes| bytes.truncate(length));
+        assert_eq!(repair(&sandbox, Some("truncated"))["keys"], 3);
+    }
+}
+
+#[test]
+fn a_segment_missing_from_a_live_directory_is_not_mistaken_for_retention() {
+    let mut log = TestLog::new(0);
+    log.group(&[(1, 0, string(b"kept", &[1; 40_000]))]);
+    fixtures::take_snapshot(&log, log.end());
+    log.group(&[(2, 0, string(b"lost", b"1"))]);
+    log.group(&[(3, 0, string(b"left behind", &[1; 40_000]))]);
+    let sandbox = Sandbox::copy_of(&log);
+    let _server = sandbox.lock("data");
+    sandbox.remove(&sandbox.list("data/wal")[0]);
+    assert_eq!(repair(&sandbox, Some("these records are missing"))["keys"], 1);
+}
+
 #[test]
 fn a_snapshot_taken_without_concurrent_writes_needs_no_log() {
     let mut log = TestLog::new(0);

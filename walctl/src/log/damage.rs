@@ -53,6 +53,15 @@ pub(super) fn diagnose(
     inspect().unwrap_or_else(|error| gap(Cause::Unreadable, &error.to_string()))
 }
 
+/// Whether `error` at `offset` shows that the file was truncated. Segments are preallocated, and only a seal can fill one.
+pub(super) fn is_truncated(offset: u64, error: Option<FrameError>, after_seal: bool) -> bool {
+    match error {
+        Some(FrameError::PayloadOutsideFile(_)) => true,
+        Some(FrameError::EndOfFile) => !after_seal || offset <= SEGMENT_HEADER_BYTES as u64,
+        _ => false,
+    }
+}
+
 /// Returns a gap if `control` proves that the log continued after `end`. `segment` is the newest segment found.
 pub(super) fn missing_tail(control: &Control, segment: Option<Lsn>, end: Gap) -> Option<Gap> {
     let clean_end = control.clean_end.filter(|lsn| *lsn >= end.from);

@@ -131,6 +131,11 @@ impl Gap {
         }
     }
 
+    pub(crate) fn truncated(file: &str, offset: u64, from: Lsn) -> Gap {
+        let message = "the newest segment is truncated; later records may be missing";
+        Gap::new(Cause::Missing, file, offset, from, message)
+    }
+
     pub(crate) fn up_to(self, to: Lsn) -> Gap {
         Gap { to: Some(to), ..self }
     }

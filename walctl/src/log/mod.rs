@@ -34,6 +34,8 @@ pub(crate) struct Log {
     segment: Option<SegmentHeader>,
     /// The checksum of the current segment's records so far. `None` after a gap.
     segment_crc: Option<Hasher>,
+    after_seal: bool,
+    truncated_at: Option<Gap>,
     salvage: bool,
     following: bool,
 }
@@ -50,6 +52,8 @@ impl Log {
             queue: Queue::new(range),
             segment: None,
             segment_crc: None,
+            after_seal: false,
+            truncated_at: None,
             salvage: false,
             following: false,
         })
@@ -83,6 +87,11 @@ impl Log {
     /// The end of the last frame that was read.
     pub(crate) fn lsn(&self) -> Lsn {
         self.reader.lsn()
+    }
+
+    /// After the last event: the lost range if the newest segment file was truncated. Such a log can look complete.
+    pub(crate) fn truncated_at(&self) -> Option<Gap> {
+        self.truncated_at.clone()
     }
 
     /// Resumes after the end of the log, to read newly appended frames. Fails if the log was rewritten.
@@ -140,6 +149,10 @@ impl Log {
                 segments_left,
             }) => {
                 let gap = damage::diagnose(&self.source, &file, offset, lsn, stop);
+                if segments_left == 0 && damage::is_truncated(offset, stop, self.after_seal) {
+                    self.truncated_at
+                        .get_or_insert(Gap::truncated(&gap.file, offset, lsn));
+                }
                 if gap.cause == Cause::Missing && segments_left == 0 {
                     self.finish(gap);
                 } else {
@@ -170,6 +183,7 @@ impl Log {
             Some(crc) if !damaged => crc.update(&self.queue.payload),
             _ => self.segment_crc = None,
         }
+        self.after_seal = header.seal;
         self.queue.push_frame(header, damaged);
     }
 

@@ -58,6 +58,7 @@ fn replay(source: &Source, target: Target, report: &LogReport) -> Result<Built> 
     let mut builder = Builder {
         source,
         target,
+        refused: report.row.refuses(),
         synced,
         read_to: Some(state.lsn),
         stopped: target == Target::Lsn(state.lsn),
@@ -74,13 +75,15 @@ fn replay(source: &Source, target: Target, report: &LogReport) -> Result<Built> 
             Err(gap) => builder.gap(gap)?,
         }
     }
-    builder.check_tail(report)?;
+    builder.check_tail(report, &log)?;
     builder.finish()
 }
 
 struct Builder<'a> {
     source: &'a Source,
     target: Target,
+    /// The server would refuse the directory. Missing records are then damage, even while a server runs.
+    refused: bool,
     /// Changes after this lsn may not be on disk yet.
     synced: Lsn,
     /// The end of the last record or gap. `None` after a gap of unknown extent.
@@ -162,7 +165,7 @@ impl Builder<'_> {
         let Some(from) = self.read_to.filter(|read_to| *read_to < lsn) else {
             return Ok(());
         };
-        let cause = if self.source.is_live() {
+        let cause = if self.source.is_live() && !self.refused {
             Cause::Retention
         } else {
             Cause::Missing
@@ -170,8 +173,8 @@ impl Builder<'_> {
         self.gap(Gap::new(cause, "wal", 0, from, "these records are missing").up_to(lsn))
     }
 
-    /// Uses the verdict's evidence that the log was once longer.
-    fn check_tail(&mut self, report: &LogReport) -> Result<()> {
+    /// Uses the evidence that the log was once longer.
+    fn check_tail(&mut self, report: &LogReport, log: &Log) -> Result<()> {
         let durable = report
             .findings
             .iter()
@@ -179,20 +182,16 @@ impl Builder<'_> {
         let snapshot_end = report.snapshot.as_ref().map(|snapshot| snapshot.end);
         self.expect_log_up_to(durable.chain(snapshot_end).max().unwrap_or_default())?;
         let clean_end = report.control.as_ref().and_then(|control| control.clean_end);
-        if let Some(end) = report
-            .end
-            .as_ref()
-            .filter(|_| report.is_truncated() && clean_end.is_none())
-        {
-            let message = "the newest segment is truncated; later records may be missing";
-            let file = self.source.segment_label(&end.segment);
-            self.loss.add_gap(Gap::new(
-                Cause::Missing,
-                &file,
-                end.offset,
-                report.end_lsn,
-                message,
-            ));
+        let truncated = match &report.end {
+            Some(end) if report.is_truncated() => {
+                let file = self.source.segment_label(&end.segment);
+                Some(Gap::truncated(&file, end.offset, report.end_lsn))
+            }
+            // The verdict stops at the first damage, so it cannot see a truncation after that.
+            _ => log.truncated_at().filter(|_| self.refused),
+        };
+        if let Some(gap) = truncated.filter(|_| clean_end.is_none()) {
+            self.loss.add_gap(gap);
         }
         Ok(())
     }
