@@ -12,6 +12,7 @@ mod dump;
 mod dump_is_complete;
 mod follow;
 mod history;
+mod large_segment;
 mod live;
 mod past_damage;
 mod pending;
