@@ -72,8 +72,10 @@ fn a_damaged_log_is_refused_and_unchanged() {
             "walctl verify",
             "nothing was changed",
             &format!("walctl restore {name} --into {name}.restored"),
+            "backup",
         ],
     );
+    assert_eq!(ended.stderr.matches("expected crc").count(), 1);
     assert_eq!(contents(dir.path()), before);
 }
 

@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
-use idem_wal::recovery::restore::restore_command;
-use idem_wal::recovery::{LogReport, NullSink, Verdict, VerifyOptions, verify_log};
+use idem_protocol::wal::FRAME_HEADER_BYTES;
+use idem_wal::recovery::restore::{refusal_advice, restore_command};
+use idem_wal::recovery::{LogReport, NullSink, Row, Verdict, VerifyOptions, verify_log};
 
 use crate::exit::{Error, Exit, Result};
 use crate::log::{Cause, Event, Gap, Log};
@@ -49,24 +50,30 @@ pub(crate) fn refusal(source: &Source, report: &LogReport) -> Error {
 
 /// Advice for the operator. If the server would refuse the directory, the last line is the restore command.
 pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
-    let advice = match report.verdict {
-        Verdict::New => return "Next: if you expected a log here, check the path and the mount.".to_owned(),
-        Verdict::Clean if report.live => return "Next: nothing; the server is running.".to_owned(),
+    match report.verdict {
+        Verdict::New => "Next: if you expected a log here, check the path and the mount.".to_owned(),
+        Verdict::Clean if report.live => "Next: nothing; the server is running.".to_owned(),
+        Verdict::Clean if looks_like_archive(report) => format!(
+            "Next: this looks like an archive. Do not start a server in it. To use it:\n  {}",
+            restore_command(source.path())
+        ),
         Verdict::Clean | Verdict::TornTail | Verdict::UnprovenTail => {
-            return format!(
+            format!(
                 "Next: the server can start. The log is usable up to lsn {}.",
                 report.end_lsn
-            );
+            )
         }
-        Verdict::Foreign => {
-            "use the version that wrote these files, or move the foreign files away. If damage remains"
-        }
-        Verdict::IoError => "check the permissions and the disk. If the file stays unreadable",
-        Verdict::Rot | Verdict::Hole | Verdict::Bug => {
-            "restore into a new directory. The command reports any loss first"
-        }
-    };
-    format!("Next: {advice}:\n  {}", restore_command(source.path()))
+        refused => refusal_advice(refused, source.path()),
+    }
+}
+
+/// An archive has no marker, but its newest segment has room for exactly one seal. A server preallocates its segments.
+///
+/// A crash with an exactly full segment looks the same, so use this only for advice.
+fn looks_like_archive(report: &LogReport) -> bool {
+    let newest = report.segments.last();
+    report.row == Row::B
+        && newest.is_some_and(|segment| segment.file_bytes == segment.used_bytes + FRAME_HEADER_BYTES as u64)
 }
 
 /// The error for a command that stops at `gap`.

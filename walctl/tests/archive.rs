@@ -1,6 +1,7 @@
 //! `walctl archive`.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use crate::support::model::random_log;
 use crate::support::*;
@@ -27,6 +28,17 @@ fn each_run_brings_the_store_up_to_date() {
             assert_eq!(sandbox.json(ARCHIVE, 0)["bytes_copied"], 0);
             assert!(image(&sandbox.path("store")) == before);
         }
+    }
+}
+
+#[test]
+fn only_a_new_store_gets_the_mode_of_its_source() {
+    let sandbox = Sandbox::new("clean");
+    for mode in [0o710, 0o755] {
+        fs::set_permissions(sandbox.path("data"), fs::Permissions::from_mode(mode)).unwrap();
+        sandbox.run(ARCHIVE, 0);
+        let store = fs::metadata(sandbox.path("store")).unwrap();
+        assert_eq!(store.permissions().mode() & 0o777, 0o710);
     }
 }
 

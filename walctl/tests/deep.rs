@@ -299,6 +299,10 @@ fn damage_before_the_snapshots_is_a_finding_and_checking_resumes_after_it() {
         assert_eq!(lines[0]["file"], first["data/".len()..], "fault {index}");
         assert_eq!(lines[0]["expected_crc"] != lines[0]["found_crc"], index == 0);
         assert_eq!(lines.last().unwrap()["deep"]["snapshots"], 1, "fault {index}");
+        assert_contains(
+            &stdout(&sandbox.run("verify data --deep", 0)),
+            "--deep found problems",
+        );
     }
 }
 

@@ -82,3 +82,12 @@ fn a_restored_log_differs_by_cluster_or_epoch() {
         assert_eq!(sandbox.json("diff data new", 7)["reason"], reason);
     }
 }
+
+#[test]
+fn the_longer_log_is_named_by_its_path() {
+    let sandbox = Sandbox::copy_of(&random_log(0, 2));
+    sandbox.install("other", &random_log(0, 5));
+    for (line, exit) in [("diff data other", 0), ("diff other data --exact", 7)] {
+        assert_contains(&stdout(&sandbox.run(line, exit)), "other continues");
+    }
+}

@@ -66,3 +66,12 @@ fn operations_whose_begin_is_no_longer_in_the_log_come_first() {
         ["old"]
     );
 }
+
+#[test]
+fn keys_and_tokens_are_quoted_for_redis_cli() {
+    let mut log = TestLog::new(0);
+    log.group(&[(1, 0, pending(b"a b", FAR_MS, b"\xff\"\\", b"it's"))]);
+    let text = stdout(&Sandbox::copy_of(&log).run("pending data", 0));
+    assert_contains(&text, r#" "a b" "#);
+    assert_contains(&text, r#"fingerprint "\xff\"\\"  owner "it's""#);
+}

@@ -255,3 +255,12 @@ fn a_read_only_mount_can_be_verified() {
     assert_eq!(objects(&output)[0]["letter"], "A");
     assert!(objects(&output).len() > 10);
 }
+
+#[test]
+fn a_missing_first_segment_is_reported_as_a_range() {
+    let sandbox = Sandbox::new("clean");
+    sandbox.remove("data/wal/00000000000000000000.wal");
+    let text = stdout(&sandbox.run("verify data", 5));
+    assert_contains(&text, "lsn 0 to 3148 is missing");
+    assert_contains(&text, "restore a backup");
+}

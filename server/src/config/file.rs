@@ -60,7 +60,13 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
 /// See [`load_file`].
 pub fn apply_text(name: &str, text: &str, options: &mut Options) -> Result<(), ConfigError> {
     let document = Document::parse(text).map_err(|error| {
-        ConfigError::new(format!("{name}: invalid TOML: {}", error.to_string().trim_end()))
+        // The parser's own diagram has several lines, which an error reply cannot hold.
+        let line = error.span().map_or(1, |span| line_of(text, span.start));
+        let source = text.lines().nth(line - 1).unwrap_or_default().trim();
+        ConfigError::new(format!(
+            "{name}: invalid TOML at line {line} (`{source:.80}`): {}",
+            error.message()
+        ))
     })?;
     for (key, item) in document.as_table().iter() {
         let line = document

@@ -140,6 +140,20 @@ mod tests {
     }
 
     #[test]
+    fn invalid_toml_is_reported_in_one_line() {
+        let error = edit(
+            "f.toml",
+            "port = 1\nport = 2\n",
+            std::iter::empty(),
+            &Options::default(),
+        );
+        assert_eq!(
+            error.unwrap_err(),
+            "f.toml: invalid TOML at line 2 (`port = 2`): duplicate key"
+        );
+    }
+
+    #[test]
     fn existing_options_are_updated_in_place() {
         let text = "# ours\n\nport   =  7000 # not 6379\n'timeout'\t= \"60\"#\n  maxmemory=\"1gb\"  # for now\n# end";
         check(

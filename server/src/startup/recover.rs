@@ -6,7 +6,7 @@
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::wal::{RawRecord, Record};
-use idem_wal::recovery::restore::restore_command;
+use idem_wal::recovery::restore::refusal_advice;
 use idem_wal::recovery::{
     self, Finding, FindingKind, LogReport, RecordLocation, Sink, Verdict, VerifyOptions,
 };
@@ -148,24 +148,26 @@ fn check_verdict(report: &LogReport, options: &Options) -> Result<(), StartError
 fn refusal(report: &LogReport, options: &Options, by_option: bool) -> String {
     use std::fmt::Write;
     let dir = options.dir.display();
-    let mut text = format!(
-        "refused: {} {} in {dir}: the log is valid up to lsn {}",
-        report.letter(),
-        report.verdict.word(),
-        report.end_lsn
-    );
+    let mut text = format!("refused: {} {} in {dir}", report.letter(), report.verdict.word());
+    // A hole can lie before `end_lsn`.
+    if report.verdict != Verdict::Hole {
+        text += &format!(": the log is valid up to lsn {}", report.end_lsn);
+    }
     if by_option {
         text.push_str(
             " and ends in invalid bytes that may have been synced; without --strict-recovery the server truncates them",
         );
     }
-    for finding in report.reasons() {
+    let mut reasons: Vec<_> = report.reasons().collect();
+    // Several findings can describe the same corrupt record.
+    reasons.dedup_by(|a, b| a.found_crc.is_some() && a.location == b.location);
+    for finding in reasons {
         write!(text, "\n  {}", describe(finding)).expect("a string takes every write");
     }
     write!(
         text,
-        "\nnothing was changed; `walctl verify {dir}` shows all findings. To recover into a new directory:\n  {}",
-        restore_command(&options.dir)
+        "\nnothing was changed; `walctl verify {dir}` shows all findings.\n{}",
+        refusal_advice(report.verdict, &options.dir)
     )
     .expect("a string takes every write");
     text

@@ -19,6 +19,7 @@ use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 use super::epoch::{HISTORY_MAX, Opened, Resume, epoch_start_bytes, open_epoch, salt};
 use super::error::OpenError;
 use super::params::OpenParams;
+use super::report::Verdict;
 use crate::batch::Position;
 use crate::control::ControlFile;
 use crate::segment::create_segment;
@@ -26,6 +27,28 @@ use crate::snapshot::{FinishedSnapshot, SnapshotWriter};
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
 use crate::writer::WriterPosition;
+
+/// The next steps after `dir` was refused with `verdict`. The last line is the [`restore_command`].
+pub fn refusal_advice(verdict: Verdict, dir: &Path) -> String {
+    let advice = match verdict {
+        Verdict::Foreign => {
+            "use the version that wrote these files, or move the foreign files away. If damage remains"
+        }
+        Verdict::IoError => "check the permissions and the disk. If the file stays unreadable",
+        Verdict::Rot => {
+            "if a backup has the whole damaged segment, replace that file in a copy of this directory.\n\
+             This loses nothing. Never take the newest segment or the control file from a backup.\n\
+             Otherwise restore into a new directory. The command reports any loss first"
+        }
+        Verdict::Hole => {
+            "check the mounts. If a backup has the lost segment or snapshot, add it to a copy of this directory.\n\
+             Never take the newest segment or the control file from a backup.\n\
+             Otherwise restore into a new directory. If this command exits with 5, restore a backup instead"
+        }
+        _ => "restore into a new directory. The command reports any loss first",
+    };
+    format!("Next: {advice}:\n  {}", restore_command(dir))
+}
 
 /// The shell command that repairs `dir` into an unused directory beside it. The server and `walctl verify` print it.
 pub fn restore_command(dir: &Path) -> String {

@@ -33,18 +33,19 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let (a, b) = (Source::at(&args.a)?, Source::at(&args.b)?);
+    let path = |side: &str| if side == "A" { a.path() } else { b.path() }.display();
     let comparison = match retry_if_overtaken(|| compare(&a, &b, Lsn::ZERO))? {
         Comparison::Equal {
             to,
             longer: Some(side),
             ..
-        } if args.exact => Comparison::different(to, "end", format!("only {side} continues")),
+        } if args.exact => Comparison::different(to, "end", format!("only {} continues", path(side))),
         other => other,
     };
     match comparison {
         Comparison::Equal { from, to, longer } => {
             let rest = longer.map_or("both logs end there".to_owned(), |side| {
-                format!("{side} continues")
+                format!("{} continues", path(side))
             });
             let json = object! { equal: true, to_lsn: to.get(), from_lsn: from.get(), longer: longer };
             out.json_or_text(&json, format_args!("equal: lsn {from} to {to}; {rest}"))?;

@@ -19,7 +19,8 @@ use crate::state::{self, State, Target, idem_record};
 use crate::text::{Escaped, Time, now_ms};
 
 const HELP: &str = "\
-Columns: time of the BEGIN (UTC), database, key, deadline, owner, fingerprint.
+Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner. Keys and tokens are quoted where \
+needed, so that you can paste them at the redis-cli prompt.
 
 If the retained log no longer holds the BEGIN, its time is unknown (null in JSON). These operations come first, and \
 --older-than never hides them. Operations that had expired at the time of the newest record are not listed.
@@ -65,10 +66,24 @@ impl fmt::Display for Operation<'_> {
             f,
             "{since:24}  {:>3}  {:24}  {deadline}",
             self.db,
-            self.key.to_string()
+            quoted(self.key)
         )?;
-        write!(f, "  owner {}  fingerprint {}", self.owner, self.fingerprint)
+        write!(
+            f,
+            "  fingerprint {}  owner {}",
+            quoted(self.fingerprint),
+            quoted(self.owner)
+        )
     }
+}
+
+/// Formats one argument for the redis-cli prompt, which decodes `\xNN` only inside double quotes.
+fn quoted(bytes: Escaped<'_>) -> String {
+    let text = bytes.to_string();
+    if text.is_empty() || text.contains([' ', '"', '\'', '\\']) {
+        return format!("\"{}\"", text.replace('"', "\\\""));
+    }
+    text
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {

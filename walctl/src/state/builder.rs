@@ -69,6 +69,9 @@ fn replay(source: &Source, target: Target, report: &LogReport) -> Result<Built> 
         loss: Loss::default(),
         state,
     };
+    if builder.state.lsn > Lsn::ZERO {
+        builder.loss.advance(builder.state.lsn, builder.state.time);
+    }
     while let Some(next) = log.next_record()? {
         match next {
             Ok(entry) => builder.record(&entry)?,
@@ -99,6 +102,7 @@ impl Builder<'_> {
     fn record(&mut self, entry: &Entry<'_>) -> Result<()> {
         self.expect_log_up_to(entry.raw.lsn)?;
         self.read_to = Some(entry.raw.end());
+        self.loss.advance(entry.raw.end(), entry.raw.time);
         self.highest_epoch = self.highest_epoch.max(entry.epoch.number);
         self.stopped = self.stopped || self.stops_before(entry)?;
         if self.stopped {

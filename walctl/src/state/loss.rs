@@ -12,6 +12,13 @@ use crate::text::{Escaped, Time};
 const LISTED_MAX: usize = 20;
 const KEY_BYTES_MAX: usize = 128;
 
+/// A gap, and the times of the readable records around it.
+struct LostRange {
+    gap: Gap,
+    after: Option<UnixMs>,
+    before: Option<UnixMs>,
+}
+
 #[derive(Default)]
 pub(crate) struct Loss {
     /// The state is exact only up to this lsn.
@@ -21,17 +28,36 @@ pub(crate) struct Loss {
     pub(crate) dropped: u64,
     /// IdempotencyPut records that were applied after the first damage.
     pub(crate) salvaged: u64,
-    gaps: Vec<Gap>,
+    gaps: Vec<LostRange>,
+    /// The end and time of the last readable record.
+    last_read: Option<(Lsn, UnixMs)>,
     first_dropped: Option<(Lsn, UnixMs)>,
     last_dropped: (Lsn, UnixMs),
     keys: BTreeSet<Vec<u8>>,
 }
 
 impl Loss {
+    /// Notes a readable record that ends at `end`. Its time bounds the gaps next to it.
+    pub(super) fn advance(&mut self, end: Lsn, time: UnixMs) {
+        self.last_read = Some((end, time));
+        for range in &mut self.gaps {
+            range.before.get_or_insert(time);
+        }
+    }
+
     pub(super) fn add_gap(&mut self, gap: Gap) {
         self.gap_count += 1;
         if self.gaps.len() < LISTED_MAX {
-            self.gaps.push(gap);
+            // A gap that is found late can start before the last record.
+            let after = self
+                .last_read
+                .filter(|(end, _)| *end <= gap.from)
+                .map(|(_, time)| time);
+            self.gaps.push(LostRange {
+                gap,
+                after,
+                before: None,
+            });
         }
     }
 
@@ -54,10 +80,18 @@ impl Loss {
     /// Prints the loss report on stderr.
     pub(crate) fn report(&self) {
         if self.is_empty() {
-            return note!("no records are left behind");
+            return note!("no records are left behind in the source");
         }
-        for gap in &self.gaps {
-            note!("lost: {gap}");
+        let text = |time: Option<UnixMs>| {
+            time.map_or("an unknown time".to_owned(), |time| Time::from(time).to_string())
+        };
+        for range in &self.gaps {
+            note!("lost: {}", range.gap);
+            note!(
+                "  these unreadable records were written between {} and {}",
+                text(range.after),
+                text(range.before)
+            );
         }
         if self.gap_count > self.gaps.len() {
             note!(
@@ -69,7 +103,7 @@ impl Loss {
             let (to, to_time) = self.last_dropped;
             let (from_time, to_time) = (Time::from(from_time), Time::from(to_time));
             note!(
-                "left behind: {} readable records in lsn {from} to {to} ({from_time} to {to_time})",
+                "left behind: {} readable records are dropped (not applied), in lsn {from} to {to} ({from_time} to {to_time})",
                 self.dropped
             );
         }

@@ -30,7 +30,7 @@ pub(super) const WAL_KEEP_BYTES: OptionRow = OptionRow {
     name: "wal-keep-bytes",
     value: "SIZE",
     default: "1gb",
-    help: "Amount of log to retain before the snapshots, for history and point-in-time recovery",
+    help: "Amount of log older than the snapshots to retain, for history and point-in-time recovery",
     kind: Kind::Size,
     at_run_time: true,
     set: |options, text| set_size(&mut options.wal_keep_bytes, text, 0, 1 << 50),

@@ -226,6 +226,8 @@ fn describe(stop: &Option<FrameError>) -> String {
             )
         }
         Some(FrameError::LsnGap(header)) => format!("a frame of lsn {}", header.lsn),
+        // The finding has the two CRCs in separate fields.
+        Some(error) if error.crcs().is_some() => "a record has a wrong CRC".to_owned(),
         Some(FrameError::Payload(_, error)) => format!("a frame with a bad record: {error}"),
     }
 }

@@ -118,7 +118,7 @@ impl<S: Storage> Scan<'_, S> {
         };
         if segments[0].first > start {
             let message = format!(
-                "the log starts at lsn {} instead of lsn {start}",
+                "log lsn {start} to {} is missing before this segment, and no usable snapshot covers it",
                 segments[0].first
             );
             self.note(missing(message, &segments[0].name, start));

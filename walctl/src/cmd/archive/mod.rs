@@ -42,7 +42,7 @@ Examples:
 pub(crate) struct Args {
     /// The data directory.
     dir: PathBuf,
-    /// The archive. It is created if it does not exist.
+    /// The archive. If it does not exist, it is created with the mode of DIR.
     #[arg(long, value_name = "STORE")]
     into: PathBuf,
     /// Accepted so that scripts can pass it to both restore and archive. Archiving never asks.

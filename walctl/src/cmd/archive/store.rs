@@ -1,6 +1,8 @@
 //! The directory that `archive` writes.
 
+use std::fs::{self, Permissions};
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use idem_protocol::Lsn;
@@ -42,7 +44,12 @@ impl Store {
         for dir in [Dir::Wal, Dir::Snap] {
             output_guard::check_outside_source(&path.join(dir.path()), source.path())?;
         }
+        let is_new = !resolved.exists();
         DiskStorage::create(&resolved).context(path.display())?;
+        // Some backup file systems have no modes. That must not prevent the backup.
+        if is_new && let Err(error) = copy_mode(source.path(), &resolved) {
+            note!("cannot set the mode of {}: {error}", path.display());
+        }
         let lock = DirLock::exclusive(&resolved, LOCK_WAIT).context(path.display())?;
         let disk = lock.storage().context(path.display())?;
         // The control file is updated in place, so a link could lead into the source.
@@ -132,6 +139,12 @@ impl Store {
         }
         Ok(())
     }
+}
+
+/// Gives `store` the mode of `source`. The store stays writable for its owner, even if the source is read-only.
+fn copy_mode(source: &Path, store: &Path) -> io::Result<()> {
+    let mode = fs::metadata(source)?.permissions().mode();
+    fs::set_permissions(store, Permissions::from_mode(mode | 0o700))
 }
 
 /// Returns the end of the archived log, after checking that copying `source` cannot overwrite different records.

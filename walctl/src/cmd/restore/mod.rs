@@ -6,7 +6,7 @@
 mod staging;
 mod write;
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 
 use idem_protocol::{ClusterId, NodeId};
@@ -29,7 +29,8 @@ Without a point, restore recovers as much as possible. DIR may be damaged, incom
 Restore applies every record up to the first damage, and every readable IDEM record after it. It needs the log from \
 lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the missing range.
 
-Restore first reports what it leaves behind. A loss needs confirmation, or --yes when there is no terminal.
+Restore first reports two kinds of loss. Lost ranges are missing or unreadable (lost_ranges). Records left behind \
+are readable but not applied (dropped_records). A loss needs confirmation, or --yes when there is no terminal.
 
 DIR is never changed. NEW appears only when it is complete. It gets the owner and mode of DIR, a new node id, a new \
 cluster id and a higher epoch.
@@ -67,6 +68,11 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let Built { state, loss, .. } = built;
     progress::finish();
     loss.report();
+    // The source can be a stale backup, so this also holds when it is restored completely.
+    note!(
+        "the restored state ends at {}; any later operation could run again",
+        Time::from(state.time)
+    );
     if source.control().is_none() {
         note!("without a valid control file, walctl cannot detect missing segments at the end of the log");
     }
@@ -126,13 +132,14 @@ fn origin(source: &Source, built: &Built, same_cluster: bool) -> Result<Origin> 
 }
 
 fn confirm() -> Result<()> {
-    let mut answer = String::new();
-    if io::stdin().is_terminal() && io::stderr().is_terminal() {
-        note!("accept this loss? [y/N]");
-        io::stdin().read_line(&mut answer).context("reading the answer")?;
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Err(Error::usage("nothing was written; add --yes to accept this loss"));
     }
+    write!(io::stderr(), "walctl: accept this loss? [y/N] ").context("writing the prompt")?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).context("reading the answer")?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Error::usage("nothing was written; add --yes to accept this loss")),
+        _ => Err(Error::usage("cancelled; nothing was written")),
     }
 }

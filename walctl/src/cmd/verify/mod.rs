@@ -22,7 +22,7 @@ Verdicts and exit codes:
   2  TORN_TAIL      the last write is incomplete; the server truncates it
   3  UNPROVEN_TAIL  invalid bytes end the log; the server truncates them and warns
   4  ROT            synced data is corrupt
-  5  HOLE           a file is missing or too short
+  5  HOLE           a required file is missing, too short or unusable
   6  FOREIGN        a file has a newer format, or belongs to another node or cluster
   8  BUG            checksums are valid, but the contents contradict each other
   9  IO_ERROR       a read failed
@@ -31,7 +31,8 @@ The server refuses to start from code 4 up. The output then ends with the restor
 A live directory is checked up to its newest synced mark. Like the server, verify skips the segments before the newest \
 snapshot.
 
---deep also reads those segments. Damage there is a finding, but does not change the exit code. --deep also replays \
+--deep also reads those segments. Damage there is a finding, but does not change the exit code; scripts must \
+check that deep.findings is 0 in the last line of --json. --deep also replays \
 the log, which needs as much memory as the server. An invalid IDEM transition, or a snapshot that differs from the \
 replayed state, gives exit code 8.
 

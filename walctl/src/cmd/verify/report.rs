@@ -18,13 +18,18 @@ pub(super) fn print(
     deep: Option<&DeepReport>,
     out: &mut Output,
 ) -> Result<()> {
+    let only_deep_fails = !report.row.refuses() && deep.is_some_and(|deep| !deep.findings.is_empty());
     if !out.is_json() {
+        let meaning = if only_deep_fails {
+            "recovery accepts this log, but --deep found problems in it"
+        } else {
+            meaning(report)
+        };
         let live = if source.is_live() { ", live" } else { "" };
         out.text(format_args!(
-            "{} (row {}{live}): {}",
+            "{} (row {}{live}): {meaning}",
             report.verdict.word(),
-            report.letter(),
-            meaning(report)
+            report.letter()
         ))?;
     }
     for finding in &report.findings {
@@ -43,11 +48,12 @@ pub(super) fn print(
     for (json, text) in deep.iter().flat_map(|deep| &deep.findings) {
         out.json_or_text(json, format_args!("  deep: {text}"))?;
     }
-    let next = match deep {
-        Some(deep) if !deep.findings.is_empty() && !report.row.refuses() => {
-            "Next: keep a copy and investigate the deep findings. They do not prevent a start.".to_owned()
-        }
-        _ => next_step(source, report),
+    let next = if only_deep_fails {
+        "Next: keep a copy and investigate the deep findings. They do not prevent a start.\n\
+         A restore to an earlier point can fail. If this is a backup, make a new one."
+            .to_owned()
+    } else {
+        next_step(source, report)
     };
     let sections = [summary_text(report, deep), segment_table(report), next];
     let text: Vec<_> = sections
@@ -72,7 +78,7 @@ fn meaning(report: &LogReport) -> &'static str {
             "the log ends in invalid bytes with no evidence of a sync; the server saves and truncates them"
         }
         Row::F => "synced data is corrupt; the server refuses to start",
-        Row::G => "a file is missing or too short; the server refuses to start",
+        Row::G => "a required file is missing, too short or unusable; the server refuses to start",
         Row::H => "a file is from another node, cluster or newer version; the server refuses to start",
         Row::I => "a read failed; the server refuses to start",
         Row::J => "checksums are valid but the contents contradict each other; the server refuses to start",
