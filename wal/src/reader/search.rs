@@ -6,6 +6,8 @@
 use idem_protocol::Lsn;
 use idem_protocol::wal::{FRAME_ALIGN, FRAME_HEADER_BYTES, FrameHeader, Salt, frame};
 
+use crate::storage::durable::is_zero;
+
 /// Frames start at multiples of this.
 const ALIGN: usize = 8;
 const _: () = assert!(FRAME_ALIGN == 8, "ALIGN must equal FRAME_ALIGN");
@@ -74,7 +76,12 @@ fn is_plausible(end: Lsn, distance: u64, lsn: Lsn) -> bool {
 fn magics(bytes: &[u8], base: u64, start: u64) -> impl Iterator<Item = u64> {
     let first = usize::try_from((start % FRAME_ALIGN + FRAME_ALIGN - base % FRAME_ALIGN) % FRAME_ALIGN)
         .expect("below the alignment");
-    let last = (bytes.len() + 1).saturating_sub(FRAME_HEADER_BYTES);
+    // Most of the space after the end of a log is preallocated and empty.
+    let last = if is_zero(bytes) {
+        0
+    } else {
+        (bytes.len() + 1).saturating_sub(FRAME_HEADER_BYTES)
+    };
     (first..last)
         .step_by(ALIGN)
         .filter(|index| bytes[*index..index + 4] == frame::MAGIC)

@@ -10,6 +10,7 @@ use idem_protocol::wal::FrameHeader;
 use super::tail::TailImage;
 use crate::reader::{Search, SegmentReader};
 use crate::storage::StorageFile;
+use crate::storage::durable::is_zero;
 
 /// A valid frame header after L.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +60,7 @@ pub(crate) fn search<F: StorageFile>(
         if let Some(tail) = tail.as_deref_mut() {
             tail.push_after(offset, chunk)?;
         }
-        if chunk.iter().any(|byte| *byte != 0) {
+        if !is_zero(chunk) {
             after.junk = true;
         }
         offset += chunk.len() as u64;

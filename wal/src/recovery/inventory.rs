@@ -13,6 +13,7 @@ use super::report::{Finding, FindingKind};
 use super::sink::Sink;
 use crate::control::{CONTROL_NAME, read_copies};
 use crate::reader::{HeaderPage, Snapshot, SnapshotProblem, snapshot};
+use crate::storage::durable::is_zero;
 use crate::storage::{Dir, Storage, StorageFile, durable};
 
 /// The result of reading the control file.
@@ -109,7 +110,7 @@ pub(super) fn is_zero_from<S: Storage>(storage: &S, name: &str, from: u64) -> io
     loop {
         match durable::read_exact_or_end(&file, offset, &mut chunk)? {
             0 => return Ok(true),
-            read if chunk[..read].iter().any(|byte| *byte != 0) => return Ok(false),
+            read if !is_zero(&chunk[..read]) => return Ok(false),
             read => offset += read as u64,
         }
     }

@@ -10,6 +10,7 @@ use idem_protocol::Lsn;
 use idem_protocol::wal::FrameHeader;
 
 use crate::reader::out_of_memory;
+use crate::storage::durable::is_zero;
 
 /// Bytes after L are stored in blocks of this size. All-zero blocks are omitted.
 const BLOCK_BYTES: usize = 1 << 16;
@@ -74,7 +75,7 @@ impl TailImage {
     /// Adds bytes that follow L.
     pub(crate) fn push_after(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         for (index, block) in bytes.chunks(BLOCK_BYTES).enumerate() {
-            if block.iter().any(|byte| *byte != 0) {
+            if !is_zero(block) {
                 self.after
                     .push((offset + (index * BLOCK_BYTES) as u64, try_copy(block)?));
             }

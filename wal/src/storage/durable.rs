@@ -53,6 +53,13 @@ pub fn zero_fill(file: &impl StorageFile, from: u64, to: u64) -> io::Result<()> 
     Ok(())
 }
 
+/// Whether all bytes are zero. A slice comparison runs as `memcmp`, which is much faster than a loop with an early exit.
+pub(crate) fn is_zero(bytes: &[u8]) -> bool {
+    bytes
+        .chunks(ZERO_CHUNK_BYTES)
+        .all(|chunk| *chunk == ZEROS[..chunk.len()])
+}
+
 /// Syncs a file's data. The error includes the path.
 pub fn sync_file<S: Storage>(storage: &S, file: &S::File, dir: Dir, name: &str) -> Result<(), FatalError> {
     file.sync_data()
