@@ -14,7 +14,6 @@ use idem_engine::snapshot::SnapshotCursor;
 use idem_protocol::lsn::Lsn;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_wal::WriteError;
-use idem_wal::control::ControlFile;
 use idem_wal::housekeeping::Task;
 use idem_wal::snapshot::write::{FinishedSnapshot, SnapshotWriter};
 use idem_wal::storage::DiskStorage;
@@ -227,25 +226,20 @@ pub async fn run(shard: Rc<Shard>) {
 }
 
 async fn take(shard: &Rc<Shard>) -> Result<Lsn, String> {
-    let (start, storage, control, cluster) = {
+    let (start, storage, cluster) = {
         let mut core = shard.core.borrow_mut();
         core.snapshots.records_at_start = core.stats.records();
         let start = core.node.appended();
         core.client_log.write(ClientLine::Snapshot, Instant::now(), || {
             tracing::info!(start = start.get(), "snapshot begins");
         });
-        (
-            start,
-            core.storage.clone(),
-            core.control.clone(),
-            core.stats.identity.cluster,
-        )
+        (start, core.storage.clone(), core.stats.identity.cluster)
     };
     let (chunks, received) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let (report, finished) = oneshot::channel();
     let body = move || {
         let result = SnapshotWriter::begin(storage, cluster, start).map_err(|error| error.to_string());
-        let _ = report.send(result.and_then(|writer| write(writer, received, &control)));
+        let _ = report.send(result.and_then(|writer| write(writer, received)));
     };
     let spawned = std::thread::Builder::new()
         .name("idem-snapshot".to_owned())
@@ -294,11 +288,10 @@ async fn send_items(shard: &Rc<Shard>, chunks: mpsc::Sender<Chunk>) -> Result<()
             let done = cursor.step(core.node.keyspace(), at, time, CHUNK_BYTES, &mut chunk);
             let trailer = done.then(|| SnapshotTrailer {
                 end_lsn: at,
-                epoch: core.stats.identity.epoch,
+                epoch: core.log.batch.epoch(),
                 end_crc: core.log.batch.last_record_crc(),
                 log_time: time,
-                // The writer thread fills these from the control file, whose lock can be held during a sync.
-                history: Vec::new(),
+                history: core.log.batch.history().to_vec(),
                 databases: cursor.counts().to_vec(),
             });
             (trailer, core.node.counters().commands)
@@ -323,13 +316,11 @@ async fn send_items(shard: &Rc<Shard>, chunks: mpsc::Sender<Chunk>) -> Result<()
 fn write(
     mut writer: SnapshotWriter<DiskStorage>,
     mut chunks: mpsc::Receiver<Chunk>,
-    control: &ControlFile<DiskStorage>,
 ) -> Result<FinishedSnapshot, String> {
     while let Some(chunk) = chunks.blocking_recv() {
         match chunk {
             Chunk::Items(bytes) => writer.items(&bytes).map_err(message_or_exit)?,
-            Chunk::End(mut trailer) => {
-                trailer.history = control.read().history;
+            Chunk::End(trailer) => {
                 return writer.finish(&trailer).map_err(message_or_exit);
             }
         }

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use hdrhistogram::Histogram;
-use idem_protocol::{ClusterId, Epoch};
+use idem_protocol::ClusterId;
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
 use crate::client::DropReason;
@@ -27,8 +27,6 @@ pub struct Identity {
     pub tcp_port: u16,
     /// The cluster that the log belongs to.
     pub cluster: ClusterId,
-    /// The epoch that this start opened.
-    pub epoch: Epoch,
 }
 
 /// Network byte counters.

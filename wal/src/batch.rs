@@ -19,8 +19,9 @@
 
 use crc32fast::Hasher;
 use idem_protocol::wal::{FRAME_HEADER_BYTES, Opcode, RawRecord, Record, SEGMENT_HEADER_BYTES, padded};
-use idem_protocol::{Lsn, UnixMs};
+use idem_protocol::{Epoch, HistoryEntry, Lsn, UnixMs};
 
+use crate::history;
 use crate::storage::durable::widen;
 
 mod plan;
@@ -61,12 +62,14 @@ pub struct Batch {
     count: u32,
     crc: Hasher,
     clock_only: bool,
+    epochs: Vec<HistoryEntry>,
     /// Record bytes that may still be appended.
     reserved: u64,
 
     // The log's end.
     end: Lsn,
     last_record_crc: u32,
+    history: Vec<HistoryEntry>,
     log_time: UnixMs,
     last_seal: bool,
     /// A record other than Clock was taken since the last seal.
@@ -113,6 +116,8 @@ impl Batch {
             crc: Hasher::new(),
             clock_only: true,
             reserved: 0,
+            epochs: Vec::new(),
+            history: Vec::new(),
             end: position.lsn,
             last_record_crc: position.last_record_crc,
             log_time: position.log_time,
@@ -162,6 +167,7 @@ impl Batch {
     /// If the space was not reserved, or if `time` is before the previous record's time.
     pub fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
         self.check(record.encoded_len(), time);
+        self.note_epoch(record);
         let from = self.buffer.len();
         self.last_record_crc = record.encode(self.end, time, db, &mut self.buffer);
         self.appended_from(from, time, record.opcode() == Opcode::Clock)
@@ -174,10 +180,25 @@ impl Batch {
     pub fn append_raw(&mut self, raw: &RawRecord<'_>) -> Lsn {
         assert_eq!(raw.lsn, self.end, "records are copied in order");
         self.check(widen(raw.bytes.len()), raw.time);
+        if raw.opcode == Opcode::EpochStart.to_byte() {
+            self.note_epoch(&raw.decode().expect("the caller validated the record"));
+        }
         let from = self.buffer.len();
         self.buffer.extend_from_slice(raw.bytes);
         self.last_record_crc = raw.crc;
         self.appended_from(from, raw.time, raw.opcode == Opcode::Clock.to_byte())
+    }
+
+    fn note_epoch(&mut self, record: &Record<'_>) {
+        if let Record::EpochStart { epoch, node, .. } = *record {
+            let entry = HistoryEntry {
+                epoch,
+                node,
+                first_lsn: self.end,
+            };
+            self.epochs.push(entry);
+            history::extend(&mut self.history, &[entry]);
+        }
     }
 
     fn check(&self, bytes: u64, time: UnixMs) {
@@ -212,6 +233,20 @@ impl Batch {
     /// The CRC of the last appended record, or 0 at lsn 0.
     pub fn last_record_crc(&self) -> u32 {
         self.last_record_crc
+    }
+
+    /// The epochs of all appended records, oldest first.
+    pub fn history(&self) -> &[HistoryEntry] {
+        &self.history
+    }
+
+    pub(crate) fn set_history(&mut self, history: Vec<HistoryEntry>) {
+        self.history = history;
+    }
+
+    /// The epoch of the last appended EpochStart.
+    pub fn epoch(&self) -> Epoch {
+        self.history.last().map_or(Epoch::default(), |entry| entry.epoch)
     }
 
     /// The time of the last appended record.
@@ -267,6 +302,7 @@ impl Batch {
             count: self.count,
             crc: self.crc.clone().finalize(),
             clock_only: self.clock_only,
+            epochs: std::mem::take(&mut self.epochs),
             followed: false,
             placement,
         };

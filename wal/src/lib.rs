@@ -47,6 +47,7 @@
 pub mod batch;
 pub mod control;
 pub mod error;
+mod history;
 pub mod housekeeping;
 pub mod lock;
 pub mod reader;

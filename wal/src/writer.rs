@@ -7,6 +7,7 @@
 //! * A seal is synced before the next frame is written. Recovery therefore treats a missing seal before a frame as
 //!   damage.
 //! * The clean mark is durably cleared before the next frame is written.
+//! * An EpochStart is synced under every policy. Only then does its epoch enter the control file.
 //! * A failed write does not advance the position, so the same group can be written again.
 //! * After a failed sync, every call returns a [`FatalError`] without touching the disk.
 //!
@@ -15,11 +16,12 @@
 use std::io;
 
 use idem_protocol::wal::{FrameHeader, Salt, SegmentHeader};
-use idem_protocol::{ClusterId, Epoch, Lsn, NodeId};
+use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId};
 
 use crate::batch::{Group, Placement, Position, Spare};
 use crate::control::ControlFile;
 pub use crate::error::{FatalError, WriteError};
+use crate::history;
 use crate::segment::{ActiveSegment, Cursor, Rotation, open_segment};
 use crate::storage::Storage;
 
@@ -126,12 +128,32 @@ impl<S: Storage> LogWriter<S> {
     /// Writes one group, and first rotates the segment if planned. After `Retry`, the next call must pass the same
     /// group.
     pub fn write(&mut self, group: &mut Group) -> Result<(), WriteError> {
-        assert_eq!(group.first, self.written, "groups are written in order");
-        let result = self.try_write(group);
+        // A retry skips the frame if only the update of the history failed.
+        let is_written = group.end == self.written && !group.epochs.is_empty();
+        let result = if is_written {
+            Ok(())
+        } else {
+            self.write_frame(group)
+        };
+        let result = result.and_then(|()| self.record_epochs(&group.epochs));
         self.poison_if_fatal(result)
     }
 
-    fn try_write(&mut self, group: &mut Group) -> Result<(), WriteError> {
+    fn record_epochs(&mut self, epochs: &[HistoryEntry]) -> Result<(), WriteError> {
+        let Some(last) = epochs.last() else {
+            return Ok(());
+        };
+        self.epoch = last.epoch;
+        // Recovery treats a history entry as evidence that the log was durable up to it.
+        self.sync()?;
+        self.control.try_update(|control| {
+            control.newest_epoch = control.newest_epoch.max(last.epoch);
+            history::extend(&mut control.history, epochs);
+        })
+    }
+
+    fn write_frame(&mut self, group: &mut Group) -> Result<(), WriteError> {
+        assert_eq!(group.first, self.written, "groups are written in order");
         self.before_frame()?;
         if let Placement::Spare(spare) = group.placement
             // On a retry, the rotation may already be complete.
@@ -297,11 +319,6 @@ impl<S: Storage> LogWriter<S> {
     /// The epoch that new segment headers will record.
     pub fn epoch(&self) -> Epoch {
         self.epoch
-    }
-
-    /// Sets the epoch. Call it after writing an EpochStart.
-    pub fn set_epoch(&mut self, epoch: Epoch) {
-        self.epoch = epoch;
     }
 }
 

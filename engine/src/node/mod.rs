@@ -216,7 +216,7 @@ impl Node {
         self.config.bulk_bytes_max = bytes;
     }
 
-    /// The epoch in which this node is primary.
+    /// The epoch of the last EpochStart in the log.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
@@ -263,6 +263,9 @@ impl Node {
         let end = log.append(time, db, record);
         assert_eq!(end, log.appended(), "the log must return the record's end");
         self.barrier.append(end, time);
+        if let Record::EpochStart { epoch, .. } = *record {
+            self.epoch = epoch;
+        }
         note(self.barrier.changes_mut(), &self.keyspace, db, record, end);
         if !self.watches.is_empty() {
             self.watches.note(&self.keyspace, db, record, end);

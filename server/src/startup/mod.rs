@@ -187,7 +187,6 @@ pub fn start(options: &Options, settings: &Settings) -> Result<Started, StartErr
         run_id: run_id(&random),
         tcp_port: address.port(),
         cluster: control.read().cluster,
-        epoch,
     });
     let core = Core::new(Parts {
         node,

@@ -1,6 +1,6 @@
 //! The input and output types of the batch.
 
-use idem_protocol::{Lsn, UnixMs};
+use idem_protocol::{HistoryEntry, Lsn, UnixMs};
 
 /// The end of the log, from which a batch continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +56,8 @@ pub struct Group {
     pub crc: u32,
     /// The group holds only Clock records and needs no seal.
     pub clock_only: bool,
+    /// The epochs that begin in this group.
+    pub epochs: Vec<HistoryEntry>,
     /// Another group is already queued after this one. A single sync after the last group covers both.
     pub followed: bool,
     /// The segment that receives the frame.

@@ -14,13 +14,11 @@ use super::error::OpenError;
 use super::params::OpenParams;
 use super::report::LogReport;
 use crate::batch::{Batch, GROUP_BYTES_MAX, NotReserved, Position, Spare};
-use crate::control::{CONTROL_FILE_BYTES, ControlFile};
+use crate::control::ControlFile;
+use crate::history::HISTORY_MAX;
 use crate::segment::make_spare;
 use crate::storage::Storage;
 use crate::writer::{LogWriter, SaltSource, WriterParams, WriterPosition};
-
-/// The number of epochs in the history. At 40 bytes each, they fit one slot of the control file.
-pub(super) const HISTORY_MAX: usize = 1024;
 
 /// A log that is open for writing.
 pub struct Opened<S: Storage> {
@@ -156,6 +154,7 @@ pub(super) fn open_epoch<S: Storage>(
     let known = control.read();
     let mut batch = Batch::new(position.position, GROUP_BYTES_MAX);
     batch.set_segment_bytes(params.segment_bytes);
+    batch.set_history(known.history);
     for spare in resume.spares {
         batch.spare_ready(spare);
     }
@@ -172,7 +171,6 @@ pub(super) fn open_epoch<S: Storage>(
     };
     let mut writer = LogWriter::resume(storage.clone(), control.clone(), position, writer_params, salts)?;
 
-    let first_lsn = batch.appended();
     let log_time = params.now.max(batch.log_time());
     batch
         .reserve(epoch_start_bytes())
@@ -187,19 +185,6 @@ pub(super) fn open_epoch<S: Storage>(
     writer
         .write(&mut group)
         .map_err(|error| OpenError::write("the first record", bytes, error))?;
-    writer.sync()?;
-    writer.set_epoch(epoch);
-    let entry = HistoryEntry {
-        epoch,
-        node: known.node,
-        first_lsn,
-    };
-    control
-        .try_update(|control| {
-            control.newest_epoch = epoch;
-            control.history.push(entry);
-        })
-        .map_err(|error| OpenError::write("the control file", CONTROL_FILE_BYTES, error))?;
     assert_eq!(writer.synced(), batch.appended(), "the whole log is durable");
     Ok(Opened {
         writer,

@@ -16,12 +16,13 @@ use idem_protocol::control::{Control, Role};
 use idem_protocol::wal::{EpochReason, SEGMENT_HEADER_BYTES, Salt, SegmentHeader, snapshot_name};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
-use super::epoch::{HISTORY_MAX, Opened, Resume, epoch_start_bytes, open_epoch, salt};
+use super::epoch::{Opened, Resume, epoch_start_bytes, open_epoch, salt};
 use super::error::OpenError;
 use super::params::OpenParams;
 use super::report::Verdict;
 use crate::batch::Position;
 use crate::control::ControlFile;
+use crate::history::HISTORY_MAX;
 use crate::segment::create_segment;
 use crate::snapshot::{FinishedSnapshot, SnapshotWriter};
 use crate::storage::durable::sync_directory;

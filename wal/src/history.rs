@@ -1,0 +1,12 @@
+//! The epoch history: the EpochStart records of a log, oldest first.
+
+use idem_protocol::HistoryEntry;
+
+/// The number of epochs in the history. At 40 bytes each, they fit one slot of the control file.
+pub(crate) const HISTORY_MAX: usize = 1024;
+
+/// Appends `entries` and drops the oldest epochs above the limit.
+pub(crate) fn extend(history: &mut Vec<HistoryEntry>, entries: &[HistoryEntry]) {
+    history.extend_from_slice(entries);
+    history.drain(..history.len().saturating_sub(HISTORY_MAX));
+}
