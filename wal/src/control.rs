@@ -38,6 +38,8 @@ struct State {
     control: Control,
     /// True if this process has synced both copies and no write has failed since.
     synced: bool,
+    /// Updates change only the memory until [`ControlFile::publish`].
+    unpublished: bool,
 }
 
 /// Reads each copy separately, so that a read error in one slot does not hide the other.
@@ -55,6 +57,7 @@ impl<S: Storage> ControlFile<S> {
         let state = Arc::new(Mutex::new(State {
             control,
             synced: false,
+            unpublished: false,
         }));
         ControlFile { storage, state }
     }
@@ -64,6 +67,19 @@ impl<S: Storage> ControlFile<S> {
         let file = ControlFile::adopt(storage, control);
         file.try_update(|_| ())?;
         Ok(file)
+    }
+
+    /// Starts from `control` and keeps all updates in memory.
+    pub(crate) fn unpublished(storage: S, control: Control) -> ControlFile<S> {
+        let file = ControlFile::adopt(storage, control);
+        file.lock().unpublished = true;
+        file
+    }
+
+    /// Applies `change` and creates the file of a log from [`begin_copy`](crate::recovery::begin_copy).
+    pub fn publish(&self, change: impl FnOnce(&mut Control)) -> Result<(), WriteError> {
+        self.lock().unpublished = false;
+        self.try_update(change)
     }
 
     /// Returns the state after the last successful update. Blocks while an update is running.
@@ -86,6 +102,10 @@ impl<S: Storage> ControlFile<S> {
         if next.encode().len() > SLOT_BYTES {
             return Err(WriteError::Retry(io::ErrorKind::FileTooLarge.into()));
         }
+        if state.unpublished {
+            state.control = next.control;
+            return Ok(());
+        }
         let synced = std::mem::take(&mut state.synced);
         match self.storage.open_write(Dir::Root, CONTROL_NAME) {
             Ok(file) => self.overwrite(&file, &mut next, synced)?,
@@ -98,6 +118,7 @@ impl<S: Storage> ControlFile<S> {
         *state = State {
             control: next.control,
             synced: true,
+            unpublished: false,
         };
         Ok(())
     }

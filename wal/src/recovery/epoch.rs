@@ -1,6 +1,6 @@
-//! Starts a new epoch after a start or a restore.
+//! Resumes a log, and begins a new epoch on a primary.
 //!
-//! EpochStart is the first record that a process writes. Its number exceeds every epoch that the directory knows of.
+//! EpochStart is the first record that a primary writes. Its number exceeds every epoch that the directory knows of.
 //! Its nonce distinguishes it from an epoch with the same number in a copy of the directory.
 //!
 //! The record is synced before the epoch is added to the history in the control file. After a crash in between, the
@@ -28,23 +28,23 @@ pub struct Opened<S: Storage> {
     pub batch: Batch,
     /// The control file, shared with the writer.
     pub control: ControlFile<S>,
-    /// The new epoch.
+    /// The epoch of the last EpochStart.
     pub epoch: Epoch,
-    /// The lsn after EpochStart. The log is durable up to here.
+    /// The end of the log. All of it is durable.
     pub end_lsn: Lsn,
-    /// The time of EpochStart.
+    /// The time of the last record.
     pub log_time: UnixMs,
     /// Messages for the operator about files that were copied, moved or removed.
     pub notes: Vec<String>,
 }
 
-/// The state from which a new epoch starts.
+/// The state from which a log continues.
 pub(super) struct Resume {
     pub(super) writer: WriterPosition,
     /// Ready spares. EpochStart must fit the newest segment or one of them.
     pub(super) spares: Vec<Spare>,
-    /// The number of the new epoch.
-    pub(super) epoch_number: u64,
+    /// The number of the epoch to begin. A replica has `None`: its own record would fork the log.
+    pub(super) epoch_number: Option<u64>,
 }
 
 pub(super) fn salt(entropy: &mut dyn FnMut() -> [u8; 16]) -> Salt {
@@ -61,7 +61,7 @@ fn halves(bytes: [u8; 16]) -> [[u8; 8]; 2] {
 }
 
 /// The encoded length of an EpochStart record.
-pub(super) fn epoch_start_bytes() -> u64 {
+pub fn epoch_start_bytes() -> u64 {
     epoch_start(
         Epoch::default(),
         NodeId::default(),
@@ -141,8 +141,8 @@ pub(super) fn merged_history(known: &[HistoryEntry], read: &[HistoryEntry], end:
     history
 }
 
-/// Writes and syncs EpochStart, then records the epoch in the control file.
-pub(super) fn open_epoch<S: Storage>(
+/// Creates the writer and the batch, and begins an epoch if `resume` names one.
+pub(super) fn resume_log<S: Storage>(
     storage: &S,
     control: ControlFile<S>,
     resume: Resume,
@@ -150,49 +150,51 @@ pub(super) fn open_epoch<S: Storage>(
     mut params: OpenParams,
     notes: Vec<String>,
 ) -> Result<Opened<S>, OpenError> {
-    let position = resume.writer;
     let known = control.read();
-    let mut batch = Batch::new(position.position, GROUP_BYTES_MAX);
+    let mut batch = Batch::new(resume.writer.position, GROUP_BYTES_MAX);
     batch.set_segment_bytes(params.segment_bytes);
     batch.set_history(known.history);
     for spare in resume.spares {
         batch.spare_ready(spare);
     }
-    let [nonce, _] = halves((params.entropy)());
-    let epoch = Epoch {
-        number: resume.epoch_number,
-        nonce: u64::from_le_bytes(nonce),
-    };
+    let nonce = u64::from_le_bytes(halves((params.entropy)())[0]);
     let mut entropy = params.entropy;
     let salts: SaltSource = Box::new(move || salt(&mut entropy));
-    let writer_params = WriterParams {
+    let ids = WriterParams {
         node: known.node,
         cluster: known.cluster,
     };
-    let mut writer = LogWriter::resume(storage.clone(), control.clone(), position, writer_params, salts)?;
+    let mut writer = LogWriter::resume(storage.clone(), control.clone(), resume.writer, ids, salts)?;
+    if let Some(number) = resume.epoch_number {
+        let record = epoch_start(Epoch { number, nonce }, known.node, writer.epoch(), reason);
+        begin_epoch(&mut batch, &mut writer, &record, params.now)?;
+    }
+    assert_eq!(writer.synced(), batch.appended(), "the whole log is durable");
+    Ok(Opened {
+        epoch: writer.epoch(),
+        end_lsn: batch.appended(),
+        log_time: batch.log_time(),
+        writer,
+        batch,
+        control,
+        notes,
+    })
+}
 
-    let log_time = params.now.max(batch.log_time());
+/// Writes an EpochStart. The writer syncs it and updates the control file.
+fn begin_epoch<S: Storage>(
+    batch: &mut Batch,
+    writer: &mut LogWriter<S>,
+    record: &Record<'_>,
+    now: UnixMs,
+) -> Result<(), OpenError> {
     batch
-        .reserve(epoch_start_bytes())
+        .reserve(record.encoded_len())
         .expect("the caller reserved space for EpochStart");
-    batch.append(
-        log_time,
-        0,
-        &epoch_start(epoch, known.node, position.epoch, reason),
-    );
+    batch.append(now.max(batch.log_time()), 0, record);
     let mut group = batch.take(Vec::new()).expect("the group holds EpochStart");
     let bytes = group.bytes.len() as u64;
     writer
         .write(&mut group)
-        .map_err(|error| OpenError::write("the first record", bytes, error))?;
-    assert_eq!(writer.synced(), batch.appended(), "the whole log is durable");
-    Ok(Opened {
-        writer,
-        end_lsn: batch.appended(),
-        log_time,
-        batch,
-        control,
-        epoch,
-        notes,
-    })
+        .map_err(|error| OpenError::write("the first record", bytes, error))
 }

@@ -52,9 +52,9 @@ mod tail;
 mod verify;
 
 pub use cases::Row;
-pub use epoch::Opened;
+pub use epoch::{Opened, epoch_start_bytes};
 pub use error::OpenError;
-pub use open::open;
+pub use open::{begin_copy, open};
 pub use params::{OpenParams, VerifyOptions};
 pub use report::{
     Finding, FindingKind, Location, LogEnd, LogReport, SegmentSummary, SkippedSegment, SnapshotSummary,

@@ -9,6 +9,8 @@
 //! 5. Write EpochStart.
 //! 6. Add the epoch to the history in the control file.
 //!
+//! A replica skips steps 5 and 6.
+//!
 //! The server serves only after the last step, so a second crash cannot take back data that a reply revealed.
 
 use idem_protocol::control::{Control, Role};
@@ -16,7 +18,7 @@ use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name}
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
 
 use super::cases::Row;
-use super::epoch::{Opened, Resume, merged_history, next_epoch, open_epoch, reserve_epoch_start, salt};
+use super::epoch::{Opened, Resume, merged_history, next_epoch, reserve_epoch_start, resume_log, salt};
 use super::error::OpenError;
 use super::params::OpenParams;
 use super::report::{LogEnd, LogReport};
@@ -28,7 +30,7 @@ use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
 use crate::writer::WriterPosition;
 
-/// Applies the verdict and starts a new epoch.
+/// Applies the verdict and, if the control file names the role primary, begins a new epoch.
 ///
 /// The caller holds the directory lock, and made `report` from this directory with `retain_tail`.
 pub fn open<S: Storage>(
@@ -39,20 +41,45 @@ pub fn open<S: Storage>(
     if !report.verdict.starts() || report.live {
         return Err(OpenError::Refused(report.verdict));
     }
-    // An existing log may lack an empty `snap`: the verdict covers only files.
-    for dir in [Dir::Wal, Dir::Snap] {
-        let what = || format!("creating the directory {}", storage.describe(dir, ""));
-        storage
-            .create_dir(dir)
-            .map_err(|error| OpenError::io(what(), error))?;
-    }
+    create_directories(storage)?;
     let mut notes = Vec::new();
     let (control, resume) = if report.row == Row::New {
         create_log(storage, &mut params, &mut notes)?
     } else {
         recover_log(storage, &report, &params, &mut notes)?
     };
-    open_epoch(storage, control, resume, EpochReason::Start, params, notes)
+    resume_log(storage, control, resume, EpochReason::Start, params, notes)
+}
+
+/// Creates an empty log that continues another node's log at `first`. It begins no epoch.
+///
+/// `control` holds the ids, the role and the history below `first`. The control file stays in memory until
+/// [`ControlFile::publish`], so recovery cannot accept an incomplete copy.
+pub fn begin_copy<S: Storage>(
+    storage: &S,
+    mut control: Control,
+    first: Lsn,
+    mut params: OpenParams,
+) -> Result<Opened<S>, OpenError> {
+    create_directories(storage)?;
+    sync_directory(storage, Dir::Root)?;
+    let resume = Resume {
+        writer: create_first_segment(storage, &mut control, first, &mut params)?,
+        spares: Vec::new(),
+        epoch_number: None,
+    };
+    let control = ControlFile::unpublished(storage.clone(), control);
+    resume_log(storage, control, resume, EpochReason::Start, params, Vec::new())
+}
+
+/// An existing log may lack an empty `snap` too: the verdict covers only files.
+fn create_directories<S: Storage>(storage: &S) -> Result<(), OpenError> {
+    [Dir::Wal, Dir::Snap].into_iter().try_for_each(|dir| {
+        let what = || format!("creating the directory {}", storage.describe(dir, ""));
+        storage
+            .create_dir(dir)
+            .map_err(|error| OpenError::io(what(), error))
+    })
 }
 
 /// Creates the segment of lsn 0 and then the control file. After a crash in between, the directory still counts as new.
@@ -63,52 +90,61 @@ fn create_log<S: Storage>(
 ) -> Result<(ControlFile<S>, Resume), OpenError> {
     sync_directory(storage, Dir::Root)?;
     let spares = leftovers::clean_up(storage, None, notes)?;
-    let (node, cluster) = (NodeId((params.entropy)()), ClusterId((params.entropy)()));
+    let mut control = Control {
+        node: NodeId((params.entropy)()),
+        cluster: ClusterId((params.entropy)()),
+        role: Role::Primary,
+        ..Control::default()
+    };
+    let resume = Resume {
+        writer: create_first_segment(storage, &mut control, Lsn::ZERO, params)?,
+        spares,
+        epoch_number: Some(1),
+    };
+    let control = ControlFile::create(storage.clone(), control)
+        .map_err(|error| OpenError::write("the control file", CONTROL_FILE_BYTES, error))?;
+    Ok((control, resume))
+}
+
+fn create_first_segment<S: Storage>(
+    storage: &S,
+    control: &mut Control,
+    first: Lsn,
+    params: &mut OpenParams,
+) -> Result<WriterPosition, OpenError> {
     let salt = salt(&mut params.entropy);
+    let epoch = control
+        .history
+        .last()
+        .map_or(Epoch::default(), |entry| entry.epoch);
     let header = SegmentHeader {
-        node,
-        cluster,
-        first_lsn: Lsn::ZERO,
+        node: control.node,
+        cluster: control.cluster,
+        first_lsn: first,
         salt,
-        epoch: Epoch::default(),
+        epoch,
         predecessor: None,
     };
     create_segment(storage, &header, params.segment_bytes)
         .map_err(|error| OpenError::write("the first segment", params.segment_bytes, error))?;
-    let first = Control {
-        node,
-        cluster,
-        role: Role::Primary,
-        newest_segment: Some(Lsn::ZERO),
-        ..Control::default()
-    };
-    let control = ControlFile::create(storage.clone(), first)
-        .map_err(|error| OpenError::write("the control file", CONTROL_FILE_BYTES, error))?;
+    control.newest_segment = Some(first);
     let position = Position {
-        segment_first: Lsn::ZERO,
+        segment_first: first,
         segment_bytes: params.segment_bytes,
         offset: idem_protocol::wal::SEGMENT_HEADER_BYTES as u64,
-        lsn: Lsn::ZERO,
+        lsn: first,
         holds_record: false,
         last_seal: false,
         last_record_crc: 0,
         log_time: UnixMs::ZERO,
     };
-    let writer = WriterPosition {
+    Ok(WriterPosition {
         position,
         salt,
         segment_crc: 0,
-        synced: Lsn::ZERO,
-        epoch: Epoch::default(),
-    };
-    Ok((
-        control,
-        Resume {
-            writer,
-            spares,
-            epoch_number: 1,
-        },
-    ))
+        synced: first,
+        epoch,
+    })
 }
 
 /// Runs steps 1 to 4 on an existing log.
@@ -128,7 +164,11 @@ fn recover_log<S: Storage>(
 
     // The steps that need space come first, so that a full disk leaves the log unchanged.
     let mut spares = leftovers::clean_up(storage, Some(params.segment_bytes), notes)?;
-    let reserved = reserve_epoch_start(storage, writer.position, params.segment_bytes, &mut spares)?;
+    let epoch_number = (control.role == Role::Primary).then(|| next_epoch(&control, report));
+    let reserved = match epoch_number {
+        Some(_) => reserve_epoch_start(storage, writer.position, params.segment_bytes, &mut spares)?,
+        None => None,
+    };
     if report.row.truncates() {
         let header = SegmentHeader {
             node: control.node,
@@ -161,7 +201,6 @@ fn recover_log<S: Storage>(
     prepare::complete_padding(storage, end)?;
     prepare::sync_accepted(storage, report)?;
 
-    let epoch_number = next_epoch(&control, report);
     let control = ControlFile::adopt(storage.clone(), control);
     control
         .try_update(|control| {

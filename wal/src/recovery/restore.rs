@@ -16,7 +16,7 @@ use idem_protocol::control::{Control, Role};
 use idem_protocol::wal::{EpochReason, SEGMENT_HEADER_BYTES, Salt, SegmentHeader, snapshot_name};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 
-use super::epoch::{Opened, Resume, epoch_start_bytes, open_epoch, salt};
+use super::epoch::{Opened, Resume, epoch_start_bytes, resume_log, salt};
 use super::error::OpenError;
 use super::params::OpenParams;
 use super::report::Verdict;
@@ -213,9 +213,9 @@ impl<S: Storage> Restoration<S> {
         let resume = Resume {
             writer,
             spares: Vec::new(),
-            epoch_number: origin.highest_epoch.saturating_add(1),
+            epoch_number: Some(origin.highest_epoch.saturating_add(1)),
         };
-        open_epoch(
+        resume_log(
             &storage,
             control,
             resume,
