@@ -30,13 +30,14 @@ pub struct Counters {
 }
 
 /// The error codes in INFO order. Unknown codes count as `ERR`, so clients cannot grow the set.
-pub const ERROR_CODES: [&str; 7] = [
+pub const ERROR_CODES: [&str; 8] = [
     "ERR",
     "EXECABORT",
     "MISCONF",
     "NOPROTO",
     "NOTBUSY",
     "OOM",
+    "READONLY",
     "WRONGTYPE",
 ];
 

@@ -58,6 +58,6 @@ pub use keyspace::Keyspace;
 pub use log::{Log, Reservation};
 #[cfg(feature = "sabotage")]
 pub use node::Sabotage;
-pub use node::{Durability, Node, NodeConfig, Retry, Tick};
+pub use node::{Durability, Node, NodeConfig, NotReplicated, Retry, Tick};
 pub use request::Request;
 pub use session::Session;

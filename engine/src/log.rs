@@ -3,7 +3,7 @@
 //! The caller passes the log with each command, so tests can use a simulated disk or a vector. The trait hides
 //! segments, frames and syncs.
 
-use idem_protocol::wal::Record;
+use idem_protocol::wal::{RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
 
 /// The result of [`Log::reserve`].
@@ -34,6 +34,11 @@ pub trait Log {
     /// # Panics
     /// If the record exceeds the reservation, or `time` is before the previous record's time.
     fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn;
+
+    /// Like [`Log::append`], for a record that is already encoded as `raw`. A real log copies the bytes.
+    fn append_raw(&mut self, raw: &RawRecord<'_>, record: &Record<'_>) -> Lsn {
+        self.append(raw.time, raw.db, record)
+    }
 
     /// The end of the last record appended.
     fn appended(&self) -> Lsn;

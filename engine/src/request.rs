@@ -31,6 +31,11 @@ impl<'a> Request<'a> {
         self.args.get(index).unwrap_or_default()
     }
 
+    /// Whether the command may change data.
+    pub(crate) fn may_write(&self) -> bool {
+        self.route.flags().contains(Flags::WRITE)
+    }
+
     /// Whether a write by this command is subject to `maxmemory`.
     pub(crate) fn needs_memory(&self) -> bool {
         self.route.flags().contains(Flags::DENYOOM)

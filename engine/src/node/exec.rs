@@ -16,6 +16,7 @@ use idem_protocol::{Lsn, UnixMs};
 
 use super::Node;
 use super::reserve::{Attempt, NO_MEMORY, NO_SPACE, Shortage, reserve};
+use super::role::READ_ONLY;
 use crate::counters::ErrorCode;
 use crate::decide::call::Call;
 use crate::decide::decide;
@@ -81,6 +82,9 @@ impl Node {
         let mut view = self.view(session, attempt.now);
         let abort = if transaction.has_failed() {
             Abort::QueueingFailed
+        } else if self.is_replica && transaction.requests(request.now).any(|queued| queued.may_write()) {
+            // The node was demoted after the write was queued.
+            Abort::Refused(READ_ONLY)
         } else if session
             .watched
             .deadlines()

@@ -21,6 +21,7 @@ use super::Node;
 use super::evict::Room;
 use super::exec::aborted;
 use super::reserve::{Attempt, Shortage, reserve};
+use super::role::READ_ONLY;
 use crate::counters::ErrorCode;
 use crate::decide::call::Call;
 use crate::decide::decide;
@@ -54,13 +55,17 @@ impl Node {
         #[cfg(feature = "sabotage")]
         self.append_late_deadlines(request.now, log);
 
+        if self.is_replica && request.may_write() {
+            self.reject(session, request.args, READ_ONLY.into(), out);
+            return Ok(Lsn::ZERO);
+        }
         let in_transaction = session.transaction.is_some();
         if in_transaction && !bypasses_queue(&request.route) {
             self.queue(session, request, log.can_write(), out);
             return Ok(Lsn::ZERO);
         }
         self.random.step();
-        let (mut can_write, mut out_of_memory) = (log.can_write(), false);
+        let (mut can_write, mut out_of_memory) = (log.can_write() && !self.is_replica, false);
         loop {
             // No key may expire while the log cannot record the time. A restart would bring the key back.
             let log_time = self.barrier.log_time();

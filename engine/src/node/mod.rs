@@ -3,6 +3,7 @@
 //! ```text
 //! recovery ──── recover(record)…, open(end)
 //! command ───── execute(request, log, host, out) ─▶ decide ─▶ make room ─▶ reserve ─▶ commit
+//! primary ───── replicate(record, log) ───────────▶ check ─▶ reserve ─▶ append and apply
 //! wal thread ── progress(written, synced) ────────▶ barrier(now) advances
 //! timer ─────── tick(now, log) ───────────────────▶ expired entries are removed
 //! ```
@@ -16,6 +17,7 @@ mod evict;
 mod exec;
 mod execute;
 mod reserve;
+mod role;
 #[cfg(feature = "sabotage")]
 mod sabotage;
 mod tick;
@@ -25,6 +27,7 @@ use idem_protocol::{Epoch, Lsn, UnixMs};
 
 pub use crate::barrier::Durability;
 pub use execute::Retry;
+pub use role::NotReplicated;
 #[cfg(feature = "sabotage")]
 pub use sabotage::Sabotage;
 pub use tick::Tick;
@@ -73,6 +76,8 @@ pub struct Node {
     barrier: Barrier,
     counters: Counters,
     epoch: Epoch,
+    is_replica: bool,
+    has_replicas: bool,
     random: Random,
     memory_limit: MemoryLimit,
     /// The highest sampled value of [`Node::used_bytes`].
@@ -104,6 +109,8 @@ impl Node {
             barrier: Barrier::new(config.policy, Lsn::ZERO, UnixMs::ZERO),
             counters: Counters::default(),
             epoch: Epoch::default(),
+            is_replica: false,
+            has_replicas: false,
             random: Random::seeded(config.hash_seed),
             memory_limit: MemoryLimit::default(),
             peak_bytes: 0,
@@ -258,10 +265,18 @@ impl Node {
         end
     }
 
-    /// Appends a record and registers its changes with the barrier and the watches. The caller applies it.
+    /// Appends a record of this node. The caller applies it.
     fn append<L: Log>(&mut self, log: &mut L, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
+        assert!(!self.is_replica, "a record of a replica would fork the log");
         let end = log.append(time, db, record);
         assert_eq!(end, log.appended(), "the log must return the record's end");
+        self.note_appended(end, time, db, record);
+        end
+    }
+
+    /// Registers an appended record with the barrier and the watches.
+    #[inline]
+    fn note_appended(&mut self, end: Lsn, time: UnixMs, db: u8, record: &Record<'_>) {
         self.barrier.append(end, time);
         if let Record::EpochStart { epoch, .. } = *record {
             self.epoch = epoch;
@@ -270,7 +285,6 @@ impl Node {
         if !self.watches.is_empty() {
             self.watches.note(&self.keyspace, db, record, end);
         }
-        end
     }
 }
 

@@ -8,6 +8,8 @@ use crate::log::{Log, Reservation};
 
 /// Minimum interval between Clock records written by ticks.
 const CLOCK_INTERVAL_MS: u64 = 100;
+/// The width of the finest slot of the expiry index.
+const EXPIRY_SLOT_MS: u64 = 256;
 /// Maximum entries removed per tick. Each takes a few hundred nanoseconds.
 const EXPIRY_BUDGET: usize = 512;
 /// Entries moved within the expiry index, or freed after a flush, per call.
@@ -32,6 +34,8 @@ impl Node {
         #[cfg(feature = "sabotage")]
         self.append_late_deadlines(now, log);
 
+        // On a replica, time passes only with the primary's records.
+        let now = if self.is_replica { self.log_time() } else { now };
         // Sample the peak before memory is freed.
         self.note_peak();
         let removed = self
@@ -51,11 +55,14 @@ impl Node {
     /// Appends a Clock record if entries have expired after the log time.
     fn advance_log_time<L: Log>(&mut self, now: UnixMs, log: &mut L) {
         let (last_end, last_time) = self.last_clock_record;
+        // The expiry index reports a slot only after its end. Replicas need the time while its keys expire.
+        let lookahead_ms = if self.has_replicas { EXPIRY_SLOT_MS } else { 0 };
+        let horizon = UnixMs::new((now.get() + lookahead_ms).min(UnixMs::MAX.get()));
         let wanted = now > self.barrier.log_time()
             && now.get() >= last_time.get() + CLOCK_INTERVAL_MS
             // Do not pile up Clock records while the disk is stalled.
             && last_end <= self.barrier.stable()
-            && self.keyspace.due(now);
+            && self.keyspace.due(horizon);
         if wanted && log.reserve(RECORD_HEADER_BYTES as u64) == Reservation::Granted {
             let end = self.commit(log, now, 0, &Record::Clock);
             self.last_clock_record = (end, now);

@@ -3,7 +3,7 @@
 use idem_engine::{Log, Reservation};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::time::UnixMs;
-use idem_protocol::wal::Record;
+use idem_protocol::wal::{RawRecord, Record};
 use idem_wal::batch::{Batch, Group, NotReserved};
 
 use super::space::Space;
@@ -54,6 +54,10 @@ impl Log for ShardLog {
 
     fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
         self.batch.append(time, db, record)
+    }
+
+    fn append_raw(&mut self, raw: &RawRecord<'_>, _: &Record<'_>) -> Lsn {
+        self.batch.append_raw(raw)
     }
 
     fn appended(&self) -> Lsn {

@@ -1,0 +1,75 @@
+//! The node's role in replication. A replica appends only the records of its primary.
+
+use idem_protocol::wal::{BodyError, EpochReason, RawRecord, Record};
+use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
+
+use super::Node;
+use crate::log::{Log, Reservation};
+
+pub(super) const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
+
+/// The reason why a record from the primary was not appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotReplicated {
+    /// The log has no room. Retry after the next log event.
+    NoRoom,
+    /// The record does not start at the end of the log, or its time is before the log time.
+    OutOfOrder,
+    /// The body does not match its opcode.
+    Malformed(BodyError),
+}
+
+impl Node {
+    /// Whether the node rejects writes and reads at the log time.
+    pub fn is_replica(&self) -> bool {
+        self.is_replica
+    }
+
+    /// Stops appending the node's own records.
+    pub fn demote(&mut self) {
+        self.is_replica = true;
+    }
+
+    /// Begins `epoch` and accepts writes. Returns false, and changes nothing, if the log has no room for the EpochStart.
+    pub fn promote<L: Log>(&mut self, epoch: Epoch, node: NodeId, now: UnixMs, log: &mut L) -> bool {
+        assert!(epoch.number >= self.epoch.number, "epoch numbers never decrease");
+        let record = Record::EpochStart {
+            epoch,
+            node,
+            previous: self.epoch,
+            reason: EpochReason::Promotion,
+        };
+        if !log.close_group() || log.reserve(record.encoded_len()) != Reservation::Granted {
+            return false;
+        }
+        self.is_replica = false;
+        self.commit(log, now.max(self.log_time()), 0, &record);
+        true
+    }
+
+    /// Tells a primary whether replicas follow it. They see an expiry only through the log time, so ticks then advance
+    /// that time sooner.
+    pub fn set_has_replicas(&mut self, has_replicas: bool) {
+        self.has_replicas = has_replicas;
+    }
+
+    /// Appends and applies a record from the primary, and returns its end lsn. [`RawRecord::parse`] has checked the CRC.
+    /// The limits for memory, values and databases do not apply.
+    ///
+    /// # Errors
+    /// Nothing has changed.
+    pub fn replicate<L: Log>(&mut self, raw: &RawRecord<'_>, log: &mut L) -> Result<Lsn, NotReplicated> {
+        assert!(self.is_replica, "a primary accepts no records from another node");
+        if raw.lsn != self.appended() || raw.time < self.log_time() {
+            return Err(NotReplicated::OutOfOrder);
+        }
+        let record = raw.decode().map_err(NotReplicated::Malformed)?;
+        if log.reserve(raw.bytes.len() as u64) != Reservation::Granted {
+            return Err(NotReplicated::NoRoom);
+        }
+        let end = log.append_raw(raw, &record);
+        self.note_appended(end, raw.time, raw.db, &record);
+        self.keyspace.apply(raw.time, raw.db, &record);
+        Ok(end)
+    }
+}
