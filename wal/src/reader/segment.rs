@@ -286,6 +286,11 @@ impl<F: StorageFile> SegmentReader<F> {
         self.seek(self.window.offset(), self.lsn)
     }
 
+    /// Discards the read-ahead buffer, because the writer has appended about `bytes`.
+    pub(crate) fn expect_more(&mut self, bytes: u64) {
+        self.window.expect_more(bytes);
+    }
+
     /// Moves to `offset` and expects a frame of `lsn` there.
     pub(crate) fn seek(&mut self, offset: u64, lsn: Lsn) -> io::Result<()> {
         self.lsn = lsn;

@@ -19,6 +19,8 @@ pub(crate) struct Window<F> {
     start: usize,
     /// Offset in the file of `buffer[start]`.
     offset: u64,
+    /// The minimum size of one read.
+    read_ahead: usize,
 }
 
 impl<F: StorageFile> Window<F> {
@@ -30,6 +32,7 @@ impl<F: StorageFile> Window<F> {
             buffer: Vec::new(),
             start: 0,
             offset,
+            read_ahead: CHUNK_BYTES,
         })
     }
 
@@ -57,6 +60,14 @@ impl<F: StorageFile> Window<F> {
         Ok(())
     }
 
+    /// Discards the buffer without a system call. Later reads fetch about `bytes` at a time.
+    pub(crate) fn expect_more(&mut self, bytes: u64) {
+        self.buffer.clear();
+        self.buffer.shrink_to(2 * CHUNK_BYTES);
+        self.start = 0;
+        self.read_ahead = usize::try_from(bytes).unwrap_or(usize::MAX).min(CHUNK_BYTES);
+    }
+
     /// Reads at any offset, bypassing the buffer.
     pub(crate) fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         crate::storage::durable::read_exact_or_end(&self.file, offset, buf)
@@ -81,7 +92,8 @@ impl<F: StorageFile> Window<F> {
                 self.start = 0;
             }
             let at = self.offset + self.buffer.len() as u64;
-            let ahead = (self.file_bytes - at).min(CHUNK_BYTES as u64);
+            let chunk = (wanted - self.buffer.len()).clamp(self.read_ahead, CHUNK_BYTES);
+            let ahead = (self.file_bytes - at).min(chunk as u64);
             let ahead = usize::try_from(ahead).expect("at most a mebibyte");
             let filled = self.buffer.len();
             // A failed allocation must not look like the end of the file.
