@@ -1,7 +1,7 @@
 //! The replication link: `IDEMREPL 1` on the client port, `+OK`, then `length u32, type u8, body` in both directions.
 //!
 //! The length includes the type byte. The decoder checks it against the type's limit before the body arrives, so a peer
-//! cannot force a large allocation. The server does not replicate yet; this module only defines the format.
+//! cannot force a large allocation.
 
 mod codec;
 mod message;

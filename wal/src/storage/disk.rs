@@ -5,9 +5,9 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -97,6 +97,12 @@ impl DiskStorage {
             File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
         }
         DiskStorage::open(path)
+    }
+
+    /// The present path of the directory, which may have been moved since it was opened.
+    pub fn current_path(&self) -> PathBuf {
+        fs::read_link(format!("/proc/self/fd/{}", self.handles.root.as_raw_fd()))
+            .unwrap_or_else(|_| self.handles.path.clone())
     }
 
     /// Turns `sync_dir` into a no-op. Sabotage builds use this to prove that the crash tests detect a missing sync.

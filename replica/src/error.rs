@@ -1,0 +1,87 @@
+//! The reasons why a link ends.
+
+use std::io;
+
+use idem_protocol::repl::ReplError;
+use idem_protocol::{ClusterId, Epoch};
+use idem_wal::recovery::OpenError;
+use idem_wal::{FatalError, WriteError};
+
+/// The reason why a link ended. Each message is one line for the operator.
+#[derive(Debug, thiserror::Error)]
+pub enum LinkError {
+    /// The connection failed, closed or timed out.
+    #[error("{0}")]
+    Network(#[from] io::Error),
+    /// The peer sent an invalid message or record.
+    #[error("protocol error: {0}")]
+    Protocol(String),
+    /// The peer rejected the link.
+    #[error("the other node refused the link: {0}")]
+    Refused(String),
+    /// The primary has an unrelated log.
+    #[error(
+        "the primary belongs to cluster {primary}, but this data belongs to cluster {local}. The data is kept. \
+         Check the primary's address and directory. To use this data, send REPLICAOF NO ONE; to copy that primary, use an empty directory"
+    )]
+    OtherCluster {
+        /// The primary's cluster.
+        primary: ClusterId,
+        /// The replica's cluster.
+        local: ClusterId,
+    },
+    /// The primary may be older than the replica.
+    #[error(
+        "the primary's history lacks epoch {0} of this log. The data is kept. \
+         To start over from that primary, send REPLICAOF host port; to use this data, send REPLICAOF NO ONE"
+    )]
+    UnknownEpoch(Epoch),
+    /// A local read or write failed. A later attempt may succeed.
+    #[error("{0}")]
+    Disk(String),
+    /// A sync failed. The process must exit.
+    #[error(transparent)]
+    Fatal(#[from] FatalError),
+    /// The owner called [`LinkHandle::stop`](crate::LinkHandle::stop).
+    #[error("the link was stopped")]
+    Stopped,
+}
+
+impl LinkError {
+    pub(crate) fn timeout(text: &'static str) -> LinkError {
+        io::Error::new(io::ErrorKind::TimedOut, text).into()
+    }
+
+    pub(crate) fn unexpected_message() -> LinkError {
+        LinkError::Protocol("a message arrived out of sequence".to_owned())
+    }
+}
+
+impl From<ReplError> for LinkError {
+    fn from(error: ReplError) -> LinkError {
+        LinkError::Protocol(error.to_string())
+    }
+}
+
+impl From<WriteError> for LinkError {
+    fn from(error: WriteError) -> LinkError {
+        match error {
+            WriteError::Retry(error) => LinkError::Disk(format!("cannot write the copy: {error}")),
+            WriteError::Fatal(error) => error.into(),
+        }
+    }
+}
+
+impl From<OpenError> for LinkError {
+    fn from(error: OpenError) -> LinkError {
+        match error {
+            OpenError::Fatal(error) => error.into(),
+            other => LinkError::Disk(format!("cannot write the copy: {other}")),
+        }
+    }
+}
+
+/// Makes a peer's text safe for a log line or an INFO field.
+pub(crate) fn sanitize(text: &str) -> String {
+    text.chars().filter(|c| !c.is_control()).take(512).collect()
+}

@@ -1,0 +1,112 @@
+//! The primary's side of a link, as a state machine without I/O.
+//!
+//! Log bytes and the replica's messages go in. Messages and the replica's durable lsn come out. The caller passes the
+//! time, measured from any fixed start.
+
+use std::time::Duration;
+
+use idem_protocol::repl::Message;
+use idem_protocol::{Epoch, Lsn, UnixMs};
+
+use crate::error::{LinkError, sanitize};
+
+/// The interval between heartbeats, and between acks on an idle link.
+pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
+
+/// The primary drops a replica that makes no progress for this long.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The stream to one replica.
+#[derive(Debug)]
+pub struct Feeder {
+    epoch: Epoch,
+    start: Lsn,
+    sent: Lsn,
+    received: Lsn,
+    round: u64,
+    heartbeat_at: Duration,
+    progress_at: Duration,
+}
+
+impl Feeder {
+    /// Begins a stream at `start`, in the primary's `epoch`.
+    pub fn new(epoch: Epoch, start: Lsn, now: Duration) -> Feeder {
+        Feeder {
+            epoch,
+            start,
+            sent: start,
+            received: start,
+            round: 0,
+            heartbeat_at: now,
+            progress_at: now,
+        }
+    }
+
+    /// Wraps the next bytes of the log, at most 1 MiB.
+    pub fn data<'a>(&mut self, bytes: &'a [u8]) -> Message<'a> {
+        let first = self.sent;
+        self.sent = first.plus(bytes.len() as u64);
+        Message::LogData {
+            epoch: self.epoch,
+            first,
+            bytes,
+        }
+    }
+
+    /// Returns a heartbeat with the primary's `time`, if one is due.
+    pub fn heartbeat(&mut self, now: Duration, time: UnixMs) -> Option<Message<'static>> {
+        if now < self.heartbeat_at {
+            return None;
+        }
+        self.heartbeat_at = now + HEARTBEAT_EVERY;
+        self.round += 1;
+        Some(Message::Heartbeat {
+            epoch: self.epoch,
+            round: self.round,
+            time,
+            sent: self.sent,
+        })
+    }
+
+    /// The time until the next heartbeat.
+    pub fn heartbeat_in(&self, now: Duration) -> Duration {
+        self.heartbeat_at.saturating_sub(now)
+    }
+
+    /// Handles an ack and returns the replica's durable lsn.
+    ///
+    /// # Errors
+    /// Any other message, an ack of another epoch, or an ack of bytes that were never sent.
+    pub fn receive(&mut self, message: &Message<'_>, now: Duration) -> Result<Lsn, LinkError> {
+        let (epoch, received, durable) = match *message {
+            Message::Ack {
+                epoch,
+                received,
+                durable,
+                ..
+            } => (epoch, received, durable),
+            Message::Refuse { ref text, .. } => return Err(LinkError::Refused(sanitize(text))),
+            _ => return Err(LinkError::unexpected_message()),
+        };
+        if epoch != self.epoch || durable > received || received > self.sent {
+            return Err(LinkError::Protocol(format!(
+                "the ack (epoch {epoch}, received {received}, durable {durable}) does not match the stream (epoch {}, sent {})",
+                self.epoch, self.sent
+            )));
+        }
+        // A replica that still loads the snapshot reports a position before the start.
+        if received > self.received || received == self.sent || received < self.start {
+            self.progress_at = now;
+        }
+        self.received = self.received.max(received);
+        Ok(durable)
+    }
+
+    /// Fails if the replica has been silent, or has accepted none of the pending bytes, for [`TIMEOUT`].
+    pub fn check_timeout(&self, now: Duration) -> Result<(), LinkError> {
+        if now >= self.progress_at + TIMEOUT {
+            return Err(LinkError::timeout("the replica accepted no data for 30 seconds"));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,275 @@
+//! Makes a full copy of a primary in `next/`: its snapshot, then its log from the snapshot's start.
+//!
+//! A new replica, a replica that starts over, and `walctl fetch` all use this code. The copy has no control file until
+//! [`Copied::commit`], so a crash before that leaves only files that the next start removes.
+
+use std::path::{Path, PathBuf};
+
+use idem_protocol::control::{Control, Role};
+use idem_protocol::repl::{Hello, LinkKind};
+use idem_protocol::snapshot::SnapshotTrailer;
+use idem_protocol::wal::{RawRecord, scan, snapshot_name};
+use idem_protocol::{Lsn, NodeId, UnixMs};
+use idem_wal::batch::{NotReserved, Spare};
+use idem_wal::control::ControlFile;
+use idem_wal::reader::snapshot;
+use idem_wal::recovery::{self, OpenParams, Opened};
+use idem_wal::segment::make_spare;
+use idem_wal::storage::durable::{sync_directory, sync_file, write_all_at};
+use idem_wal::storage::{Dir, DiskStorage, Storage};
+use idem_wal::{FatalError, WriteError};
+
+use crate::address::Address;
+use crate::error::LinkError;
+use crate::follower::{Follower, Step};
+use crate::history::{hello, newest_epoch};
+use crate::install;
+use crate::link::LinkHandle;
+use crate::receiver::Receiver;
+
+/// The snapshot is synced at this interval. One large sync at the end could outlast the primary's timeout.
+const SYNC_EVERY_BYTES: u64 = 64 << 20;
+
+/// The settings of a copy.
+pub struct CopyParams {
+    /// The primary's address, for the control file.
+    pub primary: Address,
+    /// The copy ends at the primary's end or at this lsn, whichever is lower. It always includes the whole snapshot.
+    pub until: Lsn,
+    /// The segment size and the source of ids.
+    pub open: OpenParams,
+    /// This machine's wall clock, for the clock offset.
+    pub wall_time: fn() -> UnixMs,
+}
+
+/// A complete and synced copy that lacks only its control file.
+#[derive(Debug)]
+pub struct Copied {
+    dir: PathBuf,
+    control: ControlFile<DiskStorage>,
+    /// The end of the copied log.
+    pub end: Lsn,
+}
+
+impl Copied {
+    /// Writes the control file. After this call, [`install::finish`] replaces the directory's log, also after a crash.
+    /// The arguments describe that old log and name its place in `diverged/`.
+    pub fn commit(self, old_epoch: u64, old_end: Lsn) -> Result<(), LinkError> {
+        let name = install::unused_name(&self.dir, old_epoch, old_end);
+        Ok(self.control.publish(|control| {
+            (control.pending_change, control.pending_detail) = (install::PENDING_INSTALL, name)
+        })?)
+    }
+}
+
+/// Receives a copy into `dir/next` after [`Step::StartOver`]. An error removes the partial copy.
+pub fn receive(receiver: &mut Receiver, dir: &Path, params: CopyParams) -> Result<Copied, LinkError> {
+    let storage = install::create_next(dir)?;
+    let log = receive_files(receiver, storage, params).inspect_err(|error| {
+        if !matches!(error, LinkError::Fatal(_)) {
+            // The next attempt repeats a failed removal.
+            let _ = install::remove_next(dir);
+        }
+    })?;
+    Ok(Copied {
+        dir: dir.to_owned(),
+        end: log.end(),
+        control: log.opened.control,
+    })
+}
+
+/// Copies a primary into `dir` and installs the copy. The caller holds the lock, and the directory's verdict is NEW.
+pub fn into_new_directory(
+    dir: &Path,
+    kind: LinkKind,
+    address: String,
+    mut params: CopyParams,
+) -> Result<Lsn, LinkError> {
+    let local = hello(NodeId((params.open.entropy)()), kind, address, None);
+    let mut receiver = Receiver::connect(&params.primary, Follower::new(local, false), LinkHandle::new()?)?;
+    // Without a log, the follower accepts only a start over.
+    receiver.next_step()?;
+    let copied = receive(&mut receiver, dir, params)?;
+    let end = copied.end;
+    install::remove_empty_log(dir).map_err(|error| FatalError::new("preparing the data directory", error))?;
+    copied.commit(0, Lsn::ZERO)?;
+    install::finish(dir).map_err(|error| FatalError::new("installing the copy", error))?;
+    Ok(end)
+}
+
+fn receive_files(
+    receiver: &mut Receiver,
+    storage: DiskStorage,
+    mut params: CopyParams,
+) -> Result<LocalLog, LinkError> {
+    let mut control = Control {
+        // A new id also separates a replica from the directory that it was cloned from.
+        node: NodeId((params.open.entropy)()),
+        cluster: receiver.primary().cluster,
+        role: Role::Replica,
+        primary_address: params.primary.to_string(),
+        newest_epoch: newest_epoch(receiver.primary()),
+        ..Control::default()
+    };
+    // A log is never empty: it begins with an EpochStart.
+    let mut end = receiver.primary().durable.min(params.until).max(Lsn::new(1));
+    if let Step::Snapshot(start) = receiver.next_step()? {
+        receive_snapshot(receiver, &storage, start)?;
+        control.newest_snapshot = Some(start);
+    }
+    // The stream begins with a heartbeat. It is read before any slow step, which would distort the offset.
+    let Step::Time(time) = receiver.next_step()? else {
+        return Err(LinkError::unexpected_message());
+    };
+    control.clock_offset_ms = time.get().cast_signed() - (params.wall_time)().get().cast_signed();
+    if let Some(start) = control.newest_snapshot {
+        let verified = verify_snapshot(receiver, &storage, start)?;
+        control.history = verified
+            .history
+            .iter()
+            .filter(|entry| entry.first_lsn < start)
+            .copied()
+            .collect();
+        // A snapshot is fuzzy. It is a valid state only together with the log up to its end.
+        end = end.max(verified.end_lsn);
+    }
+    let first = control.newest_snapshot.unwrap_or(Lsn::ZERO);
+    let mut log = LocalLog::new(
+        recovery::begin_copy(&storage, control, first, params.open)?,
+        storage,
+    );
+    while log.end() < end {
+        if let Step::Records(records) = receiver.next_step()? {
+            log.append(&records, end)?;
+        }
+    }
+    log.close()?;
+    Ok(log)
+}
+
+/// Writes the file and consumes the [`Step::Continue`] after it.
+fn receive_snapshot(receiver: &mut Receiver, storage: &DiskStorage, start: Lsn) -> Result<(), LinkError> {
+    let name = snapshot_name(start);
+    let created = storage
+        .create_dir(Dir::Snap)
+        .and_then(|()| storage.create(Dir::Snap, &name));
+    let file = created.map_err(WriteError::Retry)?;
+    let (mut offset, mut synced) = (0, 0);
+    while let Step::SnapshotData(bytes) = receiver.next_step()? {
+        write_all_at(&file, offset, &bytes).map_err(WriteError::Retry)?;
+        offset += bytes.len() as u64;
+        if offset - synced >= SYNC_EVERY_BYTES {
+            sync_file(storage, &file, Dir::Snap, &name)?;
+            synced = offset;
+        }
+    }
+    sync_file(storage, &file, Dir::Snap, &name)?;
+    Ok(sync_directory(storage, Dir::Snap)?)
+}
+
+/// A damaged snapshot must fail here, while the old log is still in place.
+fn verify_snapshot(
+    receiver: &mut Receiver,
+    storage: &DiskStorage,
+    start: Lsn,
+) -> Result<SnapshotTrailer, LinkError> {
+    let (name, cluster) = (snapshot_name(start), receiver.primary().cluster);
+    let mut items = 0_u64;
+    let read = snapshot::read(storage, &name, Some(cluster), &mut |_, _| {
+        items += 1;
+        if items.is_multiple_of(256) {
+            receiver.acknowledge();
+        }
+    });
+    read.map(|snapshot| snapshot.trailer).map_err(|problem| {
+        LinkError::Protocol(format!(
+            "the primary's snapshot {name} is invalid: {problem}; send BGSAVE to the primary"
+        ))
+    })
+}
+
+/// Writes received records on the calling thread, without a server. After an error, the caller must drop it.
+pub struct LocalLog {
+    opened: Opened<DiskStorage>,
+    storage: DiskStorage,
+}
+
+impl LocalLog {
+    /// Wraps the open log of `storage`.
+    pub fn new(opened: Opened<DiskStorage>, storage: DiskStorage) -> LocalLog {
+        LocalLog { opened, storage }
+    }
+
+    /// The end of the last record.
+    pub fn end(&self) -> Lsn {
+        self.opened.batch.appended()
+    }
+
+    /// The hello with which an observer resumes this log. The log must be synced.
+    pub fn observer_hello(&self) -> Hello {
+        let control = self.opened.control.read();
+        hello(
+            control.node,
+            LinkKind::Observer,
+            String::new(),
+            Some((control.cluster, &self.opened.batch)),
+        )
+    }
+
+    /// Writes the records of a [`Step::Records`] that start before `until`. Does not sync.
+    pub fn append(&mut self, records: &[u8], until: Lsn) -> Result<(), LinkError> {
+        for (_, raw) in scan::records(records).take_while(|(_, raw)| raw.lsn < until) {
+            if raw.time < self.opened.batch.log_time() {
+                return Err(LinkError::Protocol(format!(
+                    "the record at lsn {} is older than the log",
+                    raw.lsn
+                )));
+            }
+            self.reserve(&raw)?;
+            self.opened.batch.append_raw(&raw);
+        }
+        Ok(self.write_group()?)
+    }
+
+    fn reserve(&mut self, raw: &RawRecord<'_>) -> Result<(), WriteError> {
+        loop {
+            match self.opened.batch.reserve(raw.bytes.len() as u64) {
+                Ok(()) => return Ok(()),
+                Err(NotReserved::GroupFull) => self.write_group()?,
+                Err(NotReserved::NeedsSpare { bytes }) => {
+                    let spare = Spare {
+                        number: self.opened.batch.next_spare_number(),
+                        bytes,
+                    };
+                    make_spare(&self.storage, spare, &mut || {})?;
+                    self.opened.batch.spare_ready(spare);
+                }
+            }
+        }
+    }
+
+    fn write_group(&mut self) -> Result<(), WriteError> {
+        self.opened
+            .batch
+            .take(Vec::new())
+            .map_or(Ok(()), |mut group| self.opened.writer.write(&mut group))
+    }
+
+    /// Syncs the log and returns its end.
+    pub fn sync(&mut self) -> Result<Lsn, LinkError> {
+        Ok(self.opened.writer.sync()?)
+    }
+
+    /// Writes a seal after the synced records, if they lack one. Tools read a live log only up to its last seal or mark.
+    pub fn seal(&mut self) -> Result<(), LinkError> {
+        if self.opened.batch.take_seal().is_some() {
+            self.opened.writer.seal()?;
+        }
+        self.sync().map(drop)
+    }
+
+    /// Syncs and seals the log, and sets the clean mark.
+    pub fn close(&mut self) -> Result<(), LinkError> {
+        Ok(self.opened.writer.shut_down()?)
+    }
+}

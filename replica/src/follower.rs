@@ -1,0 +1,265 @@
+//! The replica's side of a link, as a state machine without I/O. The primary's bytes go in, and [`Step`]s come out.
+//!
+//! ```text
+//! hello ─┬─────────────────────────────────────────▶ continue ─▶ log data and heartbeats
+//!        └─▶ start over ─▶ [snapshot, raw bytes] ──────┘
+//! ```
+//!
+//! The follower does not trust the primary's choice. It compares the histories itself before it continues or starts over.
+
+use idem_protocol::repl::{self, Hello, Message};
+use idem_protocol::wal::{RawRecord, Record, RecordError};
+use idem_protocol::{Epoch, Lsn, UnixMs};
+
+use crate::error::{LinkError, sanitize};
+use crate::history::{Relation, compare, has_client_records, newest_epoch};
+
+/// An instruction for the owner of the replica's log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The replica needs a new copy, for this reason.
+    StartOver(String),
+    /// The snapshot with this start lsn follows.
+    Snapshot(Lsn),
+    /// The next bytes of the snapshot file.
+    SnapshotData(Vec<u8>),
+    /// Records follow from this lsn.
+    Continue(Lsn),
+    /// One or more whole, valid records.
+    Records(Vec<u8>),
+    /// The primary's clock.
+    Time(UnixMs),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Hello,
+    Choice,
+    StartingOver,
+    Snapshot { bytes_left: u64, start: Lsn },
+    Streaming,
+}
+
+/// The state of one link. After an error, the caller must close the link.
+#[derive(Debug)]
+pub struct Follower {
+    local: Hello,
+    /// The primary's hello, or a copy of `local` until it arrives.
+    primary: Hello,
+    may_start_over: bool,
+    checks_epochs: bool,
+    phase: Phase,
+    /// The end and the time of the last whole record.
+    end: Lsn,
+    log_time: UnixMs,
+    /// The received bytes after `end`.
+    partial: Vec<u8>,
+    round: u64,
+}
+
+impl Follower {
+    /// `local` describes the replica's log. `may_start_over` allows a new copy from a primary that lacks its epoch.
+    pub fn new(local: Hello, may_start_over: bool) -> Follower {
+        Follower {
+            primary: local.clone(),
+            local,
+            may_start_over,
+            checks_epochs: true,
+            phase: Phase::Hello,
+            end: Lsn::ZERO,
+            log_time: UnixMs::ZERO,
+            partial: Vec::new(),
+            round: 0,
+        }
+    }
+
+    /// DELIBERATE BUG: accepts any history and any epoch.
+    #[cfg(feature = "sabotage")]
+    pub fn ignore_epochs(&mut self) {
+        self.checks_epochs = false;
+    }
+
+    /// The replica's hello.
+    pub fn local(&self) -> &Hello {
+        &self.local
+    }
+
+    /// The primary's hello. It is valid after the first step.
+    pub fn primary(&self) -> &Hello {
+        &self.primary
+    }
+
+    /// The end of the last whole record.
+    pub fn end(&self) -> Lsn {
+        self.end
+    }
+
+    /// The ack for a log that is synced up to `durable`, or `None` before the replica has accepted the primary.
+    pub fn ack(&self, durable: Lsn) -> Option<Message<'static>> {
+        (!matches!(self.phase, Phase::Hello | Phase::Choice)).then(|| Message::Ack {
+            epoch: newest_epoch(&self.primary),
+            round: self.round,
+            received: self.received(),
+            durable,
+            // The replica applies a record before it syncs it, so this is a lower bound.
+            applied: durable,
+        })
+    }
+
+    fn received(&self) -> Lsn {
+        self.end.plus(self.partial.len() as u64)
+    }
+
+    /// Consumes bytes from the front of `input` until there is a step. `None` means that more input is needed.
+    pub fn receive(&mut self, input: &mut &[u8]) -> Result<Option<Step>, LinkError> {
+        if let Phase::Snapshot {
+            bytes_left: left @ 1..,
+            ..
+        } = &mut self.phase
+        {
+            let (bytes, rest) = input.split_at(input.len().min(usize::try_from(*left).unwrap_or(usize::MAX)));
+            *left -= bytes.len() as u64;
+            *input = rest;
+            return Ok((!bytes.is_empty()).then(|| Step::SnapshotData(bytes.to_vec())));
+        }
+        while let Some((message, length)) = repl::decode(input)? {
+            *input = &input[length..];
+            if let Some(step) = self.handle(message)? {
+                return Ok(Some(step));
+            }
+        }
+        Ok(None)
+    }
+
+    fn handle(&mut self, message: Message<'_>) -> Result<Option<Step>, LinkError> {
+        let step = match (self.phase, message) {
+            (_, Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
+            // The bound keeps the arithmetic on lsns from overflowing.
+            (Phase::Hello, Message::Hello(hello)) if hello.durable.get() < 1 << 63 => {
+                (self.primary, self.phase) = (hello, Phase::Choice);
+                return Ok(None);
+            }
+            (Phase::Choice, Message::StartOver { reason }) => {
+                self.check_start_over()?;
+                self.phase = Phase::StartingOver;
+                Step::StartOver(sanitize(&reason))
+            }
+            (Phase::StartingOver, Message::Snapshot { size, start }) if start <= self.primary.durable => {
+                self.phase = Phase::Snapshot {
+                    bytes_left: size,
+                    start,
+                };
+                Step::Snapshot(start)
+            }
+            (_, Message::Continue { lsn }) if self.can_continue_at(lsn) => {
+                (self.end, self.phase) = (lsn, Phase::Streaming);
+                Step::Continue(lsn)
+            }
+            (
+                Phase::Streaming,
+                Message::Heartbeat {
+                    epoch,
+                    round,
+                    time,
+                    sent,
+                },
+            ) => {
+                self.check_position(epoch, sent)?;
+                self.round = round;
+                Step::Time(time)
+            }
+            (Phase::Streaming, Message::LogData { epoch, first, bytes }) => {
+                self.check_position(epoch, first)?;
+                return self.reassemble(bytes);
+            }
+            _ => return Err(LinkError::unexpected_message()),
+        };
+        Ok(Some(step))
+    }
+
+    /// An empty, foreign or outdated primary must not replace client data.
+    fn check_start_over(&self) -> Result<(), LinkError> {
+        match compare(&self.local, &self.primary) {
+            _ if !has_client_records(&self.local) => Ok(()),
+            Relation::OtherCluster => Err(LinkError::OtherCluster {
+                primary: self.primary.cluster,
+                local: self.local.cluster,
+            }),
+            Relation::UnknownEpoch if self.checks_epochs && !self.may_start_over => {
+                Err(LinkError::UnknownEpoch(newest_epoch(&self.local)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn can_continue_at(&self, lsn: Lsn) -> bool {
+        match self.phase {
+            Phase::Choice => {
+                lsn == self.local.durable
+                    && (!self.checks_epochs || compare(&self.local, &self.primary) == Relation::Prefix)
+            }
+            Phase::StartingOver => lsn == Lsn::ZERO,
+            Phase::Snapshot { start, .. } => lsn == start,
+            Phase::Hello | Phase::Streaming => false,
+        }
+    }
+
+    fn check_position(&self, epoch: Epoch, lsn: Lsn) -> Result<(), LinkError> {
+        let (expected, received) = (newest_epoch(&self.primary), self.received());
+        if (self.checks_epochs && epoch != expected) || lsn != received {
+            return Err(LinkError::Protocol(format!(
+                "the primary sent epoch {epoch} at lsn {lsn}; expected epoch {expected} at lsn {received}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Adds `bytes` to the incomplete record and returns all records that are now whole.
+    fn reassemble(&mut self, bytes: &[u8]) -> Result<Option<Step>, LinkError> {
+        let mut buffer = std::mem::take(&mut self.partial);
+        buffer.extend_from_slice(bytes);
+        let mut whole = 0;
+        loop {
+            let raw = match RawRecord::parse(&buffer[whole..]) {
+                Ok(raw) => raw,
+                Err(RecordError::Short { .. }) => break,
+                Err(error) => return Err(self.invalid_record(error)),
+            };
+            self.check_record(&raw)?;
+            (self.end, self.log_time) = (raw.end(), raw.time);
+            whole += raw.bytes.len();
+        }
+        if whole == 0 {
+            self.partial = buffer;
+            return Ok(None);
+        }
+        self.partial = buffer.split_off(whole);
+        Ok(Some(Step::Records(buffer)))
+    }
+
+    fn check_record(&self, raw: &RawRecord<'_>) -> Result<(), LinkError> {
+        if raw.lsn != self.end {
+            return Err(self.invalid_record(format_args!("its header has lsn {}", raw.lsn)));
+        }
+        if raw.time < self.log_time {
+            return Err(self.invalid_record("its time is before the previous record's time"));
+        }
+        let record = raw.decode().map_err(|error| self.invalid_record(error))?;
+        // The history lists every epoch from its first entry on, because a new epoch needs a new link.
+        let history = &self.primary.history;
+        if let Record::EpochStart { epoch, .. } = record
+            && self.checks_epochs
+            && history.first().is_none_or(|oldest| oldest.first_lsn <= raw.lsn)
+            && !history
+                .iter()
+                .any(|entry| (entry.epoch, entry.first_lsn) == (epoch, raw.lsn))
+        {
+            return Err(self.invalid_record(format_args!("epoch {epoch} is not in the primary's history")));
+        }
+        Ok(())
+    }
+
+    fn invalid_record(&self, reason: impl std::fmt::Display) -> LinkError {
+        LinkError::Protocol(format!("the record at lsn {} is invalid: {reason}", self.end))
+    }
+}

@@ -1,0 +1,78 @@
+//! Compares two logs by their epoch histories.
+//!
+//! Only one primary writes in an epoch, and each epoch has a random nonce. Two logs that share an epoch are therefore
+//! identical up to the point where the first of them leaves that epoch.
+
+use idem_protocol::repl::{Hello, HelloEpoch, LinkKind};
+use idem_protocol::wal::FORMAT_VERSION;
+use idem_protocol::{ClusterId, Epoch, Lsn, NodeId};
+use idem_wal::batch::Batch;
+use idem_wal::recovery::epoch_start_bytes;
+
+/// The relation of a replica's log to the primary's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relation {
+    /// The replica has no log.
+    Empty,
+    /// The cluster ids differ.
+    OtherCluster,
+    /// The primary's history lacks the replica's newest epoch.
+    UnknownEpoch,
+    /// The replica has records of a shared epoch beyond this lsn, and the primary does not.
+    Ahead(Lsn),
+    /// The replica can continue at its end.
+    Prefix,
+}
+
+/// Classifies `replica`'s log.
+pub fn compare(replica: &Hello, primary: &Hello) -> Relation {
+    let Some(newest) = replica.history.last() else {
+        return Relation::Empty;
+    };
+    if replica.cluster != primary.cluster {
+        return Relation::OtherCluster;
+    }
+    let Some(index) = primary.history.iter().position(|entry| entry == newest) else {
+        return Relation::UnknownEpoch;
+    };
+    let end = primary
+        .history
+        .get(index + 1)
+        .map_or(primary.durable, |next| next.first_lsn);
+    if replica.durable > end {
+        Relation::Ahead(end)
+    } else {
+        Relation::Prefix
+    }
+}
+
+/// The newest epoch of a log.
+pub fn newest_epoch(hello: &Hello) -> Epoch {
+    hello.history.last().map_or(Epoch::default(), |entry| entry.epoch)
+}
+
+/// Whether a log has any record besides EpochStart. A log with a truncated history counts as having one.
+pub fn has_client_records(hello: &Hello) -> bool {
+    hello.durable.get() > hello.history.len() as u64 * epoch_start_bytes()
+}
+
+/// The hello of a node with `log`, or without a log. An `address` of the form `:PORT` lets the primary add the host.
+pub fn hello(node: NodeId, kind: LinkKind, address: String, log: Option<(ClusterId, &Batch)>) -> Hello {
+    let batch = log.map(|(_, batch)| batch);
+    let history = batch.map_or(&[][..], Batch::history).iter();
+    Hello {
+        node,
+        cluster: log.map(|(cluster, _)| cluster).unwrap_or_default(),
+        address,
+        kind,
+        format: FORMAT_VERSION,
+        history: history
+            .map(|entry| HelloEpoch {
+                epoch: entry.epoch,
+                first_lsn: entry.first_lsn,
+            })
+            .collect(),
+        durable: batch.map_or(Lsn::ZERO, Batch::appended),
+        durable_crc: batch.map_or(0, Batch::last_record_crc),
+    }
+}

@@ -1,0 +1,203 @@
+//! Replaces a data directory's log with the copy in `next/`, and keeps the old log in `diverged/`.
+//!
+//! Each group of files moves with its control file last, so the two control files show how far a crashed attempt got:
+//!
+//! | `next/control` | `control` | state | next step |
+//! |---|---|---|---|
+//! | no | any | the copy is incomplete, or installed | remove `next/` |
+//! | yes | yes | the old log is at least partly in place | move it to `diverged/<epoch>-<lsn>/` |
+//! | yes | no | the old log is gone | move the copy into place |
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use idem_protocol::Lsn;
+use idem_protocol::control::Control;
+use idem_protocol::wal::segment_name;
+use idem_wal::control::CONTROL_NAME;
+use idem_wal::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX};
+use idem_wal::storage::{Dir, DiskStorage};
+use idem_wal::{FatalError, WriteError};
+
+/// The control file's pending change after REPLICAOF: the replica may start over from a primary that lacks its epoch.
+pub const PENDING_START_OVER: u8 = 1;
+
+/// The pending change of a new copy. Its detail names the old log's directory in `diverged/`.
+pub(crate) const PENDING_INSTALL: u8 = 2;
+
+const NEXT: &str = "next";
+const SUBDIRECTORIES: [&str; 2] = [Dir::Wal.path(), Dir::Snap.path()];
+
+/// Older logs in `diverged/` are removed above this total. The newest one always stays.
+const DIVERGED_BYTES_MAX: u64 = 1 << 30;
+
+/// Creates an empty `next/`. Fails now if a rename could not install the copy later.
+pub(crate) fn create_next(dir: &Path) -> Result<DiskStorage, WriteError> {
+    let create = || {
+        let device = dir.metadata()?.dev();
+        for name in SUBDIRECTORIES.into_iter().chain([Dir::Diverged.path()]) {
+            if dir
+                .join(name)
+                .symlink_metadata()
+                .is_ok_and(|entry| !entry.is_dir() || entry.dev() != device)
+            {
+                return Err(io::Error::other(format!(
+                    "{name}/ must be a plain directory on the data directory's file system"
+                )));
+            }
+        }
+        discard_incomplete(dir)?;
+        DirBuilder::new()
+            .mode(0o750)
+            .create(dir.join(NEXT))
+            .map_err(|error| io::Error::other(format!("next/: {error}")))?;
+        DiskStorage::open(&dir.join(NEXT))
+    };
+    let storage = create().map_err(WriteError::Retry)?;
+    sync(dir).map_err(|error| FatalError::new(format!("sync of the directory {}", dir.display()), error))?;
+    Ok(storage)
+}
+
+pub(crate) fn remove_next(dir: &Path) -> io::Result<()> {
+    ignore_missing(fs::remove_dir_all(dir.join(NEXT)))
+}
+
+/// Removes what an interrupted creation of a log has left. Fails on any other file, which would block the installation.
+pub(crate) fn remove_empty_log(dir: &Path) -> io::Result<()> {
+    for name in [NEW_SEGMENT_TEMPORARY, &segment_name(Lsn::ZERO)] {
+        ignore_missing(fs::remove_file(dir.join(Dir::Wal.path()).join(name)))?;
+    }
+    for name in SUBDIRECTORIES {
+        ignore_missing(fs::remove_dir(dir.join(name)))
+            .map_err(|error| io::Error::other(format!("{name}/: {error}")))?;
+    }
+    sync(dir)
+}
+
+/// A name in `diverged/` that no earlier log has.
+pub(crate) fn unused_name(dir: &Path, epoch: u64, end: Lsn) -> String {
+    let mut name = format!("{epoch}-{end}");
+    while dir.join(Dir::Diverged.path()).join(&name).exists() {
+        name.push('+');
+    }
+    name
+}
+
+/// Installs a committed copy, if there is one. Returns the new path of the old log, if this call moved it.
+///
+/// The caller holds the directory lock and has closed the old log. After an error, the process must exit.
+pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
+    let next = dir.join(NEXT);
+    if !next.is_dir() || !next.join(CONTROL_NAME).try_exists()? {
+        return Ok(None);
+    }
+    let is_name = |name: &str| !name.is_empty() && name.bytes().all(|byte| b"0123456789-+".contains(&byte));
+    let control = Control::decode(&fs::read(next.join(CONTROL_NAME))?).ok();
+    let control = control
+        .filter(|control| control.pending_change == PENDING_INSTALL && is_name(&control.pending_detail))
+        .ok_or_else(|| {
+            io::Error::other("next/control is not the control file of a new copy; move next/ away")
+        })?;
+    // A killed process may have left renames that are visible but not durable.
+    sync(&next)?;
+    sync(dir)?;
+    let mut moved = None;
+    if dir.join(CONTROL_NAME).try_exists()? {
+        let diverged = dir.join(Dir::Diverged.path());
+        let old = diverged.join(&control.pending_detail);
+        create_directory(&old)?;
+        sync(&diverged)?;
+        sync(dir)?;
+        move_log(dir, &old)?;
+        moved = Some(old);
+    }
+    move_log(&next, dir)?;
+    remove_next(dir)?;
+    if let Some(old) = &moved {
+        // This only frees space, so a failure must not stop the start.
+        let _ = prune(old);
+    }
+    Ok(moved)
+}
+
+/// Removes an incomplete copy. The caller has run [`finish`] and has accepted the directory's own log.
+pub fn discard_incomplete(dir: &Path) -> io::Result<()> {
+    let is_ours = |entry: io::Result<fs::DirEntry>| {
+        entry.is_ok_and(|entry| {
+            ["wal", "snap", "control.tmp"]
+                .iter()
+                .any(|name| entry.file_name() == *name)
+        })
+    };
+    if fs::read_dir(dir.join(NEXT)).is_ok_and(|mut entries| entries.all(is_ours)) {
+        remove_next(dir)?;
+    }
+    Ok(())
+}
+
+fn move_log(source: &Path, target: &Path) -> io::Result<()> {
+    for names in [&SUBDIRECTORIES[..], &[CONTROL_NAME]] {
+        for name in names {
+            ignore_missing(fs::rename(source.join(name), target.join(name)))?;
+        }
+        sync(target)?;
+        sync(source)?;
+    }
+    Ok(())
+}
+
+/// Removes the spares of `newest`, and then the oldest of its sibling logs until the total fits the limit.
+fn prune(newest: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(newest.join(Dir::Wal.path()))?.flatten() {
+        if entry.file_name().to_string_lossy().starts_with(SPARE_PREFIX) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    let mut older = Vec::new();
+    for entry in fs::read_dir(newest.with_file_name(""))?.flatten() {
+        if entry.path() != newest && entry.file_type()?.is_dir() && entry.path().join(CONTROL_NAME).exists() {
+            older.push((entry.metadata()?.modified()?, entry.path()));
+        }
+    }
+    older.sort();
+    let mut total = log_bytes(newest);
+    for (_, path) in older.iter().rev() {
+        total += log_bytes(path);
+        if total > DIVERGED_BYTES_MAX {
+            fs::remove_dir_all(path)?;
+        }
+    }
+    Ok(())
+}
+
+fn log_bytes(dir: &Path) -> u64 {
+    let entries = SUBDIRECTORIES
+        .iter()
+        .flat_map(|name| fs::read_dir(dir.join(name)))
+        .flatten()
+        .flatten();
+    entries
+        .filter_map(|entry| entry.metadata().ok())
+        .map(|file| file.len())
+        .sum()
+}
+
+fn create_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o750).create(path)
+}
+
+fn sync(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| {
+        if error.kind() == io::ErrorKind::NotFound {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
+}

@@ -1,0 +1,40 @@
+//! Copies a primary's log to its replicas, byte for byte and at the same lsns.
+//!
+//! ```text
+//!  primary                                          replica or `walctl fetch`
+//!  log on disk ─▶ sender ─▶ Feeder ══ link ══ Follower ─▶ Receiver ─┬─▶ the caller's log
+//!  Members ◀───── acks ◀──────┘                                     └─▶ first_copy ─▶ next/ ─▶ install
+//! ```
+//!
+//! [`feeder`], [`follower`], [`history`] and [`members`] hold the rules and do no I/O. [`sender`] and [`receiver`] drive
+//! them on one thread per link, because reading the log and writing a copy block on the disk.
+//!
+//! # Invariants
+//!
+//! * `replica durable ≤ sent ≤ the primary's barrier`. A replica never holds a record that the sync policy has not released.
+//! * A replica continues only if its log is a prefix of the primary's log. Both sides check this.
+//! * The follower passes on only whole records with a valid CRC, layout, lsn and time.
+//! * The log on disk is the only buffer. A slow replica costs the primary one frame and one message of memory.
+//! * Starting over deletes nothing: the old log moves to `diverged/`.
+//!
+//! # Deliberately absent
+//!
+//! The crate knows no RESP commands and no keyspace. It does not choose the primary.
+
+#![forbid(unsafe_code)]
+
+mod address;
+mod error;
+pub mod feeder;
+pub mod first_copy;
+pub mod follower;
+pub mod history;
+pub mod install;
+mod link;
+pub mod members;
+pub mod receiver;
+pub mod sender;
+
+pub use address::Address;
+pub use error::LinkError;
+pub use link::LinkHandle;

@@ -1,0 +1,217 @@
+//! The socket of a link. One thread polls it together with an eventfd, through which the link's owner wakes the thread.
+
+use std::io::{self, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+
+use idem_protocol::Lsn;
+use idem_protocol::repl::{self, Message};
+use rustix::buffer::spare_capacity;
+use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
+use rustix::io::Errno;
+
+use crate::address::Address;
+use crate::error::LinkError;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The minimum free space for one read.
+const READ_BYTES: usize = 256 << 10;
+
+/// Connects a link's thread with its owner. Clones share the state, and no method blocks.
+#[derive(Clone, Debug)]
+pub struct LinkHandle(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    position: AtomicU64,
+    stopped: AtomicBool,
+    /// The eventfd is signalled. This saves a system call per commit while the thread is busy.
+    woken: AtomicBool,
+    event: OwnedFd,
+}
+
+impl LinkHandle {
+    /// Creates a handle at lsn 0. Fails if the process has no free file descriptor.
+    pub fn new() -> io::Result<LinkHandle> {
+        Ok(LinkHandle(Arc::new(Shared {
+            position: AtomicU64::new(0),
+            stopped: AtomicBool::new(false),
+            woken: AtomicBool::new(false),
+            event: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
+        })))
+    }
+
+    /// Raises the position. A primary passes the lsn that it may send up to. A replica passes its synced lsn.
+    pub fn advance(&self, lsn: Lsn) {
+        if self.0.position.fetch_max(lsn.get(), SeqCst) < lsn.get() {
+            self.wake();
+        }
+    }
+
+    /// Ends the link with [`LinkError::Stopped`].
+    pub fn stop(&self) {
+        self.0.stopped.store(true, SeqCst);
+        self.wake();
+    }
+
+    /// Whether [`LinkHandle::stop`] was called.
+    pub fn is_stopped(&self) -> bool {
+        self.0.stopped.load(SeqCst)
+    }
+
+    pub(crate) fn position(&self) -> Lsn {
+        Lsn::new(self.0.position.load(SeqCst))
+    }
+
+    fn wake(&self) {
+        if !self.0.woken.swap(true, SeqCst) {
+            // The write fails only if the counter overflows, and the thread is awake in that case.
+            let _ = rustix::io::write(&self.0.event, &1_u64.to_ne_bytes());
+        }
+    }
+
+    /// The thread must read the position after this call, or it could miss an update.
+    fn reset(&self) {
+        let _ = rustix::io::read(&self.0.event, &mut [0_u8; 8]);
+        self.0.woken.store(false, SeqCst);
+    }
+}
+
+/// A non-blocking socket with its two buffers.
+pub(crate) struct Link {
+    stream: TcpStream,
+    pub(crate) handle: LinkHandle,
+    input: Vec<u8>,
+    consumed: usize,
+    output: Vec<u8>,
+}
+
+impl Link {
+    /// `input` holds bytes that were already read from `stream`.
+    pub(crate) fn new(stream: TcpStream, input: Vec<u8>, handle: LinkHandle) -> io::Result<Link> {
+        stream.set_nonblocking(true)?;
+        stream.set_nodelay(true)?;
+        Ok(Link {
+            stream,
+            handle,
+            input,
+            consumed: 0,
+            output: Vec::new(),
+        })
+    }
+
+    /// Resolves `address` on every call, because a host name can move.
+    pub(crate) fn connect(address: &Address, handle: LinkHandle) -> io::Result<Link> {
+        let mut failure = io::ErrorKind::AddrNotAvailable.into();
+        for candidate in (address.host.as_str(), address.port).to_socket_addrs()? {
+            match TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT) {
+                Ok(stream) => return Link::new(stream, Vec::new(), handle),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    pub(crate) fn input(&self) -> &[u8] {
+        &self.input[self.consumed..]
+    }
+
+    pub(crate) fn consume(&mut self, bytes: usize) {
+        self.consumed += bytes;
+    }
+
+    /// Takes the next message if it is complete.
+    pub(crate) fn next_message(&mut self) -> Result<Option<Message<'_>>, LinkError> {
+        Ok(
+            repl::decode(&self.input[self.consumed..])?.map(|(message, length)| {
+                self.consumed += length;
+                message
+            }),
+        )
+    }
+
+    pub(crate) fn queue(&mut self, message: &Message<'_>) {
+        repl::encode(message, &mut self.output);
+    }
+
+    pub(crate) fn queue_raw(&mut self, bytes: &[u8]) {
+        self.output.extend_from_slice(bytes);
+    }
+
+    /// Writes as much as the socket accepts. Returns true if no output is left.
+    pub(crate) fn flush(&mut self) -> io::Result<bool> {
+        if !self.output.is_empty() {
+            match self.stream.write(&self.output) {
+                Ok(count) => drop(self.output.drain(..count)),
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
+                    ) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(self.output.is_empty())
+    }
+
+    /// Sends the reason for closing the link, if the socket accepts it without waiting.
+    pub(crate) fn refuse(&mut self, code: Refusal, text: String, primary_address: String) {
+        self.queue(&Message::Refuse {
+            code: code as u8,
+            text,
+            primary_address,
+        });
+        let _ = self.flush();
+    }
+
+    /// Waits for input if `read` is set, for room for pending output, for the owner, or for `timeout`. Returns true if
+    /// input arrived.
+    pub(crate) fn wait(&mut self, read: bool, timeout: Duration) -> Result<bool, LinkError> {
+        let mut interest = PollFlags::empty();
+        interest.set(PollFlags::IN, read);
+        interest.set(PollFlags::OUT, !self.output.is_empty());
+        let mut polled = [
+            PollFd::new(&self.stream, interest),
+            PollFd::new(&self.handle.0.event, PollFlags::IN),
+        ];
+        match poll(&mut polled, Timespec::try_from(timeout).ok().as_ref()) {
+            Ok(_) | Err(Errno::INTR) => {}
+            Err(errno) => return Err(io::Error::from(errno).into()),
+        }
+        let [socket, event] = polled.map(|entry| entry.revents());
+        if !event.is_empty() {
+            self.handle.reset();
+        }
+        if self.handle.is_stopped() {
+            return Err(LinkError::Stopped);
+        }
+        Ok(!(socket - PollFlags::OUT).is_empty() && self.read()?)
+    }
+
+    fn read(&mut self) -> io::Result<bool> {
+        self.input.drain(..std::mem::take(&mut self.consumed));
+        self.input.reserve(READ_BYTES);
+        match rustix::io::read(&self.stream, spare_capacity(&mut self.input)) {
+            Ok(0) => Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the other node closed the connection",
+            )),
+            Ok(_) => Ok(true),
+            Err(Errno::AGAIN | Errno::INTR) => Ok(false),
+            Err(errno) => Err(errno.into()),
+        }
+    }
+}
+
+/// The codes of a refuse message.
+#[derive(Clone, Copy)]
+pub(crate) enum Refusal {
+    NotPrimary = 1,
+    OlderFormat = 2,
+    /// The text has the reason.
+    Other = 3,
+}

@@ -1,0 +1,124 @@
+//! Connects a [`Follower`] to a primary. All calls block.
+
+use std::time::{Duration, Instant};
+
+use idem_protocol::Lsn;
+use idem_protocol::repl::{Hello, Message};
+
+use crate::address::Address;
+use crate::error::{LinkError, sanitize};
+use crate::feeder::HEARTBEAT_EVERY;
+use crate::follower::{Follower, Step};
+use crate::link::{Link, LinkHandle, Refusal};
+
+/// The replica drops a link after this long without a byte: one hundred missed heartbeats.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The receiver stops reading while this many bytes of whole records are unsynced. TCP then slows the primary's sender.
+const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
+
+/// The longest accepted reply to `IDEMREPL`.
+const REPLY_BYTES_MAX: usize = 1024;
+
+/// The delay before the next attempt when the link has been down for `down_for`: 100 ms at first, at most 30 s.
+pub fn reconnect_delay(down_for: Duration) -> Duration {
+    (down_for / 10).clamp(Duration::from_millis(100), Duration::from_secs(30))
+}
+
+/// The receiving end of a link. Its owner reports the synced lsn through the [`LinkHandle`].
+pub struct Receiver {
+    link: Link,
+    follower: Follower,
+    /// The stream goes into a new copy, so the handle's position does not apply.
+    is_copying: bool,
+    heard_at: Instant,
+    last_ack: Option<(Lsn, Instant)>,
+}
+
+impl Receiver {
+    /// Connects and sends the hello. The log that the hello describes must be synced.
+    pub fn connect(primary: &Address, follower: Follower, handle: LinkHandle) -> Result<Receiver, LinkError> {
+        handle.advance(follower.local().durable);
+        let mut link = Link::connect(primary, handle)?;
+        link.queue_raw(b"*2\r\n$8\r\nIDEMREPL\r\n$1\r\n1\r\n");
+        let mut receiver = Receiver {
+            link,
+            follower,
+            is_copying: false,
+            heard_at: Instant::now(),
+            last_ack: None,
+        };
+        while !receiver.link.input().contains(&b'\n') && receiver.link.input().len() < REPLY_BYTES_MAX {
+            receiver.wait()?;
+        }
+        let link = &mut receiver.link;
+        if !link.input().starts_with(b"+OK\r\n") {
+            return Err(LinkError::Refused(sanitize(&String::from_utf8_lossy(
+                link.input(),
+            ))));
+        }
+        link.consume(5);
+        link.queue(&Message::Hello(receiver.follower.local().clone()));
+        Ok(receiver)
+    }
+
+    /// The primary's hello. It is valid after the first step.
+    pub fn primary(&self) -> &Hello {
+        self.follower.primary()
+    }
+
+    /// Waits for the next step, and sends acks meanwhile.
+    pub fn next_step(&mut self) -> Result<Step, LinkError> {
+        loop {
+            let mut input = self.link.input();
+            let step = self.follower.receive(&mut input);
+            self.link.consume(self.link.input().len() - input.len());
+            match step {
+                Ok(Some(step)) => {
+                    self.is_copying |= matches!(step, Step::StartOver(_));
+                    self.acknowledge();
+                    return Ok(step);
+                }
+                Ok(None) => self.wait()?,
+                Err(error) => {
+                    self.link.refuse(Refusal::Other, error.to_string(), String::new());
+                    return Err(error);
+                }
+            }
+        }
+    }
+
+    /// Sends an ack if one is due. Long work between two steps must call this, or the primary times out.
+    pub(crate) fn acknowledge(&mut self) {
+        let durable = if self.is_copying {
+            Lsn::ZERO
+        } else {
+            self.link.handle.position()
+        };
+        // A write error is ignored: records may still wait in the socket, and the next read reports the failure.
+        if self.link.flush().unwrap_or(false)
+            && self
+                .last_ack
+                .is_none_or(|(lsn, at)| lsn < durable || at.elapsed() >= HEARTBEAT_EVERY)
+            && let Some(ack) = self.follower.ack(durable)
+        {
+            self.link.queue(&ack);
+            let _ = self.link.flush();
+            self.last_ack = Some((durable, Instant::now()));
+        }
+    }
+
+    fn wait(&mut self) -> Result<(), LinkError> {
+        self.acknowledge();
+        let read =
+            self.is_copying || self.follower.end() <= self.link.handle.position().plus(UNSYNCED_BYTES_MAX);
+        // Checked before the poll, so that a process that was suspended first reads what has arrived.
+        let is_overdue = self.heard_at.elapsed() >= TIMEOUT;
+        if self.link.wait(read, HEARTBEAT_EVERY)? || !read {
+            self.heard_at = Instant::now();
+        } else if is_overdue {
+            return Err(LinkError::timeout("the primary sent no data for 10 seconds"));
+        }
+        Ok(())
+    }
+}

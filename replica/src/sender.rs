@@ -1,0 +1,263 @@
+//! Serves one link on the primary: the handshake, the snapshot if needed, and then the log from disk.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use idem_protocol::repl::{Hello, LinkKind, Message};
+use idem_protocol::wal::snapshot_name;
+use idem_protocol::{Lsn, UnixMs};
+use idem_wal::reader::LogTail;
+use idem_wal::storage::durable::read_exact_or_end;
+use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
+
+use crate::address::Address;
+use crate::error::LinkError;
+use crate::feeder::{Feeder, HEARTBEAT_EVERY};
+use crate::history::{Relation, compare, newest_epoch};
+use crate::link::{Link, LinkHandle, Refusal};
+use crate::members::Member;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The size of one message. It bounds the work that the replica does between two client commands.
+const CHUNK_BYTES: usize = 128 << 10;
+
+/// The node that accepted a link.
+pub struct Source {
+    /// Its data directory.
+    pub storage: DiskStorage,
+    /// Its log when the link was accepted. The sender waits until the handle's position reaches `hello.durable`.
+    pub hello: Hello,
+    /// The start lsn of its newest valid snapshot.
+    pub snapshot: Option<Lsn>,
+    /// Its primary, if the node is a replica itself. The sender then refuses the link.
+    pub primary: Option<Address>,
+    /// The server's clock.
+    pub clock: Box<dyn Fn() -> UnixMs + Send>,
+}
+
+/// A report to the link's owner. A link with an observer reports nothing.
+#[derive(Debug)]
+pub enum SenderEvent {
+    /// The replica has accepted the stream.
+    Joined {
+        /// The replica.
+        member: Member,
+        /// Whether it had a log when it connected.
+        had_log: bool,
+    },
+    /// The replica has synced the log up to this lsn.
+    Durable(Lsn),
+}
+
+/// Serves a connection after `IDEMREPL 1` and its `+OK`. `input` holds the bytes after that command. Blocks until the link ends.
+pub fn serve(
+    stream: TcpStream,
+    input: Vec<u8>,
+    source: &Source,
+    handle: LinkHandle,
+    events: &dyn Fn(SenderEvent),
+) -> Result<Infallible, LinkError> {
+    let peer = stream.peer_addr()?.ip().to_canonical();
+    let mut link = Link::new(stream, input, handle)?;
+    let replica = exchange_hellos(&mut link, source)?;
+    let (tail, start_over) = choose_start(&replica, source).map_err(|error| unreadable(&mut link, &error))?;
+    let mut joined = None;
+    if replica.kind == LinkKind::Replica {
+        let address = match replica
+            .address
+            .strip_prefix(':')
+            .filter(|port| !port.contains(':'))
+        {
+            Some(port) => Address::new(&peer.to_string(), port),
+            None => replica.address.parse(),
+        };
+        let member = Member {
+            node: replica.node,
+            address: address.map_err(|error| LinkError::Protocol(format!("invalid hello: {error}")))?,
+            is_copying: start_over.is_some(),
+            durable: Lsn::ZERO,
+            last_contact: Instant::now(),
+        };
+        joined = Some(SenderEvent::Joined {
+            member,
+            had_log: !replica.history.is_empty(),
+        });
+    }
+    let mut sender = Sender {
+        feeder: Feeder::new(newest_epoch(&source.hello), tail.lsn(), Duration::ZERO),
+        began: Instant::now(),
+        events: if joined.is_some() { events } else { &drop },
+        link,
+        source,
+        joined,
+    };
+    if let Some(reason) = start_over {
+        sender.link.queue(&Message::StartOver { reason });
+        source
+            .snapshot
+            .map_or(Ok(()), |start| sender.send_snapshot(start))?;
+    }
+    sender.send_log(tail)
+}
+
+fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError> {
+    let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
+    let wait = |link: &mut Link, read| {
+        if Instant::now() >= deadline {
+            return Err(LinkError::timeout("the handshake took more than 10 seconds"));
+        }
+        link.flush()?;
+        link.wait(read, HEARTBEAT_EVERY)
+    };
+    while link.handle.position() < source.hello.durable {
+        wait(link, false)?;
+    }
+    link.queue(&Message::Hello(source.hello.clone()));
+    let replica = loop {
+        match link.next_message()? {
+            Some(Message::Hello(hello)) => break hello,
+            Some(_) => return Err(LinkError::unexpected_message()),
+            None => wait(link, true)?,
+        };
+    };
+    let (code, text) = if let Some(primary) = &source.primary {
+        (
+            Refusal::NotPrimary,
+            format!("this node is a replica; connect to its primary {primary}"),
+        )
+    } else if replica.format < source.hello.format {
+        (
+            Refusal::OlderFormat,
+            format!(
+                "the log has format {}; upgrade the replica first",
+                source.hello.format
+            ),
+        )
+    } else {
+        return Ok(replica);
+    };
+    link.refuse(
+        code,
+        text.clone(),
+        source
+            .primary
+            .as_ref()
+            .map(Address::to_string)
+            .unwrap_or_default(),
+    );
+    Err(LinkError::Protocol(text))
+}
+
+/// Opens the log where the stream begins. Also returns the reason if the replica must start over.
+fn choose_start(replica: &Hello, source: &Source) -> io::Result<(LogTail<DiskStorage>, Option<String>)> {
+    let end = replica.durable;
+    let reason = match compare(replica, &source.hello) {
+        Relation::Empty => "the replica has no log".to_owned(),
+        Relation::OtherCluster => "the replica's log belongs to another cluster".to_owned(),
+        Relation::UnknownEpoch => format!("the primary's history lacks epoch {}", newest_epoch(replica)),
+        Relation::Ahead(shared) => {
+            format!("the primary lacks the replica's records from lsn {shared} to {end}")
+        }
+        Relation::Prefix => match LogTail::open(&source.storage, end) {
+            Ok((tail, crc)) if crc.is_none_or(|crc| crc == replica.durable_crc) => return Ok((tail, None)),
+            Ok(_) => format!("the records that end at lsn {end} differ"),
+            // An error of the operating system, such as a lack of descriptors, says nothing about the replica's log.
+            Err(error) if error.raw_os_error().is_some() => return Err(error),
+            Err(error) => format!("the primary cannot continue at lsn {end}: {error}"),
+        },
+    };
+    let (tail, _) = LogTail::open(&source.storage, source.snapshot.unwrap_or(Lsn::ZERO))?;
+    Ok((tail, Some(reason)))
+}
+
+/// Reports a failed read to the replica too, so that its INFO shows the cause.
+fn unreadable(link: &mut Link, error: &io::Error) -> LinkError {
+    let text = format!("the primary cannot read its data: {error}");
+    link.refuse(Refusal::Other, text.clone(), String::new());
+    LinkError::Disk(text)
+}
+
+struct Sender<'a> {
+    link: Link,
+    source: &'a Source,
+    feeder: Feeder,
+    began: Instant,
+    /// Reported with the first ack. A replica that refuses this primary never joins.
+    joined: Option<SenderEvent>,
+    events: &'a dyn Fn(SenderEvent),
+}
+
+impl Sender<'_> {
+    fn send_snapshot(&mut self, start: Lsn) -> Result<(), LinkError> {
+        let name = snapshot_name(start);
+        let opened = self
+            .source
+            .storage
+            .open(Dir::Snap, &name)
+            .and_then(|file| Ok((file.len()?, file)));
+        let context = |error| io::Error::other(format!("snap/{name}: {error}; send BGSAVE to the primary"));
+        let (size, file) = opened.map_err(|error| unreadable(&mut self.link, &context(error)))?;
+        self.link.queue(&Message::Snapshot { size, start });
+        let mut chunk = vec![0; CHUNK_BYTES];
+        for offset in (0..size).step_by(CHUNK_BYTES) {
+            // The replica verifies the file, so a short read needs no check here.
+            let count = read_exact_or_end(&file, offset, &mut chunk)
+                .map_err(|error| LinkError::Disk(context(error).to_string()))?;
+            self.link.queue_raw(&chunk[..count]);
+            self.drain()?;
+            self.wait(Duration::ZERO)?;
+        }
+        Ok(())
+    }
+
+    fn send_log(&mut self, mut tail: LogTail<DiskStorage>) -> Result<Infallible, LinkError> {
+        self.link.queue(&Message::Continue { lsn: tail.lsn() });
+        let mut chunk = Vec::new();
+        loop {
+            if let Some(heartbeat) = self.feeder.heartbeat(self.began.elapsed(), (self.source.clock)()) {
+                self.link.queue(&heartbeat);
+            }
+            chunk.clear();
+            let read = tail.read(self.link.handle.position(), CHUNK_BYTES, &mut chunk);
+            if !chunk.is_empty() {
+                self.link.queue(&self.feeder.data(&chunk));
+            }
+            self.drain()?;
+            read.map_err(|error| unreadable(&mut self.link, &error))?;
+            let is_behind = tail.lsn() < self.link.handle.position();
+            self.wait(if is_behind {
+                Duration::ZERO
+            } else {
+                self.feeder.heartbeat_in(self.began.elapsed())
+            })?;
+        }
+    }
+
+    /// Waits until the socket has accepted all output.
+    fn drain(&mut self) -> Result<(), LinkError> {
+        while !self.link.flush()? {
+            self.wait(HEARTBEAT_EVERY)?;
+        }
+        Ok(())
+    }
+
+    /// Waits for any event and handles the acks.
+    fn wait(&mut self, timeout: Duration) -> Result<(), LinkError> {
+        self.link.wait(true, timeout)?;
+        let (now, mut durable) = (self.began.elapsed(), None);
+        while let Some(message) = self.link.next_message()? {
+            durable = Some(self.feeder.receive(&message, now)?);
+        }
+        if let Some(lsn) = durable {
+            self.joined
+                .take()
+                .into_iter()
+                .chain([SenderEvent::Durable(lsn)])
+                .for_each(self.events);
+        }
+        self.feeder.check_timeout(now)
+    }
+}
