@@ -56,4 +56,6 @@ pub(crate) enum Command {
     Diff(cmd::diff::Args),
     /// Copy the synced log and its snapshots to an archive.
     Archive(cmd::archive::Args),
+    /// Stream the log of a running primary into a directory.
+    Fetch(cmd::fetch::Args),
 }

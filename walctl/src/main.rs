@@ -83,6 +83,7 @@ fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
         Some(Command::Restore(args)) => cmd::restore::run(args, out),
         Some(Command::Diff(args)) => cmd::diff::run(args, out),
         Some(Command::Archive(args)) => cmd::archive::run(args, out),
+        Some(Command::Fetch(args)) => cmd::fetch::run(args, out),
         None => Err(Error::usage("no command given; see walctl --help")),
     }
 }

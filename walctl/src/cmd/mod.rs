@@ -3,6 +3,7 @@
 pub(crate) mod archive;
 pub(crate) mod diff;
 pub(crate) mod dump;
+pub(crate) mod fetch;
 pub(crate) mod history;
 pub(crate) mod pending;
 pub(crate) mod replay;

@@ -1,0 +1,183 @@
+//! `walctl fetch`: streams a primary's log into a directory, with the code that replicas use.
+
+use std::path::PathBuf;
+use std::time::Instant;
+
+use idem_protocol::control::Role;
+use idem_protocol::repl::LinkKind;
+use idem_protocol::{Lsn, UnixMs};
+use idem_replica::first_copy::{self, CopyParams, LocalLog};
+use idem_replica::follower::{Follower, Step};
+use idem_replica::history::{Relation, compare};
+use idem_replica::receiver::{Receiver, reconnect_delay};
+use idem_replica::{Address, LinkError, LinkHandle, install};
+use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
+use idem_wal::lock::{DirLock, LOCK_WAIT};
+use idem_wal::recovery::{self, NullSink, OpenParams, Verdict, VerifyOptions};
+use idem_wal::storage::DiskStorage;
+
+use crate::exit::{Context, Error, Exit, Result};
+use crate::output::{Output, note, object};
+use crate::text::now_ms;
+use crate::{output_guard, parse};
+
+const HELP: &str = "\
+walctl connects as an observer: the primary does not count it as a replica. The first run copies the newest snapshot \
+and the log after it. A later run resumes at the end of DIR. Without --until-lsn, walctl runs until it is killed. It \
+reconnects when an established link fails.
+
+walctl never removes or replaces data in DIR. It exits with 6 if the primary belongs to another cluster, and with 7 if \
+the primary cannot continue DIR's log. Every walctl command reads DIR, and idemd starts on it as a replica.
+
+Example:
+  walctl fetch 10.0.0.1:6379 --into /backup/idemd";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// The primary, as HOST:PORT.
+    addr: Address,
+    /// A new directory, or the directory of an earlier fetch.
+    #[arg(long, value_name = "DIR")]
+    into: PathBuf,
+    /// Exit when DIR has reached this lsn. A first copy always includes the whole snapshot.
+    #[arg(long, value_name = "LSN", value_parser = parse::lsn)]
+    until_lsn: Option<Lsn>,
+}
+
+pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
+    let (dir, until) = (args.into.display(), args.until_lsn.unwrap_or(Lsn::MAX));
+    DiskStorage::create(&output_guard::check_outside_data_directories(&args.into)?).context(&dir)?;
+    let lock = DirLock::exclusive(&args.into, LOCK_WAIT).context(&dir)?;
+    let mut log = open(args, &lock, until)?;
+    let mut last_up = None;
+    while log.end() < until {
+        let Err(error) = follow(&args.addr, &mut log, until, &mut last_up) else {
+            continue;
+        };
+        match (error, last_up) {
+            (Stop::Link(error @ (LinkError::Network(_) | LinkError::Refused(_))), Some(at)) => {
+                note!("{}: {error}; reconnecting", args.addr);
+                log.seal().context(&dir)?;
+                std::thread::sleep(reconnect_delay(at.elapsed()));
+            }
+            (Stop::Link(error), _) => return Err(error).context(&args.addr),
+            (Stop::Diverged(exit, reason), _) => {
+                log.close().context(&dir)?;
+                return Err(Error::Failed(
+                    exit,
+                    format!("cannot resume {dir}: {reason}; fetch into a new directory"),
+                ));
+            }
+        }
+    }
+    log.close().context(&dir)?;
+    out.json_or_text(
+        &object! { lsn: log.end().get() },
+        format_args!("{dir} ends at lsn {}", log.end()),
+    )?;
+    Ok(Exit::Clean)
+}
+
+/// Opens the log in the target directory. Makes the first copy if the directory has no log.
+fn open(args: &Args, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
+    let dir = args.into.display();
+    install::finish(&args.into).context(&dir)?;
+    let storage = lock.storage().context(&dir)?;
+    let options = VerifyOptions {
+        retain_tail: true,
+        ..VerifyOptions::default()
+    };
+    let report = recovery::verify_log(&storage, &options, &mut NullSink);
+    if report.verdict == Verdict::New {
+        let params = CopyParams {
+            primary: args.addr.clone(),
+            until,
+            open: open_params(),
+            wall_time: || UnixMs::new(now_ms()),
+        };
+        first_copy::into_new_directory(&args.into, LinkKind::Observer, String::new(), params)
+            .context(&args.addr)?;
+        return open(args, lock, until);
+    }
+    if !report.verdict.starts() {
+        let message = format!(
+            "{dir} has verdict {}; fetch into a new directory",
+            report.verdict.word()
+        );
+        return Err(Error::Failed(report.verdict.into(), message));
+    }
+    if report
+        .control
+        .as_ref()
+        .is_some_and(|control| control.role != Role::Replica)
+    {
+        return Err(Error::usage(format!(
+            "{dir} holds the log of a primary; fetch into a new directory"
+        )));
+    }
+    Ok(LocalLog::new(
+        recovery::open(&storage, report, open_params()).context(&dir)?,
+        storage,
+    ))
+}
+
+/// The reason why a link ended.
+enum Stop {
+    Link(LinkError),
+    /// The primary cannot continue the local log.
+    Diverged(Exit, String),
+}
+
+impl From<LinkError> for Stop {
+    fn from(error: LinkError) -> Stop {
+        match error {
+            LinkError::OtherCluster { primary, .. } => Stop::Diverged(
+                Exit::Foreign,
+                format!("the primary belongs to another cluster ({primary})"),
+            ),
+            other => Stop::Link(other),
+        }
+    }
+}
+
+/// Runs one link. Sets `last_up` with each message of the stream.
+fn follow(
+    primary: &Address,
+    log: &mut LocalLog,
+    until: Lsn,
+    last_up: &mut Option<Instant>,
+) -> Result<(), Stop> {
+    let (handle, local) = (LinkHandle::new().map_err(LinkError::from)?, log.observer_hello());
+    let mut receiver = Receiver::connect(primary, Follower::new(local.clone(), true), handle.clone())?;
+    while log.end() < until {
+        match receiver.next_step()? {
+            Step::StartOver(reason) => {
+                let is_foreign = compare(&local, receiver.primary()) == Relation::OtherCluster;
+                return Err(Stop::Diverged(
+                    if is_foreign { Exit::Foreign } else { Exit::Differs },
+                    reason,
+                ));
+            }
+            Step::Records(records) => {
+                log.append(&records, until)?;
+                handle.advance(log.sync()?);
+            }
+            _ => log.seal()?,
+        }
+        *last_up = Some(Instant::now());
+    }
+    Ok(())
+}
+
+fn open_params() -> OpenParams {
+    OpenParams {
+        now: UnixMs::ZERO,
+        segment_bytes: SEGMENT_BYTES_DEFAULT,
+        entropy: Box::new(|| {
+            let mut bytes = [0; 16];
+            getrandom::fill(&mut bytes).expect("the operating system provides random bytes");
+            bytes
+        }),
+    }
+}
