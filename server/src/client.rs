@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use idem_engine::Session;
 use idem_protocol::lsn::Lsn;
 
-use crate::client_state::ClientState;
+use crate::client_state::{ClientState, Quorum};
 use crate::pubsub::queue::PubSubQueue;
 
 /// A client that reads none of its pending output for this long is dropped.
@@ -35,6 +35,8 @@ pub enum DropReason {
     Idle,
     /// The client sent an HTTP request.
     Http,
+    /// The replicas of `CLIENT DURABILITY` did not acknowledge before the timeout or a demotion.
+    NotReplicated,
     /// `CLIENT KILL`.
     Killed,
     /// The client did not read its last replies before the shutdown deadline.
@@ -50,6 +52,7 @@ impl fmt::Display for DropReason {
             DropReason::Partial => "a command stayed unfinished for 60 seconds",
             DropReason::Idle => "idle for longer than timeout",
             DropReason::Http => "received an HTTP request (POST or Host:), possibly a cross-protocol attack",
+            DropReason::NotReplicated => "too few replicas acknowledged a reply under CLIENT DURABILITY",
             DropReason::Killed => "killed by CLIENT KILL",
             DropReason::Stopping => "the last replies were not read before the shutdown deadline",
         })
@@ -94,6 +97,8 @@ pub struct Client {
     pub session: RefCell<Session>,
     /// The state that server commands use.
     pub state: RefCell<ClientState>,
+    /// `CLIENT DURABILITY`.
+    pub(crate) durability: Cell<Option<Quorum>>,
     /// Pub/Sub messages for this client.
     pub messages: PubSubQueue,
     /// The client is on the subscriber wake list.
@@ -147,6 +152,7 @@ impl Client {
             session: RefCell::default(),
             state: RefCell::new(ClientState::new(id)),
             messages: PubSubQueue::default(),
+            durability: Cell::new(None),
             wake_scheduled: Cell::new(false),
             waker: RefCell::new(None),
             woken: Cell::new(false),

@@ -1,5 +1,7 @@
 //! The per-connection state of server commands. The state of data commands is in [`idem_engine::Session`].
 
+use std::time::Duration;
+
 use crate::pubsub::Subscriber;
 
 /// A client's name, settings and subscription counts.
@@ -40,6 +42,15 @@ impl ClientState {
             ReplyMode::Off => ReplyMode::Off,
         };
     }
+}
+
+/// The number of replicas that a reply waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Quorum {
+    /// Replicas that must have synced the data.
+    pub replicas: usize,
+    /// `None` waits without limit.
+    pub timeout: Option<Duration>,
 }
 
 /// The `CLIENT REPLY` mode. Messages and subscription confirmations are sent in every mode.

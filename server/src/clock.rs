@@ -4,6 +4,8 @@
 //! includes suspend and ignores wall clock steps. A step therefore never expires a key early. [`Clock::observe_wall`]
 //! detects steps so that the server can warn.
 //!
+//! A replica sets the clock to its primary's time and stores the offset to the wall clock. Later starts add that offset.
+//!
 //! [`Clock`] takes clock readings as arguments so that tests can control time.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -52,6 +54,20 @@ impl Clock {
             origin: boot,
             offset_ms: difference(wall.get(), base_ms),
         }
+    }
+
+    /// Sets the clock. A replica takes the time from its primary.
+    pub fn set(&mut self, time: UnixMs, wall: UnixMs, boot: Duration) {
+        *self = Clock {
+            base_ms: time.get(),
+            origin: boot,
+            offset_ms: difference(wall.get(), time.get()),
+        };
+    }
+
+    /// Server clock minus wall clock at the last observation, in milliseconds.
+    pub fn lead_ms(&self) -> i64 {
+        self.offset_ms.saturating_neg()
     }
 
     /// The time when [`boot_time`] is `boot`.

@@ -125,10 +125,12 @@ pub enum ClientLine {
     SnapshotFailed,
     /// An option was changed.
     Configured,
+    /// A replica or an observer connected or disconnected.
+    Link,
 }
 
 impl ClientLine {
-    const ALL: [ClientLine; 7] = [
+    const ALL: [ClientLine; 8] = [
         ClientLine::Refused,
         ClientLine::ProtocolError,
         ClientLine::Dropped,
@@ -136,6 +138,7 @@ impl ClientLine {
         ClientLine::Snapshot,
         ClientLine::SnapshotFailed,
         ClientLine::Configured,
+        ClientLine::Link,
     ];
 
     const fn lines_max(self) -> u32 {
@@ -155,6 +158,7 @@ impl ClientLine {
             ClientLine::Http => tracing::warn!("client dropped for an HTTP request: … {count} more"),
             ClientLine::Snapshot => tracing::info!("snapshots: … {count} more lines"),
             ClientLine::SnapshotFailed => tracing::error!("snapshot failed: … {count} more lines"),
+            ClientLine::Link => tracing::info!("replication links: … {count} more lines"),
             ClientLine::Configured => tracing::info!("CONFIG SET: … {count} more lines"),
         }
     }
@@ -291,6 +295,6 @@ mod tests {
                 log.write(kind, now, || written[kind as usize] += 1);
             }
         }
-        assert_eq!(written, [10, 10, 10, 1, 10, 10, 10]);
+        assert_eq!(written, [10, 10, 10, 1, 10, 10, 10, 10]);
     }
 }

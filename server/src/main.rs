@@ -59,10 +59,8 @@ fn run() -> Exit {
     };
     // The core loop runs as a task because waking the `block_on` future costs a system call.
     let serving = runtime.spawn_local(async move {
-        match startup::start(&options, &settings) {
-            Ok(started) => startup::serve(started, announce).await,
-            Err(error) => fail(error.exit, &error.message),
-        }
+        let result = startup::run(options, settings, announce).await;
+        result.unwrap_or_else(|error| fail(error.exit, &error.message))
     });
     let exit = match runtime.block_on(serving) {
         Ok(exit) => exit,
@@ -91,7 +89,6 @@ fn fail(exit: Exit, message: &str) -> Exit {
 fn announce(ready: &Ready) {
     let mut out = std::io::stdout();
     let _ = writeln!(out, "{ready}").and_then(|()| out.flush());
-    tracing::info!("{ready}");
 }
 
 /// Makes every panic end the process. After a panic of the wal thread, the server would serve reads but never sync
@@ -122,6 +119,7 @@ fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
         "" => {}
         "reply-before-sync" => sabotage.node = idem_engine::Sabotage::ReplyBeforeSync,
         "message-before-sync" => sabotage.node = idem_engine::Sabotage::MessageBeforeSync,
+        "follower-ignores-epoch" => sabotage.follower_ignores_epoch = true,
         "no-directory-sync" => sabotage.no_directory_sync = true,
         "deadline-in-second-record" => sabotage.node = idem_engine::Sabotage::DeadlineInSecondRecord,
         _ => {

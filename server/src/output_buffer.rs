@@ -37,6 +37,10 @@ pub struct OutputBuffer {
     marks: VecDeque<Mark>,
     /// Largest lsn that any reply so far depends on.
     highest: Lsn,
+    /// The number of bytes sent on this connection.
+    sent_total: u64,
+    /// See [`OutputBuffer::hold_from`].
+    held_from: Option<u64>,
 }
 
 impl OutputBuffer {
@@ -84,12 +88,31 @@ impl OutputBuffer {
 
     /// The released bytes that are not sent yet.
     pub fn sendable(&self) -> &[u8] {
-        &self.buffer[self.front..self.released]
+        let released = &self.buffer[self.front..self.released];
+        let allowed = self
+            .held_from
+            .and_then(|position| usize::try_from(position - self.sent_total).ok());
+        &released[..released.len().min(allowed.unwrap_or(usize::MAX))]
+    }
+
+    /// The position of the next reply in the connection's output.
+    pub fn position(&self) -> u64 {
+        self.sent_total + self.unsent_bytes() as u64
+    }
+
+    /// Holds all bytes from an unsent `position` on, even if the barrier has released them. `None` lifts the hold.
+    pub fn hold_from(&mut self, position: Option<u64>) {
+        assert!(
+            position.is_none_or(|position| position >= self.sent_total),
+            "a held reply was sent"
+        );
+        self.held_from = position;
     }
 
     /// Removes the first `bytes` of [`OutputBuffer::sendable`].
     pub fn sent(&mut self, bytes: usize) {
         self.front += bytes;
+        self.sent_total += bytes as u64;
         assert!(self.front <= self.released, "only released bytes can be sent");
         if self.front == self.buffer.len() {
             self.buffer.clear();

@@ -25,6 +25,9 @@ const GRACE: Duration = Duration::from_secs(5);
 /// The time that dropped connections get to close.
 const DROP_WITHIN: Duration = Duration::from_secs(1);
 
+/// The time that replicas get to receive the last records.
+const REPLICATE_WITHIN: Duration = Duration::from_secs(2);
+
 /// The timeout for closing the log. The wal thread retries a write on a full disk without limit.
 const CLOSE_WITHIN: Duration = Duration::from_secs(30);
 
@@ -55,7 +58,7 @@ impl Signals {
     }
 }
 
-/// Runs `work`, and exits with [`Exit::Clean`] if SIGTERM or SIGINT arrives meanwhile. `work` must not write to disk.
+/// Runs `work`, and exits with [`Exit::Clean`] if SIGTERM or SIGINT arrives meanwhile. `work` must be crash-safe.
 ///
 /// `work` blocks the shard's runtime, so a separate thread waits for the signals. That thread exits before this
 /// function returns. A later signal waits for the next [`Signals::register`].
@@ -133,6 +136,16 @@ pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
 
     core_loop.shard.core.borrow_mut().client_log.report_all();
 
+    let deadline = Instant::now() + REPLICATE_WITHIN;
+    core_loop.shard.core.borrow_mut().set_shutdown_deadline(deadline);
+    while !core_loop.shard.core.borrow().replicas_are_current() && Instant::now() < deadline {
+        core_loop.turn().await;
+    }
+    core_loop.shard.core.borrow_mut().state.replication.stop_senders();
+    close_log(core_loop).await
+}
+
+async fn close_log(core_loop: &mut CoreLoop) -> Exit {
     tracing::info!("stopping: syncing and sealing the log");
     let deadline = Instant::now() + CLOSE_WITHIN;
     core_loop.shard.core.borrow_mut().set_shutdown_deadline(deadline);

@@ -59,6 +59,9 @@ pub struct Stats {
     pub(crate) query_limit_drops: u64,
     pub(crate) output_limit_drops: u64,
     pub(crate) syncs: u64,
+    pub(crate) sync_full: u64,
+    pub(crate) sync_partial_ok: u64,
+    pub(crate) sync_partial_err: u64,
     groups: u64,
     records: u64,
     /// The value of `records` at the last reset.
@@ -83,6 +86,9 @@ impl Stats {
             query_limit_drops: 0,
             output_limit_drops: 0,
             syncs: 0,
+            sync_full: 0,
+            sync_partial_ok: 0,
+            sync_partial_err: 0,
             groups: 0,
             records: 0,
             records_before: 0,
@@ -123,6 +129,13 @@ impl Stats {
         self.sync_usec.saturating_record(usec.max(1));
     }
 
+    /// Counts a replica that has joined.
+    pub fn count_replica(&mut self, is_copying: bool, had_log: bool) {
+        self.sync_full += u64::from(is_copying);
+        self.sync_partial_ok += u64::from(!is_copying);
+        self.sync_partial_err += u64::from(is_copying && had_log);
+    }
+
     /// Counts a written group and its records.
     pub fn count_group(&mut self, records: u64) {
         self.groups += 1;
@@ -134,6 +147,7 @@ impl Stats {
         (self.accepted, self.rejected) = (0, 0);
         (self.query_limit_drops, self.output_limit_drops) = (0, 0);
         (self.syncs, self.groups) = (0, 0);
+        (self.sync_full, self.sync_partial_ok, self.sync_partial_err) = (0, 0, 0);
         self.records_before = self.records;
         self.sync_usec.reset();
         self.samples.clear();

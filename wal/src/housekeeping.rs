@@ -166,6 +166,11 @@ impl Housekeeping {
         let _ = self.tasks.send(task);
     }
 
+    /// Whether the thread has exited, for example after [`Task::Stop`].
+    pub fn is_finished(&self) -> bool {
+        self.thread.is_finished()
+    }
+
     /// Waits until all queued tasks are done and the thread has exited.
     pub fn join(self) {
         self.set_urgent(true);

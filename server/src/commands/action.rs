@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use idem_replica::Address;
+
+use super::wait::Wait;
 use crate::config::Changes;
 use crate::pubsub::Publication;
 
@@ -24,6 +27,12 @@ pub enum ServerAction {
     Save,
     /// Start a snapshot, or schedule one after the running one.
     BackgroundSave,
+    /// Follow this primary, or become one.
+    SetPrimary(Option<Address>),
+    /// Turn this connection into a replication link after its replies are sent.
+    StartLink,
+    /// Reply to WAIT or WAITAOF when its condition holds.
+    Wait(Wait),
     /// Block the whole shard, for `DEBUG SLEEP`.
     Sleep(Duration),
 }

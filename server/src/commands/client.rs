@@ -14,6 +14,7 @@ use super::action::ServerAction;
 use super::client_list;
 use super::context::Context;
 use super::reply::{CommandResult, int, unknown_arguments};
+use super::wait::parse_durability;
 use crate::client_state::{ClientState, ReplyMode};
 use crate::clients::Clients;
 use crate::pause::PauseScope;
@@ -44,6 +45,7 @@ pub(super) fn execute<'a>(
         SubcommandId::ClientTrackinginfo => return Ok(tracking_info()),
         SubcommandId::ClientUnblock => return unblock(request),
 
+        SubcommandId::ClientDurability => client.durability.set(parse_durability(request)?),
         SubcommandId::ClientNoEvict => context.clients.set_no_evict(client, is_on(request)?),
         SubcommandId::ClientNoTouch => session.no_touch = is_on(request)?,
         SubcommandId::ClientPause => pause(request, context)?,
@@ -130,7 +132,7 @@ fn pause(request: Request<'_>, context: &mut Context<'_>) -> Result<(), Text> {
     Ok(())
 }
 
-/// The server has no blocking commands, so there is never a client to unblock.
+/// Always returns 0: only `CLIENT KILL` can end a WAIT early.
 fn unblock<'a>(request: Request<'a>) -> CommandResult<'a> {
     match (request.args.get(3), request.args.len()) {
         (None, _) => {}

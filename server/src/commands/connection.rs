@@ -12,7 +12,6 @@ use super::client::parse_name;
 use super::context::Context;
 use super::info::{REDIS_VERSION, SERVER_NAME};
 use super::reply::{CommandResult, int};
-use crate::client::Client;
 use crate::client_state::ReplyMode;
 
 /// The server has no users. Accepting any password would suggest that it was checked, and the unknown-command error would
@@ -53,12 +52,19 @@ pub(super) fn reset<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     state.name.clear();
     state.reply_mode = ReplyMode::On;
     context.state.pubsub.remove_client(&mut state.subscriber);
+    context.client.durability.set(None);
     context.clients.set_no_evict(context.client, false);
     Ok(Reply::Simple("RESET"))
 }
 
 /// `HELLO [version [AUTH user password] [SETNAME name]]`. The reply already uses the new protocol.
-pub(super) fn hello<'a>(request: Request<'a>, client: &Client, session: &mut Session) -> CommandResult<'a> {
+pub(super) fn hello<'a>(
+    request: Request<'a>,
+    context: &Context<'_>,
+    session: &mut Session,
+) -> CommandResult<'a> {
+    let client = context.client;
+    let is_replica = context.state.replication.upstream.is_some();
     let mut protocol = session.protocol;
     if let Some(version) = request.args.get(1) {
         protocol = match parse_i64(version) {
@@ -96,7 +102,7 @@ pub(super) fn hello<'a>(request: Request<'a>, client: &Client, session: &mut Ses
         ("proto", Reply::Int(protocol.number())),
         ("id", int(client.id)),
         ("mode", Reply::text("standalone")),
-        ("role", Reply::text("master")),
+        ("role", Reply::text(if is_replica { "replica" } else { "master" })),
         ("modules", Reply::Array(Vec::new())),
     ];
     let map = fields

@@ -8,6 +8,7 @@ use crate::config::{Configuration, Options};
 use crate::monitoring::Monitoring;
 use crate::pause::Pause;
 use crate::pubsub::PubSub;
+use crate::replication::Replication;
 use crate::snapshotter::Snapshots;
 use crate::stats::Stats;
 
@@ -16,6 +17,8 @@ use crate::stats::Stats;
 pub struct ServerState {
     /// All subscriptions.
     pub pubsub: PubSub,
+    /// The role and the links.
+    pub replication: Replication,
     /// `CLIENT PAUSE`.
     pub pause: Pause,
     /// The slow log and the latency history.
@@ -42,6 +45,7 @@ pub(super) struct ExecUsage {
     pub(super) message_bytes: usize,
     pub(super) matching_steps: usize,
     pub(super) config_rewrites: usize,
+    pub(super) role_changes: usize,
 }
 
 /// The server's state, borrowed for one command. It needs no socket or disk, so tests can build one.

@@ -1,12 +1,11 @@
 //! `COMMAND`, `ROLE` and `TIME`.
 
-use idem_engine::{Node, Request, limits};
+use idem_engine::{Request, limits};
 use idem_protocol::UnixMs;
 use idem_protocol::command::{SubcommandId, docs};
 use idem_protocol::resp::encode::Reply;
 
-use super::info::replication_offset;
-use super::reply::{CommandResult, int, shorten};
+use super::reply::{CommandResult, shorten};
 
 pub(super) fn command<'a>(request: Request<'a>) -> CommandResult<'a> {
     let rest = request.args.tail(2);
@@ -23,15 +22,6 @@ pub(super) fn command<'a>(request: Request<'a>) -> CommandResult<'a> {
         _ => docs::command_reply(None),
     };
     Ok(shorten(reply))
-}
-
-/// A primary without replicas. The offset equals `master_repl_offset` in INFO.
-pub(super) fn role<'a>(node: &Node) -> Reply<'a> {
-    Reply::Array(vec![
-        Reply::text("master"),
-        int(replication_offset(node)),
-        Reply::Array(Vec::new()),
-    ])
 }
 
 /// The server's clock as Unix seconds and microseconds, with millisecond resolution.

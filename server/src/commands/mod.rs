@@ -19,9 +19,11 @@ mod info;
 mod introspect;
 mod latency;
 mod pubsub;
+mod replication;
 mod reply;
 mod save;
 mod slowlog;
+mod wait;
 
 use idem_engine::{Host, Log, Node, Request, Retry, Session};
 use idem_protocol::command::{self, CommandId, CommandSpec, SubcommandId, docs, errors};
@@ -33,6 +35,7 @@ pub use self::action::ServerAction;
 use self::context::ExecUsage;
 pub use self::context::{Context, ServerState};
 use self::reply::{CommandResult, int, shorten};
+pub use self::wait::Wait;
 use crate::pubsub::Topic;
 
 /// The reason why a command has not run. The caller must execute it again later.
@@ -134,7 +137,8 @@ fn dispatch<'a>(
         CommandId::Config => config::execute(request, context),
         CommandId::Debug => debug::execute(request, context),
         CommandId::Echo => Ok(Reply::Bulk(request.arg(1))),
-        CommandId::Hello => connection::hello(request, context.client, session),
+        CommandId::Hello => connection::hello(request, context, session),
+        CommandId::Idemrepl => replication::idemrepl(request, context),
         CommandId::Info => info::execute(request, context, node),
         CommandId::Lastsave => Ok(int(context.snapshots.last_saved_seconds())),
         CommandId::Latency => latency::execute(request, &mut context.state.monitoring.latency),
@@ -145,7 +149,9 @@ fn dispatch<'a>(
         CommandId::Punsubscribe => pubsub::unsubscribe(request, context, Topic::Pattern),
         CommandId::Quit => connection::quit(context),
         CommandId::Reset => connection::reset(context),
-        CommandId::Role => Ok(introspect::role(node)),
+        CommandId::Replicaof | CommandId::Slaveof => replication::replicaof(request, context),
+        CommandId::Replicas => Ok(replication::replicas(context, node)),
+        CommandId::Role => Ok(replication::role(context, node)),
         CommandId::Save => save::save(context),
         // The only subcommand besides HELP is KILL.
         CommandId::Script => Err("NOTBUSY No scripts in execution right now.".into()),
@@ -153,6 +159,7 @@ fn dispatch<'a>(
         CommandId::Subscribe => pubsub::subscribe(request, context, Topic::Channel),
         CommandId::Time => Ok(introspect::time(request.now)),
         CommandId::Unsubscribe => pubsub::unsubscribe(request, context, Topic::Channel),
+        CommandId::Wait | CommandId::Waitaof => replication::wait(request, context, node),
         // A test checks that the engine implements every other command in the table.
         _ => Err(errors::unknown_command(request.args)),
     }

@@ -51,7 +51,7 @@ impl SharedOptions {
 }
 
 /// The current options and their source file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Configuration {
     options: Rc<Options>,
     shared: SharedOptions,

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use idem_engine::{Durability, EvictionPolicy, MemoryLimit};
+use idem_replica::Address;
 
 use crate::monitoring::Thresholds;
 use idem_wal::thread::Policy;
@@ -98,6 +99,14 @@ pub struct Options {
     pub dir: PathBuf,
     /// When the log is synced.
     pub appendfsync: FsyncPolicy,
+    /// The primary that a new data directory copies. An existing directory keeps its stored role.
+    pub replicaof: Option<Address>,
+    /// Sentinel promotes the replica with the lowest priority, and never one with 0.
+    pub replica_priority: u32,
+    /// The host that the primary lists for this replica; empty = automatic.
+    pub replica_announce_ip: String,
+    /// The port that the primary lists for this replica; 0 = the listening port.
+    pub replica_announce_port: u16,
     /// Number of databases, 1 to 256.
     pub databases: u16,
     /// Longest argument in bytes, 1kb to 256mb.
@@ -151,6 +160,10 @@ impl Default for Options {
             port: 6379,
             dir: PathBuf::from("./idem-data"),
             appendfsync: FsyncPolicy::Always,
+            replicaof: None,
+            replica_priority: 100,
+            replica_announce_ip: String::new(),
+            replica_announce_port: 0,
             databases: 16,
             proto_max_bulk_len: 16 << 20,
             maxmemory: 0,

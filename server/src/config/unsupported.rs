@@ -4,12 +4,8 @@
 
 /// Each unsupported option, with the feature that it needs.
 pub const UNSUPPORTED: &[(&str, &str)] = &[
-    ("replicaof", "replication"),
-    ("replica-priority", "replication"),
-    ("replica-announce-ip", "replication"),
-    ("replica-announce-port", "replication"),
-    ("primaryuser", "replication"),
-    ("primaryauth", "replication"),
+    ("primaryuser", "users"),
+    ("primaryauth", "users"),
     ("cluster-nodes", "clustering"),
     ("announce", "clustering"),
     ("witness", "clustering"),

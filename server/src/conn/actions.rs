@@ -46,6 +46,19 @@ impl Connection {
                     core.snapshots.request(None);
                     self.shard.wake_core.notify_one();
                 }
+                ServerAction::SetPrimary(primary) => {
+                    core.set_primary(primary);
+                    self.shard.wake_core.notify_one();
+                }
+                ServerAction::StartLink => {
+                    self.becomes_link = true;
+                    result = Err(Stopped::Closing);
+                }
+                ServerAction::Wait(wait) => {
+                    self.replica_waits.block(wait, self.output.highest());
+                    // The next batch checks the condition, which may already hold.
+                    result = Err(Stopped::Yield);
+                }
                 ServerAction::Sleep(duration) => {
                     tracing::warn!(id = self.client.id, ?duration, "DEBUG SLEEP blocks all clients");
                     std::thread::sleep(duration);

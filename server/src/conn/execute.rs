@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use idem_protocol::resp::decode::Step;
 use idem_protocol::resp::encode::Reply;
-use idem_protocol::{UnixMs, command};
+use idem_protocol::{Lsn, UnixMs, command};
 
 use super::Connection;
 use super::limits::{BACKPRESSURE_BYTES, MESSAGES_UNSENT_BYTES_MAX};
@@ -26,7 +26,7 @@ use crate::time_slice::CommandBatch;
 pub(super) enum Stopped {
     /// No complete command is left in the buffer.
     NeedsInput,
-    /// The next command waits for the log, a pause or a SAVE.
+    /// The next command waits for the log, a pause, a SAVE or a WAIT.
     Blocked,
     /// The client must read some replies first.
     Backpressure,
@@ -65,6 +65,17 @@ impl Connection {
                 return Err(Stopped::Yield);
             }
             self.wake_position = None;
+        }
+        if self.replica_waits.blocks() {
+            let reply = self.replica_waits.unblock(&self.shard.core.borrow());
+            self.append_deferred(&reply.ok_or(Stopped::Blocked)?);
+            self.shard
+                .core
+                .borrow_mut()
+                .state
+                .replication
+                .waiters
+                .remove(&self.client.id);
         }
         if self.saving {
             self.finish_save()?;
@@ -140,10 +151,19 @@ impl Connection {
             self.client.disconnect(DropReason::Http);
             return Err(Stopped::Closing);
         }
+        // A transaction can change the setting. Its reply then needs the stricter one.
+        let (position, durability) = (self.output.position(), self.client.durability.get());
         let (mut context, node, log) = core.split(&self.client);
         match commands::execute(&mut context, node, log, args, now, self.output.buffer()) {
             Ok(depends_on) => {
                 self.output.mark(depends_on);
+                let quorums = durability.into_iter().chain(self.client.durability.get());
+                if let Some(quorum) = quorums.max_by_key(|quorum| quorum.replicas)
+                    && depends_on > Lsn::ZERO
+                    && !core.node.is_replica()
+                {
+                    self.replica_waits.hold(position, depends_on, quorum);
+                }
                 Ok(())
             }
             Err(Blocked::Paused) => {
@@ -211,9 +231,14 @@ impl Connection {
             Err(reason) => Reply::error(format!("ERR the snapshot failed: {reason}")),
         };
         self.saving = false;
-        if !self.client.state.borrow().reply_suppressed {
-            socket::append(&mut self.output, self.client.session.borrow().protocol, &reply);
-        }
+        self.append_deferred(&reply);
         Ok(())
+    }
+
+    /// Appends the reply of a command that has blocked.
+    fn append_deferred(&mut self, reply: &Reply<'_>) {
+        if !self.client.state.borrow().reply_suppressed {
+            socket::append(&mut self.output, self.client.session.borrow().protocol, reply);
+        }
     }
 }

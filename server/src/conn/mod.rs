@@ -16,6 +16,7 @@
 mod actions;
 mod execute;
 mod limits;
+mod replicas;
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -26,9 +27,11 @@ use std::task::Poll;
 
 use idem_protocol::resp::decode::Decoder;
 use tokio::io::AsyncReadExt;
+use tokio::time::timeout_at;
 
 use self::execute::Stopped;
 use self::limits::{BACKPRESSURE_BYTES, ClientLimits, MESSAGES_UNSENT_BYTES_MAX};
+use self::replicas::ReplicaWaits;
 use crate::client::{Client, DropReason};
 use crate::connection_limits::Socket;
 use crate::core::Shard;
@@ -63,6 +66,9 @@ struct Connection {
     output: OutputBuffer,
     stopped: Stopped,
     slice: TimeSlice,
+    replica_waits: ReplicaWaits,
+    /// `IDEMREPL` has ended the commands. A sender thread gets the socket.
+    becomes_link: bool,
     /// A SAVE waits for its snapshot.
     saving: bool,
     /// After a PUBLISH, execution resumes when the wake list reaches this position.
@@ -91,6 +97,8 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         output: OutputBuffer::default(),
         stopped: Stopped::NeedsInput,
         slice: TimeSlice::default(),
+        replica_waits: ReplicaWaits::default(),
+        becomes_link: false,
         saving: false,
         wake_position: None,
         paused: false,
@@ -117,6 +125,13 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
             .pubsub
             .remove_client(&mut connection.client.state.borrow_mut().subscriber);
         core.clients.remove(&connection.client);
+        core.state.replication.waiters.remove(&id);
+        if connection.becomes_link && connection.output.is_empty() {
+            if let Ok(stream) = connection.socket.stream.into_std() {
+                core.accept_link(stream, connection.input.bytes().to_vec());
+            }
+            return;
+        }
     }
     connection.shard.wake_core.notify_one();
     let Connection {
@@ -171,6 +186,8 @@ impl Connection {
                 }
                 // The client left during a pause, so its blocked command is discarded.
                 Stopped::Blocked if self.paused && self.eof && self.output.is_empty() => return Ok(None),
+                // A client that has left must not occupy a connection until a replica returns.
+                _ if self.eof && !self.replica_waits.is_empty() => return Ok(None),
                 // Shutdown has more input to read, and no event would wake this task for it.
                 Stopped::NeedsInput if self.shard.is_stopping() && self.arrived != Some(0) => continue,
                 _ => {}
@@ -178,7 +195,14 @@ impl Connection {
             if self.slice.has_read_enough() {
                 self.yield_now().await;
             }
-            match self.ready().await? {
+            let ready = match self.replica_waits.deadline() {
+                None => self.ready().await,
+                // The box keeps the timer out of the memory of every other connection.
+                Some(at) => Box::pin(timeout_at(at.into(), self.ready()))
+                    .await
+                    .unwrap_or(Ok(Ready::Woken)),
+            };
+            match ready? {
                 Ready::Readable if !self.over_buffer_limit() => self.read().await?,
                 Ready::Readable | Ready::Writable | Ready::Woken => {}
             }
@@ -222,13 +246,24 @@ impl Connection {
                 core.clients.wait_for_barrier(&self.client, lsn);
             }
         }
+        if !self.replica_waits.is_empty() {
+            let core = &mut *self.shard.core.borrow_mut();
+            self.replica_waits
+                .release(&core.state.replication.members, &mut self.output);
+            if self.replica_waits.has_failed(core.node.is_replica()) {
+                self.client.disconnect(DropReason::NotReplicated);
+            } else if !self.replica_waits.is_empty() {
+                core.state.replication.waiters.insert(self.client.id);
+            }
+        }
         let sent = socket::send(&self.socket.stream, &mut self.output)?;
         if sent > 0 {
             self.client.note_stuck(false);
             add(&self.shard.traffic.output, sent);
         }
         self.client.note_stuck(!self.output.sendable().is_empty());
-        self.client.note_output(!self.output.is_empty());
+        self.client
+            .note_output(!self.output.is_empty() || self.replica_waits.blocks());
         Ok(())
     }
 
@@ -267,8 +302,8 @@ impl Connection {
         let reads = match self.stopped {
             Stopped::NeedsInput => may_read,
             Stopped::Backpressure => may_read && self.input.bytes().len() < self.read_ahead_bytes_max(),
-            // Keep reading during a pause to notice disconnects. Dead clients must not fill `maxclients`.
-            Stopped::Blocked if self.paused => {
+            // Keep reading during a pause or a WAIT to notice disconnects. Dead clients must not fill `maxclients`.
+            Stopped::Blocked if self.paused || self.replica_waits.blocks() => {
                 may_read && self.input.bytes().len() < self.read_ahead_bytes_max()
             }
             Stopped::Blocked | Stopped::Yield | Stopped::Closing => false,

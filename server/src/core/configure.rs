@@ -52,7 +52,7 @@ impl Core {
         self.node.limit_transactions(new.client_query_buffer_limit);
         if new.appendfsync != old.appendfsync {
             self.node.set_policy(new.appendfsync.into());
-            self.commit.set_policy(new.appendfsync, now);
+            self.update_sync_policy();
             // A weaker policy may release waiting replies.
             self.clients.barrier_moved(self.node.barrier(self.clock.now()));
         }

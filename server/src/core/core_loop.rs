@@ -29,6 +29,8 @@ pub struct CoreLoop {
     pub events: UnboundedReceiver<Event>,
     /// Process signals.
     pub signals: Signals,
+    /// A signal has arrived.
+    pub signalled: bool,
     /// The timer for the next deadline. It is reused, because creating one makes the runtime wake itself with a system
     /// call.
     timer: Pin<Box<Sleep>>,
@@ -42,6 +44,7 @@ impl CoreLoop {
             shard,
             events,
             signals,
+            signalled: false,
             timer,
         }
     }
@@ -66,6 +69,7 @@ impl CoreLoop {
             () = self.shard.wake_core.notified() => Event::Work,
         };
         let signalled = matches!(event, Event::Signal);
+        self.signalled |= signalled;
         let can_submit = {
             let mut core = self.shard.core.borrow_mut();
             core.handle(event);

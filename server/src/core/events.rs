@@ -13,6 +13,7 @@ use idem_wal::thread::WalEvent;
 use super::Core;
 use crate::clock::{boot_time, wall_time};
 use crate::logging::ClientLine;
+use crate::replication::LinkEvent;
 
 /// The interval between node ticks.
 pub(super) const TICK_EVERY: Duration = Duration::from_millis(100);
@@ -27,6 +28,8 @@ pub enum Event {
     Wal(WalEvent),
     /// The housekeeping thread made a spare, published a snapshot, or failed to.
     Task(TaskEvent),
+    /// The thread of the replication link with this number has a report.
+    Link(u64, LinkEvent),
     /// A background thread measured the log directory.
     LogSize {
         /// The number of segment files.
@@ -50,6 +53,7 @@ impl Core {
         match event {
             Event::Wal(event) => self.wal_event(event),
             Event::Task(event) => self.task_event(event, now),
+            Event::Link(link, event) => self.link_event(link, event, now),
             Event::LogSize { segments, bytes } => self.stats.set_log_size(segments, bytes),
             // The core loop handles these two itself.
             Event::Work | Event::Signal => {}
@@ -102,6 +106,8 @@ impl Core {
         let now = self.clock.now();
         self.node.progress(written, synced, now);
         self.clients.barrier_moved(self.node.barrier(now));
+        self.advance_links();
+        self.wake_waiters();
         self.snapshots.progress.notify_waiters();
     }
 
@@ -175,11 +181,13 @@ impl Core {
                     self.clock.ahead_ms()
                 );
             }
+            self.store_clock_offset();
         }
     }
 
-    /// Starts the work that any event can make due: spare segments, seals and snapshots.
+    /// Starts the work that any event can make due: replication, spare segments, seals and snapshots.
     fn start_due_work(&mut self, now: Instant) {
+        self.replication_work(now);
         if let Some(bytes) = self.log.space.next_spare(self.log.batch.wants_spare(), now) {
             // After a failure, check the free space first. Each failed attempt would fill the disk with zeros again.
             let full =

@@ -29,7 +29,6 @@ use std::time::{Duration, Instant};
 
 use idem_engine::Node;
 use idem_wal::batch::Batch;
-use idem_wal::control::ControlFile;
 use idem_wal::housekeeping::Housekeeping;
 use idem_wal::storage::DiskStorage;
 use tokio::sync::Notify;
@@ -66,8 +65,6 @@ pub struct Core {
     pub commit: Commit,
     /// The thread for spare segments, snapshot files and retention.
     pub housekeeping: Housekeeping,
-    /// The log's control file.
-    pub control: ControlFile<DiskStorage>,
     /// The data directory.
     pub storage: DiskStorage,
     /// The connected clients.
@@ -110,8 +107,6 @@ pub struct Parts {
     pub commit: Commit,
     /// The running housekeeping thread.
     pub housekeeping: Housekeeping,
-    /// The log's control file.
-    pub control: ControlFile<DiskStorage>,
     /// The data directory.
     pub storage: DiskStorage,
     /// Statistics for INFO.
@@ -142,7 +137,6 @@ impl Core {
             clock: parts.clock,
             commit: parts.commit,
             housekeeping: parts.housekeeping,
-            control: parts.control,
             storage: parts.storage,
             clients: Clients::new(parts.config.options().client_buffers_total),
             snapshots: parts.snapshots,
@@ -301,6 +295,9 @@ impl Shard {
         self.stop.notify_one();
         let mut core = self.core.borrow_mut();
         core.stopping = true;
+        if let Some(upstream) = &mut core.state.replication.upstream {
+            upstream.close_link();
+        }
         // Paused commands have arrived, so they are answered too.
         core.resume();
         core.clients.wake_all();

@@ -20,6 +20,10 @@ impl StartError {
         }
     }
 
+    pub(super) fn signals(error: std::io::Error) -> StartError {
+        StartError::failure(format!("cannot register signal handlers: {error}"))
+    }
+
     pub(super) fn usage(message: String) -> StartError {
         StartError {
             exit: Exit::Usage,

@@ -4,6 +4,7 @@
 //! start.
 
 use idem_engine::{Node, NodeConfig};
+use idem_protocol::control::Role;
 use idem_protocol::lsn::Lsn;
 use idem_protocol::wal::{RawRecord, Record};
 use idem_wal::recovery::restore::refusal_advice;
@@ -90,9 +91,14 @@ pub(super) fn recover(
         tracing::info!("reading the log in {}", options.dir.display());
         recovery::verify_log(storage, &verify_options, &mut rebuild)
     })
-    .map_err(|error| StartError::failure(format!("cannot register signal handlers: {error}")))?;
+    .map_err(StartError::signals)?;
     check_verdict(&report, options)?;
-    if rebuild.databases_needed > options.databases {
+    // A replica holds all databases of its primary, even those that its own clients cannot select.
+    let is_replica = report
+        .control
+        .as_ref()
+        .is_some_and(|control| control.role == Role::Replica);
+    if rebuild.databases_needed > options.databases && !is_replica {
         return Err(StartError::usage(format!(
             "databases: {} are configured, but the log in {} has records for {}; start with --databases {2} or more",
             options.databases,

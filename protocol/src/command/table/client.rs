@@ -19,6 +19,7 @@ pub(super) const CLIENT: CommandSpec = CommandSpec {
     subcommand_at: 1,
     subcommands: &[
         CACHING,
+        DURABILITY,
         GETNAME,
         GETREDIR,
         HELP,
@@ -79,6 +80,16 @@ const CACHING: SubcommandSpec = SubcommandSpec {
     summary: "Returns an error: client-side caching is not supported.",
     since: "6.0.0",
     syntax: "<YES | NO>",
+    ..COMMON
+};
+
+const DURABILITY: SubcommandSpec = SubcommandSpec {
+    id: SubcommandId::ClientDurability,
+    name: "durability",
+    full_name: "client|durability",
+    arity: -4,
+    summary: "Makes replies wait until replicas have synced the data that they reveal.",
+    syntax: "REPLICAS numreplicas [TIMEOUT milliseconds]",
     ..COMMON
 };
 

@@ -11,6 +11,7 @@ mod hash;
 mod idem;
 mod monitoring;
 mod pubsub;
+mod replication;
 mod scripting;
 mod server;
 mod string;
@@ -105,6 +106,12 @@ static TABLE: [CommandSpec; COUNT] = [
     server::SAVE,
     monitoring::SLOWLOG,
     server::TIME,
+    replication::IDEMREPL,
+    replication::REPLICAOF,
+    replication::REPLICAS,
+    replication::SLAVEOF,
+    replication::WAIT,
+    replication::WAITAOF,
     transactions::DISCARD,
     transactions::EXEC,
     transactions::MULTI,

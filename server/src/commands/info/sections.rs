@@ -8,6 +8,7 @@ use idem_protocol::Lsn;
 use super::page::Page;
 use crate::commands::context::Context;
 use crate::procfs;
+use crate::replication::{LinkState, Upstream};
 
 /// The server name in HELLO and INFO.
 pub(crate) const SERVER_NAME: &str = "idemd";
@@ -42,7 +43,10 @@ pub(super) fn clients(page: &mut Page, context: &Context<'_>, _: &Node) {
     page.line("cluster_connections", 0);
     page.line("maxclients", context.config.options().maxclients);
     page.line("client_buffers_bytes", context.clients.buffers_bytes());
-    page.line("blocked_clients", context.clients.blocked_count());
+    page.line(
+        "blocked_clients",
+        context.clients.blocked_count() + context.state.replication.waiters.len(),
+    );
     page.line("pubsub_clients", context.state.pubsub.client_count());
 }
 
@@ -106,9 +110,9 @@ pub(super) fn stats(page: &mut Page, context: &Context<'_>, node: &Node) {
         format_args!("{:.2}", output_rate / 1024.0),
     );
     page.line("rejected_connections", stats.rejected);
-    page.line("sync_full", 0);
-    page.line("sync_partial_ok", 0);
-    page.line("sync_partial_err", 0);
+    page.line("sync_full", stats.sync_full);
+    page.line("sync_partial_ok", stats.sync_partial_ok);
+    page.line("sync_partial_err", stats.sync_partial_err);
     page.line("expired_keys", node.counters().expired_keys);
     page.line("evicted_keys", node.counters().evicted_keys);
     page.line("pubsub_channels", context.state.pubsub.channel_count());
@@ -129,14 +133,67 @@ fn offset(epoch: u64, lsn: Lsn) -> u64 {
     (epoch.min(32_767) << 48) + lsn.get().min((1 << 48) - 1)
 }
 
-/// `master_repl_offset`, which `ROLE` also returns.
-pub(crate) fn replication_offset(node: &Node) -> u64 {
-    offset(node.epoch().number, node.appended())
+/// The offset of `lsn` in INFO and ROLE.
+pub(crate) fn replication_offset(node: &Node, lsn: Lsn) -> u64 {
+    offset(node.epoch().number, lsn)
+}
+
+/// Sentinel 7.0 crashes on `role:slave` without `master_host`.
+fn upstream(page: &mut Page, upstream: &Upstream, priority: u32, offset: u64) {
+    let (is_up, silent_seconds) = (
+        upstream.state == LinkState::Up,
+        upstream.last_contact.elapsed().as_secs(),
+    );
+    page.line("role", "slave");
+    page.line("master_host", &upstream.address.host);
+    page.line("master_port", upstream.address.port);
+    page.line("master_link_status", if is_up { "up" } else { "down" });
+    page.line(
+        "master_last_io_seconds_ago",
+        if is_up { i128::from(silent_seconds) } else { -1 },
+    );
+    page.line(
+        "master_sync_in_progress",
+        u8::from(upstream.state == LinkState::Copying),
+    );
+    page.line("slave_read_repl_offset", offset);
+    page.line("slave_repl_offset", offset);
+    if !is_up {
+        page.line("master_link_down_since_seconds", silent_seconds);
+        page.line("master_link_error", &upstream.error);
+    }
+    page.line("slave_priority", if upstream.has_diverged { 0 } else { priority });
+    page.line("slave_read_only", 1);
+    page.line("replica_announced", 1);
 }
 
 pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
-    page.line("role", "master");
-    page.line("connected_slaves", 0);
+    let (replication, own_offset) = (
+        &context.state.replication,
+        replication_offset(node, node.appended()),
+    );
+    match &replication.upstream {
+        Some(primary) => upstream(
+            page,
+            primary,
+            context.config.options().replica_priority,
+            own_offset,
+        ),
+        None => page.line("role", "master"),
+    }
+    page.line("connected_slaves", replication.members.iter().len());
+    for (index, member) in replication.members.iter().enumerate() {
+        let (ip, port) = (&member.address.host, member.address.port);
+        let state = if member.is_copying { "send_bulk" } else { "online" };
+        let (offset, lag) = (
+            replication_offset(node, member.durable),
+            member.last_contact.elapsed().as_secs(),
+        );
+        page.line(
+            format_args!("slave{index}"),
+            format_args!("ip={ip},port={port},state={state},offset={offset},lag={lag}"),
+        );
+    }
     page.line("fenced", 0);
     page.line("master_failover_state", "no-failover");
     // Tools expect forty characters, so the cluster id is padded.
@@ -145,7 +202,7 @@ pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
         format_args!("{}00000000", context.stats.identity.cluster),
     );
     page.line("master_replid2", format_args!("{:040}", 0));
-    page.line("master_repl_offset", replication_offset(node));
+    page.line("master_repl_offset", own_offset);
     page.line("second_repl_offset", -1);
     page.line("repl_backlog_active", 0);
 }

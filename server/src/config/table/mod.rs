@@ -6,6 +6,7 @@
 mod clients;
 mod diagnostics;
 mod memory;
+mod replication;
 mod row;
 mod startup;
 mod wal;
@@ -18,6 +19,10 @@ pub const OPTIONS: &[OptionRow] = &[
     startup::PORT,
     startup::DIR,
     wal::APPENDFSYNC,
+    replication::REPLICAOF,
+    replication::PRIORITY,
+    replication::ANNOUNCE_IP,
+    replication::ANNOUNCE_PORT,
     startup::DATABASES,
     clients::PROTO_MAX_BULK_LEN,
     memory::MAXMEMORY,

@@ -1,0 +1,76 @@
+//! Replication.
+
+use super::defaults::BASE;
+use crate::command::flags::{Categories, Flags};
+use crate::command::spec::{CommandId, CommandSpec};
+
+const ADMIN_BASE: CommandSpec = CommandSpec {
+    flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE),
+    categories: Categories::ADMIN
+        .with(Categories::SLOW)
+        .with(Categories::DANGEROUS),
+    group: "server",
+    ..BASE
+};
+
+pub(super) const IDEMREPL: CommandSpec = CommandSpec {
+    id: CommandId::Idemrepl,
+    name: "idemrepl",
+    arity: 2,
+    flags: ADMIN_BASE.flags.with(Flags::NO_MULTI),
+    summary: "Turns the connection into a replication link. Only replicas and walctl send this.",
+    syntax: "version",
+    ..ADMIN_BASE
+};
+
+pub(super) const REPLICAOF: CommandSpec = CommandSpec {
+    id: CommandId::Replicaof,
+    name: "replicaof",
+    arity: 3,
+    flags: ADMIN_BASE.flags.with(Flags::NO_ASYNC_LOADING),
+    summary: "Makes the server a replica of another one. NO ONE promotes it to a primary.",
+    since: "5.0.0",
+    syntax: "host port",
+    ..ADMIN_BASE
+};
+
+pub(super) const REPLICAS: CommandSpec = CommandSpec {
+    id: CommandId::Replicas,
+    name: "replicas",
+    arity: 1,
+    summary: "Lists the connected replicas with their positions.",
+    complexity: "O(N) in the number of replicas.",
+    ..ADMIN_BASE
+};
+
+pub(super) const SLAVEOF: CommandSpec = CommandSpec {
+    id: CommandId::Slaveof,
+    name: "slaveof",
+    summary: "An older name of REPLICAOF.",
+    since: "1.0.0",
+    ..REPLICAOF
+};
+
+pub(super) const WAIT: CommandSpec = CommandSpec {
+    id: CommandId::Wait,
+    name: "wait",
+    arity: 3,
+    categories: Categories::SLOW.with(Categories::CONNECTION),
+    summary: "Waits until replicas have synced the connection's earlier writes.",
+    since: "3.0.0",
+    group: "generic",
+    syntax: "numreplicas timeout",
+    tips: &["request_policy:all_shards", "response_policy:agg_min"],
+    ..BASE
+};
+
+pub(super) const WAITAOF: CommandSpec = CommandSpec {
+    id: CommandId::Waitaof,
+    name: "waitaof",
+    arity: 4,
+    flags: Flags::NOSCRIPT,
+    summary: "Waits until this server and its replicas have synced the connection's earlier writes.",
+    since: "7.2.0",
+    syntax: "numlocal numreplicas timeout",
+    ..WAIT
+};

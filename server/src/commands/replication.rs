@@ -1,0 +1,137 @@
+//! `REPLICAOF`, `ROLE`, `REPLICAS`, `WAIT`, `WAITAOF` and `IDEMREPL`.
+
+use idem_engine::{Node, Request};
+use idem_protocol::command::args::is;
+use idem_protocol::resp::encode::Reply;
+use idem_replica::Address;
+use idem_replica::members::Member;
+
+use super::action::ServerAction;
+use super::context::Context;
+use super::info::replication_offset;
+use super::reply::{CommandResult, int};
+use super::wait::Wait;
+use crate::replication::{LinkState, is_own_address};
+
+/// Each role change syncs the control file while all clients wait.
+const ROLE_CHANGES_PER_EXEC_MAX: usize = 16;
+
+/// Stores the role before the reply. The node changes its role after the command or its transaction.
+pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
+    let primary = if is(request.arg(1), "NO") && is(request.arg(2), "ONE") {
+        None
+    } else {
+        let [host, port] = [1, 2].map(|index| String::from_utf8_lossy(request.arg(index)));
+        let address = Address::new(&host, &port).map_err(|error| format!("ERR {error}"))?;
+        if is_own_address(
+            &address,
+            context.config.options(),
+            context.stats.identity.tcp_port,
+        ) {
+            return Err(format!("ERR {address} is this node; a node cannot replicate itself").into());
+        }
+        Some(address)
+    };
+    if let Some(usage) = &mut context.state.exec_usage {
+        usage.role_changes += 1;
+        if usage.role_changes > ROLE_CHANGES_PER_EXEC_MAX {
+            return Err(
+                format!("ERR more than {ROLE_CHANGES_PER_EXEC_MAX} role changes in one transaction").into(),
+            );
+        }
+    }
+    let replication = &context.state.replication;
+    if replication.restarting {
+        return Err("LOADING The replica is switching to a new copy; retry after it has restarted".into());
+    }
+    replication.store_role(primary.as_ref()).map_err(|error| {
+        format!("ERR cannot store the role: {error}; repeat the command before the next restart")
+    })?;
+    context.defer(ServerAction::SetPrimary(primary));
+    Ok(Reply::Ok)
+}
+
+pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
+    let replication = &context.state.replication;
+    let offset = int(replication_offset(node, node.appended()));
+    let Some(upstream) = &replication.upstream else {
+        let members = replication.members.iter().filter(|member| !member.is_copying);
+        let entry = |Member { address, durable, .. }: &Member| {
+            Reply::Array(vec![
+                text(&address.host),
+                text(address.port),
+                text(replication_offset(node, *durable)),
+            ])
+        };
+        return Reply::Array(vec![
+            text("master"),
+            offset,
+            Reply::Array(members.map(entry).collect()),
+        ]);
+    };
+    let state = match upstream.state {
+        LinkState::Down => "connect",
+        LinkState::Connecting => "connecting",
+        LinkState::Copying => "sync",
+        LinkState::Up => "connected",
+    };
+    let Address { host, port } = &upstream.address;
+    Reply::Array(vec![
+        text("slave"),
+        text(host),
+        int((*port).into()),
+        text(state),
+        offset,
+    ])
+}
+
+pub(super) fn replicas<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
+    let entry = |member: &Member| {
+        let silent_ms = u64::try_from(member.last_contact.elapsed().as_millis()).unwrap_or(u64::MAX);
+        Reply::Map(vec![
+            (text("id"), text(member.node)),
+            (text("address"), text(&member.address)),
+            (
+                text("state"),
+                text(if member.is_copying { "copying" } else { "online" }),
+            ),
+            (text("durable_lsn"), int(member.durable.get())),
+            (
+                text("lag_bytes"),
+                int(node.appended().bytes_since(member.durable)),
+            ),
+            (text("last_contact_ms"), int(silent_ms)),
+        ])
+    };
+    Reply::Array(context.state.replication.members.iter().map(entry).collect())
+}
+
+/// Outside a transaction, this encodes no reply. The connection replies when the wait ends.
+pub(super) fn wait<'a>(request: Request<'a>, context: &mut Context<'_>, node: &Node) -> CommandResult<'a> {
+    if node.is_replica() {
+        let name = request.route.spec.name.to_ascii_uppercase();
+        return Err(format!("ERR {name} cannot be used with replica instances.").into());
+    }
+    let wait = Wait::parse(request)?;
+    if context.state.exec_usage.is_some() {
+        // A transaction cannot wait. As in Redis, the counts cover only the writes before it.
+        return Ok(wait
+            .check(node.appended(), node, &context.state.replication.members)
+            .1);
+    }
+    context.defer(ServerAction::Wait(wait));
+    Ok(Reply::Frames(Vec::new()))
+}
+
+pub(super) fn idemrepl<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
+    if request.arg(1) != b"1" {
+        return Err("ERR unsupported link version; this server supports version 1".into());
+    }
+    context.state.replication.check_link_limit()?;
+    context.defer(ServerAction::StartLink);
+    Ok(Reply::Ok)
+}
+
+fn text<'a>(value: impl ToString) -> Reply<'a> {
+    Reply::Owned(value.to_string().into_bytes())
+}

@@ -1,0 +1,80 @@
+//! The arguments and replies of `WAIT`, `WAITAOF` and `CLIENT DURABILITY`.
+
+use std::time::Duration;
+
+use idem_engine::request::count;
+use idem_engine::{Node, Request};
+use idem_protocol::Lsn;
+use idem_protocol::command::CommandId;
+use idem_protocol::command::args::{is, parse_i64};
+use idem_protocol::command::errors::{self, Text};
+use idem_protocol::resp::encode::Reply;
+use idem_replica::members::Members;
+
+use crate::client_state::Quorum;
+
+/// A WAIT or WAITAOF command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Wait {
+    /// The replicas to wait for.
+    pub quorum: Quorum,
+    /// WAITAOF only: whether the local log must be synced too.
+    pub local: Option<bool>,
+}
+
+impl Wait {
+    pub(super) fn parse(request: Request<'_>) -> Result<Wait, Text> {
+        let number = |index| parse_i64(request.arg(index)).ok_or_else(errors::not_an_integer);
+        let is_aof = request.route.spec.id == CommandId::Waitaof;
+        let local = match is_aof.then(|| number(1)).transpose()? {
+            local @ (None | Some(0 | 1)) => local.map(|local| local == 1),
+            Some(_) => return Err("ERR value is out of range: numlocal must be 0 or 1".into()),
+        };
+        let at = 1 + usize::from(is_aof);
+        let replicas = match usize::try_from(number(at)?) {
+            Err(_) if is_aof => return Err("ERR value is out of range, must be positive".into()),
+            replicas => replicas.unwrap_or(0),
+        };
+        Ok(Wait {
+            quorum: Quorum {
+                replicas,
+                timeout: parse_timeout(request.arg(at + 1))?,
+            },
+            local,
+        })
+    }
+
+    /// Returns whether the log up to `lsn` is as durable as requested, and the reply with the present counts.
+    pub fn check<'a>(&self, lsn: Lsn, node: &Node, members: &Members) -> (bool, Reply<'a>) {
+        let (replicas, is_synced) = (members.count_durable(lsn), node.synced() >= lsn);
+        let reply = match self.local {
+            None => Reply::Int(count(replicas)),
+            Some(_) => Reply::Array(vec![Reply::Int(is_synced.into()), Reply::Int(count(replicas))]),
+        };
+        (
+            replicas >= self.quorum.replicas && (is_synced || self.local != Some(true)),
+            reply,
+        )
+    }
+}
+
+/// `CLIENT DURABILITY REPLICAS n [TIMEOUT ms]`. Returns `None` for 0 replicas.
+pub(super) fn parse_durability(request: Request<'_>) -> Result<Option<Quorum>, Text> {
+    let timeout = match request.args.len() {
+        4 if is(request.arg(2), "REPLICAS") => None,
+        6 if is(request.arg(2), "REPLICAS") && is(request.arg(4), "TIMEOUT") => {
+            parse_timeout(request.arg(5))?
+        }
+        _ => return Err("ERR syntax error; use CLIENT DURABILITY REPLICAS n [TIMEOUT ms]".into()),
+    };
+    let replicas = parse_i64(request.arg(3)).and_then(|number| usize::try_from(number).ok());
+    let replicas =
+        replicas.ok_or("ERR value is not an integer or out of range: REPLICAS must be 0 or more")?;
+    Ok((replicas > 0).then_some(Quorum { replicas, timeout }))
+}
+
+fn parse_timeout(text: &[u8]) -> Result<Option<Duration>, Text> {
+    let ms = parse_i64(text).ok_or("ERR timeout is not an integer or out of range")?;
+    let ms = u64::try_from(ms).map_err(|_| "ERR timeout is negative")?;
+    Ok((ms > 0).then(|| Duration::from_millis(ms)))
+}

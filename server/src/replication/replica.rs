@@ -1,0 +1,188 @@
+//! The core's part in following a primary.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use idem_engine::NotReplicated;
+use idem_protocol::UnixMs;
+use idem_protocol::wal::scan;
+use idem_replica::LinkError;
+use idem_replica::first_copy::Copied;
+use idem_replica::follower::Follower;
+use idem_replica::receiver::reconnect_delay;
+
+use super::state::{LinkState, Upstream};
+use super::threads::{self, LinkEvent, copy_params};
+use crate::clock::{boot_time, wall_time};
+use crate::core::Core;
+use crate::exit::end_at_once;
+
+/// A heartbeat that is less late than this does not set the clock back.
+const CLOCK_JITTER_MS: u64 = 250;
+
+impl Core {
+    fn upstream(&mut self) -> &mut Upstream {
+        self.state
+            .replication
+            .upstream
+            .as_mut()
+            .expect("the caller has checked the role")
+    }
+
+    /// Applies waiting records, or starts a link when one is due.
+    pub(super) fn follow(&mut self, now: Instant) {
+        // The hello names one end, so the whole log must be synced first.
+        let is_synced = self.node.synced() == self.node.appended();
+        let result = match self.upstream() {
+            upstream if upstream.state == LinkState::Up => self.apply_queue(),
+            upstream if upstream.state == LinkState::Down && is_synced && now >= upstream.retry_at => {
+                self.connect()
+            }
+            _ => Ok(()),
+        };
+        if let Err(error) = result {
+            self.link_failed(&error, now);
+        }
+    }
+
+    fn connect(&mut self) -> Result<(), LinkError> {
+        #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
+        let mut follower = Follower::new(self.hello(), self.upstream().may_start_over);
+        #[cfg(feature = "sabotage")]
+        if self.state.replication.ignores_epochs {
+            follower.ignore_epochs();
+        }
+        let params = copy_params(&self.upstream().address.clone(), self.config.options());
+        let (storage, lock) = (
+            self.storage.clone(),
+            Arc::clone(&self.state.replication.copy_lock),
+        );
+        self.state.replication.last_link += 1;
+        let link = self.state.replication.last_link;
+        let handle = threads::spawn(link, &self.events, move |handle, report| {
+            threads::receive(follower, params, &storage, &lock, &handle, report)
+        })?;
+        let upstream = self.upstream();
+        (upstream.link, upstream.state) = (Some((link, handle)), LinkState::Connecting);
+        Ok(())
+    }
+
+    pub(super) fn receiver_event(&mut self, event: LinkEvent, now: Instant) {
+        let appended = self.node.appended();
+        let upstream = self.upstream();
+        match event {
+            LinkEvent::Following { epoch, end } => {
+                tracing::info!(
+                    "following the primary {} from lsn {appended}; it is in epoch {epoch} at lsn {end}",
+                    upstream.address
+                );
+                (upstream.state, upstream.joining) = (LinkState::Up, Some(epoch));
+                (upstream.primary_end, upstream.last_contact) = (end, now);
+                upstream.has_diverged = false;
+                upstream.error.clear();
+            }
+            LinkEvent::Records(records) => upstream.queue.push_back(records),
+            LinkEvent::Time(time) => self.heartbeat(time, now),
+            LinkEvent::Copying(reason) => {
+                tracing::warn!("starting over from the primary {}: {reason}", upstream.address);
+                (upstream.state, upstream.has_diverged) = (LinkState::Copying, true);
+            }
+            LinkEvent::Copied(copied) => self.commit_copy(*copied, now),
+            LinkEvent::Ended(error) => self.link_failed(&error, now),
+            LinkEvent::Sender(_) => unreachable!("only a sender thread reports this"),
+        }
+    }
+
+    fn apply_queue(&mut self) -> Result<(), LinkError> {
+        while let Some(mut records) = self.upstream().queue.pop_front() {
+            let stopped = scan::records(&records)
+                .find_map(|(at, raw)| Some((at, self.node.replicate(&raw, &mut self.log).err()?)));
+            let reason = match stopped {
+                None => continue,
+                Some((at, NotReplicated::NoRoom)) => {
+                    records.drain(..at);
+                    self.upstream().queue.push_front(records);
+                    break;
+                }
+                Some((_, NotReplicated::OutOfOrder)) => {
+                    "its lsn or time does not continue the log".to_owned()
+                }
+                Some((_, NotReplicated::Malformed(error))) => error.to_string(),
+            };
+            return Err(LinkError::Protocol(format!(
+                "the record at lsn {} is invalid: {reason}",
+                self.node.appended()
+            )));
+        }
+        Ok(())
+    }
+
+    fn heartbeat(&mut self, time: UnixMs, now: Instant) {
+        let (time, own) = (time.max(self.node.log_time()), self.clock.now());
+        if time > own || own.get() - time.get() > CLOCK_JITTER_MS {
+            self.clock.set(time, wall_time(), boot_time());
+        }
+        let upstream = self.upstream();
+        upstream.last_contact = now;
+        let (joining, had_permission) = (
+            upstream.joining.take(),
+            std::mem::take(&mut upstream.may_start_over),
+        );
+        // A link that fails right after each handshake must not reset the back-off.
+        if joining.is_none() {
+            upstream.failing_since = now;
+        }
+        let replication = &mut self.state.replication;
+        if had_permission || joining.is_some_and(|epoch| epoch != replication.newest_epoch) {
+            replication.newest_epoch = replication.newest_epoch.max(joining.unwrap_or_default());
+            replication.clock_offset_ms = self.clock.lead_ms();
+            let stored = replication.store(|control| {
+                control.newest_epoch = control.newest_epoch.max(replication.newest_epoch);
+                control.clock_offset_ms = replication.clock_offset_ms;
+                (control.pending_change, control.pending_detail) = (0, String::new());
+            });
+            if let Err(error) = stored {
+                self.upstream().may_start_over = had_permission;
+                self.link_failed(
+                    &LinkError::Disk(format!("cannot update the control file: {error}")),
+                    now,
+                );
+            }
+        }
+    }
+
+    /// The core commits the copy itself. A link's thread could commit it after a promotion, and the next start would
+    /// then replace acknowledged writes.
+    fn commit_copy(&mut self, copied: Copied, now: Instant) {
+        let end = copied.end;
+        match copied.commit(self.node.epoch().number, self.node.appended()) {
+            Ok(()) => {
+                tracing::info!("the new copy is complete at lsn {end}; restarting to use it");
+                self.state.replication.restarting = true;
+            }
+            Err(LinkError::Fatal(error)) => end_at_once(&error.to_string()),
+            Err(error) => self.link_failed(&error, now),
+        }
+    }
+
+    fn link_failed(&mut self, error: &LinkError, now: Instant) {
+        let upstream = self.upstream();
+        upstream.close_link();
+        upstream.retry_at = now + reconnect_delay(now - upstream.failing_since);
+        let needs_operator = matches!(error, LinkError::OtherCluster { .. } | LinkError::UnknownEpoch(_));
+        upstream.has_diverged |= needs_operator;
+        let text = error.to_string().replace(char::is_control, " ");
+        if text == upstream.error {
+            return;
+        }
+        if needs_operator {
+            tracing::error!("refusing the primary {}: {text}", upstream.address);
+        } else {
+            tracing::warn!(
+                "the link to the primary {} is down: {text}; retrying",
+                upstream.address
+            );
+        }
+        upstream.error = text;
+    }
+}

@@ -1,0 +1,184 @@
+//! The replication state of a shard. Commands read it, and the core changes it.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use idem_protocol::control::{Control, Role};
+use idem_protocol::{Epoch, Lsn, NodeId};
+use idem_replica::install::PENDING_START_OVER;
+use idem_replica::members::Members;
+use idem_replica::{Address, LinkHandle};
+use idem_wal::WriteError;
+use idem_wal::control::ControlFile;
+use idem_wal::storage::DiskStorage;
+
+use crate::exit::end_at_once;
+
+/// The limit for replicas and observers together. Each link takes a thread and up to four of the log's descriptors.
+const LINKS_MAX: usize = 10;
+
+/// The role of a shard and its links.
+#[derive(Debug, Default)]
+pub struct Replication {
+    /// The primary, if this node is a replica.
+    pub upstream: Option<Upstream>,
+    /// The replicas, if this node is a primary.
+    pub members: Members,
+    /// A new copy is committed. The server must restart to use it.
+    pub restarting: bool,
+    /// DELIBERATE BUG: the follower ignores epochs.
+    #[cfg(feature = "sabotage")]
+    pub ignores_epochs: bool,
+    /// The ids of the clients that wait for an ack or a sync.
+    pub(crate) waiters: BTreeSet<u64>,
+    /// The threads that serve replicas and observers, by link number.
+    pub(super) senders: BTreeMap<u64, LinkHandle>,
+    pub(super) last_link: u64,
+    /// Held while a thread writes `next/`. A stopped link may still be writing when its successor starts.
+    pub(super) copy_lock: Arc<Mutex<()>>,
+    /// Copies of control file fields. Reading the file's state could block on another thread's sync.
+    pub(super) node: NodeId,
+    pub(super) newest_epoch: Epoch,
+    pub(super) clock_offset_ms: i64,
+    /// `None` in tests without a disk.
+    control: Option<ControlFile<DiskStorage>>,
+}
+
+impl Replication {
+    /// Restores the role from the control file. Fails if this version cannot take that role.
+    pub fn load(file: &ControlFile<DiskStorage>) -> Result<Replication, &'static str> {
+        let control = file.read();
+        let upstream = match control.role {
+            Role::Primary => None,
+            Role::Replica => Some(Upstream::new(
+                control.primary_address.parse()?,
+                control.pending_change == PENDING_START_OVER,
+            )),
+            Role::ClusterNode => return Err("this version does not support clustering"),
+        };
+        Ok(Replication {
+            upstream,
+            node: control.node,
+            newest_epoch: control.newest_epoch,
+            clock_offset_ms: control.clock_offset_ms,
+            control: Some(file.clone()),
+            ..Replication::default()
+        })
+    }
+
+    /// Fails with an error reply if the server has no room for another link.
+    pub(crate) fn check_link_limit(&self) -> Result<(), String> {
+        if self.senders.len() >= LINKS_MAX {
+            return Err(format!(
+                "ERR the server already has {LINKS_MAX} replication links"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Makes the role durable. Naming a primary also permits a start over from it.
+    pub(crate) fn store_role(&self, primary: Option<&Address>) -> io::Result<()> {
+        self.store(|control| {
+            (control.role, control.primary_address, control.pending_change) = match primary {
+                Some(address) => (Role::Replica, address.to_string(), PENDING_START_OVER),
+                None => (Role::Primary, String::new(), 0),
+            };
+            control.pending_detail.clear();
+        })
+    }
+
+    /// Updates the control file. This blocks the shard for two syncs, so only rare changes may use it.
+    pub(super) fn store(&self, change: impl FnOnce(&mut Control)) -> io::Result<()> {
+        match self
+            .control
+            .as_ref()
+            .map_or(Ok(()), |file| file.try_update(change))
+        {
+            Ok(()) => Ok(()),
+            Err(WriteError::Retry(error)) => Err(error),
+            Err(WriteError::Fatal(error)) => end_at_once(&error.to_string()),
+        }
+    }
+
+    /// Closes the links to all replicas and observers.
+    pub(crate) fn stop_senders(&mut self) {
+        std::mem::take(&mut self.senders)
+            .values()
+            .for_each(LinkHandle::stop);
+        self.members = Members::default();
+    }
+}
+
+/// The state of a replica's link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkState {
+    /// The replica waits for its next attempt.
+    Down,
+    /// The handshake is running.
+    Connecting,
+    /// The replica is making a new copy.
+    Copying,
+    /// The replica follows the primary.
+    Up,
+}
+
+/// A replica's view of its primary. Dropping it closes the link.
+#[derive(Debug)]
+pub struct Upstream {
+    /// The primary's address.
+    pub address: Address,
+    /// The state of the link.
+    pub state: LinkState,
+    /// The time at which the link was last up, or at which the node got this primary.
+    pub last_contact: Instant,
+    /// The reason why the last link ended. Empty while the link is up.
+    pub error: String,
+    /// The primary cannot continue the local log, so Sentinel must not promote this node.
+    pub has_diverged: bool,
+    pub(super) may_start_over: bool,
+    pub(super) link: Option<(u64, LinkHandle)>,
+    pub(super) failing_since: Instant,
+    pub(super) retry_at: Instant,
+    /// The epoch of the present link, until its first heartbeat.
+    pub(super) joining: Option<Epoch>,
+    /// The highest lsn that the primary is known to have.
+    pub(super) primary_end: Lsn,
+    /// Received records that wait for log space. The receiver bounds their size.
+    pub(super) queue: VecDeque<Vec<u8>>,
+}
+
+impl Upstream {
+    pub(super) fn new(address: Address, may_start_over: bool) -> Upstream {
+        let now = Instant::now();
+        Upstream {
+            address,
+            state: LinkState::Down,
+            last_contact: now,
+            error: String::new(),
+            has_diverged: false,
+            may_start_over,
+            link: None,
+            failing_since: now,
+            retry_at: now,
+            joining: None,
+            primary_end: Lsn::ZERO,
+            queue: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn close_link(&mut self) {
+        if let Some((_, handle)) = self.link.take() {
+            handle.stop();
+        }
+        self.queue.clear();
+        self.state = LinkState::Down;
+    }
+}
+
+impl Drop for Upstream {
+    fn drop(&mut self) {
+        self.close_link();
+    }
+}

@@ -1,0 +1,69 @@
+//! The start steps that concern a replica's copy in `next/`.
+
+use std::path::Path;
+use std::time::Instant;
+
+use idem_protocol::repl::LinkKind;
+use idem_replica::receiver::reconnect_delay;
+use idem_replica::{Address, LinkError, first_copy, install};
+
+use super::directory;
+use super::error::StartError;
+use crate::config::Options;
+use crate::replication::{announced_address, copy_params, is_own_address};
+use crate::shutdown::exit_on_signal_during;
+
+/// Moves a committed copy into place.
+pub(super) fn install_committed(dir: &Path) -> Result<(), StartError> {
+    let moved =
+        install::finish(dir).map_err(|error| directory::cannot("install the new copy in", dir, &error))?;
+    if let Some(old) = moved {
+        tracing::warn!(
+            "the replica has started over; its old log is in {}",
+            old.display()
+        );
+    }
+    Ok(())
+}
+
+/// Frees the space of an interrupted copy.
+pub(super) fn discard_incomplete(dir: &Path) {
+    if let Err(error) = install::discard_incomplete(dir) {
+        tracing::warn!(
+            "cannot remove the incomplete copy in {}/next: {error}",
+            dir.display()
+        );
+    }
+}
+
+/// Copies `primary` into a directory without a log. Retries until the primary answers.
+pub(super) fn make_first(
+    dir: &Path,
+    primary: &Address,
+    options: &Options,
+    port: u16,
+) -> Result<(), StartError> {
+    if is_own_address(primary, options, port) {
+        return Err(StartError::usage(format!(
+            "replicaof: {primary} is this node; a node cannot replicate itself"
+        )));
+    }
+    tracing::info!("copying the primary {primary}");
+    let (began, mut last_error) = (Instant::now(), String::new());
+    let copy = || loop {
+        let (address, params) = (announced_address(options, port), copy_params(primary, options));
+        let error = match first_copy::into_new_directory(dir, LinkKind::Replica, address, params) {
+            Ok(_) => return Ok(()),
+            Err(error @ (LinkError::Disk(_) | LinkError::Fatal(_))) => {
+                return Err(StartError::failure(format!("{}: {error}", dir.display())));
+            }
+            Err(error) => error.to_string(),
+        };
+        if error != last_error {
+            tracing::warn!("cannot copy the primary {primary}: {error}; retrying");
+            last_error = error;
+        }
+        std::thread::sleep(reconnect_delay(began.elapsed()));
+    };
+    exit_on_signal_during(copy).map_err(StartError::signals)?
+}

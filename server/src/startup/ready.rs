@@ -1,0 +1,46 @@
+//! The ready line.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use idem_protocol::{Epoch, Lsn};
+
+/// The line that the server prints on stdout when it accepts connections.
+#[derive(Clone, Debug)]
+pub struct Ready {
+    /// The listening address.
+    pub address: SocketAddr,
+    /// `primary` or `replica`.
+    pub role: &'static str,
+    /// The epoch of the last EpochStart.
+    pub epoch: Epoch,
+    /// The end of the log.
+    pub lsn: Lsn,
+    /// Records recovered.
+    pub records: u64,
+    /// The duration of the start.
+    pub took: Duration,
+    /// The data directory.
+    pub dir: String,
+}
+
+impl std::fmt::Display for Ready {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Ready {
+            address,
+            role,
+            epoch,
+            lsn,
+            records,
+            took,
+            dir,
+        } = self;
+        // The directory comes last because it may contain spaces.
+        write!(
+            out,
+            "ready addr={address} role={role} epoch={} lsn={lsn} records={records} seconds={:.2} dir={dir}",
+            epoch.number,
+            took.as_secs_f64(),
+        )
+    }
+}

@@ -1,0 +1,29 @@
+//! The inputs of a start besides the options.
+
+use std::path::PathBuf;
+
+use crate::logging::Levels;
+
+/// The bugs that a test build injects. The default injects no bug.
+#[cfg(feature = "sabotage")]
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sabotage {
+    /// The bug in the engine.
+    pub node: idem_engine::Sabotage,
+    /// Directory syncs do nothing.
+    pub no_directory_sync: bool,
+    /// A replica does not check epochs.
+    pub follower_ignores_epoch: bool,
+}
+
+/// Start parameters that are not options.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// The configuration file, which CONFIG REWRITE writes.
+    pub config_file: Option<PathBuf>,
+    /// The handle that CONFIG SET log-level uses.
+    pub levels: Levels,
+    /// The injected bugs of a test build.
+    #[cfg(feature = "sabotage")]
+    pub sabotage: Sabotage,
+}

@@ -1,0 +1,216 @@
+//! Builds a running shard from a locked directory. This can happen several times in one process.
+
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use idem_engine::{Node, NodeConfig};
+use idem_protocol::UnixMs;
+use idem_wal::housekeeping::{Housekeeping, HousekeepingParams};
+use idem_wal::lock::DirLock;
+use idem_wal::recovery::{self, LogReport, Opened, Verdict};
+use idem_wal::storage::DiskStorage;
+use idem_wal::thread::WalThread;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+
+use super::error::StartError;
+use super::ready::Ready;
+use super::settings::Settings;
+use super::{copy, directory, recover};
+use crate::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
+use crate::config::{Configuration, Options};
+use crate::core::commit::Commit;
+use crate::core::events::Event;
+use crate::core::{Core, CoreLoop, Parts, Shard, limit_memory};
+use crate::entropy::{open_params, random};
+use crate::exit::end_at_once;
+use crate::replication::Replication;
+use crate::shutdown::Signals;
+use crate::snapshotter::Snapshots;
+use crate::stats::{Identity, Stats};
+
+/// The state that outlives a restart inside the process.
+pub(super) struct Process {
+    pub(super) settings: Settings,
+    pub(super) lock: DirLock,
+    /// The data directory existed before this process.
+    pub(super) existed: bool,
+    pub(super) address: SocketAddr,
+    pub(super) run_id: String,
+}
+
+impl Process {
+    /// Recovers the log, opens it and starts the background threads.
+    pub(super) fn start_shard(
+        &self,
+        config: Configuration,
+        signals: Signals,
+    ) -> Result<(CoreLoop, Ready), StartError> {
+        let (began, options) = (Instant::now(), &*config.options().clone());
+        let dir = options.dir.display();
+        let (storage, mut node, report) = self.recover(options)?;
+        let (records, clock) = (report.records, start_clock(&report));
+        let snapshots = Snapshots::new(
+            options.snapshot_wal_bytes,
+            report.snapshot.as_ref().map(|snapshot| snapshot.start),
+        );
+        let opened = recovery::open(&storage, report, open_params(clock.now(), options))
+            .map_err(|error| StartError::failure(format!("cannot open the log in {dir}: {error}")))?;
+        for note in &opened.notes {
+            tracing::info!("{note}");
+        }
+        let replication = Replication::load(&opened.control).map_err(|error| {
+            StartError::usage(format!("cannot use the role that is stored in {dir}: {error}"))
+        })?;
+        node.open(opened.end_lsn, opened.log_time, opened.epoch);
+        limit_memory(&mut node, options);
+        node.limit_transactions(options.client_query_buffer_limit);
+
+        let (events, receiver) = unbounded_channel();
+        let housekeeping = spawn_housekeeping(&storage, &opened, options, events.clone())?;
+        let sender = events.clone();
+        // A send fails only after the shard has stopped.
+        let report = move |event| drop(sender.send(Event::Wal(event)));
+        let wal = WalThread::spawn(opened.writer, options.appendfsync.into(), report, |reason| {
+            end_at_once(&reason)
+        })
+        .map_err(|error| StartError::failure(format!("cannot start the wal thread: {error}")))?;
+        let identity = Identity {
+            run_id: self.run_id.clone(),
+            tcp_port: self.address.port(),
+            cluster: opened.control.read().cluster,
+        };
+        let mut core = Core::new(Parts {
+            node,
+            batch: opened.batch,
+            clock,
+            commit: Commit::new(wal, options.appendfsync),
+            housekeeping,
+            storage,
+            stats: Stats::new(identity),
+            snapshots,
+            events,
+            config,
+            levels: self.settings.levels.clone(),
+        });
+        self.take_role(&mut core, replication);
+        let ready = Ready {
+            address: self.address,
+            role: if core.node.is_replica() {
+                "replica"
+            } else {
+                "primary"
+            },
+            epoch: opened.epoch,
+            lsn: opened.end_lsn,
+            records,
+            took: began.elapsed(),
+            dir: dir.to_string(),
+        };
+        Ok((CoreLoop::new(Shard::new(core), receiver, signals), ready))
+    }
+
+    /// Replays the log. A new replica first copies its primary.
+    fn recover(&self, options: &Options) -> Result<(DiskStorage, Node, LogReport), StartError> {
+        // Each pass needs its own storage, which caches the descriptors of `wal` and `snap` on first use.
+        #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
+        let mut storage = self
+            .lock
+            .storage()
+            .map_err(|error| directory::cannot("open", &options.dir, &error))?;
+        #[cfg(feature = "sabotage")]
+        if self.settings.sabotage.no_directory_sync {
+            storage.set_sabotage_no_directory_sync();
+        }
+        let path = storage.current_path();
+        copy::install_committed(&path)?;
+        let (node, report) = recover::recover(&storage, options, self.node_config(options))?;
+        if report.verdict == Verdict::New {
+            if let Some(primary) = &options.replicaof {
+                copy::make_first(&path, primary, options, self.address.port())?;
+                return self.recover(options);
+            } else if self.existed {
+                directory::warn_empty_log(&options.dir);
+            }
+        }
+        copy::discard_incomplete(&path);
+        Ok((storage, node, report))
+    }
+
+    fn node_config(&self, options: &Options) -> NodeConfig {
+        NodeConfig {
+            databases: options.databases,
+            hash_seed: std::array::from_fn(|_| u64::from_le_bytes(random())),
+            policy: options.appendfsync.into(),
+            bulk_bytes_max: options.proto_max_bulk_len,
+            #[cfg(feature = "sabotage")]
+            sabotage: self.settings.sabotage.node,
+        }
+    }
+
+    fn take_role(&self, core: &mut Core, replication: Replication) {
+        let stored = replication.upstream.as_ref().map(|upstream| &upstream.address);
+        if let Some(option) = core
+            .config
+            .options()
+            .replicaof
+            .as_ref()
+            .filter(|option| Some(*option) != stored)
+        {
+            let role = stored.map_or("primary".to_owned(), |address| format!("replica of {address}"));
+            tracing::warn!(
+                "replicaof is {option}, but the stored role wins: {role}. The REPLICAOF command changes the role"
+            );
+        }
+        core.state.replication = replication;
+        #[cfg(feature = "sabotage")]
+        {
+            core.state.replication.ignores_epochs = self.settings.sabotage.follower_ignores_epoch;
+        }
+        if core.state.replication.upstream.is_some() {
+            core.node.demote();
+            core.update_sync_policy();
+            core.replication_work(Instant::now());
+        }
+    }
+}
+
+fn spawn_housekeeping(
+    storage: &DiskStorage,
+    opened: &Opened<DiskStorage>,
+    options: &Options,
+    events: UnboundedSender<Event>,
+) -> Result<Housekeeping, StartError> {
+    let params = HousekeepingParams {
+        keep_bytes: options.wal_keep_bytes,
+        first_spare: opened.batch.next_spare_number(),
+    };
+    let report = move |event| drop(events.send(Event::Task(event)));
+    Housekeeping::spawn(
+        storage.clone(),
+        opened.control.clone(),
+        params,
+        report,
+        |reason| end_at_once(&reason),
+    )
+    .map_err(|error| StartError::failure(format!("cannot start the housekeeping thread: {error}")))
+}
+
+fn start_clock(report: &LogReport) -> Clock {
+    let (wall, boot, log_time) = (wall_time(), boot_time(), report.log_time);
+    let offset_ms = report
+        .control
+        .as_ref()
+        .map_or(0, |control| control.clock_offset_ms);
+    let corrected = UnixMs::new(wall.get().saturating_add_signed(offset_ms).min(UnixMs::MAX.get()));
+    let mut clock = Clock::start(corrected, log_time, boot);
+    // The stored offset is not a step of the wall clock.
+    clock.observe_wall(wall, boot);
+    if log_time.get() > corrected.get().saturating_add(AHEAD_MS_MAX) {
+        tracing::error!(
+            "the log's time ({log_time}) is {} ms ahead of the wall clock ({wall}); check the system clock. \
+             The server continues from the log's time and computes deadlines from it.",
+            clock.ahead_ms()
+        );
+    }
+    clock
+}
