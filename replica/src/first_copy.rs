@@ -9,7 +9,7 @@ use idem_protocol::control::{Control, Role};
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{RawRecord, scan, snapshot_name};
-use idem_protocol::{Lsn, NodeId, UnixMs};
+use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 use idem_wal::batch::{NotReserved, Spare};
 use idem_wal::control::ControlFile;
 use idem_wal::reader::snapshot;
@@ -54,9 +54,10 @@ pub struct Copied {
 impl Copied {
     /// Writes the control file. After this call, [`install::finish`] replaces the directory's log, also after a crash.
     /// The arguments describe that old log and name its place in `diverged/`.
-    pub fn commit(self, old_epoch: u64, old_end: Lsn) -> Result<(), LinkError> {
-        let name = install::unused_name(&self.dir, old_epoch, old_end);
+    pub fn commit(self, old_epoch: Epoch, old_end: Lsn) -> Result<(), LinkError> {
+        let name = install::unused_name(&self.dir, old_epoch.number, old_end);
         Ok(self.control.publish(|control| {
+            control.newest_epoch = control.newest_epoch.max(old_epoch);
             (control.pending_change, control.pending_detail) = (install::PENDING_INSTALL, name)
         })?)
     }
@@ -92,7 +93,7 @@ pub fn into_new_directory(
     let copied = receive(&mut receiver, dir, params)?;
     let end = copied.end;
     install::remove_empty_log(dir).map_err(|error| FatalError::new("preparing the data directory", error))?;
-    copied.commit(0, Lsn::ZERO)?;
+    copied.commit(Epoch::default(), Lsn::ZERO)?;
     install::finish(dir).map_err(|error| FatalError::new("installing the copy", error))?;
     Ok(end)
 }

@@ -155,7 +155,7 @@ impl Core {
     /// then replace acknowledged writes.
     fn commit_copy(&mut self, copied: Copied, now: Instant) {
         let end = copied.end;
-        match copied.commit(self.node.epoch().number, self.node.appended()) {
+        match copied.commit(self.node.epoch(), self.node.appended()) {
             Ok(()) => {
                 tracing::info!("the new copy is complete at lsn {end}; restarting to use it");
                 self.state.replication.restarting = true;
