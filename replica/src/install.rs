@@ -201,3 +201,73 @@ fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
         }
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Creates a log whose only segment has `bytes` bytes, and whose control file names `detail`.
+    fn create_log(dir: &Path, bytes: u64, detail: &str) {
+        SUBDIRECTORIES
+            .iter()
+            .for_each(|name| create_directory(&dir.join(name)).unwrap());
+        File::create(dir.join("wal/segment"))
+            .unwrap()
+            .set_len(bytes)
+            .unwrap();
+        fs::write(dir.join("snap/snapshot"), detail).unwrap();
+        let control = Control {
+            pending_change: PENDING_INSTALL,
+            pending_detail: detail.to_owned(),
+            ..Control::default()
+        };
+        fs::write(dir.join(CONTROL_NAME), control.encode()).unwrap();
+    }
+
+    fn detail(dir: &Path) -> String {
+        Control::decode(&fs::read(dir.join(CONTROL_NAME)).unwrap())
+            .unwrap()
+            .pending_detail
+    }
+
+    #[test]
+    fn finishes_after_a_crash_at_any_rename() {
+        for names in [["wal", "snap", "control"], ["snap", "wal", "control"]] {
+            for done in 0..=6 {
+                let temporary = tempfile::tempdir().unwrap();
+                let dir = temporary.path();
+                let (next, old) = (dir.join(NEXT), dir.join("diverged/1-73"));
+                create_log(dir, 100, "");
+                create_log(&next, 200, "1-73");
+                create_directory(&old).unwrap();
+                let renames = [(dir, &*old), (&*next, dir)]
+                    .map(|(from, to)| names.map(|name| (from.join(name), to.join(name))));
+                for (from, to) in &renames.as_flattened()[..done] {
+                    fs::rename(from, to).unwrap();
+                }
+                finish(dir).unwrap();
+                discard_incomplete(dir).unwrap();
+                assert_eq!((log_bytes(dir), detail(dir)), (204, "1-73".to_owned()));
+                assert_eq!((log_bytes(&old), detail(&old)), (100, String::new()));
+                assert!(!next.exists());
+            }
+        }
+    }
+
+    #[test]
+    fn keeps_the_newest_old_log_and_older_ones_within_the_limit() {
+        let temporary = tempfile::tempdir().unwrap();
+        let dir = temporary.path();
+        create_log(dir, 1, "");
+        for (next_bytes, kept) in [(2, vec![1]), (2 << 30, vec![1, 6]), (3, vec![(2 << 30) + 5])] {
+            create_log(&dir.join(NEXT), next_bytes, &unused_name(dir, 1, Lsn::new(73)));
+            finish(dir).unwrap();
+            let mut sizes: Vec<u64> = fs::read_dir(dir.join("diverged"))
+                .unwrap()
+                .map(|old| log_bytes(&old.unwrap().path()))
+                .collect();
+            sizes.sort_unstable();
+            assert_eq!(sizes, kept);
+        }
+    }
+}

@@ -1,8 +1,9 @@
 //! Recovery from a fuzzy snapshot and the log reproduces the state, even if it removes expired keys along the way.
+//! A replica that receives the log reproduces it too.
 
-use idem_engine::Durability;
 use idem_engine::digest::digest;
 use idem_engine::snapshot::SnapshotCursor;
+use idem_engine::{Durability, NotReplicated};
 use idem_protocol::wal::RawRecord;
 use proptest::prelude::*;
 
@@ -47,6 +48,39 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 proptest! {
     #![proptest_config(seeded(300))]
+
+    /// The replica also receives every command and tick, on a clock that is an hour fast. It must append nothing.
+    #[test]
+    fn a_replica_appends_only_the_records_of_its_primary(steps in steps()) {
+        let (mut primary, mut replica) = (World::new(Durability::Always), World::new(Durability::Always));
+        replica.node.demote();
+        for step in steps {
+            replica.now = primary.now + 3_600_000;
+            let lines = match step {
+                Step::Run(line) => vec![line],
+                Step::Transaction(lines) => [vec!["MULTI".to_owned()], lines, vec!["EXEC".to_owned()]].concat(),
+                Step::Advance(ms) => {
+                    primary.now += ms;
+                    continue;
+                }
+                Step::Snapshot | Step::Tick => vec!["EXISTS a b c d".to_owned()],
+            };
+            for line in &lines {
+                primary.line(line);
+                prop_assert!(replica.line(line).written.is_empty());
+            }
+            primary.sync();
+            primary.tick();
+            prop_assert!(replica.tick().1.is_empty());
+            for raw in primary.log.records(replica.log.len()) {
+                prop_assert_eq!(replica.node.replicate(&raw, &mut replica.log), Ok(raw.end()));
+                prop_assert_eq!(replica.node.replicate(&raw, &mut replica.log), Err(NotReplicated::OutOfOrder));
+            }
+            replica.sync();
+            let state = |world: &World| digest(world.node.keyspace(), world.node.log_time());
+            prop_assert_eq!(state(&replica), state(&primary));
+        }
+    }
 
     #[test]
     fn state_equals_snapshot_and_replay(steps in steps()) {

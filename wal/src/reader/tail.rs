@@ -143,3 +143,86 @@ fn damaged(name: &str, offset: u64, lsn: Lsn) -> io::Error {
         format!("wal/{name} is damaged at offset {offset}, lsn {lsn}"),
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::{DiskStorage, StorageFile};
+    use crate::testing::TestLog;
+
+    /// These sizes extend an empty segment, fill segments, and need an oversized one.
+    const VALUE_BYTES: [usize; 10] = [9000, 1, 700, 700, 3000, 0, 20_000, 5, 3900, 8];
+
+    /// Writes one group per size. Calls `written` with each group's end and all record bytes so far.
+    fn write(log: &mut TestLog<DiskStorage>, mut written: impl FnMut(Lsn, &[u8])) -> Vec<u8> {
+        let mut stream = Vec::new();
+        for bytes in VALUE_BYTES {
+            let mut group = log.group(bytes);
+            log.writer.write(&mut group).unwrap();
+            stream.extend(
+                scan::records(&group.bytes[FRAME_HEADER_BYTES..])
+                    .next()
+                    .unwrap()
+                    .1
+                    .bytes,
+            );
+            written(group.end, &stream);
+            if bytes % 2 == 0 && log.batch.take_seal().is_some() {
+                log.writer.seal().unwrap();
+            }
+        }
+        stream
+    }
+
+    #[test]
+    fn follows_the_writer_through_seals_and_rotations() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = DiskStorage::open(dir.path()).unwrap();
+        let mut log = TestLog::create(&storage);
+        let (mut tail, mut read) = (LogTail::open(&storage, Lsn::ZERO).unwrap().0, Vec::new());
+        write(&mut log, |end, stream| {
+            while tail.lsn() < end {
+                tail.read(end, read.len() + 333, &mut read).unwrap();
+            }
+            assert_eq!(read, stream);
+        });
+    }
+
+    #[test]
+    fn opens_only_at_retained_record_ends_and_reports_damage() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = DiskStorage::open(dir.path()).unwrap();
+        let stream = write(&mut TestLog::create(&storage), |_, _| {});
+        let read_from = |from| {
+            let ((mut tail, crc), mut read) = (LogTail::open(&storage, from)?, Vec::new());
+            tail.read(Lsn::new(stream.len() as u64), usize::MAX, &mut read)
+                .map(|()| (crc, read))
+        };
+        for (at, raw) in scan::records(&stream) {
+            assert_eq!(
+                read_from(raw.end()).unwrap(),
+                (Some(raw.crc), stream[at + raw.bytes.len()..].to_vec())
+            );
+            assert_eq!(
+                read_from(raw.lsn.plus(1)).unwrap_err().kind(),
+                io::ErrorKind::InvalidInput
+            );
+        }
+        let (first, second) = (
+            segment_name(Lsn::ZERO),
+            scan::records(&stream).nth(1).unwrap().1.lsn,
+        );
+        storage
+            .open_write(Dir::Wal, &first)
+            .unwrap()
+            .write_at(5000, b"rot")
+            .unwrap();
+        assert_eq!(
+            read_from(Lsn::ZERO).unwrap_err().kind(),
+            io::ErrorKind::InvalidData
+        );
+        storage.remove(Dir::Wal, &first).unwrap();
+        assert_eq!(read_from(Lsn::ZERO).unwrap_err().kind(), io::ErrorKind::NotFound);
+        assert_eq!(read_from(second).unwrap().0, None);
+    }
+}

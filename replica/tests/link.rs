@@ -1,0 +1,217 @@
+//! The feeder and the follower, driven by messages alone.
+
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
+
+use std::time::Duration;
+
+use idem_protocol::repl::{self, Hello, HelloEpoch, LinkKind, Message};
+use idem_protocol::wal::{EpochReason, Record, scan};
+use idem_protocol::{ClusterId, Deadline, Epoch, Lsn, NodeId, UnixMs};
+use idem_replica::LinkError;
+use idem_replica::feeder::{Feeder, TIMEOUT};
+use idem_replica::follower::{Follower, Step};
+use idem_replica::history::{self, Relation, compare, newest_epoch};
+
+/// Builds a log from a script: `w` is a write, and any other letter begins an epoch. Equal scripts give equal bytes.
+fn log(script: &str) -> (Hello, Vec<u8>) {
+    let mut hello = history::hello(NodeId::default(), LinkKind::Replica, String::new(), None);
+    let (mut bytes, mut nonce) = (Vec::new(), 0);
+    for letter in script.bytes() {
+        nonce = nonce << 8 | u64::from(letter);
+        let record = if letter == b'w' {
+            Record::StringPut {
+                key: b"key",
+                deadline: Deadline::at(9000),
+                value: b"value",
+            }
+        } else {
+            let previous = newest_epoch(&hello);
+            let epoch = Epoch {
+                number: previous.number + 1,
+                nonce,
+            };
+            hello.history.push(HelloEpoch {
+                epoch,
+                first_lsn: hello.durable,
+            });
+            Record::EpochStart {
+                epoch,
+                node: hello.node,
+                previous,
+                reason: EpochReason::Start,
+            }
+        };
+        hello.durable_crc = record.encode(hello.durable, UnixMs::new(1000), 0, &mut bytes);
+        hello.durable = Lsn::new(bytes.len() as u64);
+    }
+    (hello, bytes)
+}
+
+fn encode(messages: &[Message<'_>]) -> Vec<u8> {
+    let mut wire = Vec::new();
+    messages
+        .iter()
+        .for_each(|message| repl::encode(message, &mut wire));
+    wire
+}
+
+/// Feeds `wire` and returns the records that come out, and the error that ends the link.
+fn feed(follower: &mut Follower, mut wire: &[u8]) -> (Vec<u8>, Option<LinkError>) {
+    let mut records = Vec::new();
+    loop {
+        match follower.receive(&mut wire) {
+            Ok(Some(Step::Records(bytes))) => records.extend(bytes),
+            Ok(Some(_)) => {}
+            other => return (records, other.err()),
+        }
+    }
+}
+
+/// The bytes with which `primary` continues `replica` by `records`, in messages of `chunk` bytes.
+fn stream(replica: &Hello, primary: &Hello, records: &[u8], chunk: usize) -> Vec<u8> {
+    let mut feeder = Feeder::new(newest_epoch(primary), replica.durable, Duration::ZERO);
+    let mut messages = vec![
+        Message::Hello(primary.clone()),
+        Message::Continue { lsn: replica.durable },
+    ];
+    messages.extend(records.chunks(chunk).map(|bytes| feeder.data(bytes)));
+    encode(&messages)
+}
+
+#[test]
+fn a_replica_continues_exactly_when_its_bytes_are_a_prefix() {
+    let mut scripts = vec!["a".to_owned()];
+    for index in 0..40 {
+        scripts.extend(["a", "b", "w"].map(|letter| scripts[index].clone() + letter));
+    }
+    let logs: Vec<_> = scripts.iter().map(|script| log(script)).collect();
+    for (replica, own) in &logs {
+        for (primary, bytes) in &logs {
+            assert_eq!(
+                compare(replica, primary) == Relation::Prefix,
+                bytes.starts_with(own)
+            );
+            // The follower reaches the same result if the primary claims that it can continue.
+            let (_, error) = feed(
+                &mut Follower::new(replica.clone(), true),
+                &stream(replica, primary, &[], 1),
+            );
+            assert_eq!(error.is_none(), bytes.starts_with(own));
+        }
+    }
+}
+
+#[test]
+fn starting_over_needs_permission_when_it_would_replace_an_unknown_epoch() {
+    // Replica, primary, same cluster, accepted without permission, accepted with permission.
+    for (replica, primary, same_cluster, expected) in [
+        ("", "aw", false, [true, true]),
+        ("bb", "aw", false, [true, true]),
+        ("bw", "a", false, [false, false]),
+        ("aww", "awa", true, [true, true]),
+        ("awb", "aww", true, [false, true]),
+        ("awb", "awa", true, [false, true]),
+    ] {
+        let hello = Hello {
+            cluster: ClusterId([u8::from(!same_cluster); 16]),
+            ..log(primary).0
+        };
+        let wire = encode(&[
+            Message::Hello(hello),
+            Message::StartOver {
+                reason: String::new(),
+            },
+        ]);
+        let accepted = [false, true].map(|permission| {
+            let mut follower = Follower::new(log(replica).0, permission);
+            let accepted = feed(&mut follower, &wire).1.is_none();
+            assert_eq!(follower.ack(Lsn::ZERO).is_some(), accepted);
+            accepted
+        });
+        assert_eq!(accepted, expected, "{replica} from {primary}");
+    }
+}
+
+#[test]
+fn a_cut_or_a_flipped_bit_at_any_byte_yields_only_whole_records() {
+    let ((replica, own), (primary, bytes)) = (log("aw"), log("awwbww"));
+    let missing = &bytes[own.len()..];
+    let check = |wire: &[u8]| {
+        let (records, _) = feed(&mut Follower::new(replica.clone(), false), wire);
+        assert!(missing.starts_with(&records));
+        assert!(records == missing || scan::records(missing).any(|(at, _)| at == records.len()));
+        records.len()
+    };
+    for chunk in [7, 50, 1000] {
+        let wire = stream(&replica, &primary, missing, chunk);
+        assert_eq!(check(&wire), missing.len());
+        for at in 0..wire.len() {
+            assert!(check(&wire[..at]) < missing.len());
+            let mut flipped = wire.clone();
+            flipped[at] ^= 1 << (at % 8);
+            check(&flipped);
+        }
+    }
+}
+
+#[test]
+fn valid_checksums_do_not_excuse_a_wrong_lsn_time_or_epoch() {
+    let ((replica, own), (primary, bytes)) = (log("a"), log("awa"));
+    let clock = |lsn: usize, ms, mut before: Vec<u8>| {
+        Record::Clock.encode(Lsn::new(lsn as u64), UnixMs::new(ms), 0, &mut before);
+        before
+    };
+    let of = |records: &[u8]| stream(&replica, &primary, records, 1000);
+    let old_epoch = Message::LogData {
+        epoch: newest_epoch(&replica),
+        first: replica.durable,
+        bytes: &bytes[own.len()..],
+    };
+    for (wire, expected) in [
+        (of(&clock(own.len() + 1, 1000, Vec::new())), "its header has lsn"),
+        (
+            of(&clock(bytes.len(), 999, bytes[own.len()..].to_vec())),
+            "its time",
+        ),
+        (of(&log("awb").1[own.len()..]), "not in the primary's history"),
+        ([of(&[]), encode(&[old_epoch])].concat(), "expected epoch"),
+    ] {
+        let error = feed(&mut Follower::new(replica.clone(), false), &wire)
+            .1
+            .unwrap()
+            .to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn the_feeder_counts_only_possible_acks_and_drops_a_stuck_replica() {
+    let epoch = Epoch { number: 2, nonce: 7 };
+    let ack = |epoch, received, durable| Message::Ack {
+        epoch,
+        round: 0,
+        received: Lsn::new(received),
+        durable: Lsn::new(durable),
+        applied: Lsn::ZERO,
+    };
+    let mut feeder = Feeder::new(epoch, Lsn::new(100), Duration::ZERO);
+    feeder.data(&[0; 50]);
+    for invalid in [
+        ack(Epoch { nonce: 8, ..epoch }, 150, 150),
+        ack(epoch, 151, 100),
+        ack(epoch, 120, 121),
+    ] {
+        assert!(feeder.receive(&invalid, Duration::ZERO).is_err());
+    }
+    // Received position, and whether the link survives another timeout period.
+    for (period, (received, survives)) in (1..).zip([(120, true), (120, false), (150, true), (150, true)]) {
+        assert_eq!(
+            feeder
+                .receive(&ack(epoch, received, 100), TIMEOUT * period)
+                .unwrap(),
+            Lsn::new(100)
+        );
+        assert_eq!(feeder.check_timeout(TIMEOUT * period).is_ok(), survives);
+    }
+    assert!(feeder.check_timeout(TIMEOUT * 5).is_err());
+}
