@@ -22,6 +22,16 @@ pub fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
+/// Puts `dir` back into the state that [`tree`] returned for it, without empty directories.
+pub fn restore(dir: &Path, files: &BTreeMap<PathBuf, Vec<u8>>) {
+    fs::remove_dir_all(dir).expect("a directory of the test is writable");
+    for (path, bytes) in files {
+        fs::create_dir_all(path.parent().expect("a file is in a directory"))
+            .and_then(|()| fs::write(path, bytes))
+            .expect("a directory of the test is writable");
+    }
+}
+
 /// The log's segments, oldest first.
 pub fn segments(dir: &Path) -> Vec<PathBuf> {
     with_extension(&dir.join("wal"), "wal")

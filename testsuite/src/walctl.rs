@@ -1,5 +1,6 @@
 //! Runs `walctl` and parses its JSON output.
 
+use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
 
@@ -42,10 +43,11 @@ pub fn dump(dir: &Path, args: &[&str]) -> Output {
     run("dump", dir, args)
 }
 
-fn run(command: &str, dir: &Path, args: &[&str]) -> Output {
+/// `walctl COMMAND SOURCE --json …`. The source is a directory, or an address for `fetch`.
+pub fn run(command: &str, source: impl AsRef<OsStr>, args: &[&str]) -> Output {
     let output = Command::new(binaries::walctl())
         .arg(command)
-        .arg(dir)
+        .arg(source)
         .arg("--json")
         .args(args)
         .output()

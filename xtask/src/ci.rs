@@ -27,6 +27,8 @@ const LONG: &[(&str, &str)] = &[
     ("IDEM_HOSTILE_ROUNDS", "5"),
     // Each round runs 10,000 mutated inputs per fuzz target.
     ("IDEM_FUZZ_ROUNDS", "100"),
+    // More kills of replicas and primaries, and outages of a minute.
+    ("IDEM_REPLICATION_LONG", "1"),
 ];
 
 /// Runs `.ci/run` and waits for it.

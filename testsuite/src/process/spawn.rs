@@ -268,6 +268,11 @@ impl Idemd {
         self.wait_exit(START_TIMEOUT)
     }
 
+    /// Sends a signal, unless the server has exited.
+    pub fn signal(&self, signal: Signal) {
+        self.process.signal(signal);
+    }
+
     /// Sends SIGTERM without waiting for the exit.
     pub fn sigterm(&self) {
         self.process.signal(Signal::TERM);

@@ -1,0 +1,283 @@
+//! The first copy and starting over. A replica serves its old data or a complete copy, wherever it is killed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use idem_testsuite::process::{Client, ClientError, Idemd, Strace};
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::{files, walctl};
+
+use crate::fixture::{
+    Load, Node, Proxy, contents, digest, has_strace, options, outrun_the_log, pair, proxied_pair,
+    quick_or_long, stop_and_compare, text, write_kib,
+};
+
+/// A copy is slightly larger: a snapshot of 256 KiB, and 256 KiB of log.
+const COPY_BYTES: usize = 512 << 10;
+
+/// A stopped replica that needs a full copy. The key `version` is the first and the last write of the primary.
+struct Scenario {
+    primary: Node,
+    proxy: Proxy,
+    replica: Node,
+    /// The replica's directory before each round. Empty for a first copy.
+    files: BTreeMap<PathBuf, Vec<u8>>,
+    /// The lsn and the digest of the replica's old data.
+    old: Option<(u64, String)>,
+}
+
+impl Scenario {
+    fn starting_over() -> Scenario {
+        let (primary, proxy, replica) = proxied_pair();
+        assert_eq!(primary.ask("SET version old; WAIT 1 0"), "OK; :1");
+        assert_eq!(replica.ask("SAVE"), "OK");
+        let lsn = replica.number("wal_lsn");
+        replica.stop();
+        primary.ask("SET version partial");
+        outrun_the_log(&primary);
+        write_kib(&primary, 256);
+        primary.ask("SET version new");
+        let (files, old) = (
+            files::tree(&replica.data),
+            Some((lsn, digest(&replica.data, lsn))),
+        );
+        Scenario {
+            primary,
+            proxy,
+            replica,
+            files,
+            old,
+        }
+    }
+
+    fn first_copy() -> Scenario {
+        Scenario {
+            files: BTreeMap::new(),
+            old: None,
+            ..Scenario::starting_over()
+        }
+    }
+
+    /// Whether the replica serves the new copy. Asserts that it otherwise serves its old data or nothing.
+    fn serves_the_copy(&self) -> bool {
+        let Ok(mut client) = Client::connect(self.replica.address) else {
+            return false;
+        };
+        client.set_timeout(Duration::from_millis(20));
+        let Ok(reply) = client.call(&[b"GET", b"version"]).map(|reply| text(&reply)) else {
+            return false;
+        };
+        let is_old = self.old.is_some() && reply == "old";
+        assert!(
+            reply == "new" || is_old || reply.starts_with("-LOADING"),
+            "the replica serves {reply}"
+        );
+        reply == "new"
+    }
+
+    /// Starts the killed replica, at first without data from the primary, and lets it finish the copy.
+    fn recover(&mut self) {
+        self.proxy.pause();
+        let links = self.proxy.links();
+        self.replica.process = std::thread::scope(|scope| {
+            let start = scope.spawn(|| Idemd::start(&self.replica.data, &self.replica.options));
+            wait_until("the replica connects", || self.proxy.links() > links);
+            self.serves_the_copy();
+            self.proxy.resume();
+            start.join().ok()
+        });
+        wait_until("the replica serves the copy", || self.serves_the_copy());
+        assert_eq!(contents(&self.replica), contents(&self.primary));
+        self.assert_old_data_is_kept();
+        self.replica.kill();
+    }
+
+    fn assert_old_data_is_kept(&self) {
+        let kept = self.replica.diverged();
+        assert_eq!(kept.len(), usize::from(self.old.is_some()), "{kept:?}");
+        if let Some((lsn, old_digest)) = &self.old {
+            assert!(kept[0].ends_with(format!("1-{lsn}")), "{kept:?}");
+            assert_eq!(&digest(&kept[0], *lsn), old_digest);
+            assert_eq!(files::snapshots(&kept[0]).len(), 1);
+        }
+        assert!(!self.replica.data.join("next").exists());
+    }
+
+    fn kill_during_the_transfer(mut self) {
+        for bytes in (0..=COPY_BYTES).step_by(COPY_BYTES / quick_or_long(4, 64)) {
+            files::restore(&self.replica.data, &self.files);
+            self.proxy.allow(bytes + 10);
+            let process = Idemd::start_without_waiting(&self.replica.data, &self.replica.options);
+            self.proxy.wait_until_paused();
+            assert!(!self.serves_the_copy());
+            drop(process);
+            self.recover();
+        }
+        self.replica.start();
+        stop_and_compare(&self.primary, &self.replica);
+    }
+
+    /// Kills the replica at its first call of a kind, then at the second, until it survives the whole copy.
+    fn kill_at_every_step(mut self) {
+        // strace counts each call separately. `?` marks calls that some architectures lack.
+        const CALLS: [&str; 5] = ["?rename", "?renameat,renameat2", "fsync", "fdatasync", "pwrite64"];
+        let mut stages = BTreeSet::new();
+        for calls in &CALLS[..quick_or_long(3, 5)] {
+            for when in 1.. {
+                files::restore(&self.replica.data, &self.files);
+                let kill = format!("{calls}:signal=SIGKILL:when={when}");
+                let strace = Strace::launch(&self.replica.dir.path().join("trace"), &[&kill]);
+                let process = Idemd::start_without_waiting(
+                    &self.replica.data,
+                    &self.replica.options.clone().through(strace),
+                );
+                let mut has_survived = false;
+                wait_until("the replica dies or finishes", || {
+                    has_survived = self.serves_the_copy();
+                    has_survived || process.wait_exit(Duration::ZERO).is_some()
+                });
+                drop(process);
+                println!("{kill}");
+                let exists = |name| self.replica.data.join(name).exists();
+                if exists("next/control") {
+                    stages.insert(["wal", "snap", "control"].map(exists));
+                }
+                self.recover();
+                if has_survived {
+                    break;
+                }
+            }
+        }
+        // strace counts per thread, so it could miss the installation. That moves three names out and three names in.
+        assert_eq!(stages.len(), if self.old.is_some() { 6 } else { 3 }, "{stages:?}");
+        self.replica.start();
+        stop_and_compare(&self.primary, &self.replica);
+    }
+}
+
+#[test]
+fn the_first_copy_survives_kills_during_the_transfer() {
+    Scenario::first_copy().kill_during_the_transfer();
+}
+
+#[test]
+fn starting_over_survives_kills_during_the_transfer() {
+    Scenario::starting_over().kill_during_the_transfer();
+}
+
+#[test]
+fn the_first_copy_survives_a_kill_at_every_step() {
+    if has_strace("first-copy") {
+        Scenario::first_copy().kill_at_every_step();
+    }
+}
+
+#[test]
+fn starting_over_survives_a_kill_at_every_step() {
+    if has_strace("starting-over") {
+        Scenario::starting_over().kill_at_every_step();
+    }
+}
+
+#[test]
+fn a_replica_that_was_away_too_long_starts_over_and_keeps_its_old_copy() {
+    let mut scenario = Scenario::starting_over();
+    scenario.proxy.allow(COPY_BYTES / 4);
+    scenario.replica.start();
+    let Scenario {
+        primary,
+        proxy,
+        replica,
+        ..
+    } = &scenario;
+    replica.wait_for("slave_priority", "0");
+    let (run_id, mut client) = (replica.info("run_id"), replica.client());
+    assert_eq!(text(&client.ask("GET version")), "old");
+    assert_eq!(replica.ask("CONFIG SET timeout 777"), "OK");
+    assert_eq!(primary.ask("SET during 1; WAIT 1 20"), "OK; :0");
+
+    proxy.resume();
+    replica.catch_up(primary);
+    assert!(matches!(client.receive(), Err(ClientError::Closed)));
+    assert_eq!(replica.info("run_id"), run_id);
+    assert_eq!(replica.ask("CONFIG GET timeout"), "[timeout 777]");
+    assert_eq!(replica.number("slave_priority"), 100);
+    assert_eq!(primary.number("sync_full"), 2);
+    scenario.assert_old_data_is_kept();
+    assert_eq!(walctl::verify(&replica.diverged()[0]).code, 0);
+    stop_and_compare(primary, replica);
+}
+
+#[test]
+fn a_promotion_abandons_an_unfinished_copy() {
+    let Scenario {
+        primary: _primary,
+        proxy,
+        mut replica,
+        ..
+    } = Scenario::starting_over();
+    proxy.allow(COPY_BYTES);
+    replica.start();
+    proxy.wait_until_paused();
+    replica.promote();
+    proxy.resume();
+    assert_eq!(replica.ask("SET promoted 1"), "OK");
+    replica.kill_and_start();
+    assert_eq!(replica.ask("MGET version promoted"), "[old 1]");
+    stop_and_compare(&replica, &Node::replica(replica.address, options()));
+}
+
+#[test]
+fn a_copy_of_a_snapshot_under_load_is_exact() {
+    let primary = Node::primary(options().option("snapshot-wal-bytes", "512kb"));
+    let load = Load::start(&primary);
+    wait_until("the primary has a snapshot", || {
+        primary.number("wal_last_snapshot_lsn") > 0
+    });
+    let replica = Node::replica(primary.address, options());
+    load.stop();
+    assert_eq!(files::snapshots(&replica.data).len(), 1);
+    stop_and_compare(&primary, &replica);
+}
+
+#[test]
+fn a_copy_of_a_snapshot_without_later_records_can_continue() {
+    let primary = Node::primary(options());
+    assert_eq!(primary.ask("SELECT 5; SET a 1; SAVE"), "OK; OK; OK");
+    let mut replica = Node::replica(primary.address, options());
+    replica.kill_and_start();
+    primary.ask("SELECT 5; SET b 1");
+    stop_and_compare(&primary, &replica);
+    assert!(replica.diverged().is_empty());
+}
+
+/// The replica's log ends one record before the primary's oldest segment, at its start, or one record into it.
+#[test]
+fn a_replica_continues_exactly_if_the_primary_has_its_next_record() {
+    for (records, copies) in [(1, 2), (2, 1), (3, 1)] {
+        let (primary, mut replica) = pair();
+        assert_eq!(primary.ask("CONFIG SET wal-keep-bytes 0"), "OK");
+        let first_segment = files::segments(&primary.data).remove(0);
+        // Two of these records fit into a segment.
+        for record in 1..=4 {
+            primary
+                .client()
+                .call(&[b"SET", b"k", &vec![record; 400 << 10]])
+                .unwrap();
+            if record == records {
+                replica.catch_up(&primary);
+                replica.stop();
+            }
+        }
+        wait_until("the primary removes its first segment", || {
+            primary.ask("INCR n; SAVE");
+            !first_segment.exists()
+        });
+        replica.start();
+        primary.ask("INCR n");
+        replica.catch_up(&primary);
+        assert_eq!(primary.number("sync_full"), copies, "with {records} records");
+        stop_and_compare(&primary, &replica);
+    }
+}

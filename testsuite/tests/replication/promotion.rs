@@ -1,0 +1,180 @@
+//! Promotions and changes of role keep deadlines and records.
+
+use std::process::Command;
+use std::time::Duration;
+
+use idem_testsuite::ledger::Ledger;
+use idem_testsuite::process::IdemdOptions;
+use idem_testsuite::require::skip;
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::walctl;
+
+use crate::fixture::{
+    Node, Proxy, digest, options, pair, quick_or_long, receive, send, stop_and_compare, text,
+};
+
+/// Options for a machine whose wall clock is an hour fast. The `faketime` program forks, so the test uses its library.
+fn an_hour_fast() -> Option<IdemdOptions> {
+    let output = Command::new("faketime")
+        .args(["-m", "-f", "+1h", "printenv", "LD_PRELOAD"])
+        .output()
+        .ok()?;
+    let library = String::from_utf8(output.stdout).ok()?;
+    Some(
+        options()
+            .env("LD_PRELOAD", library.trim())
+            .env("FAKETIME", "+1h")
+            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+    )
+}
+
+fn seconds_ahead(node: &Node) -> i64 {
+    let time = node.client().ask("TIME");
+    let seconds: i64 = text(&time.as_items().expect("an array")[0])
+        .parse()
+        .expect("a number");
+    seconds - jiff::Timestamp::now().as_second()
+}
+
+#[test]
+fn a_promoted_replica_with_a_fast_clock_ends_no_record_early() {
+    let Some(fast) = an_hour_fast() else {
+        return skip("fast-clock", "faketime is missing");
+    };
+    assert!(
+        seconds_ahead(&Node::primary(fast.clone())) > 3500,
+        "faketime has no effect"
+    );
+    for restarts_before_promotion in [false, true] {
+        let mut old = Node::primary(options());
+        old.ask("IDEM done BEGIN f o 600000; IDEM done COMPLETE f o r; IDEM open BEGIN f o 600000");
+        let proxy = Proxy::to(old.address);
+        let mut new = Node::replica(proxy.address, fast.clone());
+        proxy.pause();
+        assert_eq!(old.ask("SET extra 1"), "OK");
+        let old_lsn = old.number("wal_lsn");
+        old.kill();
+        let old_digest = digest(&old.data, old_lsn);
+        if restarts_before_promotion {
+            new.kill_and_start();
+        }
+        new.promote();
+        for _ in 0..3 {
+            let replies = new.ask("IDEM done BEGIN f p 1000; IDEM open BEGIN f p 1000; GET extra; SET k v");
+            assert_eq!(replies, "[completed r]; [pending]; nil; OK");
+            assert!((-30..=1).contains(&seconds_ahead(&new)));
+            new.kill_and_start();
+            assert_eq!(
+                new.server().ready().role,
+                "primary",
+                "the stored role wins over --replicaof"
+            );
+        }
+
+        old.start();
+        old.follow(new.address);
+        stop_and_compare(&new, &old);
+        let [kept] = &old.diverged()[..] else {
+            panic!("{:?}", old.diverged())
+        };
+        assert_eq!(walctl::dump(kept, &["--key", "extra"]).lines.len(), 1);
+        assert_eq!(digest(kept, old_lsn), old_digest);
+    }
+}
+
+#[test]
+fn swapping_roles_needs_no_full_copy() {
+    let (mut primary, mut replica) = pair();
+    let mut ledger = Ledger::default();
+    for swap in 0..10 {
+        ledger.steps(&mut primary.client(), 100, 3).unwrap();
+        replica.catch_up(&primary);
+        if swap == 0 {
+            // Heartbeats must not advance the log.
+            std::thread::sleep(Duration::from_millis(quick_or_long(300, 60_000)));
+        }
+        let offset = primary.number("master_repl_offset");
+        replica.promote();
+        primary.follow(replica.address);
+        std::mem::swap(&mut primary, &mut replica);
+        assert_eq!(primary.number("wal_epoch"), swap + 2);
+        assert!(primary.number("master_repl_offset") > offset);
+    }
+    replica.catch_up(&primary);
+    ledger.check(&mut primary.client());
+    assert_eq!(primary.number("sync_full") + replica.number("sync_full"), 1);
+    stop_and_compare(&primary, &replica);
+}
+
+#[test]
+fn a_switchover_completes_while_keys_expire() {
+    let (old, new) = pair();
+    let writes: Vec<_> = (1..quick_or_long(2_000, 100_000))
+        .map(|n| format!("SET {n} v PX {}", 1 + n % 700))
+        .collect();
+    for batch in writes.chunks(1000) {
+        old.ask(&batch.join("; "));
+    }
+    assert_eq!(old.ask("SET last v; WAIT 1 0"), "OK; :1");
+    new.promote();
+    old.follow(new.address);
+    wait_until("the keys expire", || new.ask("KEYS *") == "[last]");
+    stop_and_compare(&new, &old);
+}
+
+#[test]
+fn a_second_replica_continues_from_the_promoted_one() {
+    let (primary, first) = pair();
+    let mut second = Node::replica(primary.address, options());
+    assert_eq!(primary.ask("SET k v; WAIT 2 0"), "OK; :2");
+    primary.kill();
+    first.promote();
+    second.follow(first.address);
+    // The stored address wins over `--replicaof`.
+    second.kill_and_start();
+    stop_and_compare(&first, &second);
+    assert!(second.diverged().is_empty());
+}
+
+#[test]
+fn roles_change_inside_transactions() {
+    let (old, new) = pair();
+    assert_eq!(old.ask("SET k 1; WAIT 1 0"), "OK; :1");
+    let sentinel = |target: &str| {
+        format!(
+            "MULTI; SLAVEOF {target}; CONFIG REWRITE; CLIENT KILL TYPE normal; CLIENT KILL TYPE pubsub; EXEC"
+        )
+    };
+    let target = format!("127.0.0.1 {}", new.address.port());
+    for (node, target) in [(&new, "NO ONE"), (&old, &target)] {
+        let replies = node.ask(&sentinel(target));
+        assert!(
+            replies.starts_with("OK; QUEUED; QUEUED; QUEUED; QUEUED; [OK "),
+            "{replies}"
+        );
+    }
+    old.catch_up(&new);
+    // Whichever writes around a change of role succeed, the replica must end with the same state.
+    new.ask("MULTI; INCR k; REPLICAOF 127.0.0.1 1; INCR k; EXEC");
+    new.promote();
+    new.ask("MULTI; INCR k; REPLICAOF 127.0.0.1 1; REPLICAOF NO ONE; INCR k; EXEC");
+    assert_eq!(new.ask("SET after 1"), "OK");
+    stop_and_compare(&new, &old);
+}
+
+#[test]
+fn a_transaction_that_was_queued_before_a_demotion_writes_nothing() {
+    let (old, new) = pair();
+    let mut client = old.client();
+    send(&mut client, "WATCH k; MULTI; SET k v");
+    assert_eq!(receive(&mut client, 3), "OK; OK; QUEUED");
+    new.promote();
+    old.follow(new.address);
+    let reply = text(&client.ask("EXEC"));
+    assert!(
+        reply.starts_with("-EXECABORT") && reply.contains("READONLY"),
+        "{reply}"
+    );
+    assert_eq!(old.ask("GET k"), "nil");
+    stop_and_compare(&new, &old);
+}
