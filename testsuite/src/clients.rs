@@ -143,7 +143,20 @@ impl Library {
         }
     }
 
-    fn command(self, protocol: Protocol, server: ServerKind, address: SocketAddr, steps: &[&str]) -> Command {
+    /// The script that writes through the Sentinels on these local ports. It sets each key that it reads on stdin, and
+    /// prints the key once a primary has acknowledged the write.
+    pub fn sentinel_writer(self, ports: &[u16]) -> Command {
+        let mut command = self.interpreter();
+        match self {
+            Library::RedisPy => command.arg(sources().join("sentinel.py")),
+            Library::Ioredis => command.arg(sources().join("sentinel.mjs")).arg("ioredis"),
+            Library::NodeRedis => command.arg(sources().join("sentinel.mjs")).arg("node-redis"),
+        };
+        command.args(ports.iter().map(u16::to_string));
+        command
+    }
+
+    fn interpreter(self) -> Command {
         let (directory, _, program) = self.installation();
         let directory = packages().join(directory);
         let mut command = Command::new(program);
@@ -154,6 +167,11 @@ impl Library {
                 .env("PYTHONDONTWRITEBYTECODE", "1"),
             Library::Ioredis | Library::NodeRedis => command.env("NODE_PATH", directory.join("node_modules")),
         };
+        command
+    }
+
+    fn command(self, protocol: Protocol, server: ServerKind, address: SocketAddr, steps: &[&str]) -> Command {
+        let mut command = self.interpreter();
         command.arg(sources().join(self.script()));
         command.args([address.ip().to_string(), address.port().to_string()]);
         command.args([

@@ -14,4 +14,5 @@ mod outages;
 mod promotion;
 mod refusals;
 mod sabotage;
+mod sentinel;
 mod stream;

@@ -1,0 +1,30 @@
+// ioredis or node-redis through Sentinel: sentinel.mjs ioredis|node-redis SENTINEL_PORT…
+//
+// Sets each key that arrives on stdin, and prints the key once a primary has acknowledged the write.
+// The script only repeats a failed command. The library has to find the new primary.
+
+import { createRequire } from "node:module";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+
+// The packages are in NODE_PATH, which `import` ignores.
+const require = createRequire(import.meta.url);
+const [library, ...ports] = process.argv.slice(2);
+const sentinels = ports.map((port) => ({ host: "127.0.0.1", port: Number(port) }));
+const report = (error) => console.error(String(error));
+
+let client;
+if (library === "ioredis") {
+  const Redis = require("ioredis");
+  // The default back-off would round the measured outage up by as much as 1.6 s.
+  client = new Redis({ name: "idem", sentinels, retryStrategy: () => 100 }).on("error", report);
+} else {
+  client = require("redis").createSentinel({ name: "idem", sentinelRootNodes: sentinels }).on("error", report);
+  await client.connect();
+}
+
+for await (const key of createInterface({ input: process.stdin })) {
+  while ((await client.set(key, "1").catch(report)) !== "OK") await sleep(50);
+  console.log(key);
+}
+process.exit(0);
