@@ -38,6 +38,7 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
         "### One client",
         "### 300 pending records",
         "### Snapshots while serving",
+        "### Replication",
         "Quick run",
     ] {
         assert!(report.contains(part), "no `{part}` in\n{report}");

@@ -18,7 +18,7 @@ use hdrhistogram::Histogram;
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 
-use super::convert::to_u64;
+use super::convert::{to_f64, to_u64};
 use super::failure::Failure;
 use super::pin::thread_cpu;
 use super::wire::{Checker, Dialect, Phase, Template};
@@ -28,6 +28,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Longer latencies are recorded as this value.
 const LATENCY_NS_MAX: u64 = 60_000_000_000;
+
+/// A rate-limited run sleeps once it is this far ahead of its schedule. Shorter sleeps would cost too much CPU.
+const LEAD_MAX: Duration = Duration::from_micros(200);
 
 /// The concurrency of a load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -116,6 +119,8 @@ pub struct Connections {
     epoll: rustix::fd::OwnedFd,
     ready: Vec<epoll::Event>,
     dialect: Dialect,
+    /// Operations per second.
+    rate_max: Option<f64>,
 }
 
 struct Connection {
@@ -161,7 +166,13 @@ impl Connections {
             epoll,
             ready: Vec::with_capacity(connections),
             dialect: dialect.clone(),
+            rate_max: None,
         })
+    }
+
+    /// Limits the average rate of later runs. Their latencies then include the generator's sleeps.
+    pub fn limit_rate(&mut self, operations_per_second: f64) {
+        self.rate_max = Some(operations_per_second);
     }
 
     /// Runs a plan.
@@ -190,6 +201,12 @@ impl Connections {
                 let done = state.receive(connection)?;
                 now = Instant::now();
                 state.record(connection, done, now)?;
+                if let Some(rate) = self.rate_max {
+                    let due = begun + Duration::from_secs_f64(to_f64(state.sent) / rate);
+                    if due > now + LEAD_MAX {
+                        std::thread::sleep(due - now);
+                    }
+                }
                 if connection.next == connection.end && !state.send(connection, now.duration_since(begun))? {
                     busy -= 1;
                 }

@@ -187,7 +187,7 @@ fn snapshots(server: &Server, options: &Options, first: u64) -> Result<Snapshot,
 }
 
 /// Takes snapshots back to back for `time`, and at least one. Returns their number and total time.
-fn take_snapshots(server: &Server, time: Duration) -> Result<(u64, Duration), Failure> {
+pub(super) fn take_snapshots(server: &Server, time: Duration) -> Result<(u64, Duration), Failure> {
     let mut client = server.client()?;
     let begun = Instant::now();
     let mut taken = 0;
@@ -270,6 +270,6 @@ fn longest(measured: &Measurement) -> Duration {
     Duration::from_nanos(measured.latency.max())
 }
 
-fn rate(measured: &Measurement) -> f64 {
+pub(super) fn rate(measured: &Measurement) -> f64 {
     to_f64(measured.operations) / measured.elapsed.as_secs_f64()
 }

@@ -32,11 +32,13 @@ pub mod only;
 mod options;
 pub mod pin;
 pub mod rates;
+pub mod replication;
 pub mod report;
 mod results;
 pub mod scripts;
 pub mod selfcheck;
 pub mod server;
+mod throttle;
 pub mod wire;
 
 pub use failure::Failure;
@@ -67,6 +69,11 @@ pub fn run(
                 results.inserts.extend(insert);
                 results.snapshots.extend(snapshot);
             }
+        }
+        if options.only.part("replication") {
+            results
+                .replications
+                .push(replication::round(testbed, options, round)?);
         }
         after_round(&results)?;
     }

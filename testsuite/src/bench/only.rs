@@ -8,11 +8,12 @@ use super::wire::Phase;
 use crate::process::Policy;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 14] = [
+const WORDS: [(&str, Kind); 15] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
     ("snapshot", Kind::Part),
+    ("replication", Kind::Part),
     ("always", Kind::Policy),
     ("everysec", Kind::Policy),
     ("c1", Kind::Connections),
@@ -53,7 +54,7 @@ impl Filter {
         Ok(Filter(chosen))
     }
 
-    /// Whether the part `rates`, `latency`, `insert` or `snapshot` is selected.
+    /// Whether the part `rates`, `latency`, `insert`, `snapshot` or `replication` is selected.
     pub fn part(&self, word: &str) -> bool {
         self.has(Kind::Part, word)
     }

@@ -9,7 +9,7 @@ use super::only::Filter;
 pub struct Options {
     /// The number of rounds; at least one.
     pub rounds: usize,
-    /// Pending records for memory, pauses, recovery and snapshots.
+    /// Pending records for memory, pauses, recovery, snapshots and full copies.
     pub records: u64,
     /// The maximum duration of a phase.
     pub phase_time: Duration,

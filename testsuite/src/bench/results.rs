@@ -3,6 +3,7 @@
 use super::latency::Latency;
 use super::million::{Insert, Snapshot};
 use super::rates::Run;
+use super::replication::Replication;
 
 /// Everything that was measured.
 #[derive(Clone, Debug, Default)]
@@ -15,4 +16,6 @@ pub struct Results {
     pub inserts: Vec<Insert>,
     /// Part `snapshot`.
     pub snapshots: Vec<Snapshot>,
+    /// Part `replication`.
+    pub replications: Vec<Replication>,
 }

@@ -11,6 +11,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
+use rustix::process::Signal;
 
 use super::failure::Failure;
 use super::pin::{self, Cores, Cpu};
@@ -94,8 +95,8 @@ impl Server {
         std::fs::create_dir_all(dir).map_err(Failure::io(dir.display()))?;
         let begun = Instant::now();
         let (running, address) = pin::on_server_core(testbed.cores, || match system {
-            System::Idemd => start_idemd(testbed, policy, dir),
-            System::Redis => start_redis(testbed, policy, dir),
+            System::Idemd => start_idemd(testbed, policy, dir, None),
+            System::Redis => start_redis(testbed, policy, dir, None),
         })?;
         let startup_time = begun.elapsed();
         let mut client = connect(address)?;
@@ -110,6 +111,32 @@ impl Server {
             dialect,
             startup_time,
         })
+    }
+
+    /// Starts an empty replica of this server on the caller's core. `address` is that of this server or of a proxy.
+    pub fn start_replica(&self, testbed: &Testbed, address: SocketAddr) -> Result<Server, Failure> {
+        let dir = self.dir.with_extension("replica");
+        std::fs::create_dir(&dir).map_err(Failure::io(dir.display()))?;
+        let begun = Instant::now();
+        let (running, address) = match self.system() {
+            System::Idemd => start_idemd(testbed, Policy::Always, &dir, Some(address))?,
+            System::Redis => start_redis(testbed, Policy::Always, &dir, Some(address))?,
+        };
+        Ok(Server {
+            running,
+            address,
+            dir,
+            dialect: self.dialect.clone(),
+            startup_time: begun.elapsed(),
+        })
+    }
+
+    /// Sends a signal.
+    pub fn signal(&self, signal: Signal) {
+        match &self.running {
+            Running::Idemd(server) => server.signal(signal),
+            Running::Redis(process) => process.signal(signal),
+        }
     }
 
     /// Whether this is idemd or Redis.
@@ -224,12 +251,20 @@ fn kill_with_parent() -> Vec<OsString> {
     words.iter().map(OsString::from).collect()
 }
 
-fn start_idemd(testbed: &Testbed, policy: Policy, dir: &Path) -> Result<(Running, SocketAddr), Failure> {
-    let options = IdemdOptions::for_binary(&testbed.idemd)
+fn start_idemd(
+    testbed: &Testbed,
+    policy: Policy,
+    dir: &Path,
+    primary: Option<SocketAddr>,
+) -> Result<(Running, SocketAddr), Failure> {
+    let mut options = IdemdOptions::for_binary(&testbed.idemd)
         .through(kill_with_parent())
         .policy(policy)
         // Disable automatic snapshots, as automatic AOF rewrites are disabled for Redis.
         .option("snapshot-wal-bytes", "1000gb");
+    if let Some(primary) = primary {
+        options = options.option("replicaof", primary.to_string());
+    }
     let server = Idemd::try_start(dir, &options).map_err(|failure| {
         let (status, stderr) = (failure.code(), failure.stderr);
         Failure::new(format!("idemd failed to start (exit {status}): {stderr}"))
@@ -238,14 +273,19 @@ fn start_idemd(testbed: &Testbed, policy: Policy, dir: &Path) -> Result<(Running
     Ok((Running::Idemd(server), address))
 }
 
-fn start_redis(testbed: &Testbed, policy: Policy, dir: &Path) -> Result<(Running, SocketAddr), Failure> {
+fn start_redis(
+    testbed: &Testbed,
+    policy: Policy,
+    dir: &Path,
+    primary: Option<SocketAddr>,
+) -> Result<(Running, SocketAddr), Failure> {
     // Redis cannot pick a free port itself. Retry if another process takes the chosen port first.
     let mut tries = 3;
     loop {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .and_then(|listener| listener.local_addr())
             .map_err(Failure::io("looking for a free port"))?;
-        match try_redis(testbed, policy, dir, port) {
+        match try_redis(testbed, policy, dir, port, primary) {
             Ok(process) => return Ok((Running::Redis(process), port)),
             Err(failure) if tries == 0 => return Err(failure),
             Err(_) => tries -= 1,
@@ -253,7 +293,13 @@ fn start_redis(testbed: &Testbed, policy: Policy, dir: &Path) -> Result<(Running
     }
 }
 
-fn try_redis(testbed: &Testbed, policy: Policy, dir: &Path, address: SocketAddr) -> Result<Process, Failure> {
+fn try_redis(
+    testbed: &Testbed,
+    policy: Policy,
+    dir: &Path,
+    address: SocketAddr,
+    primary: Option<SocketAddr>,
+) -> Result<Process, Failure> {
     let mut words = kill_with_parent();
     words.push(testbed.redis.clone().into());
     let mut command = Command::new(&words[0]);
@@ -264,11 +310,20 @@ fn try_redis(testbed: &Testbed, policy: Policy, dir: &Path, address: SocketAddr)
         .arg(dir)
         .args(["--appendonly", "yes", "--appendfsync", policy.word()])
         .args(["--save", "", "--auto-aof-rewrite-percentage", "0"])
+        // By default, Redis waits five seconds for more replicas before it starts a full copy.
+        .args(["--repl-diskless-sync-delay", "0"])
         .arg("--logfile")
         .arg(dir.join("redis.log"))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null());
+    if let Some(primary) = primary {
+        command.args([
+            "--replicaof",
+            &primary.ip().to_string(),
+            &primary.port().to_string(),
+        ]);
+    }
     let child = command
         .spawn()
         .map_err(Failure::io(format_args!("starting {}", testbed.redis.display())))?;

@@ -19,7 +19,7 @@ use idem_testsuite::require::is_installed;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask bench                                        all parts, about 15 minutes
+  cargo xtask bench                                        all parts, about 18 minutes
   cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections
   cargo xtask bench --load begin --conns 50 --depth 16 --seconds 10 --addr 127.0.0.1:6379
                                                            one phase, for a profiler";
@@ -31,14 +31,14 @@ struct Flags {
     /// Number of rounds; the report shows medians.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
-    /// Number of pending records for the parts insert and snapshot.
+    /// Number of pending records for the parts insert, snapshot and replication.
     #[arg(long, default_value_t = 1_000_000)]
     records: u64,
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with_all = ["strict", "write_docs"])]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot; always, everysec; c1, c50; d1, d16; begin, probe,
-    /// complete, replay. Words of one group combine with OR, groups with AND.
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication; always, everysec; c1, c50; d1, d16;
+    /// begin, probe, complete, replay. Words of one group combine with OR, groups with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
     /// Duration of each phase in seconds.

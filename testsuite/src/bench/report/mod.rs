@@ -4,6 +4,7 @@ pub mod docs;
 mod numbers;
 mod parts;
 pub mod phases;
+mod replication;
 mod table;
 pub mod targets;
 
@@ -37,6 +38,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         parts::latencies(&results.latencies),
         parts::inserts(&results.inserts),
         parts::snapshots(&results.snapshots),
+        replication::render(&results.replications),
     ]
     .concat()
 }

@@ -7,6 +7,7 @@ use super::phases::Cell;
 use super::table::table;
 use crate::bench::convert::to_f64;
 use crate::bench::million::Insert;
+use crate::bench::replication::Replication;
 use crate::bench::results::Results;
 use crate::bench::server::System;
 use crate::bench::wire::{KEY_AND_RECORD_BYTES, Phase};
@@ -49,6 +50,7 @@ pub fn all(results: &Results) -> Vec<Target> {
     targets.extend(inserted(&results.inserts));
     targets.push(one_client(results));
     targets.extend(snapshot(results));
+    targets.extend(replication(&results.replications));
     targets
 }
 
@@ -187,6 +189,54 @@ fn snapshot(results: &Results) -> [Target; 2] {
             share.map(|share| (format!("{share:.2}"), share >= 0.6)),
         ),
         pauses.line("longest pause while a million keys are saved"),
+    ]
+}
+
+/// A row that covers two cases reports the worse one.
+fn replication(rounds: &[Replication]) -> [Target; 4] {
+    let median_of = |of: fn(&Replication) -> f64| median(rounds.iter().map(of));
+    let worse = |one, two| Some(median_of(one)?.max(median_of(two)?));
+    let copy = worse(
+        |round| round.from_log.durable / round.redis.durable,
+        |round| round.from_snapshot.durable / round.redis.durable,
+    );
+    let p99 = worse(
+        |round| round.stopped.p99_usec / round.alone.p99_usec,
+        |round| round.throttled.p99_usec / round.alone.p99_usec,
+    );
+    let memory = worse(
+        |round| round.stopped.memory_bytes - round.alone.memory_bytes,
+        |round| round.throttled.memory_bytes - round.alone.memory_bytes,
+    );
+    let lag = median_of(|round| round.lag.lag_ms[1]);
+    let load = median_of(|round| round.lag.rate / round.lag.full_rate);
+    [
+        line(
+            "time of a durable full copy",
+            "at most 1 × Redis",
+            copy.map(|ratio| (format!("{ratio:.2} ×"), ratio <= 1.0)),
+        ),
+        // A low lag does not count if the primary fell short of the requested rate.
+        line(
+            "p99 of the replica's lag at half the depth-1 rate",
+            "below 10 ms",
+            lag.zip(load).map(|(ms, load)| {
+                (
+                    format!("{ms:.1} ms at {load:.2} of the rate"),
+                    ms < 10.0 && load >= 0.49,
+                )
+            }),
+        ),
+        line(
+            "p99 of BEGIN with a stopped or throttled replica",
+            "at most 1.5 × without a replica",
+            p99.map(|ratio| (format!("{ratio:.2} ×"), ratio <= 1.5)),
+        ),
+        line(
+            "extra memory with a stopped or throttled replica",
+            "at most 8 MB",
+            memory.map(|bytes| (format!("{:+.1} MB", bytes / 1e6), bytes <= 8e6)),
+        ),
     ]
 }
 

@@ -1,0 +1,318 @@
+//! Measures the time of a full copy, the lag of a replica, and what a slow replica costs the primary.
+//!
+//! The primary has the server's core. The replica shares the generator's core, and both use the same disk.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use hdrhistogram::Histogram;
+use idem_protocol::resp::value::Value;
+use rustix::process::Signal;
+
+use super::convert::to_f64;
+use super::failure::Failure;
+use super::load::{Connections, Numbers, Plan, Stop, latency_histogram};
+use super::million::{rate, take_snapshots};
+use super::options::Options;
+use super::server::{Server, System, Testbed, info, info_text};
+use super::throttle::{Throttle, UNLIMITED};
+use super::wire::Phase;
+use crate::process::{Client, Policy};
+
+const CONNECTIONS: usize = 50;
+/// The time limit for a load or a copy.
+const TIMEOUT: Duration = Duration::from_secs(600);
+/// The interval between two samples of the lag.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
+/// The pause between two reads of the replica within a sample.
+const SAMPLE_POLL: Duration = Duration::from_micros(100);
+/// The pause between two checks of a copy's progress.
+const COPY_POLL: Duration = Duration::from_millis(10);
+
+/// The results of one round.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Replication {
+    /// The pending records in a full copy.
+    pub records: u64,
+    /// The copy of an idemd that has no snapshot.
+    pub from_log: FullCopy,
+    /// The copy of an idemd that has a current snapshot.
+    pub from_snapshot: FullCopy,
+    /// The copy of Redis.
+    pub redis: FullCopy,
+    /// The lag of an idemd replica.
+    pub lag: Lag,
+    /// The primary without a replica.
+    pub alone: PrimaryCost,
+    /// The primary with a replica that is stopped by SIGSTOP.
+    pub stopped: PrimaryCost,
+    /// The primary with a replica whose link carries a tenth of the write rate.
+    pub throttled: PrimaryCost,
+}
+
+/// Seconds since the start of an empty replica's process.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct FullCopy {
+    /// Until the replica serves all records.
+    pub readable: f64,
+    /// Until the replica would also recover them after a crash.
+    pub durable: f64,
+}
+
+/// The time from the primary's reply to a write until a reader of the replica sees the write.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lag {
+    /// BEGINs per second at full load, without a replica.
+    pub full_rate: f64,
+    /// BEGINs per second while the lag was sampled.
+    pub rate: f64,
+    /// p50, p99 and maximum.
+    pub lag_ms: [f64; 3],
+}
+
+/// A fixed number of BEGINs on a new primary.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PrimaryCost {
+    /// BEGINs per second.
+    pub rate: f64,
+    /// The p99 of their latency.
+    pub p99_usec: f64,
+    /// Growth of resident memory, including the records.
+    pub memory_bytes: f64,
+    /// Growth of the log.
+    pub logged_bytes: f64,
+}
+
+#[derive(Clone, Copy)]
+enum SlowReplica {
+    Absent,
+    Stopped,
+    Throttled { bytes_per_second: u64 },
+}
+
+/// Measures one round.
+pub fn round(testbed: &Testbed, options: &Options, round: usize) -> Result<Replication, Failure> {
+    let bench = Bench { testbed, options };
+    let mut result = Replication {
+        records: options.records,
+        ..Replication::default()
+    };
+    for system in System::order_in_round(round) {
+        let primary = bench.start_primary(system)?;
+        connect(&primary)?.run(&begins(16, 0, Stop::After(TIMEOUT, options.records)))?;
+        bench.wait_for_idle(&primary)?;
+        match system {
+            System::Idemd => {
+                result.from_log = bench.full_copy(&primary)?;
+                take_snapshots(&primary, Duration::ZERO)?;
+                result.from_snapshot = bench.full_copy(&primary)?;
+            }
+            System::Redis => result.redis = bench.full_copy(&primary)?,
+        }
+        primary.kill_and_remove()?;
+    }
+    let (lag, log_bytes_per_second) = bench.lag()?;
+    result.lag = lag;
+    let bytes_per_second = log_bytes_per_second / 10;
+    let mut runs = [
+        (&mut result.alone, SlowReplica::Absent),
+        (&mut result.stopped, SlowReplica::Stopped),
+        (&mut result.throttled, SlowReplica::Throttled { bytes_per_second }),
+    ];
+    runs.rotate_left(round % 3);
+    for (cost, replica) in runs {
+        *cost = bench.primary_cost(replica)?;
+    }
+    eprintln!(
+        "round {}: full copy {:.2} s, Redis {:.2} s; p99 of the lag {:.1} ms",
+        round + 1,
+        result.from_snapshot.durable,
+        result.redis.durable,
+        lag.lag_ms[1]
+    );
+    Ok(result)
+}
+
+struct Bench<'a> {
+    testbed: &'a Testbed,
+    options: &'a Options,
+}
+
+impl Bench<'_> {
+    fn start_primary(&self, system: System) -> Result<Server, Failure> {
+        let dir = self.testbed.root.join("primary");
+        let primary = Server::start(self.testbed, system, Policy::Always, &dir)?;
+        self.wait_for_idle(&primary)?;
+        Ok(primary)
+    }
+
+    /// Starts an idemd replica that connects to `address`, and waits until it has caught up.
+    fn attach_replica(&self, primary: &Server, address: SocketAddr) -> Result<Server, Failure> {
+        let replica = primary.start_replica(self.testbed, address)?;
+        wait_until_durable(primary, &replica)?;
+        self.wait_for_idle(&replica)?;
+        Ok(replica)
+    }
+
+    fn wait_for_idle(&self, server: &Server) -> Result<(), Failure> {
+        if self.options.wait_for_idle {
+            server.wait_for_idle()?;
+        }
+        Ok(())
+    }
+
+    fn full_copy(&self, primary: &Server) -> Result<FullCopy, Failure> {
+        let keys = call(&mut primary.client()?, &[b"DBSIZE"])?;
+        let begun = Instant::now();
+        let replica = primary.start_replica(self.testbed, primary.address())?;
+        let mut client = replica.client()?;
+        poll(COPY_POLL, || Ok(call(&mut client, &[b"DBSIZE"])? == keys))?;
+        let readable = begun.elapsed().as_secs_f64();
+        wait_until_durable(primary, &replica)?;
+        let durable = begun.elapsed().as_secs_f64();
+        replica.kill_and_remove()?;
+        Ok(FullCopy { readable, durable })
+    }
+
+    /// Also returns the bytes per second that the primary logs at full load.
+    fn lag(&self) -> Result<(Lag, u64), Failure> {
+        let stop = |phases| Stop::After(self.options.phase_time * phases, self.options.phase_operations);
+        let primary = self.start_primary(System::Idemd)?;
+        let full = connect(&primary)?.run(&begins(1, 0, stop(1)))?;
+        let logged = primary.client()?.info("wal_lsn");
+        let log_bytes_per_second = logged * 1000 / (nanoseconds(full.elapsed) / 1_000_000).max(1);
+        let replica = self.attach_replica(&primary, primary.address())?;
+        let (half, samples) = std::thread::scope(|scope| {
+            let load = scope.spawn(|| {
+                let mut connections = connect(&primary)?;
+                connections.limit_rate(rate(&full) / 2.0);
+                connections.run(&begins(1, full.operations, stop(3)))
+            });
+            let samples = sample_lag(&primary, &replica, || load.is_finished());
+            (load.join(), samples)
+        });
+        let half = half.map_err(|_| Failure::new("the load thread panicked"))??;
+        let samples = samples?;
+        replica.kill_and_remove()?;
+        primary.kill_and_remove()?;
+        let lag = Lag {
+            full_rate: rate(&full),
+            rate: rate(&half),
+            lag_ms: [0.5, 0.99, 1.0].map(|quantile| to_f64(samples.value_at_quantile(quantile)) / 1e6),
+        };
+        Ok((lag, log_bytes_per_second))
+    }
+
+    fn primary_cost(&self, slow: SlowReplica) -> Result<PrimaryCost, Failure> {
+        let primary = self.start_primary(System::Idemd)?;
+        let link = Throttle::start(primary.address()).map_err(Failure::io("starting the proxy"))?;
+        let replica = match slow {
+            SlowReplica::Absent => None,
+            SlowReplica::Stopped => {
+                let replica = self.attach_replica(&primary, primary.address())?;
+                replica.signal(Signal::STOP);
+                Some(replica)
+            }
+            SlowReplica::Throttled { bytes_per_second } => {
+                let replica = self.attach_replica(&primary, link.address)?;
+                link.set(bytes_per_second);
+                Some(replica)
+            }
+        };
+        // Each run stores the same records, so a difference in memory comes from the replica.
+        let stop = Stop::After(TIMEOUT, self.options.records.div_ceil(5));
+        let memory = primary.resident_bytes()?;
+        let measured = connect(&primary)?.run(&begins(1, 0, stop))?;
+        let cost = PrimaryCost {
+            rate: rate(&measured),
+            p99_usec: to_f64(measured.latency.value_at_quantile(0.99)) / 1e3,
+            memory_bytes: to_f64(primary.resident_bytes()?.saturating_sub(memory)),
+            logged_bytes: info(&mut primary.client()?, "wal_lsn")?,
+        };
+        if let Some(replica) = replica {
+            link.set(UNLIMITED);
+            replica.signal(Signal::CONT);
+            wait_until_durable(&primary, &replica)?;
+            replica.kill_and_remove()?;
+        }
+        primary.kill_and_remove()?;
+        Ok(cost)
+    }
+}
+
+/// Writes a marker on the primary and polls the replica for it, repeatedly until `is_done`.
+fn sample_lag(
+    primary: &Server,
+    replica: &Server,
+    is_done: impl Fn() -> bool,
+) -> Result<Histogram<u64>, Failure> {
+    let (mut writer, mut reader) = (primary.client()?, replica.client()?);
+    let mut samples = latency_histogram();
+    while samples.is_empty() || !is_done() {
+        let marker = samples.len().to_string().into_bytes();
+        call(&mut writer, &[b"SET", b"marker", &marker])?;
+        let written = Instant::now();
+        poll(SAMPLE_POLL, || {
+            Ok(call(&mut reader, &[b"GET", b"marker"])?.as_bytes() == Some(&marker))
+        })?;
+        let lag = written.elapsed();
+        // A stall also counts for the samples that it prevented. Otherwise the p99 would hide it.
+        samples
+            .record_correct(nanoseconds(lag), nanoseconds(SAMPLE_INTERVAL))
+            .map_err(|error| Failure::new(format!("recording the lag: {error}")))?;
+        std::thread::sleep(SAMPLE_INTERVAL.saturating_sub(lag));
+    }
+    Ok(samples)
+}
+
+/// Waits until the replica of an idle primary has all data on disk.
+fn wait_until_durable(primary: &Server, replica: &Server) -> Result<(), Failure> {
+    let (mut source, mut target) = (primary.client()?, replica.client()?);
+    poll(COPY_POLL, || {
+        if info_text(&mut target, "master_link_status")? != "up" {
+            return Ok(false);
+        }
+        Ok(match replica.system() {
+            System::Idemd => info(&mut target, "wal_synced_lsn")? >= info(&mut source, "wal_lsn")?,
+            // Redis recovers from its AOF, which it rewrites after it has loaded the copy.
+            System::Redis => {
+                info_text(&mut target, "aof_rewrite_scheduled")? == "0"
+                    && info_text(&mut target, "aof_rewrite_in_progress")? == "0"
+            }
+        })
+    })
+}
+
+fn poll(pause: Duration, mut is_done: impl FnMut() -> Result<bool, Failure>) -> Result<(), Failure> {
+    let begun = Instant::now();
+    while !is_done()? {
+        if begun.elapsed() > TIMEOUT {
+            return Err(Failure::new("timed out waiting for the replica to catch up"));
+        }
+        std::thread::sleep(pause);
+    }
+    Ok(())
+}
+
+fn call(client: &mut Client, args: &[&[u8]]) -> Result<Value, Failure> {
+    client
+        .call(args)
+        .map_err(|error| Failure::new(format!("{}: {error}", args[0].escape_ascii())))
+}
+
+fn connect(server: &Server) -> Result<Connections, Failure> {
+    Connections::open(server.address(), server.dialect(), CONNECTIONS)
+}
+
+fn begins(depth: u64, first: u64, stop: Stop<'_>) -> Plan<'_> {
+    Plan {
+        phase: Phase::Begin,
+        depth,
+        numbers: Numbers::From(first),
+        stop,
+    }
+}
+
+fn nanoseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
