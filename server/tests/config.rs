@@ -298,8 +298,8 @@ fn unsupported_options_name_the_missing_feature() {
     }
     check_refused(
         None,
-        &["--replicaof", "127.0.0.1", "6379"],
-        &["replicaof", "this version does not have"],
+        &["--announce", "127.0.0.1", "6379"],
+        &["announce", "this version does not have"],
     );
 }
 

@@ -166,8 +166,8 @@ fn invalid_options_are_refused() {
         (vec!["--port", "x"], vec!["--port"]),
         (vec!["--bind", "0.0.0.0"], vec!["bind", "--protected-mode no"]),
         (
-            vec!["--replicaof", "127.0.0.1:1"],
-            vec!["--replicaof", "this version does not have replication"],
+            vec!["--announce", "127.0.0.1:1"],
+            vec!["--announce", "this version does not have clustering"],
         ),
         (
             vec!["--wal-segment-bytes", "1kb"],

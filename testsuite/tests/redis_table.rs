@@ -26,10 +26,11 @@ const FIELDS: [&str; 10] = [
 ];
 
 /// Commands that Redis does not have.
-const IDEMD_ONLY: [&str; 3] = ["idem", "limit", "once"];
+const IDEMD_ONLY: [&str; 5] = ["idem", "idemrepl", "limit", "once", "replicas"];
 
 /// `command field`, and the reason for the difference.
 const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
+    ("client|durability entry", "only idemd has it"),
     ("client|no-touch entry", "added in 7.2"),
     ("client|setinfo entry", "added in 7.2"),
     ("client|setname tips", "7.2 routes it to all nodes"),
@@ -47,6 +48,8 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
     ("msetnx tips", "7.0 wrongly splits the command across shards"),
     ("randomkey tips", "7.2 says how answers are merged"),
     ("scan tips", "7.2 says how answers are merged"),
+    ("wait flags", "7.2 allows it in scripts"),
+    ("waitaof entry", "added in 7.2"),
 ];
 
 #[test]

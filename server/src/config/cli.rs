@@ -59,12 +59,17 @@ pub fn command() -> Command {
                 .help("Read options from this TOML file; flags override the file [default: none]"),
         );
     for row in OPTIONS {
+        let default = if row.default.is_empty() {
+            "none"
+        } else {
+            row.default
+        };
         let mut arg = Arg::new(row.name)
             .long(row.name)
             .value_name(row.value)
             .value_parser(SuggestChoices(choices(row)))
             .allow_negative_numbers(true)
-            .help(format!("{} [default: {}]", row.help, row.default));
+            .help(format!("{} [default: {default}]", row.help));
         if row.kind == Kind::Switch {
             arg = arg
                 .num_args(0..=1)

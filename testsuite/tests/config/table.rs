@@ -47,6 +47,17 @@ const TABLE: &[Row] = &[
         &[("everysec", "everysec"), ("no", "no"), ("always", "always")],
         &["", "ALWAYS", "yes", "1"],
     ),
+    ("replica-priority", &[("0", "0"), ("100", "100")], BAD_NUMBERS),
+    (
+        "replica-announce-ip",
+        &[("::1", "::1"), ("node-2.example", "node-2.example")],
+        &["a b", "a,port=1"],
+    ),
+    (
+        "replica-announce-port",
+        &[("65535", "65535"), ("0", "0")],
+        BAD_NUMBERS,
+    ),
     (
         "proto-max-bulk-len",
         &[("1kb", "1024"), ("32MB", "33554432"), ("16mb", "16777216")],
@@ -218,8 +229,8 @@ fn an_invalid_config_set_changes_nothing() {
         (vec![("timeout", "1"), ("save", "900 1")], failure("save", fixed)),
         (vec![("appendonly", "no")], failure("appendonly", fixed)),
         (
-            vec![("timeout", "1"), ("replicaof", "a 1")],
-            failure("replicaof", "this version does not have replication"),
+            vec![("timeout", "1"), ("announce", "a:1")],
+            failure("announce", "this version does not have clustering"),
         ),
         (
             vec![("proto-max-bulk-len", "40mb"), ("timeout", "1")],

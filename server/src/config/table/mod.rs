@@ -104,6 +104,6 @@ mod tests {
         names.sort_unstable();
         names.dedup();
         assert_eq!(names.len(), count);
-        assert!(option("replicaof").is_none());
+        assert!(option("cluster-nodes").is_none());
     }
 }
