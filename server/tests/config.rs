@@ -344,7 +344,14 @@ fn help_shows_every_option_with_its_default() {
     let flat = help.split_whitespace().collect::<Vec<_>>().join(" ");
     for row in config::table::OPTIONS {
         assert!(
-            flat.contains(&format!("[default: {}]", row.default)),
+            flat.contains(&format!(
+                "[default: {}]",
+                if row.default.is_empty() {
+                    "none"
+                } else {
+                    row.default
+                }
+            )),
             "{}",
             row.name
         );
