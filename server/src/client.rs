@@ -52,7 +52,9 @@ impl fmt::Display for DropReason {
             DropReason::Partial => "a command stayed unfinished for 60 seconds",
             DropReason::Idle => "idle for longer than timeout",
             DropReason::Http => "received an HTTP request (POST or Host:), possibly a cross-protocol attack",
-            DropReason::NotReplicated => "too few replicas acknowledged a reply under CLIENT DURABILITY",
+            DropReason::NotReplicated => {
+                "too few replicas acknowledged a reply under CLIENT DURABILITY or WAIT"
+            }
             DropReason::Killed => "killed by CLIENT KILL",
             DropReason::Stopping => "the last replies were not read before the shutdown deadline",
         })

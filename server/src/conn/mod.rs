@@ -186,8 +186,6 @@ impl Connection {
                 }
                 // The client left during a pause, so its blocked command is discarded.
                 Stopped::Blocked if self.paused && self.eof && self.output.is_empty() => return Ok(None),
-                // A client that has left must not occupy a connection until a replica returns.
-                _ if self.eof && !self.replica_waits.is_empty() => return Ok(None),
                 // Shutdown has more input to read, and no event would wake this task for it.
                 Stopped::NeedsInput if self.shard.is_stopping() && self.arrived != Some(0) => continue,
                 _ => {}
@@ -250,6 +248,9 @@ impl Connection {
             let core = &mut *self.shard.core.borrow_mut();
             self.replica_waits
                 .release(&core.state.replication.members, &mut self.output);
+            if self.eof {
+                self.replica_waits.note_eof();
+            }
             if self.replica_waits.has_failed(core.node.is_replica()) {
                 self.client.disconnect(DropReason::NotReplicated);
             } else if !self.replica_waits.is_empty() {
@@ -302,8 +303,8 @@ impl Connection {
         let reads = match self.stopped {
             Stopped::NeedsInput => may_read,
             Stopped::Backpressure => may_read && self.input.bytes().len() < self.read_ahead_bytes_max(),
-            // Keep reading during a pause or a WAIT to notice disconnects. Dead clients must not fill `maxclients`.
-            Stopped::Blocked if self.paused || self.replica_waits.blocks() => {
+            // Keep reading during a pause or a wait for replicas to notice disconnects. Dead clients must not fill `maxclients`.
+            Stopped::Blocked | Stopped::Closing if self.paused || !self.replica_waits.is_empty() => {
                 may_read && self.input.bytes().len() < self.read_ahead_bytes_max()
             }
             Stopped::Blocked | Stopped::Yield | Stopped::Closing => false,

@@ -1,7 +1,7 @@
 //! Replies that wait for replicas: `WAIT`, `WAITAOF` and `CLIENT DURABILITY`.
 
 use std::collections::VecDeque;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
 use idem_protocol::resp::encode::Reply;
@@ -14,6 +14,10 @@ use crate::output_buffer::OutputBuffer;
 
 /// The most holds per connection. Later replies share the last one, which may delay them but never releases one early.
 const HOLDS_MAX: usize = 256;
+
+/// The time that a client may still wait after it has closed its sending side. It has probably left, and it must not
+/// occupy a connection until a replica returns.
+const HALF_CLOSED_GRACE: Duration = Duration::from_secs(1);
 
 /// Output that waits until `replicas` have synced `lsn`.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +42,7 @@ struct Blocked {
 pub(super) struct ReplicaWaits {
     holds: VecDeque<Hold>,
     command: Option<Blocked>,
+    abandon_at: Option<Instant>,
 }
 
 impl ReplicaWaits {
@@ -52,16 +57,32 @@ impl ReplicaWaits {
 
     /// The next timeout.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let hold = self.holds.front().and_then(|hold| hold.deadline);
-        hold.into_iter()
-            .chain(self.command.as_ref().and_then(|command| command.deadline))
+        if self.is_empty() {
+            return None;
+        }
+        let command = self.command.as_ref().and_then(|command| command.deadline);
+        self.failure_deadline().into_iter().chain(command).min()
+    }
+
+    fn failure_deadline(&self) -> Option<Instant> {
+        self.holds
+            .iter()
+            .filter_map(|hold| hold.deadline)
+            .chain(self.abandon_at)
             .min()
+    }
+
+    /// Limits all waits, because the client has closed its sending side.
+    pub(super) fn note_eof(&mut self) {
+        self.abandon_at
+            .get_or_insert_with(|| Instant::now() + HALF_CLOSED_GRACE);
     }
 
     /// Holds the reply at `position`, and all later ones, until the quorum has `lsn`.
     pub(super) fn hold(&mut self, position: u64, lsn: Lsn, quorum: Quorum) {
         if let Some(last) = self.holds.get_mut(HOLDS_MAX - 1) {
             (last.lsn, last.replicas) = (last.lsn.max(lsn), last.replicas.max(quorum.replicas));
+            last.deadline = last.deadline.into_iter().chain(deadline(quorum)).min();
         } else {
             self.holds.push_back(Hold {
                 position,
@@ -84,9 +105,7 @@ impl ReplicaWaits {
 
     /// Whether a held reply can no longer be sent. The connection must close, because the command's outcome is unknown.
     pub(super) fn has_failed(&self, is_replica: bool) -> bool {
-        self.holds
-            .front()
-            .is_some_and(|hold| is_replica || has_passed(hold.deadline))
+        (is_replica && !self.holds.is_empty()) || (!self.is_empty() && has_passed(self.failure_deadline()))
     }
 
     /// Begins a WAIT or WAITAOF for the log up to `lsn`.
