@@ -120,7 +120,15 @@ impl Core {
     fn heartbeat(&mut self, time: UnixMs, now: Instant) {
         let (time, own) = (time.max(self.node.log_time()), self.clock.now());
         if time > own || own.get() - time.get() > CLOCK_JITTER_MS {
-            self.clock.set(time, wall_time(), boot_time());
+            // Only the first heartbeat of a link is fresh; later ones may have waited behind a backlog. They set the
+            // clock back by one millisecond each, which is enough to cancel drift.
+            let floor = if self.upstream().joining.is_some() {
+                0
+            } else {
+                own.get().saturating_sub(1)
+            };
+            self.clock
+                .set(time.max(UnixMs::new(floor)), wall_time(), boot_time());
         }
         let upstream = self.upstream();
         upstream.last_contact = now;

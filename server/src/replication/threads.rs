@@ -2,8 +2,10 @@
 
 use std::io;
 use std::sync::{Mutex, PoisonError};
+use std::time::Instant;
 
 use idem_protocol::{Epoch, Lsn, UnixMs};
+use idem_replica::feeder::HEARTBEAT_EVERY;
 use idem_replica::first_copy::{self, Copied, CopyParams};
 use idem_replica::follower::{Follower, Step};
 use idem_replica::history::newest_epoch;
@@ -83,6 +85,7 @@ pub(super) fn receive(
     report: &dyn Fn(LinkEvent),
 ) -> Result<LinkEvent, LinkError> {
     let mut receiver = Receiver::connect(&params.primary, follower, handle.clone())?;
+    let mut report_time_at = Instant::now();
     let reason = loop {
         report(match receiver.next_step()? {
             Step::Continue(_) => LinkEvent::Following {
@@ -90,7 +93,12 @@ pub(super) fn receive(
                 end: receiver.primary().durable,
             },
             Step::Records(records) => LinkEvent::Records(records),
-            Step::Time(time) => LinkEvent::Time(time),
+            // Only records have backpressure, so a flood of heartbeats must not reach the event queue.
+            Step::Time(_) if Instant::now() < report_time_at => continue,
+            Step::Time(time) => {
+                report_time_at = Instant::now() + HEARTBEAT_EVERY / 2;
+                LinkEvent::Time(time)
+            }
             Step::StartOver(reason) => break reason,
             Step::Snapshot(_) | Step::SnapshotData(_) => unreachable!("a snapshot follows only a start over"),
         });
