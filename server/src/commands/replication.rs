@@ -44,6 +44,16 @@ pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> 
     if replication.restarting {
         return Err("LOADING The replica is switching to a new copy; retry after it has restarted".into());
     }
+    if primary.is_none()
+        && replication
+            .upstream
+            .as_ref()
+            .is_some_and(|upstream| upstream.is_disk_full)
+    {
+        return Err(
+            "MISCONF Log disk is full; the replica was not promoted. Free disk space and retry.".into(),
+        );
+    }
     replication.store_role(primary.as_ref()).map_err(|error| {
         format!("ERR cannot store the role: {error}; repeat the command before the next restart")
     })?;

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use idem_engine::NotReplicated;
+use idem_engine::{Log, NotReplicated, Reservation};
 use idem_protocol::UnixMs;
-use idem_protocol::wal::scan;
+use idem_protocol::wal::{RawRecord, scan};
 use idem_replica::LinkError;
 use idem_replica::first_copy::Copied;
 use idem_replica::follower::Follower;
 use idem_replica::receiver::reconnect_delay;
+use idem_wal::recovery::epoch_start_bytes;
 
 use super::state::{LinkState, Upstream};
 use super::threads::{self, LinkEvent, copy_params};
@@ -43,6 +44,14 @@ impl Core {
         if let Err(error) = result {
             self.link_failed(&error, now);
         }
+        let next = self
+            .upstream()
+            .queue
+            .front()
+            .and_then(|records| RawRecord::declared_len(records));
+        let bytes = next.unwrap_or(0).max(epoch_start_bytes());
+        self.upstream().is_disk_full =
+            self.stats.log_stalled && self.log.reserve(bytes) != Reservation::Granted;
     }
 
     fn connect(&mut self) -> Result<(), LinkError> {

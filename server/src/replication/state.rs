@@ -137,6 +137,8 @@ pub struct Upstream {
     pub error: String,
     /// The primary cannot continue the local log, so Sentinel must not promote this node.
     pub has_diverged: bool,
+    /// The disk has no room for the next record or for an EpochStart.
+    pub is_disk_full: bool,
     pub(super) may_start_over: bool,
     pub(super) link: Option<(u64, LinkHandle)>,
     pub(super) failing_since: Instant,
@@ -158,6 +160,7 @@ impl Upstream {
             last_contact: now,
             error: String::new(),
             has_diverged: false,
+            is_disk_full: false,
             may_start_over,
             link: None,
             failing_since: now,

@@ -141,7 +141,7 @@ pub(crate) fn replication_offset(node: &Node, lsn: Lsn) -> u64 {
 /// Sentinel 7.0 crashes on `role:slave` without `master_host`.
 fn upstream(page: &mut Page, upstream: &Upstream, priority: u32, offset: u64) {
     let (is_up, silent_seconds) = (
-        upstream.state == LinkState::Up,
+        upstream.state == LinkState::Up && !upstream.is_disk_full,
         upstream.last_contact.elapsed().as_secs(),
     );
     page.line("role", "slave");
@@ -160,9 +160,23 @@ fn upstream(page: &mut Page, upstream: &Upstream, priority: u32, offset: u64) {
     page.line("slave_repl_offset", offset);
     if !is_up {
         page.line("master_link_down_since_seconds", silent_seconds);
-        page.line("master_link_error", &upstream.error);
+        page.line(
+            "master_link_error",
+            if upstream.is_disk_full {
+                "the replica's log disk is full"
+            } else {
+                &upstream.error
+            },
+        );
     }
-    page.line("slave_priority", if upstream.has_diverged { 0 } else { priority });
+    page.line(
+        "slave_priority",
+        if upstream.has_diverged || upstream.is_disk_full {
+            0
+        } else {
+            priority
+        },
+    );
     page.line("slave_read_only", 1);
     page.line("replica_announced", 1);
 }
