@@ -69,13 +69,13 @@ impl Bound {
     }
 }
 
-/// Accepts until the shard stops.
-pub async fn accept(shard: Rc<Shard>, listener: TcpListener) {
+/// Accepts until the shard stops. Returns the listener if the server restarts, so that new clients wait in its queue.
+pub async fn accept(shard: Rc<Shard>, listener: TcpListener) -> Option<TcpListener> {
     let mut logged_at = None;
     loop {
         let accepted = tokio::select! {
             biased;
-            () = shard.stop.notified() => return,
+            () = shard.stop.notified() => return shard.core.borrow().state.replication.restarting.then_some(listener),
             accepted = listener.accept() => accepted,
         };
         match accepted {

@@ -49,12 +49,12 @@ pub async fn run(
     on_ready: impl FnOnce(&Ready),
 ) -> Result<Exit, StartError> {
     options.maxclients = clients_allowed(options.maxclients);
-    let (lock, mut bound, existed) = lock_and_bind(&options)?;
+    let (lock, bound, existed) = lock_and_bind(&options)?;
     let address = bound
         .address()
         .map_err(|error| StartError::failure(format!("cannot read the listening address: {error}")))?;
-    let mut signals = Signals::register().map_err(StartError::signals)?;
-    let mut config = Configuration::new(options, settings.config_file.clone());
+    let signals = Signals::register().map_err(StartError::signals)?;
+    let config = Configuration::new(options, settings.config_file.clone());
     let process = Process {
         settings,
         lock,
@@ -62,18 +62,15 @@ pub async fn run(
         address,
         run_id: run_id(&random()),
     };
-    let mut on_ready = Some(on_ready);
+    let (mut core_loop, mut ready) = process.start_shard(config, signals)?;
+    let mut listener = bound
+        .listen()
+        .map_err(|error| StartError::failure(format!("cannot listen on {address}: {error}")))?;
+    on_ready(&ready);
     loop {
-        let (mut core_loop, ready) = process.start_shard(config, signals)?;
-        let listener = bound
-            .listen()
-            .map_err(|error| StartError::failure(format!("cannot listen on {address}: {error}")))?;
         let shard = Rc::clone(&core_loop.shard);
         let subscribers = tokio::task::spawn_local(Rc::clone(&shard).wake_subscribers());
         let acceptor = tokio::task::spawn_local(listener::accept(Rc::clone(&shard), listener));
-        if let Some(on_ready) = on_ready.take() {
-            on_ready(&ready);
-        }
         tracing::info!("{ready}");
 
         while !core_loop.turn().await && !shard.core.borrow().state.replication.restarting {}
@@ -86,9 +83,11 @@ pub async fn run(
         }
         // Both tasks hold the old keyspace, which must be freed before the new one is loaded.
         subscribers.abort();
-        let _ = tokio::join!(subscribers, acceptor);
-        bound = bind(address)?;
-        (config, signals) = retire(core_loop).await;
+        let (_, kept) = tokio::join!(subscribers, acceptor);
+        listener = kept.ok().flatten().expect("a restart keeps the listener");
+        drop(shard);
+        let (config, signals) = retire(core_loop).await;
+        (core_loop, ready) = process.start_shard(config, signals)?;
     }
 }
 
