@@ -72,6 +72,11 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         }
     }
     log.close().context(&dir)?;
+    if log.end() > until {
+        note!(
+            "{dir} includes changes after lsn {until}: a snapshot, a record or an earlier fetch extends beyond it"
+        );
+    }
     out.json_or_text(
         &object! { lsn: log.end().get() },
         format_args!("{dir} ends at lsn {}", log.end()),
