@@ -141,6 +141,15 @@ fn client_durability_times_out_and_can_be_turned_off() {
     send(&mut client, "SET k v");
     assert!(matches!(client.receive(), Err(ClientError::Closed)));
     assert!(begun.elapsed() >= Duration::from_millis(99));
+    let mut client = durable_client(&primary, "2");
+    send(
+        &mut client,
+        "SET k v; CLIENT DURABILITY REPLICAS 2 TIMEOUT 10; SET k v",
+    );
+    assert!(
+        matches!(client.receive(), Err(ClientError::Closed)),
+        "a timeout also fires behind a reply without one"
+    );
     for off in ["CLIENT DURABILITY REPLICAS 0", "RESET"] {
         let mut client = durable_client(&primary, "2");
         client.ask(off);
@@ -155,7 +164,7 @@ fn client_durability_times_out_and_can_be_turned_off() {
 fn waiting_clients_neither_leak_nor_block_a_shutdown() {
     let primary = Node::primary(options());
     let start_waiting = || {
-        [("1", "SET k v"), ("0", "WAIT 1 0")].map(|(replicas, command)| {
+        [("1", "SET k v"), ("0", "WAIT 1 0"), ("1", "SET k v; QUIT")].map(|(replicas, command)| {
             let mut client = durable_client(&primary, replicas);
             send(&mut client, command);
             assert_waits(&mut client);
@@ -164,7 +173,7 @@ fn waiting_clients_neither_leak_nor_block_a_shutdown() {
     };
     drop(start_waiting());
     primary.wait_for("connected_clients", "1");
-    let [mut writer, _waiter] = start_waiting();
+    let [mut writer, _waiter, _quitter] = start_waiting();
     primary.stop();
     assert!(matches!(writer.receive(), Err(ClientError::Closed)));
 }
