@@ -47,6 +47,8 @@ struct Settings {
     client: Client,
     connect_timeout: Duration,
     response_timeout: Duration,
+    /// `CLIENT DURABILITY REPLICAS`, or 0.
+    replicas: u8,
     /// One link per runtime. Lost links are removed on the next connect.
     links: Mutex<Vec<(runtime::Id, Link)>>,
 }
@@ -108,9 +110,28 @@ impl LazyConnection {
                 client: Client::open(info.set_redis_settings(redis))?,
                 connect_timeout,
                 response_timeout,
+                replicas: 0,
                 links: Mutex::default(),
             }),
         })
+    }
+
+    /// Returns a new connection whose replies wait until `replicas` replicas have synced the data that they reveal. It
+    /// sends `CLIENT DURABILITY` after each connect. 0 turns this off.
+    pub fn with_replicas(&self, replicas: u8) -> LazyConnection {
+        let settings = Settings {
+            client: self.shared.client.clone(),
+            replicas,
+            links: Mutex::default(),
+            ..*self.shared
+        };
+        LazyConnection {
+            shared: Arc::new(settings),
+        }
+    }
+
+    pub(crate) fn replicas(&self) -> u8 {
+        self.shared.replicas
     }
 
     pub(crate) fn client(&self) -> &Client {
@@ -179,9 +200,19 @@ impl Settings {
                 }
                 Ok::<(), redis::aio::SendError>(())
             });
-        let client = self.client.clone();
-        let task =
-            tokio::spawn(async move { client.get_multiplexed_async_connection_with_config(&config).await });
+        let (client, replicas) = (self.client.clone(), self.replicas);
+        let task = tokio::spawn(async move {
+            let mut connection = client
+                .get_multiplexed_async_connection_with_config(&config)
+                .await?;
+            if replicas > 0 {
+                redis::cmd("CLIENT")
+                    .arg(("DURABILITY", "REPLICAS", u32::from(replicas)))
+                    .exec_async(&mut connection)
+                    .await?;
+            }
+            Ok(connection)
+        });
         let attempt = task.map(|joined| match joined {
             Ok(connected) => connected,
             // Not transient. The only known cause is TLS without a rustls crypto provider.

@@ -64,12 +64,18 @@ impl RedisStore {
         self.with_timeouts(connect, timeout)
     }
 
+    /// Makes each reply wait until this many replicas have synced its data (default: 0). With too few replicas, calls
+    /// time out and may have run. Existing clones are not affected.
+    pub fn with_replicas(self, replicas: u8) -> RedisStore {
+        RedisStore::from_connection(self.connection.with_replicas(replicas))
+    }
+
     fn with_timeouts(self, connect: Duration, response: Duration) -> Result<RedisStore, Error> {
         if connect.is_zero() || response.is_zero() {
             return Err(Error::invalid("timeouts must be greater than zero"));
         }
         let connection = LazyConnection::with_timeouts(self.connection.client(), connect, response)?;
-        Ok(RedisStore::from_connection(connection))
+        Ok(RedisStore::from_connection(connection).with_replicas(self.connection.replicas()))
     }
 }
 
