@@ -147,7 +147,7 @@ impl Core {
         );
         // A link that fails right after each handshake must not reset the back-off.
         if joining.is_none() {
-            upstream.failing_since = now;
+            upstream.failing_since = None;
         }
         let replication = &mut self.state.replication;
         if had_permission || joining.is_some_and(|epoch| epoch != replication.newest_epoch) {
@@ -185,7 +185,7 @@ impl Core {
     fn link_failed(&mut self, error: &LinkError, now: Instant) {
         let upstream = self.upstream();
         upstream.close_link();
-        upstream.retry_at = now + reconnect_delay(now - upstream.failing_since);
+        upstream.retry_at = now + reconnect_delay(now - *upstream.failing_since.get_or_insert(now));
         let needs_operator = matches!(error, LinkError::OtherCluster { .. } | LinkError::UnknownEpoch(_));
         upstream.has_diverged |= needs_operator;
         let text = error.to_string().replace(char::is_control, " ");

@@ -141,7 +141,8 @@ pub struct Upstream {
     pub is_disk_full: bool,
     pub(super) may_start_over: bool,
     pub(super) link: Option<(u64, LinkHandle)>,
-    pub(super) failing_since: Instant,
+    /// The first failure since the link last worked. The back-off grows from this time.
+    pub(super) failing_since: Option<Instant>,
     pub(super) retry_at: Instant,
     /// The epoch of the present link, until its first heartbeat.
     pub(super) joining: Option<Epoch>,
@@ -163,7 +164,7 @@ impl Upstream {
             is_disk_full: false,
             may_start_over,
             link: None,
-            failing_since: now,
+            failing_since: None,
             retry_at: now,
             joining: None,
             primary_end: Lsn::ZERO,

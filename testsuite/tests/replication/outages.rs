@@ -55,6 +55,12 @@ fn a_stopped_replica_catches_up() {
         );
     }
     replica.server().signal(Signal::CONT);
+    let resumed = Instant::now();
+    primary.wait_for("connected_slaves", "1");
+    assert!(
+        resumed.elapsed() < Duration::from_secs(5),
+        "the first attempt waited for a back-off"
+    );
     assert_continues(&primary, &replica);
 }
 
