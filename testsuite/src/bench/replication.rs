@@ -68,6 +68,8 @@ pub struct Lag {
     pub rate: f64,
     /// p50, p99 and maximum.
     pub lag_ms: [f64; 3],
+    /// The replica's slowest sync. A reader waits for it, so the maximum lag is rarely lower.
+    pub slowest_sync_ms: f64,
 }
 
 /// A fixed number of BEGINs on a new primary.
@@ -124,11 +126,13 @@ pub fn round(testbed: &Testbed, options: &Options, round: usize) -> Result<Repli
         *cost = bench.primary_cost(replica)?;
     }
     eprintln!(
-        "round {}: full copy {:.2} s, Redis {:.2} s; p99 of the lag {:.1} ms",
+        "round {}: full copy {:.2} s, Redis {:.2} s; p99 of the lag {:.1} ms, max {:.1} ms, slowest sync of the replica {:.1} ms",
         round + 1,
         result.from_snapshot.durable,
         result.redis.durable,
-        lag.lag_ms[1]
+        lag.lag_ms[1],
+        lag.lag_ms[2],
+        lag.slowest_sync_ms
     );
     Ok(result)
 }
@@ -193,11 +197,13 @@ impl Bench<'_> {
         });
         let half = half.map_err(|_| Failure::new("the load thread panicked"))??;
         let samples = samples?;
+        let slowest_sync_ms = info(&mut replica.client()?, "wal_sync_usec_max")? / 1e3;
         replica.kill_and_remove()?;
         primary.kill_and_remove()?;
         let lag = Lag {
             full_rate: rate(&full),
             rate: rate(&half),
+            slowest_sync_ms,
             lag_ms: [0.5, 0.99, 1.0].map(|quantile| to_f64(samples.value_at_quantile(quantile)) / 1e6),
         };
         Ok((lag, log_bytes_per_second))

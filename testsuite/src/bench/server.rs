@@ -185,12 +185,15 @@ impl Server {
             return Ok(());
         };
         let end = Instant::now() + TIMEOUT;
+        let segment_bytes = idem_server::config::Options::default().wal_segment_bytes;
         let wal = self.dir.join("wal");
         loop {
             let names = std::fs::read_dir(&wal).map_err(Failure::io(wal.display()))?;
             let spares = names
                 .filter_map(Result::ok)
                 .filter(|entry| entry.file_name().to_string_lossy().starts_with("spare-"))
+                // A spare has its name while it is still being filled.
+                .filter(|entry| entry.metadata().is_ok_and(|file| file.len() >= segment_bytes))
                 .count();
             if spares >= 2 {
                 return Ok(());
