@@ -31,6 +31,9 @@ pub const SLOT_BYTES: usize = 64 << 10;
 /// Bytes before the body: magic, format, length.
 const PREFIX_BYTES: usize = 16;
 
+/// The pending change of a cluster node whose start truncated an unproven tail. It must compare its log before it leads.
+pub const PENDING_UNPROVEN: u8 = 3;
+
 /// The replication role of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Role {

@@ -21,6 +21,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod cluster;
 pub mod command;
 pub mod control;
 pub mod cursor;

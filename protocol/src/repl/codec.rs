@@ -107,6 +107,7 @@ fn put_hello(out: &mut Vec<u8>, hello: &Hello) {
     out.push(match hello.kind {
         LinkKind::Replica => 0,
         LinkKind::Observer => 1,
+        LinkKind::Voter => 2,
     });
     out.extend_from_slice(&hello.format.to_le_bytes());
     let count = u32::try_from(hello.history.len()).expect("a history has fewer than 2^32 epochs");
@@ -225,6 +226,7 @@ fn read_hello(cursor: &mut Cursor<'_>) -> Result<Hello, Malformed> {
         kind: match cursor.u8()? {
             0 => LinkKind::Replica,
             1 => LinkKind::Observer,
+            2 => LinkKind::Voter,
             _ => return Err(Malformed),
         },
         format: cursor.u32()?,

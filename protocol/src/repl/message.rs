@@ -9,6 +9,8 @@ pub enum LinkKind {
     Replica,
     /// A tool reads the log. The primary never waits for its acknowledgements.
     Observer,
+    /// A cluster node exchanges [`Message::Cluster`] with another one.
+    Voter,
 }
 
 /// One entry of the epoch history in a [`Hello`].

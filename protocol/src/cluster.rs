@@ -1,0 +1,89 @@
+//! The values that the nodes of a cluster share. `docs/cluster.md` has the rules.
+
+use std::collections::BTreeSet;
+
+use crate::{Lsn, NodeId};
+
+/// Names the primary and the nodes that count for replies. Raft keeps it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Register {
+    /// Increases by one with each change. 0 means that the cluster has not formed.
+    pub version: u64,
+    /// The epoch number of the primary. 0 means that the first primary has not asked for an epoch yet.
+    pub epoch: u64,
+    /// The only node that may append in this epoch.
+    pub primary: NodeId,
+    /// The nodes that have every acknowledged record on disk. The primary is one of them.
+    pub members: BTreeSet<NodeId>,
+    /// The primary sends no reply with fewer members.
+    pub minimum: usize,
+}
+
+impl Register {
+    /// The register of a new cluster. `founder` is its only member.
+    pub fn first(founder: NodeId, voters: &[Voter]) -> Register {
+        Register {
+            version: 1,
+            epoch: 0,
+            primary: founder,
+            members: BTreeSet::from([founder]),
+            minimum: minimum_members(voters),
+        }
+    }
+
+    /// A copy with the next version, as the base of a proposal.
+    #[must_use]
+    pub fn successor(&self) -> Register {
+        Register {
+            version: self.version + 1,
+            ..self.clone()
+        }
+    }
+
+    /// Rule 1: takes `proposal` only if it replaces the current version. Returns whether it did.
+    pub fn compare_and_set(&mut self, proposal: &Register) -> bool {
+        let is_next = proposal.version.checked_sub(1) == Some(self.version);
+        if is_next {
+            self.clone_from(proposal);
+        }
+        is_next
+    }
+}
+
+/// A node that votes in Raft.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Voter {
+    /// The id of its data directory.
+    pub id: NodeId,
+    /// `HOST:PORT`, for clients and for the other nodes.
+    pub address: String,
+    /// The node holds no data and is never a member.
+    pub is_witness: bool,
+}
+
+/// The minimum for `voters`: 1 if a witness replaces the third data node, otherwise 2.
+pub fn minimum_members(voters: &[Voter]) -> usize {
+    // A replaced node and its successor share an address and count once.
+    let data_nodes = voters.iter().filter(|voter| !voter.is_witness);
+    let addresses: BTreeSet<&str> = data_nodes.map(|voter| voter.address.as_str()).collect();
+    if addresses.len() < 3 && voters.iter().any(|voter| voter.is_witness) {
+        1
+    } else {
+        2
+    }
+}
+
+/// A node's report about itself. Every node sends it to all other nodes every 100 ms, outside Raft.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NodeStatus {
+    /// The newest register version that the node has acted on.
+    pub version: u64,
+    /// The node acts as the primary.
+    pub is_primary: bool,
+    /// Its disk is neither stalled nor full.
+    pub is_healthy: bool,
+    /// The number of the last epoch in its log.
+    pub log_epoch: u64,
+    /// The end of its synced log.
+    pub durable: Lsn,
+}
