@@ -32,7 +32,7 @@ impl<'a> Request<'a> {
     }
 
     /// Whether the command may change data.
-    pub(crate) fn may_write(&self) -> bool {
+    pub fn may_write(&self) -> bool {
         self.route.flags().contains(Flags::WRITE)
     }
 

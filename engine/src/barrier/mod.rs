@@ -15,6 +15,8 @@
 //!   the synced lsn while the oldest unsynced record is older than a second. Reads then wait too, because a power loss
 //!   could lose more than a second.
 //!
+//! On the primary of a cluster, both positions also stay at or below the lsn that every member has synced.
+//!
 //! # Changing the policy
 //!
 //! [`Barrier::set_policy`] can lower the barrier position, but not the stable position. After a change from `no` to
@@ -53,6 +55,8 @@ pub struct Barrier {
     stable_before: Lsn,
     /// Records up to this lsn were written under `no`, so their age is unknown. `everysec` treats them as overdue.
     unknown_age_end: Lsn,
+    /// The lsn that every member of the cluster has synced, or the maximum if replies wait for no other node.
+    replicated: Lsn,
     marks: Watermarks,
     changes: RecentChanges,
     times: LogTimes,
@@ -65,6 +69,7 @@ impl Barrier {
             policy,
             stable_before: end,
             unknown_age_end: end,
+            replicated: Lsn::MAX,
             marks: Watermarks::durable(end),
             changes: RecentChanges::new(end),
             times: LogTimes::new(log_time),
@@ -111,12 +116,31 @@ impl Barrier {
     /// Updates the positions from a report of the wal thread.
     pub fn progress(&mut self, written: Lsn, synced: Lsn) {
         self.marks.progress(written, synced);
+        self.forget_stable();
+    }
+
+    /// Makes replies wait for [`Barrier::set_replicated`]. Every read then depends on the whole present log, because the
+    /// other members may lack its end.
+    pub fn await_members(&mut self) {
+        self.replicated = self.stable();
+        self.changes.note_all(self.marks.appended());
+    }
+
+    /// Raises the lsn that every member has synced. The maximum ends the wait for members.
+    pub fn set_replicated(&mut self, lsn: Lsn) {
+        if lsn > self.replicated {
+            self.replicated = lsn;
+            self.forget_stable();
+        }
+    }
+
+    fn forget_stable(&mut self) {
         self.changes.advance(self.stable());
         // `everysec` needs the times of unsynced records. `no` may never sync, so keeping them would leak memory.
-        self.times.forget(match self.policy {
-            Durability::Always | Durability::Everysec => synced,
-            Durability::No => written,
-        });
+        self.times.forget(self.replicated.min(match self.policy {
+            Durability::Always | Durability::Everysec => self.marks.synced(),
+            Durability::No => self.marks.written(),
+        }));
     }
 
     /// The highest lsn that the current or an earlier policy guaranteed. Never decreases.
@@ -125,11 +149,11 @@ impl Barrier {
     }
 
     /// The lsn that the current policy guarantees.
-    const fn guaranteed(&self) -> Lsn {
-        match self.policy {
+    fn guaranteed(&self) -> Lsn {
+        self.replicated.min(match self.policy {
             Durability::Always => self.marks.synced(),
             Durability::Everysec | Durability::No => self.marks.written(),
-        }
+        })
     }
 
     /// The barrier position at `now`. Replies that depend on this lsn or a lower one may be sent.

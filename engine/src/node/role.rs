@@ -4,6 +4,7 @@ use idem_protocol::wal::{BodyError, EpochReason, RawRecord, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
 use super::Node;
+use crate::barrier::Durability;
 use crate::log::{Log, Reservation};
 
 pub(super) const READ_ONLY: &str = "READONLY You can't write against a read only replica.";
@@ -26,8 +27,11 @@ impl Node {
     }
 
     /// Stops appending the node's own records.
+    ///
+    /// The barrier no longer waits for members. A cluster node must first drop the replies that it has not released.
     pub fn demote(&mut self) {
         self.is_replica = true;
+        self.barrier.set_replicated(Lsn::MAX);
     }
 
     /// Begins `epoch` and accepts writes. Returns false, and changes nothing, if the log has no room for the EpochStart.
@@ -45,6 +49,26 @@ impl Node {
         self.is_replica = false;
         self.commit(log, now.max(self.log_time()), 0, &record);
         true
+    }
+
+    /// Makes every later reply about data wait for [`Node::set_replicated`]. A cluster's primary calls this right after
+    /// [`Node::promote`].
+    pub fn await_members(&mut self) {
+        assert_eq!(
+            self.config.policy,
+            Durability::Always,
+            "a cluster node syncs every group"
+        );
+        self.barrier.await_members();
+    }
+
+    /// Raises the lsn that every member of the cluster has synced.
+    pub fn set_replicated(&mut self, lsn: Lsn) {
+        assert!(
+            lsn <= self.appended(),
+            "the members cannot be ahead of the primary"
+        );
+        self.barrier.set_replicated(lsn);
     }
 
     /// Tells a primary whether replicas follow it. They see an expiry only through the log time, so ticks then advance
