@@ -68,7 +68,7 @@ impl<S: Storage> LogTail<S> {
     }
 
     /// Appends record bytes to `out` until the position reaches `until` or `out` holds `bytes_max` bytes. `until` must
-    /// be the end of a written frame.
+    /// lie in a written frame or at its end.
     ///
     /// # Errors
     /// `NotFound` if retention has removed the next segment. `InvalidData` for damage.
@@ -77,7 +77,8 @@ impl<S: Storage> LogTail<S> {
             if self.unread.is_empty() {
                 self.next_frame(until)?;
             }
-            let count = self.unread.len().min(bytes_max - out.len());
+            let allowed = usize::try_from(until.bytes_since(self.lsn())).unwrap_or(usize::MAX);
+            let count = self.unread.len().min(bytes_max - out.len()).min(allowed);
             out.extend_from_slice(&self.reader.consumed(self.frame_bytes)[self.unread.start..][..count]);
             self.unread.start += count;
         }

@@ -9,6 +9,8 @@ use crate::batch::{Group, Seal};
 pub enum Policy {
     /// Before every progress report.
     Always,
+    /// Like `Always`, with another report before the sync. A cluster's primary sends the records while it syncs.
+    Pipelined,
     /// At most 500 ms after a write.
     Everysec,
     /// Only at rotations, seals, shutdown and [`Job::Sync`].
