@@ -3,7 +3,7 @@
 use std::io;
 
 use idem_protocol::repl::ReplError;
-use idem_protocol::{ClusterId, Epoch};
+use idem_protocol::{ClusterId, Epoch, Lsn};
 use idem_wal::recovery::OpenError;
 use idem_wal::{FatalError, WriteError};
 
@@ -36,6 +36,12 @@ pub enum LinkError {
          To start over from that primary, send REPLICAOF host port; to use this data, send REPLICAOF NO ONE"
     )]
     UnknownEpoch(Epoch),
+    /// The other node is not the primary that the cluster's register names.
+    #[error("the other node is not the primary of epoch {0}")]
+    Fenced(u64),
+    /// A cluster node must truncate its log before it can follow.
+    #[error("the replica's log differs from the primary's log after lsn {0}")]
+    Diverged(Lsn),
     /// A local read or write failed. A later attempt may succeed.
     #[error("{0}")]
     Disk(String),

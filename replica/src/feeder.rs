@@ -1,6 +1,6 @@
 //! The primary's side of a link, as a state machine without I/O.
 //!
-//! Log bytes and the replica's messages go in. Messages and the replica's durable lsn come out. The caller passes the
+//! Log bytes and the replica's messages go in. Messages and the replica's progress come out. The caller passes the
 //! time, measured from any fixed start.
 
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use idem_protocol::repl::Message;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
+use crate::cluster::Progress;
 use crate::error::{LinkError, sanitize};
 
 /// The interval between heartbeats, and between acks on an idle link.
@@ -59,7 +60,15 @@ impl Feeder {
             return None;
         }
         self.heartbeat_at = now + HEARTBEAT_EVERY;
-        self.round += 1;
+        self.begin_round(self.round + 1, time)
+    }
+
+    /// Returns the heartbeat of `round`, unless it was sent. A cluster's primary calls this instead of [`Feeder::heartbeat`].
+    pub fn begin_round(&mut self, round: u64, time: UnixMs) -> Option<Message<'static>> {
+        if round <= self.round {
+            return None;
+        }
+        self.round = round;
         Some(Message::Heartbeat {
             epoch: self.epoch,
             round: self.round,
@@ -73,18 +82,19 @@ impl Feeder {
         self.heartbeat_at.saturating_sub(now)
     }
 
-    /// Handles an ack and returns the replica's durable lsn.
+    /// Handles an ack and returns the replica's progress.
     ///
     /// # Errors
     /// Any other message, an ack of another epoch, or an ack of bytes that were never sent.
-    pub fn receive(&mut self, message: &Message<'_>, now: Duration) -> Result<Lsn, LinkError> {
-        let (epoch, received, durable) = match *message {
+    pub fn receive(&mut self, message: &Message<'_>, now: Duration) -> Result<Progress, LinkError> {
+        let (epoch, round, received, durable) = match *message {
             Message::Ack {
                 epoch,
+                round,
                 received,
                 durable,
                 ..
-            } => (epoch, received, durable),
+            } => (epoch, round, received, durable),
             Message::Refuse { ref text, .. } => return Err(LinkError::Refused(sanitize(text))),
             _ => return Err(LinkError::unexpected_message()),
         };
@@ -99,7 +109,11 @@ impl Feeder {
             self.progress_at = now;
         }
         self.received = self.received.max(received);
-        Ok(durable)
+        // A round that was never sent must not confirm later replies.
+        Ok(Progress {
+            lsn: durable,
+            round: round.min(self.round),
+        })
     }
 
     /// Fails if the replica has been silent, or has accepted none of the pending bytes, for [`TIMEOUT`].

@@ -36,6 +36,8 @@ pub struct CopyParams {
     pub primary: Address,
     /// The copy ends at the primary's end or at this lsn, whichever is lower. It always includes the whole snapshot.
     pub until: Lsn,
+    /// The id of a cluster node, which its copy keeps. Any other copy is a replica with a new id.
+    pub cluster_node: Option<NodeId>,
     /// The segment size and the source of ids.
     pub open: OpenParams,
     /// This machine's wall clock, for the clock offset.
@@ -112,6 +114,9 @@ fn receive_files(
         newest_epoch: newest_epoch(receiver.primary()),
         ..Control::default()
     };
+    if let Some(node) = params.cluster_node {
+        (control.node, control.role, control.primary_address) = (node, Role::ClusterNode, String::new());
+    }
     // A log is never empty: it begins with an EpochStart.
     let mut end = receiver.primary().durable.min(params.until).max(Lsn::new(1));
     if let Step::Snapshot(start) = receiver.next_step()? {

@@ -11,8 +11,9 @@ use idem_protocol::repl::{self, Hello, Message};
 use idem_protocol::wal::{RawRecord, Record, RecordError};
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
+use crate::cluster::Fence;
 use crate::error::{LinkError, sanitize};
-use crate::history::{Relation, compare, has_client_records, newest_epoch};
+use crate::history::{Relation, common_prefix, compare, has_client_records, newest_epoch};
 
 /// An instruction for the owner of the replica's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +48,8 @@ pub struct Follower {
     /// The primary's hello, or a copy of `local` until it arrives.
     primary: Hello,
     may_start_over: bool,
+    fence: Option<Fence>,
+    can_truncate: bool,
     checks_epochs: bool,
     phase: Phase,
     /// The end and the time of the last whole record.
@@ -64,6 +67,8 @@ impl Follower {
             primary: local.clone(),
             local,
             may_start_over,
+            fence: None,
+            can_truncate: false,
             checks_epochs: true,
             phase: Phase::Hello,
             end: Lsn::ZERO,
@@ -71,6 +76,21 @@ impl Follower {
             partial: Vec::new(),
             round: 0,
         }
+    }
+
+    /// The follower of a cluster node. It accepts only the primary that `fence` names. A diverged log ends the link with
+    /// [`LinkError::Diverged`] if the node `can_truncate`, and starts over otherwise.
+    pub fn in_cluster(local: Hello, fence: Fence, can_truncate: bool) -> Follower {
+        Follower {
+            fence: Some(fence),
+            can_truncate,
+            ..Follower::new(local, true)
+        }
+    }
+
+    /// The round of the last heartbeat.
+    pub fn round(&self) -> u64 {
+        self.round
     }
 
     /// DELIBERATE BUG: accepts any history and any epoch.
@@ -137,10 +157,18 @@ impl Follower {
             // The bound keeps the arithmetic on lsns from overflowing.
             (Phase::Hello, Message::Hello(hello)) if hello.durable.get() < 1 << 63 => {
                 (self.primary, self.phase) = (hello, Phase::Choice);
+                self.check_fence()?;
                 return Ok(None);
             }
             (Phase::Choice, Message::StartOver { reason }) => {
                 self.check_start_over()?;
+                // Only an acting primary sends this message. A hello can also come from one that has restarted.
+                if let Some(shared) = common_prefix(&self.local, &self.primary)
+                    && shared < self.local.durable
+                    && self.can_truncate
+                {
+                    return Err(LinkError::Diverged(shared));
+                }
                 self.phase = Phase::StartingOver;
                 Step::StartOver(sanitize(&reason))
             }
@@ -175,6 +203,16 @@ impl Follower {
             _ => return Err(LinkError::unexpected_message()),
         };
         Ok(Some(step))
+    }
+
+    fn check_fence(&self) -> Result<(), LinkError> {
+        let Some(fence) = self.fence else { return Ok(()) };
+        if self.checks_epochs
+            && (newest_epoch(&self.primary).number, self.primary.node) != (fence.epoch, fence.primary)
+        {
+            return Err(LinkError::Fenced(fence.epoch));
+        }
+        Ok(())
     }
 
     /// An empty, foreign or outdated primary must not replace client data.

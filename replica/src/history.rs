@@ -32,18 +32,30 @@ pub fn compare(replica: &Hello, primary: &Hello) -> Relation {
     if replica.cluster != primary.cluster {
         return Relation::OtherCluster;
     }
-    let Some(index) = primary.history.iter().position(|entry| entry == newest) else {
-        return Relation::UnknownEpoch;
-    };
-    let end = primary
-        .history
-        .get(index + 1)
-        .map_or(primary.durable, |next| next.first_lsn);
-    if replica.durable > end {
-        Relation::Ahead(end)
-    } else {
-        Relation::Prefix
+    match epoch_end(primary, newest) {
+        None => Relation::UnknownEpoch,
+        Some(end) if replica.durable > end => Relation::Ahead(end),
+        Some(_) => Relation::Prefix,
     }
+}
+
+/// The end of the records that both logs of one cluster share, or `None` if their histories share no epoch.
+pub fn common_prefix(replica: &Hello, primary: &Hello) -> Option<Lsn> {
+    replica
+        .history
+        .iter()
+        .rev()
+        .find_map(|entry| Some(epoch_end(primary, entry)?.min(epoch_end(replica, entry)?)))
+}
+
+/// The end of an epoch's records in `log`, if its history has that epoch.
+fn epoch_end(log: &Hello, epoch: &HelloEpoch) -> Option<Lsn> {
+    let index = log.history.iter().position(|entry| entry == epoch)?;
+    Some(
+        log.history
+            .get(index + 1)
+            .map_or(log.durable, |next| next.first_lsn),
+    )
 }
 
 /// The newest epoch of a log.

@@ -12,6 +12,7 @@
 //! # Invariants
 //!
 //! * `replica durable ≤ sent ≤ the primary's barrier`. A replica never holds a record that the sync policy has not released.
+//!   Only the nodes of a cluster receive records earlier, because the barrier waits for them.
 //! * A replica continues only if its log is a prefix of the primary's log. Both sides check this.
 //! * The follower passes on only whole records with a valid CRC, layout, lsn and time.
 //! * The log on disk is the only buffer. A slow replica costs the primary one frame and one message of memory.
@@ -19,11 +20,13 @@
 //!
 //! # Deliberately absent
 //!
-//! The crate knows no RESP commands and no keyspace. It does not choose the primary.
+//! The crate knows no RESP commands and no keyspace. It has no consensus: [`cluster`] only proposes changes to a
+//! register that another crate keeps.
 
 #![forbid(unsafe_code)]
 
 mod address;
+pub mod cluster;
 mod error;
 pub mod feeder;
 pub mod first_copy;

@@ -28,6 +28,7 @@ pub struct LinkHandle(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     position: AtomicU64,
+    round: AtomicU64,
     stopped: AtomicBool,
     /// The eventfd is signalled. This saves a system call per commit while the thread is busy.
     woken: AtomicBool,
@@ -39,6 +40,7 @@ impl LinkHandle {
     pub fn new() -> io::Result<LinkHandle> {
         Ok(LinkHandle(Arc::new(Shared {
             position: AtomicU64::new(0),
+            round: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             woken: AtomicBool::new(false),
             event: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
@@ -50,6 +52,17 @@ impl LinkHandle {
         if self.0.position.fetch_max(lsn.get(), SeqCst) < lsn.get() {
             self.wake();
         }
+    }
+
+    /// Makes the sender of a cluster's primary send the heartbeat of `round`.
+    pub fn begin_round(&self, round: u64) {
+        if self.0.round.fetch_max(round, SeqCst) < round {
+            self.wake();
+        }
+    }
+
+    pub(crate) fn round(&self) -> u64 {
+        self.0.round.load(SeqCst)
     }
 
     /// Ends the link with [`LinkError::Stopped`].

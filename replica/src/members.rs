@@ -34,12 +34,11 @@ impl Members {
         previous
     }
 
-    /// Records an ack. Ignores a link that is not a member.
-    pub fn acknowledge(&mut self, link: u64, durable: Lsn, now: Instant) {
-        if let Some(member) = self.0.get_mut(&link) {
-            member.durable = member.durable.max(durable);
-            member.last_contact = now;
-        }
+    /// Records an ack. Returns the link's replica, if it has joined.
+    pub fn acknowledge(&mut self, link: u64, durable: Lsn, now: Instant) -> Option<&Member> {
+        let member = self.0.get_mut(&link)?;
+        (member.durable, member.last_contact) = (member.durable.max(durable), now);
+        Some(member)
     }
 
     /// Removes the replica of a link that has ended.

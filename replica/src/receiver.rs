@@ -6,6 +6,7 @@ use idem_protocol::Lsn;
 use idem_protocol::repl::{Hello, Message};
 
 use crate::address::Address;
+use crate::cluster::Progress;
 use crate::error::{LinkError, sanitize};
 use crate::feeder::HEARTBEAT_EVERY;
 use crate::follower::{Follower, Step};
@@ -32,7 +33,7 @@ pub struct Receiver {
     /// The stream goes into a new copy, so the handle's position does not apply.
     is_copying: bool,
     heard_at: Instant,
-    last_ack: Option<(Lsn, Instant)>,
+    last_ack: Option<(Progress, Instant)>,
 }
 
 impl Receiver {
@@ -95,16 +96,24 @@ impl Receiver {
         } else {
             self.link.handle.position()
         };
+        // The owner stops the link before it enters a newer epoch. A later ack would confirm a replaced primary.
+        if self.link.handle.is_stopped() {
+            return;
+        }
+        let progress = Progress {
+            lsn: durable,
+            round: self.follower.round(),
+        };
         // A write error is ignored: records may still wait in the socket, and the next read reports the failure.
         if self.link.flush().unwrap_or(false)
             && self
                 .last_ack
-                .is_none_or(|(lsn, at)| lsn < durable || at.elapsed() >= HEARTBEAT_EVERY)
+                .is_none_or(|(sent, at)| !sent.covers(progress) || at.elapsed() >= HEARTBEAT_EVERY)
             && let Some(ack) = self.follower.ack(durable)
         {
             self.link.queue(&ack);
             let _ = self.link.flush();
-            self.last_ack = Some((durable, Instant::now()));
+            self.last_ack = Some((progress, Instant::now()));
         }
     }
 

@@ -13,6 +13,7 @@ use idem_wal::storage::durable::read_exact_or_end;
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use crate::address::Address;
+use crate::cluster::Progress;
 use crate::error::LinkError;
 use crate::feeder::{Feeder, HEARTBEAT_EVERY};
 use crate::history::{Relation, compare, newest_epoch};
@@ -24,6 +25,17 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size of one message. It bounds the work that the replica does between two client commands.
 const CHUNK_BYTES: usize = 128 << 10;
 
+/// The role of the node that accepted a link.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SourceRole {
+    /// A primary that does not wait for this replica. The sender times the heartbeats.
+    Primary,
+    /// A cluster's primary that serves one of its nodes. [`LinkHandle::begin_round`] causes the heartbeats.
+    ClusterPrimary,
+    /// A replica, with its primary if that is known. The sender refuses the link.
+    Replica(Option<Address>),
+}
+
 /// The node that accepted a link.
 pub struct Source {
     /// Its data directory.
@@ -32,8 +44,8 @@ pub struct Source {
     pub hello: Hello,
     /// The start lsn of its newest valid snapshot.
     pub snapshot: Option<Lsn>,
-    /// Its primary, if the node is a replica itself. The sender then refuses the link.
-    pub primary: Option<Address>,
+    /// The node's role on this link.
+    pub role: SourceRole,
     /// The server's clock.
     pub clock: Box<dyn Fn() -> UnixMs + Send>,
 }
@@ -48,8 +60,8 @@ pub enum SenderEvent {
         /// Whether it had a log when it connected.
         had_log: bool,
     },
-    /// The replica has synced the log up to this lsn.
-    Durable(Lsn),
+    /// The replica has sent an ack.
+    Acknowledged(Progress),
 }
 
 /// Serves a connection after `IDEMREPL 1` and its `+OK`. `input` holds the bytes after that command. Blocks until the link ends.
@@ -123,10 +135,22 @@ fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError>
             None => wait(link, true)?,
         };
     };
-    let (code, text) = if let Some(primary) = &source.primary {
+    let mut primary_address = String::new();
+    let (code, text) = if replica.kind == LinkKind::Voter {
+        (
+            Refusal::Other,
+            "this node is not a cluster node; start it with --cluster-nodes".to_owned(),
+        )
+    } else if let SourceRole::Replica(Some(primary)) = &source.role {
+        primary_address = primary.to_string();
         (
             Refusal::NotPrimary,
             format!("this node is a replica; connect to its primary {primary}"),
+        )
+    } else if source.role == SourceRole::Replica(None) {
+        (
+            Refusal::NotPrimary,
+            "this node is not the primary and knows no primary".to_owned(),
         )
     } else if replica.format < source.hello.format {
         (
@@ -139,15 +163,7 @@ fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError>
     } else {
         return Ok(replica);
     };
-    link.refuse(
-        code,
-        text.clone(),
-        source
-            .primary
-            .as_ref()
-            .map(Address::to_string)
-            .unwrap_or_default(),
-    );
+    link.refuse(code, text.clone(), primary_address);
     Err(LinkError::Protocol(text))
 }
 
@@ -217,7 +233,18 @@ impl Sender<'_> {
         self.link.queue(&Message::Continue { lsn: tail.lsn() });
         let mut chunk = Vec::new();
         loop {
-            if let Some(heartbeat) = self.feeder.heartbeat(self.began.elapsed(), (self.source.clock)()) {
+            let (now, time, round) = (
+                self.began.elapsed(),
+                (self.source.clock)(),
+                self.link.handle.round(),
+            );
+            let (heartbeat, idle) = if self.source.role == SourceRole::ClusterPrimary {
+                // The stream must begin with a heartbeat. Round 1 began with the epoch.
+                (self.feeder.begin_round(round.max(1), time), HEARTBEAT_EVERY)
+            } else {
+                (self.feeder.heartbeat(now, time), self.feeder.heartbeat_in(now))
+            };
+            if let Some(heartbeat) = heartbeat {
                 self.link.queue(&heartbeat);
             }
             chunk.clear();
@@ -227,12 +254,9 @@ impl Sender<'_> {
             }
             self.drain()?;
             read.map_err(|error| unreadable(&mut self.link, &error))?;
-            let is_behind = tail.lsn() < self.link.handle.position();
-            self.wait(if is_behind {
-                Duration::ZERO
-            } else {
-                self.feeder.heartbeat_in(self.began.elapsed())
-            })?;
+            // `drain` may have consumed the owner's wake-up.
+            let is_behind = tail.lsn() < self.link.handle.position() || round < self.link.handle.round();
+            self.wait(if is_behind { Duration::ZERO } else { idle })?;
         }
     }
 
@@ -247,15 +271,15 @@ impl Sender<'_> {
     /// Waits for any event and handles the acks.
     fn wait(&mut self, timeout: Duration) -> Result<(), LinkError> {
         self.link.wait(true, timeout)?;
-        let (now, mut durable) = (self.began.elapsed(), None);
+        let (now, mut newest) = (self.began.elapsed(), None);
         while let Some(message) = self.link.next_message()? {
-            durable = Some(self.feeder.receive(&message, now)?);
+            newest = Some(self.feeder.receive(&message, now)?);
         }
-        if let Some(lsn) = durable {
+        if let Some(progress) = newest {
             self.joined
                 .take()
                 .into_iter()
-                .chain([SenderEvent::Durable(lsn)])
+                .chain([SenderEvent::Acknowledged(progress)])
                 .for_each(self.events);
         }
         self.feeder.check_timeout(now)

@@ -208,7 +208,8 @@ fn the_feeder_counts_only_possible_acks_and_drops_a_stuck_replica() {
         assert_eq!(
             feeder
                 .receive(&ack(epoch, received, 100), TIMEOUT * period)
-                .unwrap(),
+                .unwrap()
+                .lsn,
             Lsn::new(100)
         );
         assert_eq!(feeder.check_timeout(TIMEOUT * period).is_ok(), survives);

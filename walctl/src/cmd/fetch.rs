@@ -96,6 +96,7 @@ fn open(args: &Args, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
     let report = recovery::verify_log(&storage, &options, &mut NullSink);
     if report.verdict == Verdict::New {
         let params = CopyParams {
+            cluster_node: None,
             primary: args.addr.clone(),
             until,
             open: open_params(),

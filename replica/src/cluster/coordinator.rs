@@ -1,0 +1,231 @@
+//! The entry point for the server and for the simulator.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use idem_protocol::cluster::{NodeStatus, Register, Voter, minimum_members};
+use idem_protocol::{Lsn, NodeId};
+
+use super::election::Election;
+use super::inputs::{LogState, Timeouts};
+use super::rules::{Progress, Rules};
+use super::supervisor::{Service, Supervisor, SwitchoverError};
+
+/// The longest interval between two calls of [`Coordinator::tick`] on a running node.
+pub const TICK_EVERY: Duration = Duration::from_millis(20);
+
+/// A longer gap between ticks counts as this much. A node that was suspended must not blame the other nodes for it.
+const GAP_MAX: Duration = Duration::from_millis(200);
+
+/// An unanswered proposal is repeated at this interval.
+const REPEAT_EVERY: Duration = Duration::from_millis(50);
+
+/// The decisions of one cluster node.
+///
+/// The owner reports each event and then calls [`Coordinator::tick`]. Afterwards it sends the proposal, publishes
+/// [`Coordinator::status`], and acts on its role:
+///
+/// * A primary sends [`Coordinator::round`] to the other nodes, releases replies up to [`Rules::committed`], and admits
+///   commands by [`Coordinator::service`].
+/// * A replica follows [`Rules::fence`].
+#[derive(Debug)]
+pub struct Coordinator {
+    rules: Rules,
+    timeouts: Timeouts,
+    election: Election,
+    /// Present from the primary's EpochStart on.
+    supervisor: Option<Supervisor>,
+    data_nodes: BTreeSet<NodeId>,
+    minimum: usize,
+    /// This process has compared its log with another node. An epoch that an earlier process asked for stays unused.
+    may_lead: bool,
+    log: LogState,
+    /// The caller's time at the last tick.
+    ticked_at: Duration,
+    /// The time without long gaps. All fields below use it.
+    now: Duration,
+    disk_progress_at: Duration,
+    propose_at: Duration,
+}
+
+impl Coordinator {
+    /// The state after a start, at time zero. `has_unproven_tail` is the mark in the control file.
+    pub fn new(rules: Rules, timeouts: Timeouts, has_unproven_tail: bool) -> Coordinator {
+        Coordinator {
+            rules,
+            timeouts,
+            election: Election {
+                has_unproven_tail,
+                ..Election::default()
+            },
+            supervisor: None,
+            data_nodes: BTreeSet::new(),
+            minimum: minimum_members(&[]),
+            may_lead: false,
+            log: LogState::default(),
+            ticked_at: Duration::ZERO,
+            now: Duration::ZERO,
+            disk_progress_at: Duration::ZERO,
+            propose_at: Duration::ZERO,
+        }
+    }
+
+    /// The role, the register and the committed position.
+    pub fn rules(&self) -> &Rules {
+        &self.rules
+    }
+
+    /// Changes the timeouts from the next tick on.
+    pub fn set_timeouts(&mut self, timeouts: Timeouts) {
+        self.timeouts = timeouts;
+    }
+
+    /// Takes a committed register and the voters. Returns true for a new epoch; [`Rules::learn`] lists the caller's duties.
+    #[must_use]
+    pub fn learn(&mut self, register: &Register, voters: &[Voter]) -> bool {
+        self.data_nodes = voters
+            .iter()
+            .filter(|voter| !voter.is_witness)
+            .map(|voter| voter.id)
+            .collect();
+        self.minimum = minimum_members(voters);
+        self.election
+            .reports
+            .retain(|node, _| voters.iter().any(|voter| voter.id == *node));
+        self.propose_at = self.now;
+        let is_new_epoch = self.rules.learn(register, self.may_lead);
+        if is_new_epoch {
+            (self.supervisor, self.election.heard_at) = (None, self.now);
+        }
+        is_new_epoch
+    }
+
+    /// Whether `node` is a voter that holds data. Only such a node receives uncommitted records and can be a member.
+    pub fn is_data_node(&self, node: NodeId) -> bool {
+        self.data_nodes.contains(&node)
+    }
+
+    /// Takes the status report of another node.
+    pub fn receive_status(&mut self, node: NodeId, status: NodeStatus) {
+        self.election.reports.insert(node, (status, self.now));
+    }
+
+    /// The last report of another node, and its age.
+    pub fn status_of(&self, node: NodeId) -> Option<(NodeStatus, Duration)> {
+        self.election
+            .reports
+            .get(&node)
+            .map(|(status, at)| (*status, self.now - *at))
+    }
+
+    /// This node's report.
+    pub fn status(&self) -> NodeStatus {
+        NodeStatus {
+            version: self.rules.register().version,
+            is_primary: self.rules.is_primary(),
+            is_healthy: !self.log.is_full && self.now - self.disk_progress_at < self.timeouts.member,
+            log_epoch: self.log.epoch,
+            durable: self.log.synced,
+        }
+    }
+
+    /// The replica has received a heartbeat. The first one of a link does not count: a stalled primary sends it too.
+    pub fn receive_heartbeat(&mut self) {
+        self.election.heard_at = self.now;
+    }
+
+    /// The replica has synced the log up to the end that the primary's hello named.
+    pub fn caught_up(&mut self) {
+        (self.may_lead, self.election.has_unproven_tail) = (true, false);
+    }
+
+    /// Whether the log may still lack acknowledged records. When this turns false, the owner clears the stored mark.
+    pub fn has_unproven_tail(&self) -> bool {
+        self.election.has_unproven_tail
+    }
+
+    /// The primary has appended its EpochStart, which ends at `end`.
+    pub fn begin_epoch(&mut self, end: Lsn) {
+        self.rules.begin_epoch(end);
+        self.supervisor = Some(Supervisor::new(self.timeouts, self.now));
+        self.election.has_unproven_tail = false;
+    }
+
+    /// Takes an ack from a link of the current epoch. The ack of a replica that makes a whole copy must not be passed.
+    pub fn acknowledge(&mut self, node: NodeId, progress: Progress) {
+        if node != self.rules.id()
+            && self.is_data_node(node)
+            && let Some(supervisor) = &mut self.supervisor
+        {
+            supervisor.set_connected(node, true);
+            self.rules.acknowledge(node, progress);
+        }
+    }
+
+    /// A link on which `node` had acknowledged has ended.
+    pub fn disconnect(&mut self, node: NodeId) {
+        if let Some(supervisor) = &mut self.supervisor {
+            supervisor.set_connected(node, false);
+            self.rules.forget(node);
+        }
+    }
+
+    /// Returns the round that a reply without a record must wait for, or `None` on a replica. A later tick begins it.
+    pub fn require_round(&mut self) -> Option<u64> {
+        self.supervisor.as_mut().map(Supervisor::require_round)
+    }
+
+    /// The newest round of this primary, or 0. Each increase needs a heartbeat to every data node.
+    pub fn round(&self) -> u64 {
+        self.supervisor.as_ref().map_or(0, |supervisor| supervisor.round)
+    }
+
+    /// The treatment of data commands, or `None` on a replica.
+    pub fn service(&self) -> Option<Service> {
+        self.supervisor
+            .as_ref()
+            .map(|supervisor| supervisor.service(&self.rules))
+    }
+
+    /// Begins to move the primary to `target`, or to the most current member, and returns that node. The switchover has
+    /// timed out if the service leaves [`Service::Paused`] in the same epoch.
+    pub fn begin_switchover(&mut self, target: Option<NodeId>) -> Result<NodeId, SwitchoverError> {
+        self.supervisor
+            .as_mut()
+            .ok_or(SwitchoverError::NotPrimary)?
+            .begin_switchover(&self.rules, target)
+    }
+
+    /// Advances to `time`, the monotonic time since the start. Returns a proposal for the register, which may get lost.
+    #[must_use]
+    pub fn tick(&mut self, time: Duration, log: LogState) -> Option<Register> {
+        self.now += time.saturating_sub(self.ticked_at).min(GAP_MAX);
+        self.ticked_at = self.ticked_at.max(time);
+        if log.synced > self.log.synced || self.log.synced == self.log.appended {
+            self.disk_progress_at = self.now;
+        }
+        self.log = log;
+        if let Some(supervisor) = &mut self.supervisor {
+            supervisor.timeouts = self.timeouts;
+            supervisor.tick(
+                &mut self.rules,
+                &self.data_nodes,
+                log,
+                self.now,
+                self.now - self.disk_progress_at,
+            );
+        }
+        if self.now < self.propose_at || !self.is_data_node(self.rules.id()) {
+            return None;
+        }
+        let proposal = match &self.supervisor {
+            Some(supervisor) => supervisor.proposal(&mut self.rules, log, self.minimum)?,
+            None if self.rules.is_primary() => return None,
+            None => self
+                .election
+                .proposal(&self.rules, self.status(), self.now, self.timeouts.failover)?,
+        };
+        (self.may_lead, self.propose_at) = (true, self.now + REPEAT_EVERY);
+        Some(proposal)
+    }
+}

@@ -1,0 +1,29 @@
+//! The local inputs of a cluster node's decisions.
+
+use std::time::Duration;
+
+use idem_protocol::Lsn;
+
+/// The failure detection times. `member` must be below `failover`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timeouts {
+    /// `member-timeout-ms`: a member or the local disk is late after this time.
+    pub member: Duration,
+    /// `failover-timeout-ms`: a member replaces a primary that is silent for this time.
+    pub failover: Duration,
+}
+
+/// The local log. `synced <= written <= appended`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogState {
+    /// The number of its last epoch.
+    pub epoch: u64,
+    /// The end of the records in memory.
+    pub appended: Lsn,
+    /// The end of the records that the primary can send.
+    pub written: Lsn,
+    /// The end of the records on disk.
+    pub synced: Lsn,
+    /// The disk has no room for further records.
+    pub is_full: bool,
+}

@@ -1,0 +1,21 @@
+//! The rules of a cluster node, as state machines without I/O. `docs/cluster.md` numbers the rules.
+//!
+//! ```text
+//! register, acks, peer status, time ─▶ Coordinator ─▶ proposals, the committed position, heartbeat rounds
+//!                                       ├─ election     when a member asks for the next epoch
+//!                                       ├─ supervisor   when the primary adds or removes a member
+//!                                       └─ Rules        what is safe, at any time
+//! ```
+//!
+//! [`Rules`] has no clock, so a wrong timeout costs only availability. An exhaustive search checks it.
+
+mod coordinator;
+mod election;
+mod inputs;
+mod rules;
+mod supervisor;
+
+pub use coordinator::{Coordinator, TICK_EVERY};
+pub use inputs::{LogState, Timeouts};
+pub use rules::{Fault, Fence, Progress, Rules};
+pub use supervisor::{Service, SwitchoverError};

@@ -1,0 +1,301 @@
+//! The safety rules of one node. They hold for any order and delay of the calls.
+//!
+//! The invariant: every member of the register has every committed record on disk. Any member can therefore become the
+//! primary. A replaced primary commits nothing, because its successor is a member that no longer acknowledges.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use idem_protocol::cluster::Register;
+use idem_protocol::{Lsn, NodeId};
+
+/// A position in the two sequences that replies wait for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Progress {
+    /// The log is on disk up to here.
+    pub lsn: Lsn,
+    /// The epoch was still current after this heartbeat round began.
+    pub round: u64,
+}
+
+impl Progress {
+    /// Whether both parts have reached `other`.
+    pub fn covers(self, other: Progress) -> bool {
+        self.lsn >= other.lsn && self.round >= other.round
+    }
+
+    fn lowest(self, other: Progress) -> Progress {
+        Progress {
+            lsn: self.lsn.min(other.lsn),
+            round: self.round.min(other.round),
+        }
+    }
+
+    fn highest(self, other: Progress) -> Progress {
+        Progress {
+            lsn: self.lsn.max(other.lsn),
+            round: self.round.max(other.round),
+        }
+    }
+}
+
+/// Rule 3: the only source from which a replica takes records, a truncation or a whole copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Fence {
+    /// The epoch number.
+    pub epoch: u64,
+    /// Its primary.
+    pub primary: NodeId,
+}
+
+/// A deliberate violation of a rule, which the test harness must catch. Only the `sabotage` feature can enable one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Fault {
+    /// A restarted primary continues in its old epoch.
+    ReuseEpoch,
+    /// Replies stop waiting for a member before the register has removed it.
+    RemoveEarly,
+    /// Replies wait for a new member only after the register has added it.
+    AddLate,
+    /// A new member needs no records until the epoch's first commit.
+    AddWithoutEpochStart,
+    /// A node that is not a member asks to become the primary.
+    PromoteNonMember,
+    /// The new primary is the only member after a failover.
+    FailoverAlone,
+    /// The members may become fewer than the minimum.
+    RemoveBelowMinimum,
+    /// Like `RemoveBelowMinimum`, and replies still leave.
+    IgnoreMinimum,
+}
+
+/// The state that the rules need on one node. A restart keeps only the epoch.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Rules {
+    id: NodeId,
+    epoch: u64,
+    register: Register,
+    term: Option<Term>,
+    fault: Option<Fault>,
+}
+
+/// The state of a primary in its epoch.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Term {
+    epoch_start_end: Option<Lsn>,
+    /// The nodes that a proposal may have added. Only a newer version shows whether it did.
+    joining: BTreeSet<NodeId>,
+    acks: BTreeMap<NodeId, Progress>,
+    committed: Progress,
+}
+
+impl Rules {
+    /// The state after a start. `epoch` is the newest epoch number on the node's disk.
+    pub fn new(id: NodeId, epoch: u64) -> Rules {
+        Rules {
+            id,
+            epoch,
+            register: Register::default(),
+            term: None,
+            fault: None,
+        }
+    }
+
+    /// DELIBERATE BUG: violates one rule from now on.
+    #[cfg(feature = "sabotage")]
+    pub fn inject(&mut self, fault: Fault) {
+        self.fault = Some(fault);
+    }
+
+    fn has(&self, fault: Fault) -> bool {
+        cfg!(feature = "sabotage") && self.fault == Some(fault)
+    }
+
+    /// This node.
+    pub fn id(&self) -> NodeId {
+        self.id
+    }
+
+    /// The newest epoch number that this node knows.
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// The newest register that this node knows. The real one may be newer.
+    pub fn register(&self) -> &Register {
+        &self.register
+    }
+
+    /// Whether this node acts as the primary. It may have been replaced already.
+    pub fn is_primary(&self) -> bool {
+        self.term.is_some()
+    }
+
+    /// The primary to follow, if it is known and is another node.
+    pub fn fence(&self) -> Option<Fence> {
+        let Register { epoch, primary, .. } = self.register;
+        (epoch > 0 && epoch == self.epoch && primary != self.id).then_some(Fence { epoch, primary })
+    }
+
+    /// Takes a committed register of any age. Without `may_lead`, the node leaves an epoch that names it unused.
+    ///
+    /// Returns true for a new epoch. The caller must then close all links, drop the replies that still wait, and store
+    /// [`Rules::epoch`] on disk, before it does anything else. A primary then appends EpochStart.
+    #[must_use]
+    pub fn learn(&mut self, register: &Register, may_lead: bool) -> bool {
+        if register.version <= self.register.version {
+            return false;
+        }
+        self.register.clone_from(register);
+        let is_named = register.primary == self.id;
+        let is_reused = self.has(Fault::ReuseEpoch)
+            && is_named
+            && self.term.is_none()
+            && register.epoch == self.epoch.max(1);
+        // Rule 3: a restarted primary may have lost records that it sent, so it never returns to its stored epoch.
+        if register.epoch > self.epoch || is_reused {
+            self.epoch = register.epoch;
+            self.term = (is_named && (may_lead || is_reused)).then(Term::default);
+            return true;
+        }
+        if let Some(term) = &mut self.term {
+            // Rule 1: no proposal for an older version can succeed now.
+            term.joining.clear();
+        }
+        self.commit();
+        false
+    }
+
+    /// The primary has appended its EpochStart, which ends at `end`.
+    pub fn begin_epoch(&mut self, end: Lsn) {
+        self.term
+            .as_mut()
+            .expect("only a primary begins an epoch")
+            .epoch_start_end = Some(end);
+    }
+
+    /// Takes the progress of `node` in the current epoch. The primary reports its own progress here too.
+    pub fn acknowledge(&mut self, node: NodeId, progress: Progress) {
+        if let Some(term) = &mut self.term {
+            let known = term.acks.entry(node).or_default();
+            *known = known.highest(progress);
+        }
+        self.commit();
+    }
+
+    /// Drops the acks of `node` after its link has ended. A damaged disk can return with a shorter log.
+    pub fn forget(&mut self, node: NodeId) {
+        if let Some(term) = &mut self.term {
+            term.acks.remove(&node);
+        }
+    }
+
+    /// The progress that `node` has acknowledged to this primary.
+    pub fn acknowledged(&self, node: NodeId) -> Progress {
+        self.term
+            .as_ref()
+            .and_then(|term| term.acks.get(&node).copied())
+            .unwrap_or_default()
+    }
+
+    /// Rule 4: a reply may leave once this covers it. It is zero until every member has the EpochStart, and never
+    /// decreases within an epoch.
+    pub fn committed(&self) -> Progress {
+        self.term.as_ref().map(|term| term.committed).unwrap_or_default()
+    }
+
+    /// The nodes that replies wait for: the members and the joining nodes.
+    pub fn awaited(&self) -> impl Iterator<Item = NodeId> {
+        self.register.members.iter().copied().chain(self.joining())
+    }
+
+    /// The nodes whose addition is proposed and undecided.
+    pub fn joining(&self) -> impl Iterator<Item = NodeId> {
+        self.term.iter().flat_map(|term| &term.joining).copied()
+    }
+
+    /// The least number of members for a reply.
+    pub fn minimum(&self) -> usize {
+        if self.has(Fault::IgnoreMinimum) {
+            1
+        } else {
+            self.register.minimum
+        }
+    }
+
+    /// The least number of members after a removal.
+    pub(super) fn removal_floor(&self) -> usize {
+        if self.has(Fault::RemoveBelowMinimum) {
+            1
+        } else {
+            self.minimum()
+        }
+    }
+
+    fn commit(&mut self) {
+        let acks = self.awaited().map(|node| self.acknowledged(node));
+        let shared = acks.fold(self.acknowledged(self.id), Progress::lowest);
+        if self.register.members.len() >= self.minimum()
+            && let Some(term) = &mut self.term
+            && term.epoch_start_end.is_some_and(|end| shared.lsn >= end)
+        {
+            term.committed = term.committed.highest(shared);
+        }
+    }
+
+    /// Rule 5: the proposal that removes `node`, if the minimum remains. Replies still wait for the node.
+    pub fn propose_removal(&mut self, node: NodeId) -> Option<Register> {
+        let mut next = self.register.successor();
+        if !self.is_primary()
+            || node == self.id
+            || !next.members.remove(&node)
+            || next.members.len() < self.removal_floor()
+        {
+            return None;
+        }
+        if self.has(Fault::RemoveEarly) {
+            self.register.members.remove(&node);
+            self.commit();
+        }
+        Some(next)
+    }
+
+    /// Rule 6: the proposal that adds `node`, if it has the EpochStart and all committed records. Replies wait for the
+    /// node from now on. The caller repeats the proposal until it learns a newer version.
+    pub fn propose_addition(&mut self, node: NodeId) -> Option<Register> {
+        let term = self.term.as_ref()?;
+        let epoch_start_end = if self.has(Fault::AddWithoutEpochStart) {
+            Lsn::ZERO
+        } else {
+            term.epoch_start_end?
+        };
+        let is_current = self.acknowledged(node).lsn >= term.committed.lsn.max(epoch_start_end);
+        if self.register.members.contains(&node) || !(is_current || term.joining.contains(&node)) {
+            return None;
+        }
+        if !self.has(Fault::AddLate) {
+            self.term.as_mut()?.joining.insert(node);
+        }
+        let mut next = self.register.successor();
+        next.members.insert(node);
+        Some(next)
+    }
+
+    /// Rule 7: the proposal that makes the member `primary` the primary of the next epoch. With `drop_old`, it also
+    /// removes the old primary if the minimum remains.
+    pub fn propose_primary(&self, primary: NodeId, drop_old: bool) -> Option<Register> {
+        let mut next = self.register.successor();
+        if self.register.version == 0 || (next.members.insert(primary) && !self.has(Fault::PromoteNonMember))
+        {
+            return None;
+        }
+        if drop_old && next.primary != primary && next.members.len() > next.minimum {
+            next.members.remove(&next.primary);
+        }
+        if self.has(Fault::FailoverAlone) {
+            next.members = BTreeSet::from([primary]);
+        }
+        // A single server that founds a cluster has used epochs that the register does not know.
+        (next.epoch, next.primary) = (next.epoch.max(self.epoch) + 1, primary);
+        Some(next)
+    }
+}

@@ -1,0 +1,247 @@
+//! The timed decisions of a primary: heartbeat rounds, late and new members, and the planned switchover.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use idem_protocol::NodeId;
+use idem_protocol::cluster::Register;
+
+use super::inputs::{LogState, Timeouts};
+use super::rules::{Progress, Rules};
+use crate::feeder::HEARTBEAT_EVERY;
+
+/// The primary abandons a switchover after this time, so that commands pause for less than a second.
+const SWITCHOVER_MAX: Duration = Duration::from_millis(900);
+
+/// The primary's treatment of commands that read or write data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Service {
+    /// Commands run.
+    Open,
+    /// Commands wait for the end of a switchover. The node must append nothing.
+    Paused,
+    /// Commands get NOREPLICAS. Earlier replies still wait.
+    Refusing,
+    /// Commands get NOREPLICAS. Earlier replies have waited for the failover timeout, so their connections must close.
+    Stuck,
+}
+
+/// The reason why a switchover did not begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SwitchoverError {
+    /// Only the primary can begin one.
+    #[error("this node is not the primary")]
+    NotPrimary,
+    /// Another one has not ended.
+    #[error("a switchover is already in progress")]
+    InProgress,
+    /// No suitable target exists.
+    #[error("the target must be another member that is connected and not late")]
+    NoTarget,
+}
+
+/// Measures a replica's delay: the primary notes its own position and waits until the replica acknowledges it.
+#[derive(Debug)]
+struct Probe {
+    target: Progress,
+    began: Duration,
+    /// The duration of the previous measurement.
+    last_delay: Duration,
+    is_disconnected: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Supervisor {
+    pub(super) timeouts: Timeouts,
+    now: Duration,
+    /// The time for which the local disk has made no progress.
+    disk_delay: Duration,
+    probes: BTreeMap<NodeId, Probe>,
+    /// The newest round that has begun.
+    pub(super) round: u64,
+    round_at: Duration,
+    /// The newest round that a reply waits for.
+    required_round: u64,
+    /// The target and the deadline.
+    switchover: Option<(NodeId, Duration)>,
+}
+
+impl Supervisor {
+    pub(super) fn new(timeouts: Timeouts, now: Duration) -> Supervisor {
+        Supervisor {
+            timeouts,
+            now,
+            disk_delay: Duration::ZERO,
+            probes: BTreeMap::new(),
+            round: 1,
+            round_at: now,
+            required_round: 0,
+            switchover: None,
+        }
+    }
+
+    pub(super) fn require_round(&mut self) -> u64 {
+        self.required_round = self.round + 1;
+        self.required_round
+    }
+
+    pub(super) fn set_connected(&mut self, node: NodeId, is_connected: bool) {
+        if let Some(probe) = self.probes.get_mut(&node) {
+            probe.is_disconnected = !is_connected;
+        }
+    }
+
+    /// Begins a round if one is due, measures the replicas and reports the primary's own progress.
+    pub(super) fn tick(
+        &mut self,
+        rules: &mut Rules,
+        data_nodes: &BTreeSet<NodeId>,
+        log: LogState,
+        now: Duration,
+        disk_delay: Duration,
+    ) {
+        (self.now, self.disk_delay) = (now, disk_delay);
+        self.switchover.take_if(|(_, deadline)| now >= *deadline);
+        // One round is in flight at a time, so that all waiting replies share the next one.
+        let is_wanted = self.required_round > self.round && rules.committed().round >= self.round;
+        // Without heartbeats, a member replaces this primary.
+        if !self.is_stalled() && (is_wanted || now >= self.round_at + HEARTBEAT_EVERY) {
+            (self.round, self.round_at) = (self.round + 1, now);
+        }
+
+        let head = Progress {
+            lsn: log.written,
+            round: self.round,
+        };
+        let nodes = || {
+            rules
+                .awaited()
+                .chain(data_nodes.iter().copied())
+                .filter(|node| *node != rules.id())
+        };
+        self.probes.retain(|known, _| nodes().any(|node| node == *known));
+        for node in nodes() {
+            self.probes.entry(node).or_insert(Probe {
+                target: head,
+                began: now,
+                last_delay: Duration::MAX,
+                is_disconnected: false,
+            });
+        }
+        let mut own = Progress {
+            lsn: log.synced,
+            ..head
+        };
+        for (node, probe) in &mut self.probes {
+            let acknowledged = rules.acknowledged(*node);
+            if acknowledged.covers(probe.target) {
+                (probe.target, probe.last_delay, probe.began) = (head, now - probe.began, now);
+            }
+            // Under steady load, a slightly slower node never has all committed records. Replies therefore wait for a
+            // node that is close, which lets it join.
+            let is_close = probe.last_delay.max(now - probe.began) < self.timeouts.member / 4;
+            if is_close && !probe.is_disconnected && !rules.register().members.contains(node) {
+                own.lsn = own.lsn.min(acknowledged.lsn);
+            }
+        }
+        rules.acknowledge(rules.id(), own);
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.disk_delay >= self.timeouts.member
+    }
+
+    /// The time for which `node` has owed an ack. It is zero for the primary itself.
+    fn delay(&self, node: NodeId) -> Duration {
+        self.probes
+            .get(&node)
+            .map_or(Duration::ZERO, |probe| self.now - probe.began)
+    }
+
+    fn is_in_reach(&self, node: NodeId) -> bool {
+        self.delay(node) < self.timeouts.member
+            && self.probes.get(&node).is_none_or(|probe| !probe.is_disconnected)
+    }
+
+    fn members_in_reach(&self, rules: &Rules) -> impl Iterator<Item = NodeId> {
+        rules
+            .register()
+            .members
+            .iter()
+            .copied()
+            .filter(|node| self.is_in_reach(*node))
+    }
+
+    pub(super) fn service(&self, rules: &Rules) -> Service {
+        if rules
+            .awaited()
+            .map(|node| self.delay(node))
+            .fold(self.disk_delay, Duration::max)
+            >= self.timeouts.failover
+        {
+            Service::Stuck
+        } else if self.switchover.is_some() {
+            Service::Paused
+        } else if self.members_in_reach(rules).count() < rules.minimum() {
+            Service::Refusing
+        } else {
+            Service::Open
+        }
+    }
+
+    pub(super) fn begin_switchover(
+        &mut self,
+        rules: &Rules,
+        wanted: Option<NodeId>,
+    ) -> Result<NodeId, SwitchoverError> {
+        if self.switchover.is_some() {
+            return Err(SwitchoverError::InProgress);
+        }
+        let target = self
+            .members_in_reach(rules)
+            .filter(|node| *node != rules.id() && wanted.is_none_or(|wanted| wanted == *node))
+            .max_by_key(|node| rules.acknowledged(*node).lsn)
+            .ok_or(SwitchoverError::NoTarget)?;
+        self.switchover = Some((target, self.now + SWITCHOVER_MAX));
+        Ok(target)
+    }
+
+    /// The most urgent change of the register. `minimum` is the value that fits the present voters.
+    pub(super) fn proposal(&self, rules: &mut Rules, log: LogState, minimum: usize) -> Option<Register> {
+        // A stalled primary must not remove the member that will replace it.
+        if self.is_stalled() {
+            return None;
+        }
+        if let Some((target, _)) = self.switchover
+            && rules.committed().covers(Progress {
+                lsn: log.appended,
+                round: self.required_round,
+            })
+        {
+            return rules.propose_primary(target, false);
+        }
+        let joining = rules.joining().next();
+        if let Some(node) = joining {
+            return rules.propose_addition(node);
+        }
+        // A removal that releases no reply would only leave fewer candidates for a failover.
+        let removal_helps = self.members_in_reach(rules).count() >= rules.removal_floor();
+        let change = self
+            .probes
+            .keys()
+            .find_map(|&node| match rules.register().members.contains(&node) {
+                true if removal_helps && self.delay(node) >= self.timeouts.member => {
+                    rules.propose_removal(node)
+                }
+                false if self.is_in_reach(node) => rules.propose_addition(node),
+                _ => None,
+            });
+        let register = rules.register();
+        change.or_else(|| {
+            (minimum != register.minimum && register.members.len() >= minimum).then(|| Register {
+                minimum,
+                ..register.successor()
+            })
+        })
+    }
+}
