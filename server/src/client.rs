@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use idem_engine::Session;
 use idem_protocol::lsn::Lsn;
+use idem_replica::cluster::Progress;
 
 use crate::client_state::{ClientState, Quorum};
 use crate::pubsub::queue::PubSubQueue;
@@ -37,6 +38,8 @@ pub enum DropReason {
     Http,
     /// The replicas of `CLIENT DURABILITY` did not acknowledge before the timeout or a demotion.
     NotReplicated,
+    /// The members of the cluster did not confirm a reply before the failover timeout or a new epoch.
+    NotCommitted,
     /// `CLIENT KILL`.
     Killed,
     /// The client did not read its last replies before the shutdown deadline.
@@ -54,6 +57,9 @@ impl fmt::Display for DropReason {
             DropReason::Http => "received an HTTP request (POST or Host:), possibly a cross-protocol attack",
             DropReason::NotReplicated => {
                 "too few replicas acknowledged a reply under CLIENT DURABILITY or WAIT"
+            }
+            DropReason::NotCommitted => {
+                "the members of the cluster did not confirm a reply; the command's outcome is unknown"
             }
             DropReason::Killed => "killed by CLIENT KILL",
             DropReason::Stopping => "the last replies were not read before the shutdown deadline",
@@ -111,6 +117,8 @@ pub struct Client {
     saved: RefCell<Option<SaveResult>>,
     /// The lsn that the oldest reply waits for, while the client is on a barrier wait list.
     pub(crate) waits_for: Cell<Option<Lsn>>,
+    /// The highest lsn and heartbeat round that any reply has depended on.
+    pub(crate) depends_on: Cell<Progress>,
     /// The client is on the log wait list.
     pub(crate) waits_for_log: Cell<bool>,
     /// The client is on the pause wait list.
@@ -161,6 +169,7 @@ impl Client {
             dropped: Cell::new(None),
             saved: RefCell::new(None),
             waits_for: Cell::new(None),
+            depends_on: Cell::default(),
             waits_for_log: Cell::new(false),
             paused: Cell::new(false),
             ticket: Cell::new(0),

@@ -14,7 +14,7 @@ use idem_protocol::command::{CommandId, Flags, Route, SubcommandId, resolve};
 pub enum PauseScope {
     /// Write commands, PUBLISH, and an EXEC that contains one of them.
     Writes,
-    /// All commands except `CLIENT PAUSE` and `CLIENT UNPAUSE`.
+    /// All commands except `CLIENT PAUSE`, `CLIENT UNPAUSE` and the start of a link.
     All,
 }
 
@@ -44,7 +44,7 @@ impl Pause {
     pub fn blocks(&self, route: Route, session: &Session, now: UnixMs) -> bool {
         match self.0 {
             Some((end, scope)) if now < end => match scope {
-                PauseScope::All => !controls_pause(route),
+                PauseScope::All => !controls_pause(route) && route.spec.id != CommandId::Idemrepl,
                 PauseScope::Writes if route.spec.id == CommandId::Exec => queue_may_write(session),
                 PauseScope::Writes => may_write(route),
             },

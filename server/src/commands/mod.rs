@@ -37,13 +37,14 @@ pub use self::context::{Context, ServerState};
 use self::reply::{CommandResult, int, shorten};
 pub use self::wait::Wait;
 use crate::pubsub::Topic;
+use crate::replication::cluster::Admission;
 
 /// The reason why a command has not run. The caller must execute it again later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Blocked {
     /// Wait for the next log event.
     Retry,
-    /// Wait for the end of `CLIENT PAUSE`.
+    /// Wait for the end of `CLIENT PAUSE` or of a switchover.
     Paused,
 }
 
@@ -65,10 +66,14 @@ pub fn execute<L: Log>(
     let mut depends_on = Lsn::ZERO;
     let name = match Request::resolve(args, now) {
         Ok(request) => {
-            if context.state.pause.blocks(request.route, session, now) {
-                return Err(Blocked::Paused);
-            }
-            if let Err(error) = pubsub::check_allowed(request.route, session) {
+            let cluster = context.state.replication.cluster.as_ref();
+            let allowed = match cluster.map_or(Admission::Run, |cluster| cluster.admit(request, node)) {
+                _ if context.state.pause.blocks(request.route, session, now) => return Err(Blocked::Paused),
+                Admission::Pause => return Err(Blocked::Paused),
+                Admission::Refuse(error) => Err(error.into()),
+                Admission::Run => pubsub::check_allowed(request.route, session),
+            };
+            if let Err(error) = allowed {
                 node.reject(session, args, error, out);
             } else {
                 context.state.exec_usage =

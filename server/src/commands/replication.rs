@@ -137,7 +137,10 @@ pub(super) fn idemrepl<'a>(request: Request<'a>, context: &mut Context<'_>) -> C
     if request.arg(1) != b"1" {
         return Err("ERR unsupported link version; this server supports version 1".into());
     }
-    context.state.replication.check_link_limit()?;
+    // Other cluster nodes are exempt from the limit, and only the hello identifies them.
+    if context.state.replication.cluster.is_none() {
+        context.state.replication.check_link_limit()?;
+    }
     context.defer(ServerAction::StartLink);
     Ok(Reply::Ok)
 }

@@ -107,6 +107,16 @@ pub struct Options {
     pub replica_announce_ip: String,
     /// The port that the primary lists for this replica; 0 = the listening port.
     pub replica_announce_port: u16,
+    /// The nodes of the cluster to form or join; empty = none.
+    pub cluster_nodes: Vec<Address>,
+    /// This node's address in the cluster.
+    pub announce: Option<Address>,
+    /// The cluster node holds no data.
+    pub witness: bool,
+    /// The primary removes a member that is late by this many milliseconds.
+    pub member_timeout_ms: u64,
+    /// A member replaces a primary that is silent for this many milliseconds.
+    pub failover_timeout_ms: u64,
     /// Number of databases, 1 to 256.
     pub databases: u16,
     /// Longest argument in bytes, 1kb to 256mb.
@@ -164,6 +174,11 @@ impl Default for Options {
             replica_priority: 100,
             replica_announce_ip: String::new(),
             replica_announce_port: 0,
+            cluster_nodes: Vec::new(),
+            announce: None,
+            witness: false,
+            member_timeout_ms: 1000,
+            failover_timeout_ms: 2000,
             databases: 16,
             proto_max_bulk_len: 16 << 20,
             maxmemory: 0,

@@ -6,11 +6,6 @@
 pub const UNSUPPORTED: &[(&str, &str)] = &[
     ("primaryuser", "users"),
     ("primaryauth", "users"),
-    ("cluster-nodes", "clustering"),
-    ("announce", "clustering"),
-    ("witness", "clustering"),
-    ("member-timeout-ms", "clustering"),
-    ("failover-timeout-ms", "clustering"),
     ("users-file", "users"),
     ("requirepass", "users"),
     ("aclfile", "users"),

@@ -153,10 +153,20 @@ impl Connection {
         }
         // A transaction can change the setting. Its reply then needs the stricter one.
         let (position, durability) = (self.output.position(), self.client.durability.get());
+        let appended = core.node.appended();
         let (mut context, node, log) = core.split(&self.client);
         match commands::execute(&mut context, node, log, args, now, self.output.buffer()) {
             Ok(depends_on) => {
                 self.output.mark(depends_on);
+                // Without a record of its own, a reply could come from a primary that was already replaced.
+                if let Some(cluster) = &mut core.state.replication.cluster
+                    && depends_on > Lsn::ZERO
+                    && depends_on <= appended
+                    && let Some(round) = cluster.require_round()
+                    && self.replica_waits.hold_for_round(position, round)
+                {
+                    self.shard.wake_core.notify_one();
+                }
                 let quorums = durability.into_iter().chain(self.client.durability.get());
                 if let Some(quorum) = quorums.max_by_key(|quorum| quorum.replicas)
                     && depends_on > Lsn::ZERO

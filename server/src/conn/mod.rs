@@ -16,6 +16,7 @@
 mod actions;
 mod execute;
 mod limits;
+mod link;
 mod replicas;
 
 use std::cell::Cell;
@@ -26,6 +27,7 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use idem_protocol::resp::decode::Decoder;
+use idem_replica::cluster::Progress;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout_at;
 
@@ -126,12 +128,14 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
             .remove_client(&mut connection.client.state.borrow_mut().subscriber);
         core.clients.remove(&connection.client);
         core.state.replication.waiters.remove(&id);
-        if connection.becomes_link && connection.output.is_empty() {
-            if let Ok(stream) = connection.socket.stream.into_std() {
-                core.accept_link(stream, connection.input.bytes().to_vec());
-            }
-            return;
-        }
+    }
+    if connection.becomes_link && connection.output.is_empty() {
+        tokio::task::spawn_local(link::start(
+            Rc::downgrade(&connection.shard),
+            connection.socket,
+            connection.input.bytes().to_vec(),
+        ));
+        return;
     }
     connection.shard.wake_core.notify_one();
     let Connection {
@@ -236,6 +240,10 @@ impl Connection {
 
     /// Sends the replies that the barrier has released.
     fn send(&mut self) -> io::Result<()> {
+        self.client.depends_on.set(Progress {
+            lsn: self.output.highest(),
+            round: self.replica_waits.newest_round(),
+        });
         if !self.output.is_empty() {
             let mut core = self.shard.core.borrow_mut();
             let barrier = core.node.barrier_at(|| core.clock.now());
@@ -247,7 +255,7 @@ impl Connection {
         if !self.replica_waits.is_empty() {
             let core = &mut *self.shard.core.borrow_mut();
             self.replica_waits
-                .release(&core.state.replication.members, &mut self.output);
+                .release(&core.state.replication, &mut self.output);
             if self.eof {
                 self.replica_waits.note_eof();
             }

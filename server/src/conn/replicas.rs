@@ -1,16 +1,16 @@
-//! Replies that wait for replicas: `WAIT`, `WAITAOF` and `CLIENT DURABILITY`.
+//! Replies that wait for replicas: `WAIT`, `WAITAOF`, `CLIENT DURABILITY`, and reads on a cluster's primary.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
 use idem_protocol::resp::encode::Reply;
-use idem_replica::members::Members;
 
 use crate::client_state::Quorum;
 use crate::commands::Wait;
 use crate::core::Core;
 use crate::output_buffer::OutputBuffer;
+use crate::replication::Replication;
 
 /// The most holds per connection. Later replies share the last one, which may delay them but never releases one early.
 const HOLDS_MAX: usize = 256;
@@ -41,13 +41,15 @@ struct Blocked {
 #[derive(Debug, Default)]
 pub(super) struct ReplicaWaits {
     holds: VecDeque<Hold>,
+    /// Output positions, and the heartbeat round that the replies from there on wait for. Both increase.
+    rounds: VecDeque<(u64, u64)>,
     command: Option<Blocked>,
     abandon_at: Option<Instant>,
 }
 
 impl ReplicaWaits {
     pub(super) fn is_empty(&self) -> bool {
-        self.holds.is_empty() && self.command.is_none()
+        self.holds.is_empty() && self.command.is_none() && self.rounds.is_empty()
     }
 
     /// Whether a WAIT or WAITAOF blocks the next command.
@@ -68,7 +70,11 @@ impl ReplicaWaits {
         self.holds
             .iter()
             .filter_map(|hold| hold.deadline)
-            .chain(self.abandon_at)
+            // The failover timeout already bounds the wait for a round.
+            .chain(
+                self.abandon_at
+                    .filter(|_| self.blocks() || !self.holds.is_empty()),
+            )
             .min()
     }
 
@@ -93,14 +99,41 @@ impl ReplicaWaits {
         }
     }
 
+    /// Holds the reply at `position`, and all later ones, until the members confirm `round`. Returns true for a new round.
+    pub(super) fn hold_for_round(&mut self, position: u64, round: u64) -> bool {
+        let is_new = round > self.newest_round();
+        if is_new {
+            self.rounds.push_back((position, round));
+        }
+        is_new
+    }
+
+    /// The highest round that a reply waits for, or 0.
+    pub(super) fn newest_round(&self) -> u64 {
+        self.rounds.back().map_or(0, |(_, round)| *round)
+    }
+
     /// Lifts the holds that the replicas have satisfied. Call it before every send.
-    pub(super) fn release(&mut self, members: &Members, output: &mut OutputBuffer) {
+    pub(super) fn release(&mut self, replication: &Replication, output: &mut OutputBuffer) {
         while self
             .holds
-            .pop_front_if(|hold| members.count_durable(hold.lsn) >= hold.replicas)
+            .pop_front_if(|hold| replication.members.count_durable(hold.lsn) >= hold.replicas)
             .is_some()
         {}
-        output.hold_from(self.holds.front().map(|hold| hold.position));
+        let confirmed = replication
+            .cluster
+            .as_ref()
+            .map_or(0, |cluster| cluster.confirmed_round);
+        while self
+            .rounds
+            .pop_front_if(|(_, round)| *round <= confirmed)
+            .is_some()
+        {}
+        let positions = [
+            self.holds.front().map(|hold| hold.position),
+            self.rounds.front().map(|(position, _)| *position),
+        ];
+        output.hold_from(positions.into_iter().flatten().min());
     }
 
     /// Whether a held reply can no longer be sent. The connection must close, because the command's outcome is unknown.

@@ -8,9 +8,8 @@
 use std::time::{Duration, Instant};
 
 use idem_protocol::lsn::Lsn;
-use idem_wal::thread::{Job, WalThread};
+use idem_wal::thread::{Job, Policy, WalThread};
 
-use crate::config::FsyncPolicy;
 use crate::core::log::ShardLog;
 
 /// Maximum bytes per group. A larger record forms a group of its own.
@@ -25,7 +24,7 @@ const BUFFER_KEPT_MAX: usize = 9 << 20;
 /// The core's handle to the wal thread.
 pub struct Commit {
     wal: WalThread,
-    policy: FsyncPolicy,
+    policy: Policy,
     /// The number of groups and seals in flight.
     in_flight: usize,
     /// The empty buffer for the next group.
@@ -40,7 +39,7 @@ pub struct Commit {
 
 impl Commit {
     /// Wraps a wal thread that syncs under `policy`.
-    pub fn new(wal: WalThread, policy: FsyncPolicy) -> Commit {
+    pub fn new(wal: WalThread, policy: Policy) -> Commit {
         Commit {
             wal,
             policy,
@@ -105,8 +104,8 @@ impl Commit {
         }
         let batch = &mut log.batch;
         let covered = match self.policy {
-            FsyncPolicy::Always | FsyncPolicy::Everysec => synced >= batch.appended(),
-            FsyncPolicy::No => {
+            Policy::Always | Policy::Pipelined | Policy::Everysec => synced >= batch.appended(),
+            Policy::No => {
                 self.seal_at = None;
                 return;
             }
@@ -126,10 +125,10 @@ impl Commit {
     }
 
     /// Changes the sync policy for later groups. The wal thread syncs the earlier groups immediately.
-    pub fn set_policy(&mut self, policy: FsyncPolicy, now: Instant) {
+    pub fn set_policy(&mut self, policy: Policy, now: Instant) {
         self.policy = policy;
         if !self.closing {
-            self.wal.send(Job::Policy(policy.into()));
+            self.wal.send(Job::Policy(policy));
             // Under `no` nothing was sealed.
             self.seal_at.get_or_insert(now + SEAL_AFTER);
         }

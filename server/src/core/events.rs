@@ -30,6 +30,8 @@ pub enum Event {
     Task(TaskEvent),
     /// The thread of the replication link with this number has a report.
     Link(u64, LinkEvent),
+    /// The Raft thread has a new register, or the status of another node.
+    Raft(idem_cluster::Event),
     /// A background thread measured the log directory.
     LogSize {
         /// The number of segment files.
@@ -54,6 +56,7 @@ impl Core {
             Event::Wal(event) => self.wal_event(event),
             Event::Task(event) => self.task_event(event, now),
             Event::Link(link, event) => self.link_event(link, event, now),
+            Event::Raft(event) => self.raft_event(event),
             Event::LogSize { segments, bytes } => self.stats.set_log_size(segments, bytes),
             // The core loop handles these two itself.
             Event::Work | Event::Signal => {}
@@ -160,8 +163,15 @@ impl Core {
     fn timer(&mut self, now: Instant) {
         if now >= self.tick_at && !self.stopping {
             let server_now = self.clock.now();
-            let tick = self.node.tick(server_now, &mut self.log);
-            self.tick_at = now + if tick.more { Duration::ZERO } else { TICK_EVERY };
+            // A switchover waits until the members have every record, so the tick must not append a Clock record.
+            let is_paused = self
+                .state
+                .replication
+                .cluster
+                .as_ref()
+                .is_some_and(|cluster| cluster.is_paused());
+            let has_more = !is_paused && self.node.tick(server_now, &mut self.log).more;
+            self.tick_at = now + if has_more { Duration::ZERO } else { TICK_EVERY };
             self.stats.sample(now, self.node.counters().commands);
         }
         let is_over = |until| self.clock.now() >= until;

@@ -184,6 +184,12 @@ impl Core {
     /// The time of the next [`Event::Timer`].
     pub fn next_deadline(&self, now: Instant) -> Instant {
         let tick = (!self.stopping).then_some(self.tick_at);
+        let cluster = self
+            .state
+            .replication
+            .cluster
+            .as_ref()
+            .map(|cluster| cluster.tick_at);
         // Overdue work waits for another event. Using its deadline would make the loop spin.
         let later = [
             self.commit.deadline(),
@@ -192,7 +198,10 @@ impl Core {
             self.pause_ends,
         ];
         let later = later.into_iter().flatten().filter(|at| *at > now);
-        tick.into_iter().chain(later).fold(self.sweep_at, Instant::min)
+        tick.into_iter()
+            .chain(cluster)
+            .chain(later)
+            .fold(self.sweep_at, Instant::min)
     }
 
     fn tick_is_due(&self) -> bool {

@@ -9,6 +9,7 @@
 //! ```
 
 mod address;
+pub mod cluster;
 mod primary;
 mod replica;
 mod role;

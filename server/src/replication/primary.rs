@@ -3,29 +3,54 @@
 use std::net::TcpStream;
 use std::time::Instant;
 
-use idem_replica::sender::{self, SenderEvent, Source};
+use idem_protocol::repl::{Hello, LinkKind};
+use idem_replica::sender::{self, SenderEvent, Source, SourceRole};
 
+use super::state::Sender;
 use super::threads::{self, LinkEvent};
 use crate::core::Core;
 use crate::logging::ClientLine;
 
 impl Core {
     /// Moves a connection to a sender thread after `IDEMREPL`. `input` holds the bytes after that command.
-    pub(crate) fn accept_link(&mut self, stream: TcpStream, input: Vec<u8>) {
+    ///
+    /// A cluster node has already read the `peer`'s hello into `input`, because the hello decides how it serves the link.
+    pub(crate) fn accept_link(&mut self, stream: TcpStream, input: Vec<u8>, peer: Option<&Hello>) {
+        if peer.is_some_and(|peer| peer.kind == LinkKind::Voter) {
+            return self.cluster().consensus.accept(stream, input);
+        }
+        let node = peer
+            .filter(|peer| peer.kind == LinkKind::Replica)
+            .map(|peer| peer.node);
+        let is_voter = node.is_some_and(|node| self.cluster().coordinator.is_data_node(node));
         // Several connections can pass the check in the command before the first one arrives here.
-        if self.stopping || self.state.replication.check_link_limit().is_err() {
+        if self.stopping || (!is_voter && self.state.replication.check_link_limit().is_err()) {
             return;
         }
         let (clock, hello) = (self.clock.clone(), self.hello());
         let replication = &mut self.state.replication;
+        // A voter is exempt from the link limit, so it gets only one link.
+        if let Some((&old, _)) = replication
+            .senders
+            .iter()
+            .find(|(_, old)| is_voter && old.node == node)
+        {
+            replication.stop_sender(old);
+        }
         let source = Source {
             storage: self.storage.clone(),
             hello,
             snapshot: self.snapshots.last_start(),
-            primary: replication
-                .upstream
-                .as_ref()
-                .map(|upstream| upstream.address.clone()),
+            role: match (self.node.is_replica(), is_voter) {
+                (true, _) => SourceRole::Replica(
+                    replication
+                        .upstream
+                        .as_ref()
+                        .map(|upstream| upstream.address.clone()),
+                ),
+                (false, true) => SourceRole::ClusterPrimary,
+                (false, false) => SourceRole::Primary,
+            },
             clock: Box::new(move || clock.now()),
         };
         replication.last_link += 1;
@@ -36,7 +61,14 @@ impl Core {
             Err(error)
         });
         match spawned {
-            Ok(handle) => drop(replication.senders.insert(replication.last_link, handle)),
+            Ok(handle) => drop(replication.senders.insert(
+                replication.last_link,
+                Sender {
+                    handle,
+                    node,
+                    is_voter,
+                },
+            )),
             Err(error) => self.warn_about_link(format_args!("cannot serve a replication link: {error}")),
         }
         self.advance_links();
@@ -45,8 +77,14 @@ impl Core {
     pub(super) fn sender_event(&mut self, link: u64, event: LinkEvent, now: Instant) {
         let replication = &mut self.state.replication;
         match event {
-            LinkEvent::Sender(SenderEvent::Durable(lsn)) => {
-                replication.members.acknowledge(link, lsn, now);
+            LinkEvent::Sender(SenderEvent::Acknowledged(progress)) => {
+                if let Some(member) = replication.members.acknowledge(link, progress.lsn, now)
+                    && let Some(cluster) = &mut replication.cluster
+                    && replication.senders[&link].is_voter
+                    && !member.is_copying
+                {
+                    cluster.coordinator.acknowledge(member.node, progress);
+                }
                 self.wake_waiters();
             }
             LinkEvent::Sender(SenderEvent::Joined { member, had_log }) => {
@@ -65,10 +103,7 @@ impl Core {
                 let Some((old_link, old)) = replication.members.join(link, member) else {
                     return;
                 };
-                replication
-                    .senders
-                    .remove(&old_link)
-                    .inspect(|handle| handle.stop());
+                replication.stop_sender(old_link);
                 if old.address != address {
                     self.warn_about_link(format_args!(
                         "replicas {} and {address} have the same node id; if one is a copy of the other, give it an empty directory",
@@ -76,18 +111,15 @@ impl Core {
                     ));
                 }
             }
-            LinkEvent::Ended(error) => {
-                replication.senders.remove(&link);
-                match replication.members.leave(link) {
-                    Some(member) if !member.is_copying => self.warn_about_link(format_args!(
-                        "lost replica {} at lsn {}: {error}",
-                        member.address, member.durable
-                    )),
-                    _ => self.client_log.write(ClientLine::Link, now, || {
-                        tracing::info!("a replication link ended: {error}")
-                    }),
-                }
-            }
+            LinkEvent::Ended(error) => match replication.stop_sender(link) {
+                Some(member) if !member.is_copying => self.warn_about_link(format_args!(
+                    "lost replica {} at lsn {}: {error}",
+                    member.address, member.durable
+                )),
+                _ => self.client_log.write(ClientLine::Link, now, || {
+                    tracing::info!("a replication link ended: {error}")
+                }),
+            },
             _ => unreachable!("a sender thread reports no other event"),
         }
     }

@@ -1,10 +1,11 @@
 //! The core's part in following a primary.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use idem_engine::{Log, NotReplicated, Reservation};
 use idem_protocol::UnixMs;
+use idem_protocol::control::PENDING_UNPROVEN;
 use idem_protocol::wal::{RawRecord, scan};
 use idem_replica::LinkError;
 use idem_replica::first_copy::Copied;
@@ -20,6 +21,9 @@ use crate::exit::end_at_once;
 
 /// A heartbeat that is less late than this does not set the clock back.
 const CLOCK_JITTER_MS: u64 = 250;
+
+/// A cluster node reconnects without a back-off, because replies may wait for it.
+const CLUSTER_RECONNECT_DELAY: Duration = Duration::from_millis(40);
 
 impl Core {
     fn upstream(&mut self) -> &mut Upstream {
@@ -44,24 +48,40 @@ impl Core {
         if let Err(error) = result {
             self.link_failed(&error, now);
         }
+        self.upstream().is_disk_full = self.is_disk_full();
+    }
+
+    /// Whether the disk has no room for the next received record or for an EpochStart.
+    pub(super) fn is_disk_full(&mut self) -> bool {
         let next = self
-            .upstream()
-            .queue
-            .front()
-            .and_then(|records| RawRecord::declared_len(records));
+            .state
+            .replication
+            .upstream
+            .as_ref()
+            .and_then(|upstream| RawRecord::declared_len(upstream.queue.front()?));
         let bytes = next.unwrap_or(0).max(epoch_start_bytes());
-        self.upstream().is_disk_full =
-            self.stats.log_stalled && self.log.reserve(bytes) != Reservation::Granted;
+        self.stats.log_stalled && self.log.reserve(bytes) != Reservation::Granted
     }
 
     fn connect(&mut self) -> Result<(), LinkError> {
+        let mut params = copy_params(&self.upstream().address.clone(), self.config.options());
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
-        let mut follower = Follower::new(self.hello(), self.upstream().may_start_over);
+        let mut follower = match &self.state.replication.cluster {
+            Some(cluster) => {
+                let rules = cluster.coordinator.rules();
+                params.cluster_node = Some(rules.id());
+                Follower::in_cluster(
+                    self.hello(),
+                    rules.fence().expect("the upstream comes from the fence"),
+                    cluster.can_truncate,
+                )
+            }
+            None => Follower::new(self.hello(), self.upstream().may_start_over),
+        };
         #[cfg(feature = "sabotage")]
         if self.state.replication.ignores_epochs {
             follower.ignore_epochs();
         }
-        let params = copy_params(&self.upstream().address.clone(), self.config.options());
         let (storage, lock) = (
             self.storage.clone(),
             Arc::clone(&self.state.replication.copy_lock),
@@ -97,6 +117,14 @@ impl Core {
                 (upstream.state, upstream.has_diverged) = (LinkState::Copying, true);
             }
             LinkEvent::Copied(copied) => self.commit_copy(*copied, now),
+            LinkEvent::Ended(LinkError::Diverged(lsn)) => {
+                tracing::warn!(
+                    "the primary {} lacks the unacknowledged records from lsn {lsn} to {appended}; restarting to truncate them",
+                    upstream.address
+                );
+                self.cluster().truncate_at = Some(lsn);
+                self.state.replication.restarting = true;
+            }
             LinkEvent::Ended(error) => self.link_failed(&error, now),
             LinkEvent::Sender(_) => unreachable!("only a sender thread reports this"),
         }
@@ -148,6 +176,9 @@ impl Core {
         // A link that fails right after each handshake must not reset the back-off.
         if joining.is_none() {
             upstream.failing_since = None;
+            if let Some(cluster) = &mut self.state.replication.cluster {
+                cluster.coordinator.receive_heartbeat();
+            }
         }
         let replication = &mut self.state.replication;
         if had_permission || joining.is_some_and(|epoch| epoch != replication.newest_epoch) {
@@ -156,7 +187,9 @@ impl Core {
             let stored = replication.store(|control| {
                 control.newest_epoch = control.newest_epoch.max(replication.newest_epoch);
                 control.clock_offset_ms = replication.clock_offset_ms;
-                (control.pending_change, control.pending_detail) = (0, String::new());
+                if control.pending_change != PENDING_UNPROVEN {
+                    (control.pending_change, control.pending_detail) = (0, String::new());
+                }
             });
             if let Err(error) = stored {
                 self.upstream().may_start_over = had_permission;
@@ -182,10 +215,18 @@ impl Core {
         }
     }
 
-    fn link_failed(&mut self, error: &LinkError, now: Instant) {
+    pub(super) fn link_failed(&mut self, error: &LinkError, now: Instant) {
+        // A failed copy is expensive to repeat, so it keeps the back-off.
+        let is_urgent =
+            self.state.replication.cluster.is_some() && self.upstream().state != LinkState::Copying;
         let upstream = self.upstream();
         upstream.close_link();
-        upstream.retry_at = now + reconnect_delay(now - *upstream.failing_since.get_or_insert(now));
+        upstream.retry_at = now
+            + if is_urgent {
+                CLUSTER_RECONNECT_DELAY
+            } else {
+                reconnect_delay(now - *upstream.failing_since.get_or_insert(now))
+            };
         let needs_operator = matches!(error, LinkError::OtherCluster { .. } | LinkError::UnknownEpoch(_));
         upstream.has_diverged |= needs_operator;
         let text = error.to_string().replace(char::is_control, " ");

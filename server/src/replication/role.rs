@@ -5,11 +5,11 @@ use std::time::Instant;
 use idem_protocol::Epoch;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_replica::{Address, history};
+use idem_wal::thread::Policy;
 
 use super::address::announced_address;
 use super::state::Upstream;
 use super::threads::LinkEvent;
-use crate::config::FsyncPolicy;
 use crate::core::Core;
 use crate::entropy::random;
 
@@ -52,8 +52,9 @@ impl Core {
     /// A replica syncs every group, so that its acks do not depend on `appendfsync`.
     pub(crate) fn update_sync_policy(&mut self) {
         let policy = match self.state.replication.upstream {
-            Some(_) => FsyncPolicy::Always,
-            None => self.config.options().appendfsync,
+            Some(_) => Policy::Always,
+            None if self.state.replication.cluster.is_some() && !self.node.is_replica() => Policy::Pipelined,
+            None => self.config.options().appendfsync.into(),
         };
         self.commit.set_policy(policy, Instant::now());
     }
@@ -62,36 +63,47 @@ impl Core {
     pub(crate) fn replication_work(&mut self, now: Instant) {
         let replication = &self.state.replication;
         self.node.set_has_replicas(!replication.senders.is_empty());
-        if !self.node.is_replica() || self.stopping {
-            return;
+        let in_cluster = replication.cluster.is_some();
+        if self.node.is_replica() && !self.is_closing() {
+            if replication.upstream.is_some() {
+                self.follow(now);
+            } else if !in_cluster {
+                self.begin_epoch(
+                    replication
+                        .newest_epoch
+                        .max(self.node.epoch())
+                        .number
+                        .saturating_add(1),
+                );
+            }
         }
-        if replication.upstream.is_some() {
-            self.follow(now);
-        } else {
-            self.begin_epoch();
+        if in_cluster {
+            self.cluster_work(now);
         }
     }
 
-    /// Completes a promotion. Without log space, the node stays read-only and retries at the next event.
-    fn begin_epoch(&mut self) {
+    /// Whether the log is about to close. The role must not change any more.
+    pub(super) fn is_closing(&self) -> bool {
+        self.stopping || self.state.replication.restarting
+    }
+
+    /// Completes a promotion. Returns false without log space: the node stays read-only and retries at the next event.
+    pub(super) fn begin_epoch(&mut self, number: u64) -> bool {
         let replication = &mut self.state.replication;
         let epoch = Epoch {
-            number: replication
-                .newest_epoch
-                .max(self.node.epoch())
-                .number
-                .saturating_add(1),
+            number,
             nonce: u64::from_le_bytes(random()),
         };
-        if self
+        let is_promoted = self
             .node
-            .promote(epoch, replication.node, self.clock.now(), &mut self.log)
-        {
+            .promote(epoch, replication.node, self.clock.now(), &mut self.log);
+        if is_promoted {
             tracing::info!("this node is now the primary of epoch {epoch}");
             replication.newest_epoch = epoch;
             // Their hellos named the previous epoch.
             replication.stop_senders();
         }
+        is_promoted
     }
 
     pub(crate) fn link_event(&mut self, link: u64, event: LinkEvent, now: Instant) {
@@ -107,11 +119,20 @@ impl Core {
         }
     }
 
-    /// Passes the log's progress to the links. A sender gets only the records that a reply could reveal too.
+    /// Passes the log's progress to the links. A replica outside a cluster gets only the records that a reply could reveal.
     pub(crate) fn advance_links(&mut self) {
         let replication = &self.state.replication;
-        for handle in replication.senders.values() {
-            handle.advance(self.node.barrier_at(|| self.clock.now()).min(self.node.written()));
+        for sender in replication.senders.values() {
+            match replication.cluster.as_ref().filter(|_| !self.node.is_replica()) {
+                Some(cluster) if sender.is_voter => {
+                    sender.handle.advance(self.node.written());
+                    sender.handle.begin_round(cluster.coordinator.round());
+                }
+                Some(cluster) => sender.handle.advance(cluster.coordinator.rules().committed().lsn),
+                None => sender
+                    .handle
+                    .advance(self.node.barrier_at(|| self.clock.now()).min(self.node.written())),
+            }
         }
         if let Some((_, handle)) = replication
             .upstream
@@ -122,7 +143,7 @@ impl Core {
         }
     }
 
-    /// Wakes the clients in WAIT, WAITAOF or CLIENT DURABILITY. Each one registers again if it still waits.
+    /// Wakes the clients that wait for replicas. Each one registers again if it still waits.
     pub(crate) fn wake_waiters(&mut self) {
         while let Some(id) = self.state.replication.waiters.pop_first() {
             self.clients.get(id).inspect(|client| client.wake());
@@ -144,7 +165,10 @@ impl Core {
 
     pub(super) fn hello(&self) -> Hello {
         let identity = &self.stats.identity;
-        let address = announced_address(self.config.options(), identity.tcp_port);
+        let address = match &self.state.replication.cluster {
+            Some(cluster) => cluster.address.to_string(),
+            None => announced_address(self.config.options(), identity.tcp_port),
+        };
         history::hello(
             self.state.replication.node,
             LinkKind::Replica,

@@ -8,12 +8,13 @@ use std::time::Instant;
 use idem_protocol::control::{Control, Role};
 use idem_protocol::{Epoch, Lsn, NodeId};
 use idem_replica::install::PENDING_START_OVER;
-use idem_replica::members::Members;
+use idem_replica::members::{Member, Members};
 use idem_replica::{Address, LinkHandle};
 use idem_wal::WriteError;
 use idem_wal::control::ControlFile;
 use idem_wal::storage::DiskStorage;
 
+use super::cluster::Cluster;
 use crate::exit::end_at_once;
 
 /// The limit for replicas and observers together. Each link takes a thread and up to four of the log's descriptors.
@@ -26,7 +27,9 @@ pub struct Replication {
     pub upstream: Option<Upstream>,
     /// The replicas, if this node is a primary.
     pub members: Members,
-    /// A new copy is committed. The server must restart to use it.
+    /// Present on a cluster node. The register then decides the role.
+    pub cluster: Option<Box<Cluster>>,
+    /// The server must restart, to use a new copy or to truncate its log.
     pub restarting: bool,
     /// DELIBERATE BUG: the follower ignores epochs.
     #[cfg(feature = "sabotage")]
@@ -34,7 +37,7 @@ pub struct Replication {
     /// The ids of the clients that wait for an ack or a sync.
     pub(crate) waiters: BTreeSet<u64>,
     /// The threads that serve replicas and observers, by link number.
-    pub(super) senders: BTreeMap<u64, LinkHandle>,
+    pub(super) senders: BTreeMap<u64, Sender>,
     pub(super) last_link: u64,
     /// Held while a thread writes `next/`. A stopped link may still be writing when its successor starts.
     pub(super) copy_lock: Arc<Mutex<()>>,
@@ -47,16 +50,15 @@ pub struct Replication {
 }
 
 impl Replication {
-    /// Restores the role from the control file. Fails if this version cannot take that role.
+    /// Restores the role from the control file. Fails if the stored address is invalid.
     pub fn load(file: &ControlFile<DiskStorage>) -> Result<Replication, &'static str> {
         let control = file.read();
         let upstream = match control.role {
-            Role::Primary => None,
+            Role::Primary | Role::ClusterNode => None,
             Role::Replica => Some(Upstream::new(
                 control.primary_address.parse()?,
                 control.pending_change == PENDING_START_OVER,
             )),
-            Role::ClusterNode => return Err("this version does not support clustering"),
         };
         Ok(Replication {
             upstream,
@@ -70,7 +72,7 @@ impl Replication {
 
     /// Fails with an error reply if the server has no room for another link.
     pub(crate) fn check_link_limit(&self) -> Result<(), String> {
-        if self.senders.len() >= LINKS_MAX {
+        if self.senders.values().filter(|sender| !sender.is_voter).count() >= LINKS_MAX {
             return Err(format!(
                 "ERR the server already has {LINKS_MAX} replication links"
             ));
@@ -102,13 +104,34 @@ impl Replication {
         }
     }
 
+    /// Closes one link. Returns its replica, if that had joined.
+    pub(super) fn stop_sender(&mut self, link: u64) -> Option<Member> {
+        let sender = self.senders.remove(&link)?;
+        sender.handle.stop();
+        let member = self.members.leave(link)?;
+        if let Some(cluster) = &mut self.cluster {
+            cluster.coordinator.disconnect(member.node);
+        }
+        Some(member)
+    }
+
     /// Closes the links to all replicas and observers.
     pub(crate) fn stop_senders(&mut self) {
         std::mem::take(&mut self.senders)
             .values()
-            .for_each(LinkHandle::stop);
+            .for_each(|sender| sender.handle.stop());
         self.members = Members::default();
     }
+}
+
+/// The link to a replica or an observer.
+#[derive(Debug)]
+pub(super) struct Sender {
+    pub(super) handle: LinkHandle,
+    /// The replica's id. Only a cluster node reads it before the link starts.
+    pub(super) node: Option<NodeId>,
+    /// The replica is a data node of this cluster. It receives uncommitted records, and its acks count.
+    pub(super) is_voter: bool,
 }
 
 /// The state of a replica's link.

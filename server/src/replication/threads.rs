@@ -70,6 +70,7 @@ pub(crate) fn copy_params(primary: &Address, options: &Options) -> CopyParams {
     CopyParams {
         primary: primary.clone(),
         until: Lsn::MAX,
+        cluster_node: None,
         open: open_params(UnixMs::ZERO, options),
         wall_time,
     }

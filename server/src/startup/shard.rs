@@ -83,7 +83,7 @@ impl Process {
             node,
             batch: opened.batch,
             clock,
-            commit: Commit::new(wal, options.appendfsync),
+            commit: Commit::new(wal, options.appendfsync.into()),
             housekeeping,
             storage,
             stats: Stats::new(identity),

@@ -4,6 +4,7 @@
 //! features are in [`unsupported`](super::unsupported).
 
 mod clients;
+mod cluster;
 mod diagnostics;
 mod memory;
 mod replication;
@@ -23,6 +24,11 @@ pub const OPTIONS: &[OptionRow] = &[
     replication::PRIORITY,
     replication::ANNOUNCE_IP,
     replication::ANNOUNCE_PORT,
+    cluster::NODES,
+    cluster::ANNOUNCE,
+    cluster::WITNESS,
+    cluster::MEMBER_TIMEOUT,
+    cluster::FAILOVER_TIMEOUT,
     startup::DATABASES,
     clients::PROTO_MAX_BULK_LEN,
     memory::MAXMEMORY,

@@ -1,0 +1,48 @@
+//! Turns a connection into a link after `IDEMREPL`.
+
+use std::rc::Weak;
+use std::time::Duration;
+
+use idem_protocol::repl::{self, Hello, Message};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::connection_limits::Socket;
+use crate::core::Shard;
+
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A hello with the longest history has 25 KB.
+const HELLO_BYTES_MAX: usize = 32 << 10;
+
+/// Passes the socket to the core. `input` holds the bytes after the command.
+///
+/// The reference is weak, so that a silent peer cannot keep the old keyspace in memory during a restart.
+pub(super) async fn start(shard: Weak<Shard>, mut socket: Socket, mut input: Vec<u8>) {
+    let mut peer = None;
+    if shard
+        .upgrade()
+        .is_some_and(|shard| shard.core.borrow().state.replication.cluster.is_some())
+    {
+        let Ok(Some(hello)) = timeout(HELLO_TIMEOUT, peek_hello(&mut socket.stream, &mut input)).await else {
+            return tracing::debug!("a link ended without a valid hello");
+        };
+        peer = Some(hello);
+    }
+    if let (Some(shard), Ok(stream)) = (shard.upgrade(), socket.stream.into_std()) {
+        shard.core.borrow_mut().accept_link(stream, input, peer.as_ref());
+    }
+}
+
+/// Reads until `input` begins with a whole hello.
+async fn peek_hello(stream: &mut TcpStream, input: &mut Vec<u8>) -> Option<Hello> {
+    while input.len() <= HELLO_BYTES_MAX {
+        match repl::decode(input).ok()? {
+            Some((Message::Hello(hello), _)) => return Some(hello),
+            Some(_) => break,
+            None => stream.read_buf(input).await.ok().filter(|count| *count > 0)?,
+        };
+    }
+    None
+}

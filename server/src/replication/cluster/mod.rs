@@ -1,0 +1,15 @@
+//! Connects the cluster rules ([`idem_replica::cluster`]) and the register ([`idem_cluster`]) to the core.
+//!
+//! ```text
+//! Raft thread ── register, status ──▶ Coordinator ── new epoch ───▶ close links, store it, promote or follow
+//! link threads ── acks, heartbeats ─▶      │ ──────── committed ───▶ barrier
+//! Raft thread ◀── proposals ───────────────┘ ──────── service ─────▶ run, pause or refuse commands
+//! ```
+//!
+//! This module makes no decision about roles or members.
+
+mod drive;
+mod state;
+
+pub(crate) use state::Admission;
+pub use state::{Cluster, ClusterParts};
