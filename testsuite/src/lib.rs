@@ -38,6 +38,7 @@ pub mod hostile;
 pub mod invariants;
 pub mod kill_loop;
 pub mod ledger;
+pub mod nodes;
 pub mod oracle;
 pub mod process;
 pub mod require;
