@@ -29,6 +29,7 @@
 
 pub mod bench;
 pub mod clients;
+pub mod cluster;
 pub mod contract;
 mod env;
 pub mod faults;

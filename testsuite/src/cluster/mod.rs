@@ -1,0 +1,26 @@
+//! Clusters of real processes, and their faults.
+//!
+//! ```text
+//! let mut cluster = Cluster::three(&options());
+//! let old = cluster.primary();
+//! cluster[old].kill();
+//! assert_eq!(cluster[cluster.primary()].ask("SET k v"), "OK");
+//! cluster[old].start();
+//! cluster.stop_and_compare();
+//! ```
+//!
+//! An overloaded machine can cause a failover or a removal at any time. A test either tolerates that, or prevents it
+//! with [`Timeouts::PATIENT`].
+
+mod deployment;
+mod network;
+mod timeouts;
+
+pub use deployment::{Cluster, WITNESS};
+pub use network::{Network, Traffic};
+pub use timeouts::Timeouts;
+
+/// Whether `IDEM_CLUSTER_LONG` is 1.
+pub fn is_long() -> bool {
+    crate::env::number("IDEM_CLUSTER_LONG", 0) == 1
+}

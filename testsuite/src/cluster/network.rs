@@ -1,0 +1,225 @@
+//! Partitions without privileges: a TCP proxy at the announced address of each node.
+//!
+//! The hello of a link names its sender and its kind. A cut holds back the bytes and the close of the matching links, as
+//! packet loss does. After [`Network::heal`], the old bytes arrive late. Client connections are never cut.
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use idem_protocol::repl::{self, Hello, LinkKind, Message};
+
+/// A connection without a hello in this many bytes belongs to a client.
+const PREFIX_BYTES_MAX: usize = 32 << 10;
+
+/// The links that a cut affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Traffic {
+    /// Raft and the status reports.
+    Votes,
+    /// Records, heartbeats and acks.
+    Data,
+    /// Both kinds.
+    All,
+}
+
+/// The proxies of one cluster. Nodes are named by their index.
+pub struct Network {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    addresses: Vec<SocketAddr>,
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    /// The source, the target and the kind of the bytes that do not pass.
+    cuts: Vec<(usize, usize, Traffic)>,
+    is_dropped: bool,
+}
+
+impl Shared {
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Network {
+    pub(super) fn to(nodes: &[SocketAddr]) -> Network {
+        let bind = |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
+        let listeners: Vec<_> = nodes.iter().map(bind).collect();
+        let shared = Arc::new(Shared {
+            addresses: listeners
+                .iter()
+                .map(|listener| listener.local_addr().expect("the listener is bound"))
+                .collect(),
+            state: Mutex::default(),
+            changed: Condvar::new(),
+        });
+        for (index, listener) in listeners.into_iter().enumerate() {
+            let (shared, address) = (Arc::clone(&shared), nodes[index]);
+            std::thread::spawn(move || {
+                for caller in listener
+                    .incoming()
+                    .flatten()
+                    .take_while(|_| !shared.lock().is_dropped)
+                {
+                    // While the node is down, the caller sees a closed connection.
+                    let _ = Link::spawn(caller, index, address, &shared);
+                }
+            });
+        }
+        Network { shared }
+    }
+
+    /// The announced addresses.
+    pub fn addresses(&self) -> &[SocketAddr] {
+        &self.shared.addresses
+    }
+
+    /// Holds back `traffic` in one direction, whichever node has opened the link.
+    pub fn cut_one_way(&self, source: usize, target: usize, traffic: Traffic) {
+        self.shared.lock().cuts.push((source, target, traffic));
+    }
+
+    /// Holds back `traffic` between two nodes.
+    pub fn cut(&self, a: usize, b: usize, traffic: Traffic) {
+        self.cut_one_way(a, b, traffic);
+        self.cut_one_way(b, a, traffic);
+    }
+
+    /// Holds back `traffic` between `node` and all other nodes.
+    pub fn isolate(&self, node: usize, traffic: Traffic) {
+        for other in (0..self.addresses().len()).filter(|other| *other != node) {
+            self.cut(node, other, traffic);
+        }
+    }
+
+    /// Removes all cuts.
+    pub fn heal(&self) {
+        self.shared.lock().cuts.clear();
+        self.shared.changed.notify_all();
+    }
+}
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!(
+                "the nodes announce {:?}; the cuts are {:?}",
+                self.addresses(),
+                self.shared.lock().cuts
+            );
+        }
+        self.shared.lock().is_dropped = true;
+        self.heal();
+        // Wakes the accepting threads.
+        for address in self.addresses() {
+            let _ = TcpStream::connect(address);
+        }
+    }
+}
+
+/// One connection, with a thread for each direction.
+struct Link {
+    caller: TcpStream,
+    callee: TcpStream,
+    callee_index: usize,
+    /// The caller's index and the kind of the link, once the hello of a cluster node has arrived.
+    identity: OnceLock<(usize, Traffic)>,
+    shared: Arc<Shared>,
+}
+
+impl Link {
+    fn spawn(
+        caller: TcpStream,
+        callee_index: usize,
+        address: SocketAddr,
+        shared: &Arc<Shared>,
+    ) -> io::Result<()> {
+        let callee = TcpStream::connect(address)?;
+        callee.set_nodelay(true)?;
+        caller.set_nodelay(true)?;
+        let link = Arc::new(Link {
+            caller,
+            callee,
+            callee_index,
+            identity: OnceLock::new(),
+            shared: Arc::clone(shared),
+        });
+        for is_from_caller in [true, false] {
+            let link = Arc::clone(&link);
+            std::thread::spawn(move || link.forward(is_from_caller));
+        }
+        Ok(())
+    }
+
+    fn forward(&self, is_from_caller: bool) {
+        let (mut source, mut target) = if is_from_caller {
+            (&self.caller, &self.callee)
+        } else {
+            (&self.callee, &self.caller)
+        };
+        let (mut buffer, mut prefix) = ([0; 16 << 10], Vec::new());
+        loop {
+            let count = source.read(&mut buffer).unwrap_or(0);
+            if is_from_caller && self.identity.get().is_none() && prefix.len() < PREFIX_BYTES_MAX {
+                prefix.extend_from_slice(&buffer[..count]);
+                find_hello(&prefix).inspect(|hello| self.identify(hello));
+            }
+            self.wait_while_cut(is_from_caller);
+            if count == 0 || target.write_all(&buffer[..count]).is_err() {
+                let _ = target.shutdown(Shutdown::Write);
+                return;
+            }
+        }
+    }
+
+    fn identify(&self, hello: &Hello) {
+        let traffic = if hello.kind == LinkKind::Voter {
+            Traffic::Votes
+        } else {
+            Traffic::Data
+        };
+        if let Some(index) = self
+            .shared
+            .addresses
+            .iter()
+            .position(|address| address.to_string() == hello.address)
+        {
+            self.identity.get_or_init(|| (index, traffic));
+        }
+    }
+
+    fn wait_while_cut(&self, is_from_caller: bool) {
+        let Some(&(caller, traffic)) = self.identity.get() else {
+            return;
+        };
+        let (source, target) = if is_from_caller {
+            (caller, self.callee_index)
+        } else {
+            (self.callee_index, caller)
+        };
+        let is_cut = |state: &mut State| {
+            [traffic, Traffic::All]
+                .iter()
+                .any(|kind| state.cuts.contains(&(source, target, *kind)))
+        };
+        drop(self.shared.changed.wait_while(self.shared.lock(), is_cut));
+    }
+}
+
+/// The hello in the first bytes of a connection, if it is complete.
+fn find_hello(prefix: &[u8]) -> Option<Hello> {
+    let greetings: [&[u8]; 2] = [b"IDEMREPL 1\r\n", b"*2\r\n$8\r\nIDEMREPL\r\n$1\r\n1\r\n"];
+    let rest = greetings
+        .iter()
+        .find_map(|greeting| prefix.strip_prefix(*greeting))?;
+    match repl::decode(rest) {
+        Ok(Some((Message::Hello(hello), _))) => Some(hello),
+        _ => None,
+    }
+}
