@@ -33,6 +33,8 @@ const PREFIX_BYTES: usize = 16;
 
 /// The pending change of a cluster node whose start truncated an unproven tail. It must compare its log before it leads.
 pub const PENDING_UNPROVEN: u8 = 3;
+/// The pending change of a cluster node that is truncating a diverged tail. The next start completes the truncation.
+pub const PENDING_REWIND: u8 = 4;
 
 /// The replication role of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

@@ -13,10 +13,11 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_protocol::wal::segment_name;
+use idem_protocol::{Epoch, Lsn};
 use idem_wal::control::CONTROL_NAME;
+use idem_wal::recovery::{OpenParams, create_cluster_log};
 use idem_wal::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX};
 use idem_wal::storage::{Dir, DiskStorage};
 use idem_wal::{FatalError, WriteError};
@@ -26,6 +27,9 @@ pub const PENDING_START_OVER: u8 = 1;
 
 /// The pending change of a new copy. Its detail names the old log's directory in `diverged/`.
 pub(crate) const PENDING_INSTALL: u8 = 2;
+
+/// The name in `diverged/` of a log without records. Such a log is not kept.
+const EMPTY_LOG_NAME: &str = "0-0";
 
 const NEXT: &str = "next";
 const SUBDIRECTORIES: [&str; 2] = [Dir::Wal.path(), Dir::Snap.path()];
@@ -60,6 +64,24 @@ pub(crate) fn create_next(dir: &Path) -> Result<DiskStorage, WriteError> {
     Ok(storage)
 }
 
+/// Commits the empty log of a new cluster node, which [`finish`] then installs. The node knows of `newest_epoch`.
+///
+/// `old` is the last epoch number and the end of the present log. With `None`, that log is not kept.
+pub fn commit_empty(
+    dir: &Path,
+    old: Option<(u64, Lsn)>,
+    newest_epoch: Epoch,
+    params: OpenParams,
+) -> io::Result<()> {
+    let (epoch, end) = old.unwrap_or_default();
+    let storage = create_next(dir).map_err(io::Error::other)?;
+    let prepare = |control: &mut Control| {
+        control.newest_epoch = newest_epoch;
+        (control.pending_change, control.pending_detail) = (PENDING_INSTALL, unused_name(dir, epoch, end));
+    };
+    create_cluster_log(&storage, params, prepare).map_err(io::Error::other)
+}
+
 pub(crate) fn remove_next(dir: &Path) -> io::Result<()> {
     ignore_missing(fs::remove_dir_all(dir.join(NEXT)))
 }
@@ -85,7 +107,11 @@ pub(crate) fn unused_name(dir: &Path, epoch: u64, end: Lsn) -> String {
     name
 }
 
-/// Installs a committed copy, if there is one. Returns the new path of the old log, if this call moved it.
+fn is_name(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|byte| b"0123456789-+".contains(&byte))
+}
+
+/// Installs a committed copy, if there is one. Returns the new path of the old log, if this call moved and kept it.
 ///
 /// The caller holds the directory lock and has closed the old log. After an error, the process must exit.
 pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
@@ -93,7 +119,6 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     if !next.is_dir() || !next.join(CONTROL_NAME).try_exists()? {
         return Ok(None);
     }
-    let is_name = |name: &str| !name.is_empty() && name.bytes().all(|byte| b"0123456789-+".contains(&byte));
     let control = Control::decode(&fs::read(next.join(CONTROL_NAME))?).ok();
     let control = control
         .filter(|control| control.pending_change == PENDING_INSTALL && is_name(&control.pending_detail))
@@ -115,8 +140,13 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     }
     move_log(&next, dir)?;
     remove_next(dir)?;
+    // The remaining steps only free space, so a failure must not stop the start.
+    if control.pending_detail.trim_end_matches('+') == EMPTY_LOG_NAME {
+        let _ = fs::remove_dir_all(dir.join(Dir::Diverged.join(&control.pending_detail)));
+        let _ = fs::remove_dir(dir.join(Dir::Diverged.path()));
+        return Ok(None);
+    }
     if let Some(old) = &moved {
-        // This only frees space, so a failure must not stop the start.
         let _ = prune(old);
     }
     Ok(moved)
@@ -149,7 +179,7 @@ fn move_log(source: &Path, target: &Path) -> io::Result<()> {
 }
 
 /// Removes the spares of `newest`, and then the oldest of its sibling logs until the total fits the limit.
-fn prune(newest: &Path) -> io::Result<()> {
+pub fn prune(newest: &Path) -> io::Result<()> {
     for entry in fs::read_dir(newest.join(Dir::Wal.path()))?.flatten() {
         if entry.file_name().to_string_lossy().starts_with(SPARE_PREFIX) {
             fs::remove_file(entry.path())?;
@@ -157,7 +187,10 @@ fn prune(newest: &Path) -> io::Result<()> {
     }
     let mut older = Vec::new();
     for entry in fs::read_dir(newest.with_file_name(""))?.flatten() {
-        if entry.path() != newest && entry.file_type()?.is_dir() && entry.path().join(CONTROL_NAME).exists() {
+        if entry.path() != newest
+            && entry.file_type()?.is_dir()
+            && is_name(&entry.file_name().to_string_lossy())
+        {
             older.push((entry.metadata()?.modified()?, entry.path()));
         }
     }

@@ -112,6 +112,7 @@ fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
 /// Reads the bug to inject from `IDEM_SABOTAGE`. Only test builds have this function.
 #[cfg(feature = "sabotage")]
 fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
+    use idem_replica::cluster::Fault;
     use idem_server::startup::Sabotage;
     let mut sabotage = Sabotage::default();
     let word = std::env::var("IDEM_SABOTAGE").unwrap_or_default();
@@ -120,6 +121,10 @@ fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
         "reply-before-sync" => sabotage.node = idem_engine::Sabotage::ReplyBeforeSync,
         "message-before-sync" => sabotage.node = idem_engine::Sabotage::MessageBeforeSync,
         "follower-ignores-epoch" => sabotage.follower_ignores_epoch = true,
+        "member-removed-early" => sabotage.cluster = Some(Fault::RemoveEarly),
+        "member-added-late" => sabotage.cluster = Some(Fault::AddLate),
+        "non-member-promoted" => sabotage.cluster = Some(Fault::PromoteNonMember),
+        "epoch-reused" => sabotage.cluster = Some(Fault::ReuseEpoch),
         "no-directory-sync" => sabotage.no_directory_sync = true,
         "deadline-in-second-record" => sabotage.node = idem_engine::Sabotage::DeadlineInSecondRecord,
         _ => {

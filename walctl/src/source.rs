@@ -216,6 +216,10 @@ impl Storage for Source {
         read_only()
     }
 
+    fn move_to_diverged(&self, _: Dir, _: &str, _: &str) -> io::Result<()> {
+        read_only()
+    }
+
     fn remove(&self, _: Dir, _: &str) -> io::Result<()> {
         read_only()
     }

@@ -63,7 +63,7 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
                 report.end_lsn
             )
         }
-        refused => refusal_advice(refused, source.path()),
+        _ => refusal_advice(report, source.path()),
     }
 }
 

@@ -18,7 +18,7 @@ use super::rewrite::rewrite;
 use super::settings::{fixed_option, settings};
 use super::table::{OptionRow, option};
 use super::unsupported::missing_feature;
-use super::validate::check;
+use super::validate::{check, check_cluster_node};
 
 /// No valid option value is longer.
 const VALUE_BYTES_MAX: usize = 4096;
@@ -61,6 +61,7 @@ pub struct Configuration {
     file: Option<PathBuf>,
     /// The options set since startup.
     changed: BTreeSet<&'static str>,
+    is_cluster_node: bool,
 }
 
 impl Configuration {
@@ -73,7 +74,13 @@ impl Configuration {
             options,
             file,
             changed: BTreeSet::new(),
+            is_cluster_node: false,
         }
+    }
+
+    /// Makes CONFIG SET reject the values that a cluster does not allow.
+    pub fn restrict_to_cluster(&mut self) {
+        self.is_cluster_node = true;
     }
 
     /// The current options.
@@ -140,7 +147,15 @@ impl Configuration {
         for (row, value) in &rows {
             set(&mut options, row, value).map_err(|reason| failed(row.name, &reason))?;
         }
-        let contradiction = check(&options).err().map(|ConfigError(reason)| reason);
+        let for_role = if self.is_cluster_node {
+            check_cluster_node(&options)
+        } else {
+            Ok(())
+        };
+        let contradiction = check(&options)
+            .and(for_role)
+            .err()
+            .map(|ConfigError(reason)| reason);
         if let Some(reason) = contradiction.or_else(|| machine(&options))
             && let Some((first, _)) = rows.first()
         {

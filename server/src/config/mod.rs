@@ -25,7 +25,7 @@ pub use error::ConfigError;
 pub use live::{Configuration, SharedOptions};
 pub use options::{DebugAccess, FsyncPolicy, LogFormat, LogLevel, Options};
 pub use settings::settings;
-pub use validate::{check, warnings};
+pub use validate::{check, check_cluster_node, warnings};
 
 /// Builds the options from the flags and the `--config` file.
 ///

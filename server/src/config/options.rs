@@ -206,6 +206,14 @@ impl Default for Options {
 }
 
 impl Options {
+    /// The address under which this node forms or joins a cluster.
+    pub fn cluster_address(&self) -> Address {
+        self.announce.clone().unwrap_or_else(|| Address {
+            host: self.bind.to_string(),
+            port: self.port,
+        })
+    }
+
     /// The settings of the slow log and the latency monitor.
     pub fn thresholds(&self) -> Thresholds {
         Thresholds {

@@ -198,7 +198,10 @@ impl Core {
     /// Starts the work that any event can make due: replication, spare segments, seals and snapshots.
     fn start_due_work(&mut self, now: Instant) {
         self.replication_work(now);
-        if let Some(bytes) = self.log.space.next_spare(self.log.batch.wants_spare(), now) {
+        // A witness never writes a record, and a first copy replaces an empty log.
+        let is_unused = self.state.replication.cluster.is_some() && self.log.batch.history().is_empty();
+        let ahead = self.log.batch.wants_spare().filter(|_| !is_unused);
+        if let Some(bytes) = self.log.space.next_spare(ahead, now) {
             // After a failure, check the free space first. Each failed attempt would fill the disk with zeros again.
             let full =
                 self.log.space.has_failed() && self.storage.available_bytes().is_ok_and(|left| left < bytes);

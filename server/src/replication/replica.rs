@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use idem_engine::{Log, NotReplicated, Reservation};
-use idem_protocol::UnixMs;
 use idem_protocol::control::PENDING_UNPROVEN;
 use idem_protocol::wal::{RawRecord, scan};
+use idem_protocol::{Lsn, UnixMs};
 use idem_replica::LinkError;
 use idem_replica::first_copy::Copied;
 use idem_replica::follower::Follower;
@@ -113,7 +113,11 @@ impl Core {
             LinkEvent::Records(records) => upstream.queue.push_back(records),
             LinkEvent::Time(time) => self.heartbeat(time, now),
             LinkEvent::Copying(reason) => {
-                tracing::warn!("starting over from the primary {}: {reason}", upstream.address);
+                if appended == Lsn::ZERO {
+                    tracing::info!("copying the primary {}", upstream.address);
+                } else {
+                    tracing::warn!("starting over from the primary {}: {reason}", upstream.address);
+                }
                 (upstream.state, upstream.has_diverged) = (LinkState::Copying, true);
             }
             LinkEvent::Copied(copied) => self.commit_copy(*copied, now),

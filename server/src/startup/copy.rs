@@ -1,4 +1,4 @@
-//! The start steps that concern a replica's copy in `next/`.
+//! The start steps that concern a replica's copy in `next/` and its old records in `diverged/`.
 
 use std::path::Path;
 use std::time::Instant;
@@ -6,6 +6,8 @@ use std::time::Instant;
 use idem_protocol::repl::LinkKind;
 use idem_replica::receiver::reconnect_delay;
 use idem_replica::{Address, LinkError, first_copy, install};
+use idem_wal::recovery::rewind;
+use idem_wal::storage::{Dir, DiskStorage};
 
 use super::directory;
 use super::error::StartError;
@@ -22,6 +24,22 @@ pub(super) fn install_committed(dir: &Path) -> Result<(), StartError> {
             "the replica has started over; its old log is in {}",
             old.display()
         );
+    }
+    Ok(())
+}
+
+/// Completes the truncation of a diverged tail.
+pub(super) fn finish_rewind(storage: &DiskStorage, dir: &Path) -> Result<(), StartError> {
+    let finished = rewind::finish(storage).map_err(|error| StartError::rewind(dir, &error))?;
+    if let Some(rewind) = finished {
+        let tail = dir.join(Dir::Diverged.join(&rewind.name));
+        tracing::warn!(
+            "truncated the log at lsn {}; `walctl dump {}` shows the removed records",
+            rewind.lsn,
+            tail.display()
+        );
+        // This only frees space, so a failure must not stop the start.
+        let _ = install::prune(&tail);
     }
     Ok(())
 }

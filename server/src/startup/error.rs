@@ -1,5 +1,9 @@
 //! The error of a failed start.
 
+use std::path::Path;
+
+use idem_wal::recovery::OpenError;
+
 use crate::config::ConfigError;
 use crate::exit::Exit;
 
@@ -22,6 +26,14 @@ impl StartError {
 
     pub(super) fn signals(error: std::io::Error) -> StartError {
         StartError::failure(format!("cannot register signal handlers: {error}"))
+    }
+
+    pub(super) fn rewind(dir: &Path, error: &OpenError) -> StartError {
+        StartError::failure(format!(
+            "cannot truncate the diverged log in {}: {error}. Check the disk and start the node again, or start it with \
+             an empty directory",
+            dir.display()
+        ))
     }
 
     pub(super) fn usage(message: String) -> StartError {

@@ -8,8 +8,9 @@
 //! Each number is the exit code when that step fails. Verification only reads. Opening is the first write to the log.
 //!
 //! A replica that has made a new copy shuts down and repeats the steps from "verify". It keeps the lock, the port and the
-//! options.
+//! options. A cluster node does the same to truncate a diverged tail, and also keeps its Raft thread.
 
+mod cluster;
 mod copy;
 mod directory;
 mod error;
@@ -36,6 +37,7 @@ use crate::descriptors::clients_allowed;
 use crate::entropy::random;
 use crate::exit::Exit;
 use crate::listener::{self, Bound};
+use crate::replication::Replication;
 use crate::shutdown::{self, Signals};
 use crate::stats::run_id;
 
@@ -55,12 +57,13 @@ pub async fn run(
         .map_err(|error| StartError::failure(format!("cannot read the listening address: {error}")))?;
     let signals = Signals::register().map_err(StartError::signals)?;
     let config = Configuration::new(options, settings.config_file.clone());
-    let process = Process {
+    let mut process = Process {
         settings,
         lock,
         existed,
         address,
         run_id: run_id(&random()),
+        cluster: None,
     };
     let (mut core_loop, mut ready) = process.start_shard(config, signals)?;
     let mut listener = bound
@@ -73,13 +76,17 @@ pub async fn run(
         let acceptor = tokio::task::spawn_local(listener::accept(Rc::clone(&shard), listener));
         tracing::info!("{ready}");
 
-        while !core_loop.turn().await && !shard.core.borrow().state.replication.restarting {}
+        while !core_loop.turn().await && !must_stop(&shard.core.borrow().state.replication) {}
         let exit = shutdown::stop(&mut core_loop).await;
-        if core_loop.signalled || exit != Exit::Clean {
+        let (refusal, truncate_at) = match &shard.core.borrow().state.replication.cluster {
+            Some(cluster) => (cluster.refusal.clone(), cluster.truncate_at),
+            None => (None, None),
+        };
+        if core_loop.signalled || exit != Exit::Clean || refusal.is_some() {
             // Other threads may still write to the directory, so the lock must last until the process exits. Freeing
             // millions of entries would only delay the exit.
             std::mem::forget((process, core_loop));
-            return Ok(exit);
+            return refusal.map_or(Ok(exit), |reason| Err(StartError::usage(reason)));
         }
         // Both tasks hold the old keyspace, which must be freed before the new one is loaded.
         subscribers.abort();
@@ -87,8 +94,17 @@ pub async fn run(
         listener = kept.ok().flatten().expect("a restart keeps the listener");
         drop(shard);
         let (config, signals) = retire(core_loop).await;
+        process.prepare_restart(truncate_at, config.options())?;
         (core_loop, ready) = process.start_shard(config, signals)?;
     }
+}
+
+fn must_stop(replication: &Replication) -> bool {
+    replication.restarting
+        || replication
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.refusal.is_some())
 }
 
 /// Waits for the housekeeping thread, which could otherwise write the old state into the new control file.

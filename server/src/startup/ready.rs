@@ -10,7 +10,7 @@ use idem_protocol::{Epoch, Lsn};
 pub struct Ready {
     /// The listening address.
     pub address: SocketAddr,
-    /// `primary` or `replica`.
+    /// `primary`, `replica` or `witness`. A data node of a cluster always starts as a replica.
     pub role: &'static str,
     /// The epoch of the last EpochStart.
     pub epoch: Epoch,

@@ -93,11 +93,11 @@ pub(super) fn recover(
     })
     .map_err(StartError::signals)?;
     check_verdict(&report, options)?;
-    // A replica holds all databases of its primary, even those that its own clients cannot select.
+    // A replica or cluster node holds all databases of its primary, even those that its own clients cannot select.
     let is_replica = report
         .control
         .as_ref()
-        .is_some_and(|control| control.role == Role::Replica);
+        .is_some_and(|control| control.role != Role::Primary);
     if rebuild.databases_needed > options.databases && !is_replica {
         return Err(StartError::usage(format!(
             "databases: {} are configured, but the log in {} has records for {}; start with --databases {2} or more",
@@ -173,7 +173,7 @@ fn refusal(report: &LogReport, options: &Options, by_option: bool) -> String {
     write!(
         text,
         "\nnothing was changed; `walctl verify {dir}` shows all findings.\n{}",
-        refusal_advice(report.verdict, &options.dir)
+        refusal_advice(report, &options.dir)
     )
     .expect("a string takes every write");
     text

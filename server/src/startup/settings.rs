@@ -14,6 +14,8 @@ pub struct Sabotage {
     pub no_directory_sync: bool,
     /// A replica does not check epochs.
     pub follower_ignores_epoch: bool,
+    /// The rule that a cluster node violates.
+    pub cluster: Option<idem_replica::cluster::Fault>,
 }
 
 /// Start parameters that are not options.

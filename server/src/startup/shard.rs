@@ -4,14 +4,15 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use idem_engine::{Node, NodeConfig};
-use idem_protocol::UnixMs;
+use idem_protocol::{Lsn, UnixMs};
 use idem_wal::housekeeping::{Housekeeping, HousekeepingParams};
 use idem_wal::lock::DirLock;
-use idem_wal::recovery::{self, LogReport, Opened, Verdict};
+use idem_wal::recovery::{self, LogReport, Opened, Verdict, rewind};
 use idem_wal::storage::DiskStorage;
 use idem_wal::thread::WalThread;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
+use super::cluster::{self, ClusterNode, Start};
 use super::error::StartError;
 use super::ready::Ready;
 use super::settings::Settings;
@@ -36,12 +37,14 @@ pub(super) struct Process {
     pub(super) existed: bool,
     pub(super) address: SocketAddr,
     pub(super) run_id: String,
+    /// Present on a cluster node, from the first start on.
+    pub(super) cluster: Option<ClusterNode>,
 }
 
 impl Process {
     /// Recovers the log, opens it and starts the background threads.
     pub(super) fn start_shard(
-        &self,
+        &mut self,
         config: Configuration,
         signals: Signals,
     ) -> Result<(CoreLoop, Ready), StartError> {
@@ -92,14 +95,13 @@ impl Process {
             config,
             levels: self.settings.levels.clone(),
         });
-        self.take_role(&mut core, replication);
+        let role = match &self.cluster {
+            Some(node) => node.join(&mut core, replication, &opened.control.read(), &self.settings),
+            None => self.take_role(&mut core, replication),
+        };
         let ready = Ready {
             address: self.address,
-            role: if core.node.is_replica() {
-                "replica"
-            } else {
-                "primary"
-            },
+            role,
             epoch: opened.epoch,
             lsn: opened.end_lsn,
             records,
@@ -109,9 +111,28 @@ impl Process {
         Ok((CoreLoop::new(Shard::new(core), receiver, signals), ready))
     }
 
-    /// Replays the log. A new replica first copies its primary.
-    fn recover(&self, options: &Options) -> Result<(DiskStorage, Node, LogReport), StartError> {
-        // Each pass needs its own storage, which caches the descriptors of `wal` and `snap` on first use.
+    /// Notes the truncation that a cluster node has asked for. The log is closed.
+    pub(super) fn prepare_restart(
+        &mut self,
+        truncate_at: Option<Lsn>,
+        options: &Options,
+    ) -> Result<(), StartError> {
+        let storage = self.storage(options)?;
+        let Some(node) = &mut self.cluster else {
+            return Ok(());
+        };
+        node.can_truncate = true;
+        if let Some(lsn) = truncate_at
+            && !rewind::begin(&storage, lsn).map_err(|error| StartError::rewind(&options.dir, &error))?
+        {
+            tracing::warn!("no snapshot or log start lies below lsn {lsn}; this node needs a new copy");
+            node.can_truncate = false;
+        }
+        Ok(())
+    }
+
+    /// Each log needs its own storage, which caches the descriptors of `wal` and `snap` on first use.
+    fn storage(&self, options: &Options) -> Result<DiskStorage, StartError> {
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
         let mut storage = self
             .lock
@@ -121,9 +142,27 @@ impl Process {
         if self.settings.sabotage.no_directory_sync {
             storage.set_sabotage_no_directory_sync();
         }
+        Ok(storage)
+    }
+
+    /// Replays the log. A new replica first copies its primary, and a new cluster node first creates an empty log.
+    fn recover(&mut self, options: &Options) -> Result<(DiskStorage, Node, LogReport), StartError> {
+        let storage = self.storage(options)?;
         let path = storage.current_path();
         copy::install_committed(&path)?;
+        copy::finish_rewind(&storage, &path)?;
         let (node, report) = recover::recover(&storage, options, self.node_config(options))?;
+        if self.cluster.is_none() {
+            match cluster::start(&storage, &report, options)? {
+                Start::NoCluster => {}
+                Start::Started(node) => self.cluster = Some(node),
+                Start::StartedEmpty(started) => {
+                    self.cluster = Some(started);
+                    drop(node);
+                    return self.recover(options);
+                }
+            }
+        }
         if report.verdict == Verdict::New {
             if let Some(primary) = &options.replicaof {
                 copy::make_first(&path, primary, options, self.address.port())?;
@@ -147,7 +186,8 @@ impl Process {
         }
     }
 
-    fn take_role(&self, core: &mut Core, replication: Replication) {
+    /// Returns the role for the ready line.
+    fn take_role(&self, core: &mut Core, replication: Replication) -> &'static str {
         let stored = replication.upstream.as_ref().map(|upstream| &upstream.address);
         if let Some(option) = core
             .config
@@ -170,7 +210,9 @@ impl Process {
             core.node.demote();
             core.update_sync_policy();
             core.replication_work(Instant::now());
+            return "replica";
         }
+        "primary"
     }
 }
 

@@ -3,6 +3,7 @@
 use std::io;
 
 use super::report::Verdict;
+use crate::control::CONTROL_FILE_BYTES;
 use crate::error::{FatalError, WriteError, is_disk_full};
 
 /// Why a log could not be opened.
@@ -50,6 +51,10 @@ impl OpenError {
         } else {
             OpenError::Io { what, source }
         }
+    }
+
+    pub(super) fn control(error: WriteError) -> Self {
+        OpenError::write("the control file", CONTROL_FILE_BYTES, error)
     }
 
     pub(super) fn write(what: impl Into<String>, bytes: u64, error: WriteError) -> Self {

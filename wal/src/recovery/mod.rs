@@ -46,6 +46,7 @@ mod params;
 mod prepare;
 mod report;
 pub mod restore;
+pub mod rewind;
 mod scan;
 mod sink;
 mod tail;
@@ -54,7 +55,7 @@ mod verify;
 pub use cases::Row;
 pub use epoch::{Opened, epoch_start_bytes};
 pub use error::OpenError;
-pub use open::{begin_copy, open};
+pub use open::{begin_copy, create_cluster_log, open};
 pub use params::{OpenParams, VerifyOptions};
 pub use report::{
     Finding, FindingKind, Location, LogEnd, LogReport, SegmentSummary, SkippedSegment, SnapshotSummary,

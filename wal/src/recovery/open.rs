@@ -9,11 +9,11 @@
 //! 5. Write EpochStart.
 //! 6. Add the epoch to the history in the control file.
 //!
-//! A replica skips steps 5 and 6.
+//! A replica or cluster node skips steps 5 and 6.
 //!
 //! The server serves only after the last step, so a second crash cannot take back data that a reply revealed.
 
-use idem_protocol::control::{Control, Role};
+use idem_protocol::control::{Control, PENDING_REWIND, PENDING_UNPROVEN, Role};
 use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name};
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
 
@@ -24,15 +24,19 @@ use super::params::OpenParams;
 use super::report::{LogEnd, LogReport};
 use super::{cut, leftovers, prepare};
 use crate::batch::{Position, Spare};
-use crate::control::{CONTROL_FILE_BYTES, ControlFile};
+use crate::control::ControlFile;
 use crate::segment::{create_segment, spare_name};
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
 use crate::writer::WriterPosition;
 
+/// The file length of an empty log's segment. A witness never writes to it, and a first copy replaces it.
+const EMPTY_SEGMENT_BYTES: u64 = 1 << 20;
+
 /// Applies the verdict and, if the control file names the role primary, begins a new epoch.
 ///
 /// The caller holds the directory lock, and made `report` from this directory with `retain_tail`.
+/// It has called [`rewind::finish`](super::rewind::finish) first.
 pub fn open<S: Storage>(
     storage: &S,
     report: LogReport,
@@ -44,11 +48,28 @@ pub fn open<S: Storage>(
     create_directories(storage)?;
     let mut notes = Vec::new();
     let (control, resume) = if report.row == Row::New {
-        create_log(storage, &mut params, &mut notes)?
+        create_log(storage, &mut params, &mut notes, |_| ())?
     } else {
         recover_log(storage, &report, &params, &mut notes)?
     };
     resume_log(storage, control, resume, EpochReason::Start, params, notes)
+}
+
+/// Creates the log of a new cluster node: random ids, no record and no epoch. The directory's verdict must be NEW.
+///
+/// `prepare` can change the control file before its first write. The caller verifies and opens the log afterwards.
+pub fn create_cluster_log<S: Storage>(
+    storage: &S,
+    mut params: OpenParams,
+    prepare: impl FnOnce(&mut Control),
+) -> Result<(), OpenError> {
+    create_directories(storage)?;
+    params.segment_bytes = params.segment_bytes.min(EMPTY_SEGMENT_BYTES);
+    create_log(storage, &mut params, &mut Vec::new(), |control| {
+        (control.role, control.clean_end) = (Role::ClusterNode, Some(Lsn::ZERO));
+        prepare(control);
+    })?;
+    Ok(())
 }
 
 /// Creates an empty log that continues another node's log at `first`. It begins no epoch.
@@ -87,6 +108,7 @@ fn create_log<S: Storage>(
     storage: &S,
     params: &mut OpenParams,
     notes: &mut Vec<String>,
+    prepare: impl FnOnce(&mut Control),
 ) -> Result<(ControlFile<S>, Resume), OpenError> {
     sync_directory(storage, Dir::Root)?;
     let spares = leftovers::clean_up(storage, None, notes)?;
@@ -96,13 +118,13 @@ fn create_log<S: Storage>(
         role: Role::Primary,
         ..Control::default()
     };
+    prepare(&mut control);
     let resume = Resume {
         writer: create_first_segment(storage, &mut control, Lsn::ZERO, params)?,
         spares,
         epoch_number: Some(1),
     };
-    let control = ControlFile::create(storage.clone(), control)
-        .map_err(|error| OpenError::write("the control file", CONTROL_FILE_BYTES, error))?;
+    let control = ControlFile::create(storage.clone(), control).map_err(OpenError::control)?;
     Ok((control, resume))
 }
 
@@ -160,6 +182,11 @@ fn recover_log<S: Storage>(
         .control
         .clone()
         .expect("an accepted log has a control file");
+    // Otherwise the next start would truncate the records of this run.
+    assert_ne!(
+        control.pending_change, PENDING_REWIND,
+        "the caller has finished the rewind"
+    );
     let (lsn, writer) = (report.end_lsn, writer_position(report, end));
 
     // The steps that need space come first, so that a full disk leaves the log unchanged.
@@ -194,6 +221,16 @@ fn recover_log<S: Storage>(
     }
     cut::prune(storage, notes)?;
 
+    let is_unproven = control.role == Role::ClusterNode && report.row == Row::E;
+    let control = ControlFile::adopt(storage.clone(), control);
+    // Once the tail is erased, only this mark shows that the node may lack records that it acknowledged.
+    if is_unproven {
+        control
+            .try_update(|control| {
+                (control.pending_change, control.pending_detail) = (PENDING_UNPROVEN, String::new())
+            })
+            .map_err(OpenError::control)?;
+    }
     // Row A proves that the last sync of the previous process succeeded.
     if report.row != Row::A {
         prepare::rewrite_tail(storage, end, tail)?;
@@ -201,14 +238,13 @@ fn recover_log<S: Storage>(
     prepare::complete_padding(storage, end)?;
     prepare::sync_accepted(storage, report)?;
 
-    let control = ControlFile::adopt(storage.clone(), control);
     control
         .try_update(|control| {
             control.clean_end = None;
             control.newest_segment = Some(end.segment_first);
             control.history = merged_history(&control.history, &report.epochs, lsn);
         })
-        .map_err(|error| OpenError::write("the control file", CONTROL_FILE_BYTES, error))?;
+        .map_err(OpenError::control)?;
     Ok((
         control,
         Resume {

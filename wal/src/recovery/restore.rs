@@ -19,7 +19,7 @@ use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
 use super::epoch::{Opened, Resume, epoch_start_bytes, resume_log, salt};
 use super::error::OpenError;
 use super::params::OpenParams;
-use super::report::Verdict;
+use super::report::{LogReport, Verdict};
 use crate::batch::Position;
 use crate::control::ControlFile;
 use crate::history::HISTORY_MAX;
@@ -29,9 +29,9 @@ use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
 use crate::writer::WriterPosition;
 
-/// The next steps after `dir` was refused with `verdict`. The last line is the [`restore_command`].
-pub fn refusal_advice(verdict: Verdict, dir: &Path) -> String {
-    let advice = match verdict {
+/// The next steps after `dir` was refused with `report`. The last line is the [`restore_command`].
+pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
+    let advice = match report.verdict {
         Verdict::Foreign => {
             "use the version that wrote these files, or move the foreign files away. If damage remains"
         }
@@ -48,7 +48,17 @@ pub fn refusal_advice(verdict: Verdict, dir: &Path) -> String {
         }
         _ => "restore into a new directory. The command reports any loss first",
     };
-    format!("Next: {advice}:\n  {}", restore_command(dir))
+    let is_cluster_node = report
+        .control
+        .as_ref()
+        .is_some_and(|control| control.role == Role::ClusterNode);
+    let rejoin = if is_cluster_node {
+        "keep this directory, and start the node with an empty directory and --cluster-nodes. It copies the \
+         cluster's data.\nOnly if the cluster is lost: "
+    } else {
+        ""
+    };
+    format!("Next: {rejoin}{advice}:\n  {}", restore_command(dir))
 }
 
 /// The shell command that repairs `dir` into an unused directory beside it. The server and `walctl verify` print it.

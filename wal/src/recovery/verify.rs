@@ -19,14 +19,14 @@ const LIVE_ATTEMPTS: usize = 5;
 /// durable.
 pub fn verify_log<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut dyn Sink) -> LogReport {
     let attempts = if options.live { LIVE_ATTEMPTS } else { 1 };
-    let mut report = scan_directory(storage, options, sink);
+    let mut report = scan_directory(storage, options, Lsn::MAX, sink);
     for _ in 1..attempts {
         // Concurrent writes and removals can look like damage. Real damage persists across scans.
         if !report.row.refuses() {
             break;
         }
         sink.reset();
-        report = scan_directory(storage, options, sink);
+        report = scan_directory(storage, options, Lsn::MAX, sink);
     }
     if options.live && !report.row.refuses() && report.row != Row::New {
         limit_to_synced(&mut report);
@@ -61,21 +61,29 @@ fn limit_to_synced(report: &mut LogReport) {
         .retain(|finding| finding.kind == FindingKind::Warning);
 }
 
-fn scan_directory<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut dyn Sink) -> LogReport {
+/// Scans from the newest valid snapshot that ends at or below `base_end_max`.
+pub(super) fn scan_directory<S: Storage>(
+    storage: &S,
+    options: &VerifyOptions,
+    base_end_max: Lsn,
+    sink: &mut dyn Sink,
+) -> LogReport {
     // A contradicted snapshot is detected only after reading the log up to its end. Each retry excludes one more
     // snapshot.
     let mut excluded: Vec<Lsn> = Vec::new();
     loop {
-        match Scan::new(storage, options, &excluded).run(sink) {
-            Outcome::Done(report) => return *report,
-            Outcome::SnapshotContradicted(start) => {
-                assert!(
-                    !excluded.contains(&start),
-                    "an excluded snapshot is not used again"
-                );
-                excluded.push(start);
-                sink.reset();
-            }
-        }
+        let start = match Scan::new(storage, options, &excluded).run(sink) {
+            Outcome::Done(report) => match &report.snapshot {
+                Some(base) if base.end > base_end_max => base.start,
+                _ => return *report,
+            },
+            Outcome::SnapshotContradicted(start) => start,
+        };
+        assert!(
+            !excluded.contains(&start),
+            "an excluded snapshot is not used again"
+        );
+        excluded.push(start);
+        sink.reset();
     }
 }

@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -214,6 +214,29 @@ impl Storage for DiskStorage {
         self.sync_failed.check()?;
         self.handles
             .with(dir, |directory| Ok(renameat(directory, from, directory, to)?))
+    }
+
+    fn move_to_diverged(&self, dir: Dir, name: &str, path: &str) -> io::Result<()> {
+        self.sync_failed.check()?;
+        let root = self.current_path();
+        let (source, target) = (root.join(dir.join(name)), root.join(Dir::Diverged.join(path)));
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(DIR_MODE)
+            .create(target.with_file_name(""))?;
+        match fs::rename(&source, &target) {
+            // `wal` and `snap` may be separate mounts.
+            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => drop(fs::copy(&source, &target)?),
+            other => other?,
+        }
+        for entry in target.ancestors().take_while(|entry| entry.starts_with(&root)) {
+            let entry = File::open(entry)?;
+            self.sync_failed.sync(|| entry.sync_all())?;
+        }
+        if source.try_exists()? {
+            self.remove(dir, name)?;
+        }
+        Ok(())
     }
 
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {

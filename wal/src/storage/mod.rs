@@ -69,6 +69,9 @@ pub trait Storage: Clone + Send + Sync + 'static {
     fn create(&self, dir: Dir, name: &str) -> io::Result<Self::File>;
     /// Renames a file within `dir`, replacing any file named `to`.
     fn rename(&self, dir: Dir, from: &str, to: &str) -> io::Result<()>;
+    /// Moves a file of `dir` to `diverged/<path>`, and creates the directories of `path`. The new name is durable on
+    /// return. The old name can reappear until `dir` is synced.
+    fn move_to_diverged(&self, dir: Dir, name: &str, path: &str) -> io::Result<()>;
     /// Removes a file, a symlink or an empty directory.
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()>;
     /// Whether the entry is a regular file with exactly one hard link. Writing to such a file changes no other file.

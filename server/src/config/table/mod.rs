@@ -110,6 +110,6 @@ mod tests {
         names.sort_unstable();
         names.dedup();
         assert_eq!(names.len(), count);
-        assert!(option("cluster-nodes").is_none());
+        assert!(option("tls-port").is_none());
     }
 }

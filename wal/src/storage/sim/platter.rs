@@ -173,7 +173,7 @@ impl Platter {
         Ok(())
     }
 
-    fn change(&mut self, dir: Dir, changes: Vec<(String, Option<FileId>)>) {
+    pub(super) fn change(&mut self, dir: Dir, changes: Vec<(String, Option<FileId>)>) {
         let names = self.names_mut(dir);
         apply_names(&mut names.volatile, &changes);
         names.unsynced.push(NameOp::Names(changes));

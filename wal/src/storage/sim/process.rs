@@ -115,6 +115,21 @@ impl Storage for SimStorage {
         Ok(())
     }
 
+    /// The simulated `diverged` has no subdirectories: the whole `path` is the name of an entry.
+    fn move_to_diverged(&self, dir: Dir, name: &str, path: &str) -> io::Result<()> {
+        self.create_dir(Dir::Diverged)?;
+        self.sync_dir(Dir::Root)?;
+        let id = self.alive()?.platter.find(dir, name)?;
+        self.alive()?
+            .platter
+            .change(Dir::Diverged, vec![(path.to_owned(), Some(id))]);
+        self.sync_dir(Dir::Diverged)?;
+        let mut machine = self.alive()?;
+        machine.tick()?;
+        machine.note(|| format!("move {} {}", dir.join(name), Dir::Diverged.join(path)));
+        machine.platter.remove(dir, name)
+    }
+
     fn remove(&self, dir: Dir, name: &str) -> io::Result<()> {
         let mut machine = self.alive()?;
         machine.tick()?;

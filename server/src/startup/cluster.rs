@@ -1,0 +1,318 @@
+//! Decides whether the server is a cluster node, and starts its Raft thread.
+//!
+//! A node id stands for a log and a Raft file together. A node that has lost either one gets a new id (rule 9).
+//!
+//! | log | Raft file | the node |
+//! |---|---|---|
+//! | any | its own, with a cluster | continues |
+//! | empty, of a cluster node | its own, without a cluster | continues to wait for a cluster |
+//! | of a cluster node | any other, or none | starts empty; its log moves to `diverged/` |
+//! | none | with a cluster, or damaged | starts empty |
+//! | none, or without client records | any other, or none | starts empty if `cluster-nodes` is given |
+//! | of a single server or replica | any other, or none | can found a cluster if `cluster-nodes` is given |
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Instant;
+use std::{fs, io};
+
+use idem_cluster::{Config, Consensus, FILE_NAME, Identity};
+use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
+use idem_protocol::{Epoch, Lsn, UnixMs};
+use idem_replica::{Address, install};
+use idem_wal::control::CONTROL_NAME;
+use idem_wal::recovery::{LogReport, create_cluster_log, epoch_start_bytes};
+use idem_wal::storage::DiskStorage;
+
+use super::directory;
+use super::error::StartError;
+use super::settings::Settings;
+use crate::config::{Options, check_cluster_node};
+use crate::core::Core;
+use crate::entropy::open_params;
+use crate::exit::end_at_once;
+use crate::replication::Replication;
+use crate::replication::cluster::{Cluster, ClusterParts};
+
+/// The part of a cluster node that outlives a restart inside the process.
+pub(super) struct ClusterNode {
+    consensus: Consensus,
+    address: Address,
+    is_witness: bool,
+    /// See [`ClusterParts::can_truncate`].
+    pub(super) can_truncate: bool,
+}
+
+/// The result of [`start`].
+pub(super) enum Start {
+    /// The server is a single server or a replica.
+    NoCluster,
+    Started(ClusterNode),
+    /// The node has a new, empty log. The caller must verify the directory again.
+    StartedEmpty(ClusterNode),
+}
+
+/// The Raft file, in relation to the log.
+enum RaftFile {
+    Own(Identity),
+    /// The file belongs to another log, or to an earlier state of this one.
+    Foreign(Identity),
+    Damaged(String),
+    Missing,
+}
+
+impl RaftFile {
+    fn read(dir: &Path, report: &LogReport) -> Result<RaftFile, StartError> {
+        let identity = match idem_cluster::read_identity(dir) {
+            Ok(Some(identity)) => identity,
+            Ok(None) => return Ok(RaftFile::Missing),
+            Err(idem_cluster::Error::Damaged(reason)) => return Ok(RaftFile::Damaged(reason)),
+            Err(error) => return Err(raft_error(dir, &error)),
+        };
+        let is_own = report.control.as_ref().is_some_and(|control| {
+            let has_joined = control.role == Role::ClusterNode && report.end_lsn > Lsn::ZERO;
+            control.node == identity.node && (identity.cluster.is_some() || !has_joined)
+        });
+        Ok(if is_own {
+            RaftFile::Own(identity)
+        } else {
+            RaftFile::Foreign(identity)
+        })
+    }
+
+    fn may_have_cluster(&self) -> bool {
+        match self {
+            RaftFile::Own(identity) | RaftFile::Foreign(identity) => identity.cluster.is_some(),
+            RaftFile::Damaged(_) => true,
+            RaftFile::Missing => false,
+        }
+    }
+
+    /// The reason why the directory is that of a cluster node, but cannot continue under its id.
+    fn loss(&self, control: Option<&Control>) -> Option<String> {
+        let Some(control) = control else {
+            return self.may_have_cluster().then(|| "its log is missing".to_owned());
+        };
+        match self {
+            _ if control.role != Role::ClusterNode => None,
+            RaftFile::Own(_) => None,
+            RaftFile::Foreign(_) => Some(format!("its file `{FILE_NAME}` does not belong to its log")),
+            RaftFile::Damaged(reason) => Some(format!("its file `{FILE_NAME}` is damaged ({reason})")),
+            RaftFile::Missing => Some(format!("its file `{FILE_NAME}` is missing")),
+        }
+    }
+}
+
+/// Applies the table above to a directory whose verdict allows a start. A configuration error changes nothing.
+pub(super) fn start(
+    storage: &DiskStorage,
+    report: &LogReport,
+    options: &Options,
+) -> Result<Start, StartError> {
+    let (dir, control) = (storage.current_path(), report.control.as_ref());
+    let raft = RaftFile::read(&dir, report)?;
+    let loss = raft.loss(control);
+    let has_role = control.is_some_and(|control| control.role == Role::ClusterNode);
+    let stored = match &raft {
+        RaftFile::Own(identity) if has_role || identity.cluster.is_some() => Some(identity),
+        _ => None,
+    };
+    if stored.is_none() && loss.is_none() && options.cluster_nodes.is_empty() {
+        return reject_cluster_options(options).map(|()| Start::NoCluster);
+    }
+    if !cfg!(feature = "cluster") {
+        return Err(StartError::usage(idem_cluster::Error::Unsupported.to_string()));
+    }
+    check_cluster_node(options)?;
+    let (address, is_witness) = address_and_kind(stored, options)?;
+    let has_data = loss.is_none() && has_client_records(report);
+    if is_witness && has_data {
+        return Err(StartError::usage(format!(
+            "witness: the log in {} has client records, but a witness holds no data; use an empty directory",
+            options.dir.display()
+        )));
+    }
+    warn_if_unreachable(&address, options);
+    let kept = control.filter(|_| stored.is_some() || has_data);
+    let control = match kept {
+        Some(control) => control.clone(),
+        None => start_empty(storage, report, &raft, options)?,
+    };
+    if let RaftFile::Damaged(_) = raft {
+        fs::remove_file(dir.join(FILE_NAME)).map_err(|error| raft_error(&dir, &error.into()))?;
+    }
+    let config = Config {
+        dir,
+        node: control.node,
+        log_cluster: control.cluster,
+        address: address.to_string(),
+        nodes: options.cluster_nodes.iter().map(Address::to_string).collect(),
+        is_witness,
+        has_data,
+        must_join: knows_of_cluster(&control),
+        on_fatal: end_at_once,
+    };
+    let consensus = Consensus::start(config).map_err(|error| raft_error(&options.dir, &error))?;
+    let node = ClusterNode {
+        consensus,
+        address,
+        is_witness,
+        can_truncate: true,
+    };
+    Ok(if kept.is_some() {
+        Start::Started(node)
+    } else {
+        Start::StartedEmpty(node)
+    })
+}
+
+fn raft_error(dir: &Path, error: &idem_cluster::Error) -> StartError {
+    StartError::failure(format!("cannot use {}: {error}", dir.join(FILE_NAME).display()))
+}
+
+fn reject_cluster_options(options: &Options) -> Result<(), StartError> {
+    let given = [
+        (options.witness, "witness"),
+        (options.announce.is_some(), "announce"),
+    ];
+    match given.into_iter().find(|(is_given, _)| *is_given) {
+        Some((_, name)) => Err(StartError::usage(format!(
+            "{name}: this server is not a cluster node; add --cluster-nodes or remove the option"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Whether the log has any record besides EpochStart. A log with a truncated history counts as having one.
+fn has_client_records(report: &LogReport) -> bool {
+    let stored = report.control.as_ref().map_or(0, |control| control.history.len());
+    report.end_lsn.get() > stored.max(report.epochs.len()) as u64 * epoch_start_bytes()
+}
+
+/// A node that knows of an epoch must not help to form an empty cluster. Every operation could run again there.
+fn knows_of_cluster(control: &Control) -> bool {
+    control.role == Role::ClusterNode && control.newest_epoch.number > 0
+}
+
+/// Gives the node an empty log and a new id. Returns the new control file.
+///
+/// Even a log without client records cannot stay, because its epoch numbers would fence the cluster's primary.
+fn start_empty(
+    storage: &DiskStorage,
+    report: &LogReport,
+    raft: &RaftFile,
+    options: &Options,
+) -> Result<Control, StartError> {
+    let (dir, old) = (storage.current_path(), report.control.as_ref());
+    let loss = raft.loss(old);
+    let must_join = loss.is_some() && (raft.may_have_cluster() || old.is_some_and(knows_of_cluster));
+    match &loss {
+        Some(reason) if options.cluster_nodes.is_empty() => {
+            return Err(StartError::usage(format!(
+                "{} belongs to a cluster node, but {reason}; nothing was changed. Start the node with --cluster-nodes \
+                 to join the cluster as a new node",
+                options.dir.display()
+            )));
+        }
+        Some(reason) if must_join => tracing::warn!(
+            "this cluster node gets a new node id and an empty log, because {reason}. It waits to join the running \
+             cluster. If the cluster is lost, `walctl restore` makes a new one from a member's log"
+        ),
+        _ => {}
+    }
+    // Epoch 1 preserves `must_join` across restarts, and fences no primary.
+    let newest_epoch = Epoch {
+        number: u64::from(must_join),
+        nonce: 0,
+    };
+    let params = open_params(UnixMs::ZERO, options);
+    let create = || {
+        if let Some(end) = &report.end {
+            let kept = loss.is_some().then_some((end.epoch.number, report.end_lsn));
+            install::commit_empty(&dir, kept, newest_epoch, params)?;
+            if let Some(path) = install::finish(&dir)? {
+                tracing::warn!("the old log of this node is in {}", path.display());
+            }
+        } else {
+            create_cluster_log(storage, params, |control| control.newest_epoch = newest_epoch)
+                .map_err(io::Error::other)?;
+        }
+        Control::decode(&fs::read(dir.join(CONTROL_NAME))?).map_err(io::Error::other)
+    };
+    create().map_err(|error| directory::cannot("create an empty log in", &options.dir, &error))
+}
+
+/// The node's address, and whether it is a witness. The options can change both until the node belongs to a cluster.
+fn address_and_kind(stored: Option<&Identity>, options: &Options) -> Result<(Address, bool), StartError> {
+    let (given, has_list) = (options.cluster_address(), !options.cluster_nodes.is_empty());
+    let Some(stored) = stored.filter(|stored| stored.cluster.is_some() || !has_list) else {
+        return Ok((given, options.witness));
+    };
+    let address: Address = stored.address.parse().map_err(|error| {
+        StartError::usage(format!(
+            "cannot use the address that is stored in {}: {error}",
+            options.dir.display()
+        ))
+    })?;
+    if given != address && (has_list || options.announce.is_some()) {
+        tracing::warn!(
+            "announce is {given}, but the stored address wins: {address}. Another address needs an empty directory"
+        );
+    }
+    if options.witness != stored.is_witness && (has_list || options.witness) {
+        let kind = if stored.is_witness { "witness" } else { "data node" };
+        tracing::warn!(
+            "the witness option has changed, but the stored kind wins: {kind}. Another kind needs an empty directory"
+        );
+    }
+    Ok((address, stored.is_witness))
+}
+
+/// This is not an error, because a proxy may forward the announced address.
+fn warn_if_unreachable(address: &Address, options: &Options) {
+    let is_loopback = address.host.eq_ignore_ascii_case("localhost")
+        || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    if options.bind.is_loopback() && !is_loopback {
+        tracing::warn!(
+            "this node announces {address} but listens only on {}, so other machines cannot reach it. \
+             On a trusted network, add --bind 0.0.0.0 --protected-mode no",
+            options.bind
+        );
+    }
+}
+
+impl ClusterNode {
+    /// Makes a new shard act as this node. Returns the role for the ready line.
+    #[cfg_attr(not(feature = "sabotage"), allow(unused_variables))]
+    pub(super) fn join(
+        &self,
+        core: &mut Core,
+        replication: Replication,
+        control: &Control,
+        settings: &Settings,
+    ) -> &'static str {
+        if control.pending_change == PENDING_UNPROVEN {
+            tracing::warn!(
+                "a start truncated an unproven tail, so this node may lack acknowledged records. It cannot become the \
+                 primary until it has compared its log with another member's, unless it is the only member"
+            );
+        }
+        let parts = ClusterParts {
+            consensus: self.consensus.clone(),
+            address: self.address.clone(),
+            is_witness: self.is_witness,
+            can_truncate: self.can_truncate,
+            #[cfg(feature = "sabotage")]
+            fault: settings.sabotage.cluster,
+        };
+        core.state.replication = replication;
+        #[cfg(feature = "sabotage")]
+        {
+            core.state.replication.ignores_epochs = settings.sabotage.follower_ignores_epoch;
+        }
+        core.config.restrict_to_cluster();
+        core.join_cluster(Cluster::new(parts, control, core.config.options()));
+        core.replication_work(Instant::now());
+        if self.is_witness { "witness" } else { "replica" }
+    }
+}
