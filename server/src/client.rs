@@ -67,8 +67,8 @@ impl fmt::Display for DropReason {
     }
 }
 
-/// The result of the snapshot that a SAVE waits for.
-pub type SaveResult = Result<(), String>;
+/// The outcome of a command that replies later, such as SAVE or FAILOVER: `OK`, or the text after `ERR`.
+pub type DeferredResult = Result<(), String>;
 
 /// The socket details that `CLIENT LIST` shows.
 #[derive(Clone, Copy, Debug)]
@@ -114,7 +114,7 @@ pub struct Client {
     waker: RefCell<Option<Waker>>,
     woken: Cell<bool>,
     dropped: Cell<Option<DropReason>>,
-    saved: RefCell<Option<SaveResult>>,
+    deferred_result: RefCell<Option<DeferredResult>>,
     /// The lsn that the oldest reply waits for, while the client is on a barrier wait list.
     pub(crate) waits_for: Cell<Option<Lsn>>,
     /// The highest lsn and heartbeat round that any reply has depended on.
@@ -167,7 +167,7 @@ impl Client {
             waker: RefCell::new(None),
             woken: Cell::new(false),
             dropped: Cell::new(None),
-            saved: RefCell::new(None),
+            deferred_result: RefCell::new(None),
             waits_for: Cell::new(None),
             depends_on: Cell::default(),
             waits_for_log: Cell::new(false),
@@ -222,15 +222,15 @@ impl Client {
         self.dropped.get()
     }
 
-    /// Reports the result of this client's SAVE and wakes its task.
-    pub fn set_save_result(&self, result: SaveResult) {
-        *self.saved.borrow_mut() = Some(result);
+    /// Reports the result of the command that this client waits for, and wakes its task.
+    pub fn set_deferred_result(&self, result: DeferredResult) {
+        *self.deferred_result.borrow_mut() = Some(result);
         self.wake();
     }
 
-    /// Takes the result stored by [`Client::set_save_result`].
-    pub fn take_save_result(&self) -> Option<SaveResult> {
-        self.saved.borrow_mut().take()
+    /// Takes the result stored by [`Client::set_deferred_result`].
+    pub fn take_deferred_result(&self) -> Option<DeferredResult> {
+        self.deferred_result.borrow_mut().take()
     }
 
     /// Whether the recorded buffer sizes equal these.

@@ -19,7 +19,7 @@ use idem_wal::snapshot::write::{FinishedSnapshot, SnapshotWriter};
 use idem_wal::storage::DiskStorage;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::client::{Client, SaveResult};
+use crate::client::{Client, DeferredResult};
 use crate::clock::wall_time;
 use crate::core::Shard;
 use crate::exit::end_at_once;
@@ -178,7 +178,7 @@ impl Snapshots {
     fn finish(&mut self, result: Result<Lsn, String>) {
         self.last_took = self.running_since.take().map(|since| since.elapsed());
         self.last_failed = result.is_err();
-        let result: SaveResult = match result {
+        let result: DeferredResult = match result {
             Ok(start) => {
                 self.count += 1;
                 self.last_start = Some(start);
@@ -189,11 +189,11 @@ impl Snapshots {
             }
             Err(reason) => {
                 self.not_before = Some(Instant::now() + RETRY_AFTER);
-                Err(reason)
+                Err(format!("the snapshot failed: {reason}"))
             }
         };
         for client in self.savers.drain(..) {
-            client.set_save_result(result.clone());
+            client.set_deferred_result(result.clone());
         }
         std::mem::swap(&mut self.savers, &mut self.next_savers);
         if std::mem::take(&mut self.scheduled) {

@@ -25,8 +25,10 @@ const FIELDS: [&str; 10] = [
     "subcommands",
 ];
 
-/// Commands that Redis does not have.
-const IDEMD_ONLY: [&str; 5] = ["idem", "idemrepl", "limit", "once", "replicas"];
+/// Commands that Redis does not have outside Sentinel mode.
+const IDEMD_ONLY: [&str; 7] = [
+    "idem", "idemrepl", "limit", "nodes", "once", "replicas", "sentinel",
+];
 
 /// `command field`, and the reason for the difference.
 const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
@@ -44,6 +46,10 @@ const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
     ),
     ("config|resetstat tips", "7.2 routes it to all nodes"),
     ("config|rewrite tips", "7.2 routes it to all nodes"),
+    (
+        "failover flags",
+        "idemd replies when it is done, so MULTI rejects it",
+    ),
     ("latency|reset tips", "7.2 sums the replies"),
     ("msetnx tips", "7.0 wrongly splits the command across shards"),
     ("randomkey tips", "7.2 says how answers are merged"),

@@ -7,6 +7,7 @@ use idem_replica::Address;
 use super::wait::Wait;
 use crate::config::Changes;
 use crate::pubsub::Publication;
+use crate::replication::cluster::Change;
 
 /// Work that the connection performs before any other command runs. An action cannot fail: its command has validated it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +30,8 @@ pub enum ServerAction {
     BackgroundSave,
     /// Follow this primary, or become one.
     SetPrimary(Option<Address>),
+    /// Change the primary or the voters of the cluster, and reply with the outcome.
+    ChangeCluster(Change),
     /// Turn this connection into a replication link after its replies are sent.
     StartLink,
     /// Reply to WAIT or WAITAOF when its condition holds.

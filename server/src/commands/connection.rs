@@ -62,9 +62,9 @@ pub(super) fn hello<'a>(
     request: Request<'a>,
     context: &Context<'_>,
     session: &mut Session,
+    is_replica: bool,
 ) -> CommandResult<'a> {
     let client = context.client;
-    let is_replica = context.state.replication.upstream.is_some();
     let mut protocol = session.protocol;
     if let Some(version) = request.args.get(1) {
         protocol = match parse_i64(version) {

@@ -9,8 +9,12 @@ use crate::monitoring::Monitoring;
 use crate::pause::Pause;
 use crate::pubsub::PubSub;
 use crate::replication::Replication;
+use crate::replication::cluster::Overview;
 use crate::snapshotter::Snapshots;
 use crate::stats::Stats;
+
+const NO_CLUSTER: &str =
+    "ERR This server is not a cluster node; the command needs a server started with --cluster-nodes";
 
 /// The shard-wide state that belongs to server commands. It is never logged.
 #[derive(Debug, Default)]
@@ -67,6 +71,11 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
+    /// This node's view of its cluster, or the error reply of a server that is not a cluster node.
+    pub(super) fn cluster(&self) -> Result<Overview<'_>, &'static str> {
+        Overview::new(&self.state.replication, self.config.options()).ok_or(NO_CLUSTER)
+    }
+
     /// Schedules `action` for after the commit.
     pub(super) fn defer(&mut self, action: ServerAction) {
         self.state.actions.push(action);

@@ -18,6 +18,7 @@ mod debug;
 mod info;
 mod introspect;
 mod latency;
+mod nodes;
 mod pubsub;
 mod replication;
 mod reply;
@@ -142,11 +143,13 @@ fn dispatch<'a>(
         CommandId::Config => config::execute(request, context),
         CommandId::Debug => debug::execute(request, context),
         CommandId::Echo => Ok(Reply::Bulk(request.arg(1))),
-        CommandId::Hello => connection::hello(request, context, session),
+        CommandId::Failover => nodes::failover(request, context),
+        CommandId::Hello => connection::hello(request, context, session, node.is_replica()),
         CommandId::Idemrepl => replication::idemrepl(request, context),
         CommandId::Info => info::execute(request, context, node),
         CommandId::Lastsave => Ok(int(context.snapshots.last_saved_seconds())),
         CommandId::Latency => latency::execute(request, &mut context.state.monitoring.latency),
+        CommandId::Nodes => nodes::execute(request, context),
         CommandId::Ping => connection::ping(request, session),
         CommandId::Psubscribe => pubsub::subscribe(request, context, Topic::Pattern),
         CommandId::Publish => pubsub::publish(request, context.state),

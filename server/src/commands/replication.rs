@@ -9,15 +9,21 @@ use idem_replica::members::Member;
 use super::action::ServerAction;
 use super::context::Context;
 use super::info::replication_offset;
-use super::reply::{CommandResult, int};
+use super::reply::{CommandResult, int, text};
 use super::wait::Wait;
 use crate::replication::{LinkState, is_own_address};
 
 /// Each role change syncs the control file while all clients wait.
 const ROLE_CHANGES_PER_EXEC_MAX: usize = 16;
 
+const MANAGED_BY_CLUSTER: &str = "ERR REPLICAOF and SLAVEOF are not allowed on a cluster node. The cluster elects its own \
+    primary, and a real Sentinel must not manage a cluster. FAILOVER moves the primary.";
+
 /// Stores the role before the reply. The node changes its role after the command or its transaction.
 pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
+    if context.cluster().is_ok() {
+        return Err(MANAGED_BY_CLUSTER.into());
+    }
     let primary = if is(request.arg(1), "NO") && is(request.arg(2), "ONE") {
         None
     } else {
@@ -64,7 +70,7 @@ pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> 
 pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
     let replication = &context.state.replication;
     let offset = int(replication_offset(node, node.appended()));
-    let Some(upstream) = &replication.upstream else {
+    if !node.is_replica() {
         let members = replication.members.iter().filter(|member| !member.is_copying);
         let entry = |Member { address, durable, .. }: &Member| {
             Reply::Array(vec![
@@ -78,18 +84,22 @@ pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
             offset,
             Reply::Array(members.map(entry).collect()),
         ]);
-    };
-    let state = match upstream.state {
+    }
+    let state = match replication
+        .upstream
+        .as_ref()
+        .map_or(LinkState::Down, |upstream| upstream.state)
+    {
         LinkState::Down => "connect",
         LinkState::Connecting => "connecting",
         LinkState::Copying => "sync",
         LinkState::Up => "connected",
     };
-    let Address { host, port } = &upstream.address;
+    let Address { host, port } = replication.shown_primary();
     Reply::Array(vec![
         text("slave"),
         text(host),
-        int((*port).into()),
+        int(port.into()),
         text(state),
         offset,
     ])
@@ -143,8 +153,4 @@ pub(super) fn idemrepl<'a>(request: Request<'a>, context: &mut Context<'_>) -> C
     }
     context.defer(ServerAction::StartLink);
     Ok(Reply::Ok)
-}
-
-fn text<'a>(value: impl ToString) -> Reply<'a> {
-    Reply::Owned(value.to_string().into_bytes())
 }

@@ -13,6 +13,11 @@ pub(super) fn int<'a>(number: u64) -> Reply<'a> {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
+/// A bulk string with the printed form of `value`.
+pub(super) fn text<'a>(value: impl ToString) -> Reply<'a> {
+    Reply::Owned(value.to_string().into_bytes())
+}
+
 /// Redis's error for surplus arguments that the command table's arity allows.
 pub(super) fn unknown_arguments(request: Request<'_>) -> Text {
     let (subcommand, command) = (

@@ -39,7 +39,13 @@ impl Connection {
                 ServerAction::Save => {
                     core.snapshots.request(Some(Rc::clone(&self.client)));
                     self.shard.wake_core.notify_one();
-                    self.saving = true;
+                    self.awaits_result = true;
+                    result = Err(Stopped::Blocked);
+                }
+                ServerAction::ChangeCluster(change) => {
+                    core.begin_change(change, &self.client);
+                    self.shard.wake_core.notify_one();
+                    self.awaits_result = true;
                     result = Err(Stopped::Blocked);
                 }
                 ServerAction::BackgroundSave => {

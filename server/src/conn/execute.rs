@@ -26,7 +26,7 @@ use crate::time_slice::CommandBatch;
 pub(super) enum Stopped {
     /// No complete command is left in the buffer.
     NeedsInput,
-    /// The next command waits for the log, a pause, a SAVE or a WAIT.
+    /// The next command waits for the log, a pause, a deferred result or a WAIT.
     Blocked,
     /// The client must read some replies first.
     Backpressure,
@@ -77,8 +77,8 @@ impl Connection {
                 .waiters
                 .remove(&self.client.id);
         }
-        if self.saving {
-            self.finish_save()?;
+        if self.awaits_result {
+            self.finish_deferred()?;
         }
         if self.input.bytes().len() < self.input_needed {
             return Err(Stopped::NeedsInput);
@@ -234,13 +234,13 @@ impl Connection {
         Stopped::Closing
     }
 
-    /// Replies to SAVE once its snapshot is done.
-    fn finish_save(&mut self) -> Result<(), Stopped> {
-        let reply = match self.client.take_save_result().ok_or(Stopped::Blocked)? {
+    /// Replies to SAVE, FAILOVER or NODES once the work is done.
+    fn finish_deferred(&mut self) -> Result<(), Stopped> {
+        let reply = match self.client.take_deferred_result().ok_or(Stopped::Blocked)? {
             Ok(()) => Reply::Ok,
-            Err(reason) => Reply::error(format!("ERR the snapshot failed: {reason}")),
+            Err(reason) => Reply::error(format!("ERR {reason}")),
         };
-        self.saving = false;
+        self.awaits_result = false;
         self.append_deferred(&reply);
         Ok(())
     }

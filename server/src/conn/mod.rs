@@ -71,8 +71,8 @@ struct Connection {
     replica_waits: ReplicaWaits,
     /// `IDEMREPL` has ended the commands. A sender thread gets the socket.
     becomes_link: bool,
-    /// A SAVE waits for its snapshot.
-    saving: bool,
+    /// The last command waits for its [`DeferredResult`](crate::client::DeferredResult).
+    awaits_result: bool,
     /// After a PUBLISH, execution resumes when the wake list reaches this position.
     wake_position: Option<u64>,
     /// The next command is blocked by `CLIENT PAUSE`.
@@ -101,7 +101,7 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         slice: TimeSlice::default(),
         replica_waits: ReplicaWaits::default(),
         becomes_link: false,
-        saving: false,
+        awaits_result: false,
         wake_position: None,
         paused: false,
         eof: false,
@@ -272,7 +272,7 @@ impl Connection {
         }
         self.client.note_stuck(!self.output.sendable().is_empty());
         self.client
-            .note_output(!self.output.is_empty() || self.replica_waits.blocks());
+            .note_output(!self.output.is_empty() || self.replica_waits.blocks() || self.awaits_result);
         Ok(())
     }
 

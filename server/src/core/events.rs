@@ -11,6 +11,7 @@ use idem_wal::storage::Storage;
 use idem_wal::thread::WalEvent;
 
 use super::Core;
+use crate::client::DeferredResult;
 use crate::clock::{boot_time, wall_time};
 use crate::logging::ClientLine;
 use crate::replication::LinkEvent;
@@ -32,6 +33,8 @@ pub enum Event {
     Link(u64, LinkEvent),
     /// The Raft thread has a new register, or the status of another node.
     Raft(idem_cluster::Event),
+    /// The Raft thread has finished the NODES command with this number.
+    VotersChanged(u64, DeferredResult),
     /// A background thread measured the log directory.
     LogSize {
         /// The number of segment files.
@@ -57,6 +60,7 @@ impl Core {
             Event::Task(event) => self.task_event(event, now),
             Event::Link(link, event) => self.link_event(link, event, now),
             Event::Raft(event) => self.raft_event(event),
+            Event::VotersChanged(number, result) => self.finish_change(number, result),
             Event::LogSize { segments, bytes } => self.stats.set_log_size(segments, bytes),
             // The core loop handles these two itself.
             Event::Work | Event::Signal => {}

@@ -70,6 +70,22 @@ impl Replication {
         })
     }
 
+    /// A replica's primary for ROLE and INFO. An unknown primary is `?` with port 0, as in Sentinel's replies.
+    pub(crate) fn shown_primary(&self) -> Address {
+        let known = match &self.cluster {
+            Some(cluster) => cluster
+                .coordinator
+                .rules()
+                .fence()
+                .and_then(|fence| cluster.address_of(fence.primary)),
+            None => self.upstream.as_ref().map(|upstream| upstream.address.clone()),
+        };
+        known.unwrap_or_else(|| Address {
+            host: "?".to_owned(),
+            port: 0,
+        })
+    }
+
     /// Fails with an error reply if the server has no room for another link.
     pub(crate) fn check_link_limit(&self) -> Result<(), String> {
         if self.senders.values().filter(|sender| !sender.is_voter).count() >= LINKS_MAX {

@@ -10,6 +10,7 @@ mod generic;
 mod hash;
 mod idem;
 mod monitoring;
+mod nodes;
 mod pubsub;
 mod replication;
 mod scripting;
@@ -112,6 +113,9 @@ static TABLE: [CommandSpec; COUNT] = [
     replication::SLAVEOF,
     replication::WAIT,
     replication::WAITAOF,
+    nodes::FAILOVER,
+    nodes::NODES,
+    nodes::SENTINEL,
     transactions::DISCARD,
     transactions::EXEC,
     transactions::MULTI,

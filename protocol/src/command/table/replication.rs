@@ -4,7 +4,7 @@ use super::defaults::BASE;
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec};
 
-const ADMIN_BASE: CommandSpec = CommandSpec {
+pub(super) const ADMIN_BASE: CommandSpec = CommandSpec {
     flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::STALE),
     categories: Categories::ADMIN
         .with(Categories::SLOW)

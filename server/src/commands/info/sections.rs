@@ -8,7 +8,8 @@ use idem_protocol::Lsn;
 use super::page::Page;
 use crate::commands::context::Context;
 use crate::procfs;
-use crate::replication::{LinkState, Upstream};
+use crate::replication::LinkState;
+use crate::replication::cluster::Overview;
 
 /// The server name in HELLO and INFO.
 pub(crate) const SERVER_NAME: &str = "idemd";
@@ -139,46 +140,53 @@ pub(crate) fn replication_offset(node: &Node, lsn: Lsn) -> u64 {
 }
 
 /// Sentinel 7.0 crashes on `role:slave` without `master_host`.
-fn upstream(page: &mut Page, upstream: &Upstream, priority: u32, offset: u64) {
-    let (is_up, silent_seconds) = (
-        upstream.state == LinkState::Up && !upstream.is_disk_full,
-        upstream.last_contact.elapsed().as_secs(),
-    );
+fn replica(page: &mut Page, context: &Context<'_>, offset: u64) {
+    let replication = &context.state.replication;
+    let (primary, upstream) = (replication.shown_primary(), replication.upstream.as_ref());
+    let error = match upstream {
+        None => Some("this node follows no primary"),
+        Some(link) if link.is_disk_full => Some("the replica's log disk is full"),
+        Some(link) => (link.state != LinkState::Up).then_some(link.error.as_str()),
+    };
+    let silent_seconds = upstream.map_or(-1, |link| i128::from(link.last_contact.elapsed().as_secs()));
+    let is_copying = upstream.is_some_and(|link| link.state == LinkState::Copying);
     page.line("role", "slave");
-    page.line("master_host", &upstream.address.host);
-    page.line("master_port", upstream.address.port);
-    page.line("master_link_status", if is_up { "up" } else { "down" });
-    page.line(
-        "master_last_io_seconds_ago",
-        if is_up { i128::from(silent_seconds) } else { -1 },
-    );
-    page.line(
-        "master_sync_in_progress",
-        u8::from(upstream.state == LinkState::Copying),
-    );
+    page.line("master_host", primary.host);
+    page.line("master_port", primary.port);
+    page.line("master_link_status", error.map_or("up", |_| "down"));
+    page.line("master_last_io_seconds_ago", error.map_or(silent_seconds, |_| -1));
+    page.line("master_sync_in_progress", u8::from(is_copying));
     page.line("slave_read_repl_offset", offset);
     page.line("slave_repl_offset", offset);
-    if !is_up {
+    if let Some(error) = error {
         page.line("master_link_down_since_seconds", silent_seconds);
-        page.line(
-            "master_link_error",
-            if upstream.is_disk_full {
-                "the replica's log disk is full"
-            } else {
-                &upstream.error
-            },
-        );
+        page.line("master_link_error", error);
     }
-    page.line(
-        "slave_priority",
-        if upstream.has_diverged || upstream.is_disk_full {
-            0
-        } else {
-            priority
-        },
-    );
+    let is_candidate = replication.cluster.is_none()
+        && upstream.is_some_and(|link| !link.has_diverged && !link.is_disk_full);
+    let priority = context.config.options().replica_priority;
+    page.line("slave_priority", if is_candidate { priority } else { 0 });
     page.line("slave_read_only", 1);
     page.line("replica_announced", 1);
+}
+
+fn cluster_node(page: &mut Page, overview: Overview<'_>) {
+    let (cluster, register) = (overview.cluster, &overview.cluster.view.register);
+    let primary = cluster
+        .address_of(register.primary)
+        .map(|address| address.to_string());
+    page.line("cluster_state", overview.state());
+    page.line("cluster_node_id", overview.own_id());
+    page.line("cluster_epoch", register.epoch);
+    page.line("cluster_version", register.version);
+    page.line("cluster_primary", primary.unwrap_or_default());
+    page.line("cluster_members", register.members.len());
+    page.line("cluster_minimum", register.minimum);
+    page.line("cluster_voters", cluster.view.voters.len());
+    page.line(
+        "cluster_committed_lsn",
+        cluster.coordinator.rules().committed().lsn,
+    );
 }
 
 pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
@@ -186,14 +194,10 @@ pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
         &context.state.replication,
         replication_offset(node, node.appended()),
     );
-    match &replication.upstream {
-        Some(primary) => upstream(
-            page,
-            primary,
-            context.config.options().replica_priority,
-            own_offset,
-        ),
-        None => page.line("role", "master"),
+    if node.is_replica() {
+        replica(page, context, own_offset);
+    } else {
+        page.line("role", "master");
     }
     page.line("connected_slaves", replication.members.iter().len());
     for (index, member) in replication.members.iter().enumerate() {
@@ -209,7 +213,17 @@ pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
         );
     }
     page.line("fenced", 0);
-    page.line("master_failover_state", "no-failover");
+    let is_paused = context
+        .cluster()
+        .is_ok_and(|overview| overview.cluster.is_paused());
+    page.line(
+        "master_failover_state",
+        if is_paused {
+            "failover-in-progress"
+        } else {
+            "no-failover"
+        },
+    );
     // Tools expect forty characters, so the cluster id is padded.
     page.line(
         "master_replid",
@@ -219,6 +233,9 @@ pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
     page.line("master_repl_offset", own_offset);
     page.line("second_repl_offset", -1);
     page.line("repl_backlog_active", 0);
+    if let Ok(overview) = context.cluster() {
+        cluster_node(page, overview);
+    }
 }
 
 pub(super) fn cpu(page: &mut Page, _: &Context<'_>, _: &Node) {

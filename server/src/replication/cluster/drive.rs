@@ -54,6 +54,9 @@ impl Core {
         let cluster = self.cluster();
         let old = std::mem::replace(&mut cluster.view, view);
         let View { register, voters, .. } = &cluster.view;
+        cluster.was_voter |= voters
+            .iter()
+            .any(|voter| voter.id == cluster.coordinator.rules().id());
         if old.register != *register {
             let members: Vec<String> = register.members.iter().map(|node| cluster.name(*node)).collect();
             tracing::info!(
@@ -160,6 +163,7 @@ impl Core {
             self.advance_links();
         }
         self.update_service();
+        self.check_changes(now);
     }
 
     fn observe_upstream(&mut self, now: Instant) {

@@ -8,8 +8,12 @@
 //!
 //! This module makes no decision about roles or members.
 
+mod changes;
 mod drive;
+mod overview;
 mod state;
 
+pub use changes::Change;
+pub(crate) use overview::{NodeRow, Overview};
 pub(crate) use state::Admission;
 pub use state::{Cluster, ClusterParts};

@@ -10,6 +10,7 @@ use idem_protocol::{Lsn, NodeId};
 use idem_replica::Address;
 use idem_replica::cluster::{Coordinator, Rules, Service, Timeouts};
 
+use super::changes::PendingChanges;
 use crate::config::Options;
 
 const TOO_FEW_MEMBERS: &str = "NOREPLICAS Too few members of the cluster are in reach; the command was not executed. NODES shows their state.";
@@ -62,6 +63,10 @@ pub struct Cluster {
     pub(crate) confirmed_round: u64,
     /// The node was the primary, so its log may end in records that the cluster never acknowledged.
     pub(super) has_unconfirmed_tail: bool,
+    /// The commands that wait for a change of the cluster.
+    pub(super) changes: PendingChanges,
+    /// The node has been a voter since this start.
+    pub(super) was_voter: bool,
     /// Copies of control file fields.
     pub(super) is_role_stored: bool,
     pub(super) is_unproven_stored: bool,
@@ -94,6 +99,8 @@ impl Cluster {
             tick_at: now,
             started: now,
             service: None,
+            changes: PendingChanges::default(),
+            was_voter: false,
             round_base: 0,
             confirmed_round: 0,
             has_unconfirmed_tail: control

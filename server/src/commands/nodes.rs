@@ -1,0 +1,84 @@
+//! `NODES` and `FAILOVER`.
+
+use idem_engine::Request;
+use idem_protocol::NodeId;
+use idem_protocol::cluster::Register;
+use idem_protocol::command::SubcommandId;
+use idem_protocol::command::args::is;
+use idem_protocol::resp::encode::Reply;
+use idem_replica::Address;
+
+use super::action::ServerAction;
+use super::context::Context;
+use super::reply::{CommandResult, int, text};
+use crate::replication::cluster::{Change, NodeRow};
+
+/// `NODES`, `NODES ADD host:port` and `NODES REMOVE id`.
+pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
+    let overview = context.cluster()?;
+    let argument = str::from_utf8(request.arg(2)).unwrap_or_default();
+    let change = match request.subcommand() {
+        Some(SubcommandId::NodesAdd) => {
+            Change::Add(argument.parse().map_err(|error| format!("ERR {error}"))?)
+        }
+        Some(SubcommandId::NodesRemove) => Change::Remove(
+            parse_id(argument).ok_or("ERR a node id has 32 hexadecimal digits; NODES lists the ids")?,
+        ),
+        _ => {
+            let register = &overview.cluster.view.register;
+            return Ok(Reply::Array(
+                overview.rows().iter().map(|row| entry(row, register)).collect(),
+            ));
+        }
+    };
+    Ok(defer(change, context))
+}
+
+/// `FAILOVER [TO host port]`.
+pub(super) fn failover<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
+    let overview = context.cluster()?;
+    let target = match request.args.len() {
+        1 => None,
+        4 if is(request.arg(1), "TO") => {
+            let [host, port] = [2, 3].map(|index| str::from_utf8(request.arg(index)).unwrap_or_default());
+            let address = Address::new(host, port).map_err(|error| format!("ERR {error}"))?;
+            // A replaced node shares its address with its successor for a short time.
+            let rows = overview.rows().into_iter().filter(|row| row.address == address);
+            let row = rows.min_by_key(|row| (row.silent_for.is_none(), row.silent_for));
+            let unknown =
+                || format!("ERR {address} is not a node of this cluster; NODES lists the addresses");
+            Some(row.ok_or_else(unknown)?.id)
+        }
+        _ => return Err("ERR syntax error; use FAILOVER [TO host port]".into()),
+    };
+    Ok(defer(Change::Switchover(target), context))
+}
+
+/// Encodes no reply. The connection replies when the change has ended.
+fn defer<'a>(change: Change, context: &mut Context<'_>) -> Reply<'a> {
+    context.defer(ServerAction::ChangeCluster(change));
+    Reply::Frames(Vec::new())
+}
+
+fn parse_id(text: &str) -> Option<NodeId> {
+    let id = NodeId(u128::from_str_radix(text, 16).ok()?.to_be_bytes());
+    id.to_string().eq_ignore_ascii_case(text).then_some(id)
+}
+
+fn entry<'a>(row: &NodeRow, register: &Register) -> Reply<'a> {
+    let silent_ms = row.silent_for.and_then(|age| i64::try_from(age.as_millis()).ok());
+    Reply::Map(vec![
+        (text("id"), text(row.id)),
+        (text("address"), text(&row.address)),
+        (
+            text("kind"),
+            text(if row.is_witness { "witness" } else { "data" }),
+        ),
+        (text("state"), text(row.state.name())),
+        (text("durable_lsn"), int(row.durable.get())),
+        (text("last_contact_ms"), Reply::Int(silent_ms.unwrap_or(-1))),
+        (text("member"), int(register.members.contains(&row.id).into())),
+        (text("epoch"), int(register.epoch)),
+        (text("version"), int(register.version)),
+    ])
+}
