@@ -1,10 +1,12 @@
 //! Servers that keep their address across restarts, with load and comparisons for tests of several nodes.
 
+mod clock;
 mod compare;
 mod load;
 mod node;
 mod replies;
 
+pub use clock::{seconds_ahead, with_shifted_clock};
 pub use compare::{assert_same_directories, contents, digest, stop_and_compare};
 pub use load::{Load, outrun_the_log, write_kib};
 pub use node::{Node, options, reserve_port};

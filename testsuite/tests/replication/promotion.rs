@@ -1,45 +1,21 @@
 //! Promotions and changes of role keep deadlines and records.
 
-use std::process::Command;
 use std::time::Duration;
 
 use idem_testsuite::ledger::Ledger;
-use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 use rustix::process::Signal;
 
 use crate::fixture::{
-    Node, Proxy, digest, options, pair, quick_or_long, receive, send, stop_and_compare, text,
+    Node, Proxy, digest, options, pair, quick_or_long, receive, seconds_ahead, send, stop_and_compare, text,
+    with_shifted_clock,
 };
-
-/// Options for a machine whose wall clock is an hour fast. The `faketime` program forks, so the test uses its library.
-fn an_hour_fast() -> Option<IdemdOptions> {
-    let output = Command::new("faketime")
-        .args(["-m", "-f", "+1h", "printenv", "LD_PRELOAD"])
-        .output()
-        .ok()?;
-    let library = String::from_utf8(output.stdout).ok()?;
-    Some(
-        options()
-            .env("LD_PRELOAD", library.trim())
-            .env("FAKETIME", "+1h")
-            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-    )
-}
-
-fn seconds_ahead(node: &Node) -> i64 {
-    let time = node.client().ask("TIME");
-    let seconds: i64 = text(&time.as_items().expect("an array")[0])
-        .parse()
-        .expect("a number");
-    seconds - jiff::Timestamp::now().as_second()
-}
 
 #[test]
 fn a_promoted_replica_with_a_fast_clock_ends_no_record_early() {
-    let Some(fast) = an_hour_fast() else {
+    let Some(fast) = with_shifted_clock(options(), "+1h") else {
         return skip("fast-clock", "faketime is missing");
     };
     assert!(

@@ -1,0 +1,33 @@
+//! Machines with a wrong wall clock.
+
+use std::process::Command;
+
+use super::node::Node;
+use super::replies::text;
+use crate::process::IdemdOptions;
+
+/// Options for a machine whose wall clock is off by `offset`, such as `+1h`. `None` without `faketime`.
+///
+/// The `faketime` program forks, so the test uses its library.
+pub fn with_shifted_clock(options: IdemdOptions, offset: &str) -> Option<IdemdOptions> {
+    let output = Command::new("faketime")
+        .args(["-m", "-f", offset, "printenv", "LD_PRELOAD"])
+        .output()
+        .ok()?;
+    let library = String::from_utf8(output.stdout).ok()?;
+    Some(
+        options
+            .env("LD_PRELOAD", library.trim())
+            .env("FAKETIME", offset)
+            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+    )
+}
+
+/// The difference between the server's clock and the real time.
+pub fn seconds_ahead(node: &Node) -> i64 {
+    let time = node.client().ask("TIME");
+    let seconds: i64 = text(&time.as_items().expect("an array")[0])
+        .parse()
+        .expect("a number");
+    seconds - jiff::Timestamp::now().as_second()
+}
