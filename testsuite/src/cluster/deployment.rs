@@ -1,6 +1,7 @@
 //! Starts the nodes of a cluster, finds the primary, and compares the nodes at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::net::SocketAddr;
 use std::ops::{Index, IndexMut};
 
@@ -95,9 +96,16 @@ impl Cluster {
         [[1, 2], [0, 2], [0, 1]][index]
     }
 
-    /// Sends SIGSTOP. The methods of the cluster do not query a paused node.
+    /// Sends SIGSTOP and waits for its effect. The methods of the cluster do not query a paused node.
     pub fn pause(&mut self, index: usize) {
         self[index].server().signal(Signal::STOP);
+        let tasks = format!("/proc/{}/task", self[index].server().pid());
+        wait_until("every thread has stopped", || {
+            let threads = fs::read_dir(&tasks).expect("the process runs").flatten();
+            threads
+                .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
+                .all(|stat| stat.contains(") T "))
+        });
         self.paused.insert(index);
     }
 

@@ -13,12 +13,18 @@
 //! with [`Timeouts::PATIENT`].
 
 mod deployment;
+mod history;
+mod lan;
 mod network;
 mod timeouts;
+mod writers;
 
 pub use deployment::{Cluster, WITNESS};
+pub use history::{Action, Call, History, Outcome};
+pub use lan::Lan;
 pub use network::{Network, Traffic};
 pub use timeouts::Timeouts;
+pub use writers::Writers;
 
 /// Whether `IDEM_CLUSTER_LONG` is 1.
 pub fn is_long() -> bool {

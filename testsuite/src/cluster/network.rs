@@ -98,6 +98,12 @@ impl Network {
         }
     }
 
+    /// Removes the cuts that were made with `traffic`.
+    pub fn heal_only(&self, traffic: Traffic) {
+        self.shared.lock().cuts.retain(|(_, _, kind)| *kind != traffic);
+        self.shared.changed.notify_all();
+    }
+
     /// Removes all cuts.
     pub fn heal(&self) {
         self.shared.lock().cuts.clear();

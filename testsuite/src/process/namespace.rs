@@ -1,4 +1,4 @@
-//! Private mounts that are cleaned up automatically.
+//! Private mounts and networks that are cleaned up automatically.
 //!
 //! A mount namespace exists while a process is in it. A holder process waits there for the end of its stdin. When the
 //! test exits for any reason, the pipe closes, the holder exits, and the kernel removes the mounts.
@@ -10,26 +10,37 @@ use std::process::{ChildStdin, Command, Stdio};
 
 use super::kill::Process;
 
-/// A mount namespace and its holder.
+/// A mount or network namespace and its holder.
 #[derive(Debug)]
 pub struct Namespace {
     holder: Process,
+    /// The flag of `unshare` and `nsenter`.
+    kind: &'static str,
     user_namespace: bool,
     _stdin: ChildStdin,
 }
 
 impl Namespace {
-    /// Creates a namespace and runs a shell script in it, with `arguments` as `$1`, `$2` …. Fails when the machine does
+    /// Creates a mount namespace and runs a shell script in it, with `arguments` as `$1`, `$2` …. Fails when the machine does
     /// not permit that.
     pub fn new(script: &str, arguments: &[&OsStr]) -> Result<Namespace, String> {
+        Namespace::create("--mount", script, arguments)
+    }
+
+    /// Like [`Namespace::new`], but for a network namespace.
+    pub fn network(script: &str) -> Result<Namespace, String> {
+        Namespace::create("--net", script, &[])
+    }
+
+    fn create(kind: &'static str, script: &str, arguments: &[&OsStr]) -> Result<Namespace, String> {
         let user_namespace = !rustix::process::geteuid().is_root();
         let mut command = Command::new("unshare");
         if user_namespace {
             command.args(["--user", "--map-root-user"]);
         }
-        command.args(["--mount", "--propagation", "private", "sh", "-c"]);
+        command.args([kind, "--propagation", "private", "sh", "-c"]);
         command
-            .arg(format!("{script} && echo mounted && exec cat >/dev/null"))
+            .arg(format!("{script} && echo ready && exec cat >/dev/null"))
             .arg("sh")
             .args(arguments);
         command
@@ -45,11 +56,12 @@ impl Namespace {
         // No timeout is needed: the script either prints the line or exits.
         let mut line = String::new();
         let read = BufReader::new(stdout).read_line(&mut line);
-        if read.is_err() || line != "mounted\n" {
-            return Err("mounting in a private namespace is not permitted".to_owned());
+        if read.is_err() || line != "ready\n" {
+            return Err(format!("`unshare {kind}` with `{script}` is not permitted"));
         }
         let namespace = Namespace {
             holder,
+            kind,
             user_namespace,
             _stdin: stdin,
         };
@@ -65,8 +77,30 @@ impl Namespace {
         if self.user_namespace {
             words.extend(["--user", "--preserve-credentials"].map(OsString::from));
         }
-        words.push("--mount".into());
+        words.push(self.kind.into());
         words
+    }
+
+    /// The process id of the holder, which names the namespace.
+    pub fn pid(&self) -> u32 {
+        self.holder.pid()
+    }
+
+    /// Runs a shell script in the namespace. Fails with the script's stderr.
+    pub fn run(&self, script: &str) -> Result<(), String> {
+        let words = self.enter();
+        let output = Command::new(&words[0])
+            .args(&words[1..])
+            .args(["sh", "-c", script])
+            .output();
+        let output = output.map_err(|error| format!("nsenter failed to start: {error}"))?;
+        if output.status.success() {
+            return Ok(());
+        }
+        Err(format!(
+            "`{script}` failed: {}",
+            String::from_utf8_lossy(&output.stderr).trim()
+        ))
     }
 
     /// An absolute path of the namespace, as seen from outside.
