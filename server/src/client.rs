@@ -40,6 +40,8 @@ pub enum DropReason {
     NotReplicated,
     /// The members of the cluster did not confirm a reply before the failover timeout or a new epoch.
     NotCommitted,
+    /// The client's library looks for the new primary only after its connection has closed.
+    PrimaryLost,
     /// `CLIENT KILL`.
     Killed,
     /// The client did not read its last replies before the shutdown deadline.
@@ -61,6 +63,7 @@ impl fmt::Display for DropReason {
             DropReason::NotCommitted => {
                 "the members of the cluster did not confirm a reply; the command's outcome is unknown"
             }
+            DropReason::PrimaryLost => "this node no longer serves as the primary; the client must reconnect",
             DropReason::Killed => "killed by CLIENT KILL",
             DropReason::Stopping => "the last replies were not read before the shutdown deadline",
         })

@@ -23,6 +23,7 @@ mod pubsub;
 mod replication;
 mod reply;
 mod save;
+mod sentinel;
 mod slowlog;
 mod wait;
 
@@ -159,10 +160,13 @@ fn dispatch<'a>(
         CommandId::Reset => connection::reset(context),
         CommandId::Replicaof | CommandId::Slaveof => replication::replicaof(request, context),
         CommandId::Replicas => Ok(replication::replicas(context, node)),
-        CommandId::Role => Ok(replication::role(context, node)),
+        CommandId::Role => {
+            Ok(sentinel::role(context, node).unwrap_or_else(|| replication::role(context, node)))
+        }
         CommandId::Save => save::save(context),
         // The only subcommand besides HELP is KILL.
         CommandId::Script => Err("NOTBUSY No scripts in execution right now.".into()),
+        CommandId::Sentinel => sentinel::execute(request, context, node),
         CommandId::Slowlog => slowlog::execute(request, &mut context.state.monitoring.slowlog),
         CommandId::Subscribe => pubsub::subscribe(request, context, Topic::Channel),
         CommandId::Time => Ok(introspect::time(request.now)),

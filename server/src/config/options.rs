@@ -117,6 +117,8 @@ pub struct Options {
     pub member_timeout_ms: u64,
     /// A member replaces a primary that is silent for this many milliseconds.
     pub failover_timeout_ms: u64,
+    /// The service names that `SENTINEL MASTERS` always lists.
+    pub sentinel_names: Vec<String>,
     /// Number of databases, 1 to 256.
     pub databases: u16,
     /// Longest argument in bytes, 1kb to 256mb.
@@ -179,6 +181,7 @@ impl Default for Options {
             witness: false,
             member_timeout_ms: 1000,
             failover_timeout_ms: 2000,
+            sentinel_names: ["mymaster", "idemd", "idem"].map(str::to_owned).into(),
             databases: 16,
             proto_max_bulk_len: 16 << 20,
             maxmemory: 0,

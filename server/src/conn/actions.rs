@@ -2,8 +2,6 @@
 
 use std::rc::Rc;
 
-use idem_protocol::resp::Protocol;
-
 use super::Connection;
 use super::execute::Stopped;
 use crate::commands::ServerAction;
@@ -88,24 +86,9 @@ impl Connection {
         } else {
             lsn
         };
-        let limit = core.config.options().client_output_buffer_limit;
-        for (pattern, receivers) in core.state.pubsub.receivers(publication) {
-            // Encode the message at most once per protocol.
-            let (mut resp2, mut resp3) = (None, None);
-            for id in receivers {
-                let Some(client) = core.clients.get(*id).map(Rc::clone) else {
-                    continue;
-                };
-                let protocol = client.session.borrow().protocol;
-                let frame = match protocol {
-                    Protocol::Resp2 => &mut resp2,
-                    Protocol::Resp3 => &mut resp3,
-                };
-                let frame = frame.get_or_insert_with(|| Rc::from(publication.encode(pattern, protocol)));
-                batch.subscribers += usize::from(!client.wake_scheduled.get());
-                batch.message_bytes += core.clients.deliver(&client, frame, lsn, limit);
-            }
-        }
+        let (subscribers, message_bytes) = core.deliver(publication, lsn);
+        batch.subscribers += subscribers;
+        batch.message_bytes += message_bytes;
         self.wake_position = Some(core.clients.wake_list.end());
         self.shard.published.notify_one();
     }

@@ -19,6 +19,7 @@
 pub mod commit;
 mod configure;
 pub mod core_loop;
+mod deliver;
 pub mod events;
 pub mod log;
 pub mod space;

@@ -4,6 +4,7 @@ use idem_replica::Address;
 
 use super::row::{Kind, OptionRow};
 use crate::config::values::{format_switch, set_number, set_switch};
+use crate::replication::cluster::ServiceNames;
 
 /// A timeout must span at least two heartbeats.
 const TIMEOUT_MS_MIN: u64 = 200;
@@ -104,4 +105,18 @@ pub(super) const FAILOVER_TIMEOUT: OptionRow = OptionRow {
         )
     },
     get: |options| options.failover_timeout_ms.to_string(),
+};
+
+pub(super) const SENTINEL_NAMES: OptionRow = OptionRow {
+    name: "sentinel-names",
+    value: "NAME,...",
+    default: "mymaster,idemd,idem",
+    help: "The service names that a cluster node lists in SENTINEL MASTERS. redis-py and redis-rs must use one of them",
+    kind: Kind::Text,
+    at_run_time: true,
+    set: |options, text| {
+        options.sentinel_names = ServiceNames::parse_list(text)?;
+        Ok(())
+    },
+    get: |options| options.sentinel_names.join(","),
 };

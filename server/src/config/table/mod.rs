@@ -29,6 +29,7 @@ pub const OPTIONS: &[OptionRow] = &[
     cluster::WITNESS,
     cluster::MEMBER_TIMEOUT,
     cluster::FAILOVER_TIMEOUT,
+    cluster::SENTINEL_NAMES,
     startup::DATABASES,
     clients::PROTO_MAX_BULK_LEN,
     memory::MAXMEMORY,

@@ -38,6 +38,12 @@ pub(super) struct PendingChanges {
     last_number: u64,
 }
 
+impl PendingChanges {
+    pub(super) fn has_client(&self, id: u64) -> bool {
+        self.by_number.values().any(|pending| pending.client == id)
+    }
+}
+
 #[derive(Debug)]
 struct Pending {
     client: u64,

@@ -164,6 +164,7 @@ impl Core {
         }
         self.update_service();
         self.check_changes(now);
+        self.announce_primary();
     }
 
     fn observe_upstream(&mut self, now: Instant) {
@@ -229,6 +230,7 @@ impl Core {
                 self.drop_waiting_clients();
             }
         }
+        self.drop_stranded_clients(new);
         if old == Some(Service::Paused) {
             self.clients.resume();
         }

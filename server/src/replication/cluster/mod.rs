@@ -9,11 +9,14 @@
 //! This module makes no decision about roles or members.
 
 mod changes;
+mod discovery;
 mod drive;
 mod overview;
+mod service_names;
 mod state;
 
 pub use changes::Change;
-pub(crate) use overview::{NodeRow, Overview};
+pub(crate) use overview::{NodeRow, NodeState, Overview};
+pub(crate) use service_names::ServiceNames;
 pub(crate) use state::Admission;
 pub use state::{Cluster, ClusterParts};

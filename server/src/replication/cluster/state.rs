@@ -11,6 +11,8 @@ use idem_replica::Address;
 use idem_replica::cluster::{Coordinator, Rules, Service, Timeouts};
 
 use super::changes::PendingChanges;
+use super::discovery::Announced;
+use super::service_names::ServiceNames;
 use crate::config::Options;
 
 const TOO_FEW_MEMBERS: &str = "NOREPLICAS Too few members of the cluster are in reach; the command was not executed. NODES shows their state.";
@@ -65,6 +67,10 @@ pub struct Cluster {
     pub(super) has_unconfirmed_tail: bool,
     /// The commands that wait for a change of the cluster.
     pub(super) changes: PendingChanges,
+    /// The service names that Sentinel clients have used.
+    pub(crate) service_names: ServiceNames,
+    /// The last living primary that subscribers know of.
+    pub(super) announced: Option<Announced>,
     /// The node has been a voter since this start.
     pub(super) was_voter: bool,
     /// Copies of control file fields.
@@ -100,6 +106,8 @@ impl Cluster {
             started: now,
             service: None,
             changes: PendingChanges::default(),
+            service_names: ServiceNames::default(),
+            announced: None,
             was_voter: false,
             round_base: 0,
             confirmed_round: 0,

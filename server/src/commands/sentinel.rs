@@ -1,0 +1,133 @@
+//! The `SENTINEL` subcommands with which clients find the primary of a cluster. Every service name means this cluster.
+//!
+//! A node that sees no living primary must make the client ask the next node. Each library needs another reply for that:
+//!
+//! | library | sends | asks the next node after | fails or stays after |
+//! |---|---|---|---|
+//! | ioredis | `GET-MASTER-ADDR-BY-NAME` | null or an error | |
+//! | node-redis | `MASTER` | an error | the flag `s_down` |
+//! | redis-py | `MASTERS` | a list without its name | an error |
+//! | redis-rs | `ROLE`, then `MASTERS` | an error | a list without its name |
+
+use idem_engine::{Node, Request};
+use idem_protocol::command::SubcommandId;
+use idem_protocol::resp::encode::Reply;
+
+use super::context::Context;
+use super::info::replication_offset;
+use super::reply::{CommandResult, text};
+use crate::replication::cluster::{NodeRow, NodeState};
+
+const NO_PRIMARY: &str = "MASTERDOWN This node sees no working primary; ask another node of the cluster.";
+
+pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node: &Node) -> CommandResult<'a> {
+    let name = request.arg(2);
+    if let Some(cluster) = &mut context.state.replication.cluster {
+        cluster.service_names.remember(name);
+    }
+    let (overview, options) = (context.cluster()?, context.config.options());
+    let rows = overview.rows();
+    let primary = overview
+        .living_primary()
+        .and_then(|voter| rows.iter().find(|row| row.id == voter.id));
+    let replicas = || {
+        rows.iter()
+            .filter(|row| !row.is_witness && row.state != NodeState::Primary)
+    };
+    let others = || rows.iter().filter(|row| row.id != overview.own_id());
+    let master = |name, primary| {
+        let details = vec![
+            ("down-after-milliseconds", text(options.member_timeout_ms)),
+            ("role-reported", text("master")),
+            ("config-epoch", text(overview.cluster.view.register.epoch)),
+            ("num-slaves", text(replicas().count())),
+            ("num-other-sentinels", text(others().count())),
+            ("quorum", text(rows.len() / 2 + 1)),
+            ("failover-timeout", text(options.failover_timeout_ms)),
+            ("parallel-syncs", text(replicas().count())),
+        ];
+        instance(name, primary, "master", details)
+    };
+    let items = match (request.subcommand(), primary) {
+        (Some(SubcommandId::SentinelSentinels), _) => others()
+            .map(|row| instance(text(row.id), row, "sentinel", Vec::new()))
+            .collect(),
+        (Some(SubcommandId::SentinelGetMasterAddrByName), None) => return Ok(Reply::NullArray),
+        (Some(SubcommandId::SentinelMasters), None) if !is_redis_rs(context) => Vec::new(),
+        (_, None) => return Err(NO_PRIMARY.into()),
+        (Some(SubcommandId::SentinelGetMasterAddrByName), Some(primary)) => {
+            vec![text(&primary.address.host), text(primary.address.port)]
+        }
+        (Some(SubcommandId::SentinelMaster), Some(primary)) => return Ok(master(Reply::Bulk(name), primary)),
+        (Some(SubcommandId::SentinelMasters), Some(primary)) => {
+            let names = overview.cluster.service_names.with(&options.sentinel_names);
+            names.iter().map(|name| master(text(name), primary)).collect()
+        }
+        // REPLICAS and SLAVES remain.
+        (_, Some(primary)) => replicas().map(|row| replica(row, primary, node)).collect(),
+    };
+    Ok(Reply::Array(items))
+}
+
+/// The reply to ROLE if redis-rs is checking a Sentinel.
+///
+/// redis-rs begins each such connection with ROLE and requires `sentinel`. It checks the primary with the same bytes and
+/// requires `master`. Only the nodes other than the primary can therefore be its Sentinels.
+pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Option<Reply<'a>> {
+    let names = &context.cluster().ok()?.cluster.service_names;
+    let is_first_command = context.client.state.borrow().last_command == Some("client|setinfo");
+    (node.is_replica() && is_first_command && is_redis_rs(context)).then(|| {
+        let names = names.with(&context.config.options().sentinel_names);
+        Reply::Array(vec![
+            text("sentinel"),
+            Reply::Array(names.iter().map(text).collect()),
+        ])
+    })
+}
+
+fn is_redis_rs(context: &Context<'_>) -> bool {
+    context.client.state.borrow().library_name.starts_with("redis-rs")
+}
+
+fn replica<'a>(row: &NodeRow, primary: &NodeRow, node: &Node) -> Reply<'a> {
+    let is_member = row.state == NodeState::Member;
+    let details = vec![
+        ("role-reported", text("slave")),
+        ("master-link-status", text(if is_member { "ok" } else { "err" })),
+        ("master-host", text(&primary.address.host)),
+        ("master-port", text(primary.address.port)),
+        ("slave-priority", text(0)),
+        ("slave-repl-offset", text(replication_offset(node, row.durable))),
+        ("replica-announced", text(1)),
+    ];
+    // A node that is catching up may reject reads, so clients must skip it.
+    let kind = if row.state == NodeState::Syncing {
+        "s_down,slave"
+    } else {
+        "slave"
+    };
+    instance(text(&row.address), row, kind, details)
+}
+
+/// As in Sentinel, all values are strings.
+fn instance<'a>(name: Reply<'a>, row: &NodeRow, kind: &str, details: Vec<(&str, Reply<'a>)>) -> Reply<'a> {
+    let flags = match row.state {
+        NodeState::Down => format!("s_down,{kind},disconnected"),
+        _ => kind.to_owned(),
+    };
+    let common = [
+        ("name", name),
+        ("ip", text(&row.address.host)),
+        ("port", text(row.address.port)),
+        // Tools expect forty characters.
+        ("runid", text(format_args!("{}00000000", row.id))),
+        ("flags", text(flags)),
+    ];
+    Reply::Map(
+        common
+            .into_iter()
+            .chain(details)
+            .map(|(field, value)| (text(field), value))
+            .collect(),
+    )
+}
