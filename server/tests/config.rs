@@ -286,11 +286,6 @@ fn unsupported_options_name_the_missing_feature() {
         );
     }
     for (flag, feature) in [
-        ("--cluster-nodes", "clustering"),
-        ("--announce", "clustering"),
-        ("--witness", "clustering"),
-        ("--member-timeout-ms", "clustering"),
-        ("--failover-timeout-ms", "clustering"),
         ("--unixsocket", "Unix sockets"),
         ("--unixsocketperm", "Unix sockets"),
     ] {
@@ -298,9 +293,36 @@ fn unsupported_options_name_the_missing_feature() {
     }
     check_refused(
         None,
-        &["--announce", "127.0.0.1", "6379"],
-        &["announce", "this version does not have"],
+        &["--tls-port", "1", "2"],
+        &["tls-port", "this version does not have"],
     );
+}
+
+#[test]
+fn cluster_options() {
+    let load_line = |line: &str| load(None, &line.split(' ').collect::<Vec<_>>());
+    assert!(
+        load_line("--witness --cluster-nodes a:1,b:1,c:1 --announce c:1")
+            .unwrap()
+            .witness
+    );
+    assert!(load_line("--cluster-nodes a:1,b:1,[::1]:7 --bind ::1 --port 7").is_ok());
+    for (rest, words) in [
+        ("a:1,b:1", "3 to 7"),
+        ("a:1,a:2,a:3,a:4,a:5,a:6,a:7,a:8", "3 to 7"),
+        ("a:1,b:1,b:1", "b:1 is listed twice"),
+        ("a:1,b,c:1", "HOST:PORT"),
+        ("b:1,c:1,d:1", "lacks this node's address a:1"),
+        ("a:1,b:1,c:1 --appendfsync everysec", "appendfsync must be always"),
+        ("a:1,b:1,c:1 --replicaof b:1", "replicaof is not allowed"),
+        (
+            "a:1,b:1,c:1 --member-timeout-ms 2000",
+            "must be above member-timeout-ms",
+        ),
+    ] {
+        let error = load_line(&format!("--announce a:1 --cluster-nodes {rest}")).unwrap_err();
+        assert!(error.contains(words), "{rest}: {error}");
+    }
 }
 
 #[test]

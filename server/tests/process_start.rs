@@ -167,7 +167,7 @@ fn invalid_options_are_refused() {
         (vec!["--bind", "0.0.0.0"], vec!["bind", "--protected-mode no"]),
         (
             vec!["--announce", "127.0.0.1:1"],
-            vec!["--announce", "this version does not have clustering"],
+            vec!["announce", "not a cluster node"],
         ),
         (
             vec!["--wal-segment-bytes", "1kb"],

@@ -11,9 +11,11 @@ use idem_protocol::{ClusterId, Lsn, NodeId};
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::{Liveness, probe_shared};
 use idem_wal::reader::HeaderPage;
+use idem_wal::recovery::rewind::Rewind;
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
 use crate::exit::{Context, Error, Result};
+use crate::output::note;
 use crate::progress;
 
 /// A data directory, an archive, or a single segment file. Every write operation fails.
@@ -83,6 +85,12 @@ impl Source {
             was_live: false,
         };
         source.was_live = source.is_live();
+        if let Some(Rewind { lsn, name }) = source.pending_rewind() {
+            note!(
+                "the server is truncating {} at lsn {lsn}; the cluster has discarded the later records. They are saved in diverged/{name}",
+                path.display()
+            );
+        }
         let segments = source
             .segments()
             .into_iter()
@@ -149,6 +157,11 @@ impl Source {
     pub(crate) fn control(&self) -> Option<Control> {
         let copies = read_copies(&self.open(Dir::Root, CONTROL_NAME).ok()?);
         Control::from_copies(copies.map(|copy| copy.unwrap_or(Err(HeaderError::Damaged)))).ok()
+    }
+
+    /// The truncation that a cluster node has begun. The log may still contain the records that it removes.
+    pub(crate) fn pending_rewind(&self) -> Option<Rewind> {
+        Rewind::pending(&self.control()?)
     }
 
     /// The ids in the control file or, without one, in the newest valid segment header.

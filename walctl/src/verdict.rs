@@ -50,6 +50,12 @@ pub(crate) fn refusal(source: &Source, report: &LogReport) -> Error {
 
 /// Advice for the operator. If the server would refuse the directory, the last line is the restore command.
 pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
+    if let Some(rewind) = source.pending_rewind().filter(|_| report.verdict.starts()) {
+        return format!(
+            "Next: the server can start. It first truncates the log at lsn {}.",
+            rewind.lsn
+        );
+    }
     match report.verdict {
         Verdict::New => "Next: if you expected a log here, check the path and the mount.".to_owned(),
         Verdict::Clean if report.live => "Next: nothing; the server is running.".to_owned(),

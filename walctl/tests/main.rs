@@ -6,6 +6,7 @@ mod support;
 
 mod archive;
 mod cli;
+mod cluster;
 mod deep;
 mod diff;
 mod dump;

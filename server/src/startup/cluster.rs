@@ -170,7 +170,8 @@ fn raft_error(dir: &Path, error: &idem_cluster::Error) -> StartError {
     StartError::failure(format!("cannot use {}: {error}", dir.join(FILE_NAME).display()))
 }
 
-fn reject_cluster_options(options: &Options) -> Result<(), StartError> {
+/// Fails if a server that is not a cluster node has an option of one.
+pub(super) fn reject_cluster_options(options: &Options) -> Result<(), StartError> {
     let given = [
         (options.witness, "witness"),
         (options.announce.is_some(), "announce"),

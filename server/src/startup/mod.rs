@@ -121,6 +121,9 @@ async fn retire(core_loop: CoreLoop) -> (Configuration, Signals) {
 /// Locks the data directory and binds the port. The flag is true if the directory already existed.
 fn lock_and_bind(options: &Options) -> Result<(DirLock, Bound, bool), StartError> {
     let existing = directory::lock_existing(&options.dir)?;
+    if existing.is_none() && options.cluster_nodes.is_empty() {
+        cluster::reject_cluster_options(options)?;
+    }
     let bound = bind(SocketAddr::new(options.bind, options.port))?;
     if let Some(lock) = existing {
         return Ok((lock, bound, true));

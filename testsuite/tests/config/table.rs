@@ -59,6 +59,16 @@ const TABLE: &[Row] = &[
         BAD_NUMBERS,
     ),
     (
+        "member-timeout-ms",
+        &[("200", "200"), ("1000", "1000")],
+        &["", "199", "2000"],
+    ),
+    (
+        "failover-timeout-ms",
+        &[("600000", "600000"), ("2000", "2000")],
+        &["", "1000", "600001"],
+    ),
+    (
         "proto-max-bulk-len",
         &[("1kb", "1024"), ("32MB", "33554432"), ("16mb", "16777216")],
         &["1023", "257mb", "33mb", "0"],
@@ -229,8 +239,8 @@ fn an_invalid_config_set_changes_nothing() {
         (vec![("timeout", "1"), ("save", "900 1")], failure("save", fixed)),
         (vec![("appendonly", "no")], failure("appendonly", fixed)),
         (
-            vec![("timeout", "1"), ("announce", "a:1")],
-            failure("announce", "this version does not have clustering"),
+            vec![("timeout", "1"), ("tls-port", "1")],
+            failure("tls-port", "this version does not have TLS"),
         ),
         (
             vec![("proto-max-bulk-len", "40mb"), ("timeout", "1")],

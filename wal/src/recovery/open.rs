@@ -221,7 +221,7 @@ fn recover_log<S: Storage>(
     }
     cut::prune(storage, notes)?;
 
-    let is_unproven = control.role == Role::ClusterNode && report.row == Row::E;
+    let is_unproven = control.role == Role::ClusterNode && (report.row == Row::E || report.is_truncated());
     let control = ControlFile::adopt(storage.clone(), control);
     // Once the tail is erased, only this mark shows that the node may lack records that it acknowledged.
     if is_unproven {

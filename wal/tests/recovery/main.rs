@@ -5,11 +5,13 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers outside of test functions")]
 
+mod cluster;
 mod corruption;
 mod histories;
 mod logs;
 mod node;
 mod refused;
+mod rewind;
 mod space;
 mod started;
 mod temporary_names;

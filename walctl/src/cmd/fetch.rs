@@ -18,6 +18,7 @@ use idem_wal::storage::DiskStorage;
 
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::{Output, note, object};
+use crate::source::Source;
 use crate::text::now_ms;
 use crate::{output_guard, parse};
 
@@ -87,6 +88,14 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 /// Opens the log in the target directory. Makes the first copy if the directory has no log.
 fn open(args: &Args, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
     let dir = args.into.display();
+    if Source::directory(&args.into)?
+        .control()
+        .is_some_and(|control| control.role == Role::ClusterNode)
+    {
+        return Err(Error::usage(format!(
+            "{dir} belongs to a cluster node; fetch into a new directory"
+        )));
+    }
     install::finish(&args.into).context(&dir)?;
     let storage = lock.storage().context(&dir)?;
     let options = VerifyOptions {

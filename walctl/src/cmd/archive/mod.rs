@@ -71,6 +71,11 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 
 /// Copies everything before the first damage in the source, and returns that damage.
 fn archive(source: &Source, store: &mut Store) -> Result<Option<Error>> {
+    if source.pending_rewind().is_some() {
+        return Err(Error::usage(
+            "the log is being truncated; run the command again after the server has started",
+        ));
+    }
     // Listed before the verdict, so that each snapshot ends within the log that this run copies.
     let snapshots = source.snapshots()?;
     let report = verdict::check(source);
