@@ -262,6 +262,15 @@ fn refused_contradictions() {
 }
 
 #[test]
+fn an_address_in_two_words_is_refused_with_the_right_form() {
+    for (host, hint) in [("db1", "--replicaof db1:6379"), ("::1", "--replicaof [::1]:6379")] {
+        check_refused(None, &["--replicaof", host, "6379"], &["HOST:PORT", hint]);
+    }
+    check_refused(None, &["--replicaof", "db1 6379"], &["HOST:PORT"]);
+    check_refused(None, &["--dir", "db1", "6379"], &["unexpected argument"]);
+}
+
+#[test]
 fn unsupported_options_name_the_missing_feature() {
     for (name, _) in config::unsupported::UNSUPPORTED {
         check_refused(

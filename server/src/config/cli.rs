@@ -1,9 +1,12 @@
 //! The command line. The parser, help, completions and man page are all generated from [`OPTIONS`].
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::path::PathBuf;
 
+use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command, value_parser};
+use idem_replica::Address;
 
 use super::choices::{SuggestChoices, choices};
 use super::error::ConfigError;
@@ -115,6 +118,20 @@ fn after_help() -> String {
     )
 }
 
+/// The error for `--option host port`, which is Redis's form of an address. clap would only call the port unexpected.
+fn split_address_error(words: &[OsString]) -> Option<clap::Error> {
+    let [flag, host, port] = words else {
+        return None;
+    };
+    let name = flag.to_str()?.strip_prefix("--")?;
+    OPTIONS
+        .iter()
+        .find(|row| row.name == name && row.value == "HOST:PORT")?;
+    let address = Address::new(host.to_str()?, port.to_str()?).ok()?;
+    let message = format!("--{name} takes one value of the form HOST:PORT; write `--{name} {address}`");
+    Some(command().error(ErrorKind::TooManyValues, message))
+}
+
 /// The parsed command line, not yet applied.
 pub struct Flags {
     matches: clap::ArgMatches,
@@ -128,11 +145,16 @@ impl Flags {
     pub fn parse<I, T>(arguments: I) -> Result<Flags, clap::Error>
     where
         I: IntoIterator<Item = T>,
-        T: Into<std::ffi::OsString> + Clone,
+        T: Into<OsString> + Clone,
     {
-        Ok(Flags {
-            matches: command().try_get_matches_from(arguments)?,
-        })
+        let arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
+        let matches = command().try_get_matches_from(&arguments).map_err(|error| {
+            let specific = arguments.windows(3).find_map(split_address_error);
+            specific
+                .filter(|_| error.kind() == ErrorKind::UnknownArgument)
+                .unwrap_or(error)
+        })?;
+        Ok(Flags { matches })
     }
 
     /// The value of `--generate`.
