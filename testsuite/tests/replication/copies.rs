@@ -1,6 +1,7 @@
 //! The first copy and starting over. A replica serves its old data or a complete copy, wherever it is killed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -17,18 +18,18 @@ use crate::fixture::{
 const COPY_BYTES: usize = 512 << 10;
 
 /// A stopped replica that needs a full copy. The key `version` is the first and the last write of the primary.
-struct Scenario {
-    primary: Node,
+pub(crate) struct Scenario {
+    pub(crate) primary: Node,
     proxy: Proxy,
-    replica: Node,
+    pub(crate) replica: Node,
     /// The replica's directory before each round. Empty for a first copy.
-    files: BTreeMap<PathBuf, Vec<u8>>,
+    pub(crate) files: BTreeMap<PathBuf, Vec<u8>>,
     /// The lsn and the digest of the replica's old data.
     old: Option<(u64, String)>,
 }
 
 impl Scenario {
-    fn starting_over() -> Scenario {
+    pub(crate) fn starting_over() -> Scenario {
         let (primary, proxy, replica) = proxied_pair();
         assert_eq!(primary.ask("SET version old; WAIT 1 0"), "OK; :1");
         assert_eq!(replica.ask("SAVE"), "OK");
@@ -51,7 +52,7 @@ impl Scenario {
         }
     }
 
-    fn first_copy() -> Scenario {
+    pub(crate) fn first_copy() -> Scenario {
         Scenario {
             files: BTreeMap::new(),
             old: None,
@@ -77,7 +78,7 @@ impl Scenario {
     }
 
     /// Starts the killed replica, at first without data from the primary, and lets it finish the copy.
-    fn recover(&mut self) {
+    pub(crate) fn recover(&mut self) {
         self.proxy.pause();
         let links = self.proxy.links();
         self.replica.process = std::thread::scope(|scope| {
@@ -118,6 +119,24 @@ impl Scenario {
         stop_and_compare(&self.primary, &self.replica);
     }
 
+    /// Starts the replica and kills it at its `when`-th call, or once it serves the copy. Returns true in the latter case.
+    /// `prefix` is the command prefix that runs strace.
+    pub(crate) fn kill_at_call(&self, calls: &str, when: u32, prefix: Vec<OsString>) -> bool {
+        let kill = format!("{calls}:signal=SIGKILL:when={when}");
+        println!("{kill}");
+        let strace = Strace::launch(&self.replica.dir.path().join("trace"), &[&kill]);
+        let process = Idemd::start_without_waiting(
+            &self.replica.data,
+            &self.replica.options.clone().through([prefix, strace].concat()),
+        );
+        let mut has_survived = false;
+        wait_until("the replica dies or finishes", || {
+            has_survived = self.serves_the_copy();
+            has_survived || process.wait_exit(Duration::ZERO).is_some()
+        });
+        has_survived
+    }
+
     /// Kills the replica at its first call of a kind, then at the second, until it survives the whole copy.
     fn kill_at_every_step(mut self) {
         // strace counts each call separately. `?` marks calls that some architectures lack.
@@ -126,19 +145,7 @@ impl Scenario {
         for calls in &CALLS[..quick_or_long(3, 5)] {
             for when in 1.. {
                 files::restore(&self.replica.data, &self.files);
-                let kill = format!("{calls}:signal=SIGKILL:when={when}");
-                let strace = Strace::launch(&self.replica.dir.path().join("trace"), &[&kill]);
-                let process = Idemd::start_without_waiting(
-                    &self.replica.data,
-                    &self.replica.options.clone().through(strace),
-                );
-                let mut has_survived = false;
-                wait_until("the replica dies or finishes", || {
-                    has_survived = self.serves_the_copy();
-                    has_survived || process.wait_exit(Duration::ZERO).is_some()
-                });
-                drop(process);
-                println!("{kill}");
+                let has_survived = self.kill_at_call(calls, when, Vec::new());
                 let exists = |name| self.replica.data.join(name).exists();
                 if exists("next/control") {
                     stages.insert(["wal", "snap", "control"].map(exists));

@@ -6,11 +6,14 @@
 mod commands;
 mod copies;
 mod cuts;
+mod databases;
 mod durability;
+mod epochs;
 mod fetch;
 mod fixture;
 mod kills;
 mod outages;
+mod power_loss;
 mod promotion;
 mod refusals;
 mod sabotage;
