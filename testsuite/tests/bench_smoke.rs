@@ -39,6 +39,8 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
         "### 300 pending records",
         "### Snapshots while serving",
         "### Replication",
+        "a half-open link",
+        "a full replica disk",
         "Quick run",
     ] {
         assert!(report.contains(part), "no `{part}` in\n{report}");

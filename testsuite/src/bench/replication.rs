@@ -2,6 +2,8 @@
 //!
 //! The primary has the server's core. The replica shares the generator's core, and both use the same disk.
 
+use std::fs::{self, File};
+use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -17,7 +19,9 @@ use super::options::Options;
 use super::server::{Server, System, Testbed, info, info_text};
 use super::throttle::{Throttle, UNLIMITED};
 use super::wire::Phase;
+use crate::process::namespace::SmallDisk;
 use crate::process::{Client, Policy};
+use crate::require::not_permitted;
 
 const CONNECTIONS: usize = 50;
 /// The time limit for a load or a copy.
@@ -28,6 +32,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
 const SAMPLE_POLL: Duration = Duration::from_micros(100);
 /// The pause between two checks of a copy's progress.
 const COPY_POLL: Duration = Duration::from_millis(10);
+/// The file that takes all free space of a replica's disk.
+const FILLER: &str = "filler";
 
 /// The results of one round.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,6 +54,10 @@ pub struct Replication {
     pub stopped: PrimaryCost,
     /// The primary with a replica whose link carries a tenth of the write rate.
     pub throttled: PrimaryCost,
+    /// The primary with a replica whose link stays open but carries nothing.
+    pub half_open: PrimaryCost,
+    /// The primary with a replica whose disk is full. `None` without the permission to mount.
+    pub full_disk: Option<PrimaryCost>,
 }
 
 /// Seconds since the start of an empty replica's process.
@@ -86,10 +96,12 @@ pub struct PrimaryCost {
 }
 
 #[derive(Clone, Copy)]
-enum SlowReplica {
+enum SlowReplica<'a> {
     Absent,
     Stopped,
     Throttled { bytes_per_second: u64 },
+    HalfOpen,
+    FullDisk(&'a SmallDisk),
 }
 
 /// Measures one round.
@@ -116,12 +128,21 @@ pub fn round(testbed: &Testbed, options: &Options, round: usize) -> Result<Repli
     let (lag, log_bytes_per_second) = bench.lag()?;
     result.lag = lag;
     let bytes_per_second = log_bytes_per_second / 10;
-    let mut runs = [
+    let disk = bench.small_disk()?;
+    let mut runs = vec![
         (&mut result.alone, SlowReplica::Absent),
         (&mut result.stopped, SlowReplica::Stopped),
         (&mut result.throttled, SlowReplica::Throttled { bytes_per_second }),
+        (&mut result.half_open, SlowReplica::HalfOpen),
     ];
-    runs.rotate_left(round % 3);
+    if let Some(disk) = &disk {
+        runs.push((
+            result.full_disk.get_or_insert_default(),
+            SlowReplica::FullDisk(disk),
+        ));
+    }
+    let first = round % runs.len();
+    runs.rotate_left(first);
     for (cost, replica) in runs {
         *cost = bench.primary_cost(replica)?;
     }
@@ -209,7 +230,42 @@ impl Bench<'_> {
         Ok((lag, log_bytes_per_second))
     }
 
-    fn primary_cost(&self, slow: SlowReplica) -> Result<PrimaryCost, Failure> {
+    /// A disk that holds the log of one [`Bench::primary_cost`]. `None` without the permission to mount.
+    fn small_disk(&self) -> Result<Option<SmallDisk>, Failure> {
+        let dir = self.testbed.root.join("small-disk");
+        let dir = fs::create_dir_all(&dir)
+            .and_then(|()| dir.canonicalize())
+            .map_err(Failure::io(dir.display()))?;
+        // A BEGIN logs about 160 bytes.
+        let disk = SmallDisk::mount(&dir, (16 << 20) + 400 * self.cost_records());
+        Ok(disk
+            .map_err(|reason| not_permitted("the replica with a full disk", &reason))
+            .ok())
+    }
+
+    /// Starts a replica on `disk`, fills the disk, and writes until the replica has used up its preallocated space.
+    fn attach_full_replica(&self, primary: &Server, disk: &SmallDisk) -> Result<Server, Failure> {
+        let replica = primary.start_replica_on(self.testbed, primary.address(), Some(disk))?;
+        wait_until_durable(primary, &replica)?;
+        let mut filler = File::create(disk.host_path().join(FILLER)).map_err(Failure::io(FILLER))?;
+        // This ends with an error when the disk is full.
+        let _ = io::copy(&mut io::repeat(0), &mut filler);
+        let (mut writer, mut reader) = (primary.client()?, replica.client()?);
+        let padding = vec![0; 64 << 10];
+        poll(SAMPLE_POLL, || {
+            call(&mut writer, &[b"SET", b"padding", &padding])?;
+            call(&mut writer, &[b"WAIT", b"1", b"100"])?;
+            Ok(info_text(&mut reader, "master_link_error").is_ok_and(|error| error.contains("disk is full")))
+        })?;
+        Ok(replica)
+    }
+
+    /// Each run stores the same records, so a difference in memory comes from the replica.
+    fn cost_records(&self) -> u64 {
+        self.options.records.div_ceil(5)
+    }
+
+    fn primary_cost(&self, slow: SlowReplica<'_>) -> Result<PrimaryCost, Failure> {
         let primary = self.start_primary(System::Idemd)?;
         let link = Throttle::start(primary.address()).map_err(Failure::io("starting the proxy"))?;
         let replica = match slow {
@@ -224,17 +280,26 @@ impl Bench<'_> {
                 link.set(bytes_per_second);
                 Some(replica)
             }
+            SlowReplica::HalfOpen => {
+                let replica = self.attach_replica(&primary, link.address)?;
+                link.silence();
+                Some(replica)
+            }
+            SlowReplica::FullDisk(disk) => Some(self.attach_full_replica(&primary, disk)?),
         };
-        // Each run stores the same records, so a difference in memory comes from the replica.
-        let stop = Stop::After(TIMEOUT, self.options.records.div_ceil(5));
+        let stop = Stop::After(TIMEOUT, self.cost_records());
+        let logged = info(&mut primary.client()?, "wal_lsn")?;
         let memory = primary.resident_bytes()?;
         let measured = connect(&primary)?.run(&begins(1, 0, stop))?;
         let cost = PrimaryCost {
             rate: rate(&measured),
             p99_usec: to_f64(measured.latency.value_at_quantile(0.99)) / 1e3,
             memory_bytes: to_f64(primary.resident_bytes()?.saturating_sub(memory)),
-            logged_bytes: info(&mut primary.client()?, "wal_lsn")?,
+            logged_bytes: info(&mut primary.client()?, "wal_lsn")? - logged,
         };
+        if let SlowReplica::FullDisk(disk) = slow {
+            fs::remove_file(disk.host_path().join(FILLER)).map_err(Failure::io(FILLER))?;
+        }
         if let Some(replica) = replica {
             link.set(UNLIMITED);
             replica.signal(Signal::CONT);

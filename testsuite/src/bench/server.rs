@@ -18,6 +18,7 @@ use super::pin::{self, Cores, Cpu};
 use super::scripts::Scripts;
 use super::wire::Dialect;
 use crate::process::kill::Process;
+use crate::process::namespace::SmallDisk;
 use crate::process::{Client, Idemd, IdemdOptions, Policy};
 use crate::require::is_installed;
 
@@ -95,7 +96,7 @@ impl Server {
         std::fs::create_dir_all(dir).map_err(Failure::io(dir.display()))?;
         let begun = Instant::now();
         let (running, address) = pin::on_server_core(testbed.cores, || match system {
-            System::Idemd => start_idemd(testbed, policy, dir, None),
+            System::Idemd => start_idemd(testbed, policy, dir, None, None),
             System::Redis => start_redis(testbed, policy, dir, None),
         })?;
         let startup_time = begun.elapsed();
@@ -115,11 +116,23 @@ impl Server {
 
     /// Starts an empty replica of this server on the caller's core. `address` is that of this server or of a proxy.
     pub fn start_replica(&self, testbed: &Testbed, address: SocketAddr) -> Result<Server, Failure> {
-        let dir = self.dir.with_extension("replica");
+        self.start_replica_on(testbed, address, None)
+    }
+
+    /// Like [`Server::start_replica`]. With a `disk`, an idemd replica runs on that disk with segments of 1 MiB.
+    pub fn start_replica_on(
+        &self,
+        testbed: &Testbed,
+        address: SocketAddr,
+        disk: Option<&SmallDisk>,
+    ) -> Result<Server, Failure> {
+        let dir = disk.map_or(self.dir.with_extension("replica"), |disk| {
+            disk.host_path().join("data")
+        });
         std::fs::create_dir(&dir).map_err(Failure::io(dir.display()))?;
         let begun = Instant::now();
         let (running, address) = match self.system() {
-            System::Idemd => start_idemd(testbed, Policy::Always, &dir, Some(address))?,
+            System::Idemd => start_idemd(testbed, Policy::Always, &dir, Some(address), disk)?,
             System::Redis => start_redis(testbed, Policy::Always, &dir, Some(address))?,
         };
         Ok(Server {
@@ -259,6 +272,7 @@ fn start_idemd(
     policy: Policy,
     dir: &Path,
     primary: Option<SocketAddr>,
+    disk: Option<&SmallDisk>,
 ) -> Result<(Running, SocketAddr), Failure> {
     let mut options = IdemdOptions::for_binary(&testbed.idemd)
         .through(kill_with_parent())
@@ -267,6 +281,12 @@ fn start_idemd(
         .option("snapshot-wal-bytes", "1000gb");
     if let Some(primary) = primary {
         options = options.option("replicaof", primary.to_string());
+    }
+    if let Some(disk) = disk {
+        // `--wd` keeps a relative path of idemd valid.
+        let prefix = [disk.enter(), vec!["--wd=.".into()], kill_with_parent()].concat();
+        // A preallocated segment of the default size would hold a whole run.
+        options = options.through(prefix).option("wal-segment-bytes", "1mb");
     }
     let server = Idemd::try_start(dir, &options).map_err(|failure| {
         let (status, stderr) = (failure.code(), failure.stderr);

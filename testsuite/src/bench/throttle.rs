@@ -1,4 +1,4 @@
-//! A TCP proxy that limits the bytes per second from a primary to one replica.
+//! A TCP proxy that limits the bytes per second from a primary to one replica, or leaves their link half open.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -10,6 +10,9 @@ use super::convert::{to_f64, to_u64};
 
 /// The rate of a proxy that does not throttle.
 pub(super) const UNLIMITED: u64 = u64::MAX;
+
+/// The rate of a half-open link. Nothing passes in either direction, not even a close.
+const SILENT: u64 = 0;
 
 /// A running proxy. Its listener stays open until the benchmark exits.
 pub(super) struct Throttle {
@@ -40,22 +43,45 @@ impl Throttle {
         self.bytes_per_second
             .store(bytes_per_second.max(1), Ordering::Relaxed);
     }
+
+    /// Leaves the link half open until the next [`Throttle::set`].
+    pub(super) fn silence(&self) {
+        self.bytes_per_second.store(SILENT, Ordering::Relaxed);
+    }
 }
 
 fn relay(replica: &TcpStream, primary: SocketAddr, rate: &AtomicU64) -> io::Result<()> {
     let primary = TcpStream::connect(primary)?;
     std::thread::scope(|scope| {
-        scope.spawn(|| forward(replica, &primary, &AtomicU64::new(UNLIMITED)));
-        forward(&primary, replica, rate)
+        // Acknowledgements are silenced, but not throttled.
+        scope.spawn(|| {
+            forward(replica, &primary, || {
+                wait_for_rate(rate);
+                UNLIMITED
+            })
+        });
+        forward(&primary, replica, || wait_for_rate(rate))
     })
 }
 
-fn forward(mut source: &TcpStream, mut target: &TcpStream, rate: &AtomicU64) -> io::Result<()> {
+/// Blocks while the link is half open.
+fn wait_for_rate(rate: &AtomicU64) -> u64 {
+    loop {
+        match rate.load(Ordering::Relaxed) {
+            SILENT => std::thread::sleep(Duration::from_millis(50)),
+            bytes_per_second => return bytes_per_second,
+        }
+    }
+}
+
+fn forward(mut source: &TcpStream, mut target: &TcpStream, rate: impl Fn() -> u64) -> io::Result<()> {
     let mut buffer = [0; 16 << 10];
-    while let Ok(count @ 1..) = source.read(&mut buffer)
-        && target.write_all(&buffer[..count]).is_ok()
-    {
-        let seconds = to_f64(to_u64(count)) / to_f64(rate.load(Ordering::Relaxed));
+    loop {
+        let count = source.read(&mut buffer).unwrap_or(0);
+        let seconds = to_f64(to_u64(count)) / to_f64(rate());
+        if count == 0 || target.write_all(&buffer[..count]).is_err() {
+            break;
+        }
         std::thread::sleep(Duration::from_secs_f64(seconds));
     }
     target.shutdown(Shutdown::Both)

@@ -4,6 +4,17 @@ use super::numbers::{digits, median};
 use super::table::table;
 use crate::bench::replication::{FullCopy, PrimaryCost, Replication};
 
+/// Selects one run of a round. `None` if the run was skipped.
+pub(super) type Case = fn(&Replication) -> Option<PrimaryCost>;
+
+/// The runs with a replica that cannot keep up, and their labels.
+pub(super) const SLOW_REPLICAS: [(&str, Case); 4] = [
+    ("a stopped replica", |round| Some(round.stopped)),
+    ("a throttled replica", |round| Some(round.throttled)),
+    ("a half-open link", |round| Some(round.half_open)),
+    ("a full replica disk", |round| round.full_disk),
+];
+
 pub(super) fn render(rounds: &[Replication]) -> String {
     let Some(first) = rounds.first() else {
         return String::new();
@@ -37,20 +48,8 @@ pub(super) fn render(rounds: &[Replication]) -> String {
         ("max, ms", cell(1, &|round| round.lag.lag_ms[2])),
     ]
     .map(|(label, value)| [label.to_owned(), value]);
-    let cost = |label: &str, of: fn(&Replication) -> PrimaryCost| {
-        [
-            label.to_owned(),
-            cell(0, &|round| of(round).rate),
-            cell(0, &|round| of(round).p99_usec),
-            cell(1, &|round| of(round).memory_bytes / 1e6),
-            cell(1, &|round| of(round).logged_bytes / 1e6),
-        ]
-    };
-    let costs = [
-        cost("no replica", |round| round.alone),
-        cost("a stopped replica", |round| round.stopped),
-        cost("a throttled replica", |round| round.throttled),
-    ];
+    let mut costs = vec![cost_row("no replica", rounds, |round| Some(round.alone))];
+    costs.extend(SLOW_REPLICAS.map(|(label, case)| cost_row(label, rounds, case)));
     format!(
         "### Replication\n\n`always`, 50 connections, depth 1; medians. A full copy has {} pending records.\n\n{}{}{}",
         first.records,
@@ -67,4 +66,18 @@ pub(super) fn render(rounds: &[Replication]) -> String {
             &costs
         )
     )
+}
+
+fn cost_row(label: &str, rounds: &[Replication], case: Case) -> [String; 5] {
+    let cell = |decimals, of: fn(PrimaryCost) -> f64| {
+        let value = median(rounds.iter().filter_map(case).map(of));
+        value.map_or("skipped".to_owned(), |value| digits(value, decimals))
+    };
+    [
+        label.to_owned(),
+        cell(0, |cost| cost.rate),
+        cell(0, |cost| cost.p99_usec),
+        cell(1, |cost| cost.memory_bytes / 1e6),
+        cell(1, |cost| cost.logged_bytes / 1e6),
+    ]
 }

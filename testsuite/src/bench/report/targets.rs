@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::numbers::median;
 use super::phases::Cell;
+use super::replication::{Case, SLOW_REPLICAS};
 use super::table::table;
 use crate::bench::convert::to_f64;
 use crate::bench::million::Insert;
@@ -51,6 +52,9 @@ pub fn all(results: &Results) -> Vec<Target> {
     targets.push(one_client(results));
     targets.extend(snapshot(results));
     targets.extend(replication(&results.replications));
+    for (label, case) in SLOW_REPLICAS {
+        targets.extend(slow_replica(label, &results.replications, case));
+    }
     targets
 }
 
@@ -193,20 +197,12 @@ fn snapshot(results: &Results) -> [Target; 2] {
 }
 
 /// A row that covers two cases reports the worse one.
-fn replication(rounds: &[Replication]) -> [Target; 4] {
+fn replication(rounds: &[Replication]) -> [Target; 2] {
     let median_of = |of: fn(&Replication) -> f64| median(rounds.iter().map(of));
     let worse = |one, two| Some(median_of(one)?.max(median_of(two)?));
     let copy = worse(
         |round| round.from_log.durable / round.redis.durable,
         |round| round.from_snapshot.durable / round.redis.durable,
-    );
-    let p99 = worse(
-        |round| round.stopped.p99_usec / round.alone.p99_usec,
-        |round| round.throttled.p99_usec / round.alone.p99_usec,
-    );
-    let memory = worse(
-        |round| round.stopped.memory_bytes - round.alone.memory_bytes,
-        |round| round.throttled.memory_bytes - round.alone.memory_bytes,
     );
     let lag = median_of(|round| round.lag.lag_ms[1]);
     let load = median_of(|round| round.lag.rate / round.lag.full_rate);
@@ -227,13 +223,25 @@ fn replication(rounds: &[Replication]) -> [Target; 4] {
                 )
             }),
         ),
+    ]
+}
+
+fn slow_replica(label: &str, rounds: &[Replication], case: Case) -> [Target; 2] {
+    let pairs = || {
+        rounds
+            .iter()
+            .filter_map(|round| Some((case(round)?, round.alone)))
+    };
+    let p99 = median(pairs().map(|(slow, alone)| slow.p99_usec / alone.p99_usec));
+    let memory = median(pairs().map(|(slow, alone)| slow.memory_bytes - alone.memory_bytes));
+    [
         line(
-            "p99 of BEGIN with a stopped or throttled replica",
+            format!("p99 of BEGIN with {label}"),
             "at most 1.5 × without a replica",
             p99.map(|ratio| (format!("{ratio:.2} ×"), ratio <= 1.5)),
         ),
         line(
-            "extra memory with a stopped or throttled replica",
+            format!("extra memory with {label}"),
             "at most 8 MB",
             memory.map(|bytes| (format!("{:+.1} MB", bytes / 1e6), bytes <= 8e6)),
         ),
