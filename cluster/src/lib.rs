@@ -1,15 +1,35 @@
 //! The register of a cluster, kept by Raft on a thread of its own.
+//!
+//! A *voter* is a node that counts in Raft. The Raft *leader* appends changes; it need not be the primary. *Gossip* is the
+//! report that each node sends to the other nodes outside Raft. It includes the newest committed state.
+//!
+//! Invariants:
+//!
+//! * A [`View`] holds only committed state.
+//! * A vote or an entry is in both copies of the Raft file before another node learns of it.
+//! * A node stores its place in a cluster before it becomes a voter. A voter without that record is refused.
+//!
+//! This crate deliberately knows nothing about records, and does not reveal the leader: an isolated leader cannot know
+//! that it was replaced. Voters are not authenticated. The ids in a message protect against mistakes, not against attacks.
 
 #![forbid(unsafe_code)]
 
-use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+#[cfg_attr(not(feature = "raft"), path = "unsupported.rs")]
+mod raft;
+
+use std::path::PathBuf;
 
 use idem_protocol::cluster::{NodeStatus, Register, Voter};
 use idem_protocol::{ClusterId, NodeId};
 
+pub use raft::{Consensus, read_identity};
+
 /// The name of the Raft file in the data directory.
 pub const FILE_NAME: &str = "raft";
+/// The name of the Raft file while it is being created.
+pub const TEMPORARY_NAME: &str = "raft.tmp";
+/// The largest number of voters.
+pub const VOTERS_MAX: usize = 7;
 
 /// The reason why the Raft file or thread is unusable.
 #[derive(Debug, thiserror::Error)]
@@ -38,11 +58,6 @@ pub struct Identity {
     pub is_witness: bool,
 }
 
-/// Verifies the Raft file in `dir` without changing it. Returns `None` if it does not exist.
-pub fn read_identity(_dir: &Path) -> Result<Option<Identity>, Error> {
-    Ok(None)
-}
-
 /// The settings of the Raft thread. Once the node belongs to a cluster, the stored addresses and kind win.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -60,7 +75,7 @@ pub struct Config {
     pub is_witness: bool,
     /// The log has client records. Such a node can found a cluster, but cannot join one.
     pub has_data: bool,
-    /// The node has lost its place in a cluster. It can join one, but must not help to form an empty one.
+    /// The node has lost its place in a cluster. It can join one, but must not help to form one.
     pub must_join: bool,
     /// Ends the process after a failed sync or a fatal error of Raft.
     pub on_fatal: fn(&str) -> !,
@@ -73,7 +88,7 @@ pub struct View {
     pub cluster: ClusterId,
     /// The register.
     pub register: Register,
-    /// The voters, sorted by address. A node that is joining or was removed is not among them.
+    /// The voters, sorted by address. A removed node is not among them. A joining node gets no view before it is a voter.
     pub voters: Vec<Voter>,
 }
 
@@ -90,32 +105,3 @@ pub enum Event {
 
 /// Receives the outcome of a change of the voters, on the Raft thread. An error says what to do next.
 pub type Done = Box<dyn FnOnce(Result<(), String>) + Send>;
-
-/// The handle to the Raft thread. No method blocks. The thread ends when the last clone is dropped.
-#[derive(Clone, Debug)]
-pub struct Consensus;
-
-impl Consensus {
-    /// Opens or creates the Raft file and starts the thread. The file is durable when this returns.
-    pub fn start(_config: Config) -> Result<Consensus, Error> {
-        Err(Error::Unsupported)
-    }
-
-    /// Replaces the receiver of events. It first gets the current view or refusal, if there is one.
-    pub fn subscribe(&self, _report: Box<dyn Fn(Event) + Send>) {}
-
-    /// Takes a connection after `IDEMREPL 1` and its `+OK`. `input` begins with a whole hello of kind `Voter`.
-    pub fn accept(&self, _stream: TcpStream, _input: Vec<u8>) {}
-
-    /// Tries [`Register::compare_and_set`]. Only a later [`Event::View`] shows the outcome, so the caller repeats the call.
-    pub fn propose(&self, _proposal: Register) {}
-
-    /// Sets this node's status. The thread stops sending a status that was not set again within 300 ms.
-    pub fn publish(&self, _status: NodeStatus) {}
-
-    /// Makes the empty node at `address` a voter.
-    pub fn add_voter(&self, _address: String, _done: Done) {}
-
-    /// Removes a voter.
-    pub fn remove_voter(&self, _node: NodeId, _done: Done) {}
-}

@@ -8,7 +8,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
@@ -43,7 +43,11 @@ fn filter(level: LogLevel) -> LevelFilter {
 /// Installs the global logger. Only the binary calls this function.
 pub fn install(level: LogLevel, format: LogFormat) -> Levels {
     let (filter, handle) = reload::Layer::new(filter(level));
-    let registry = tracing_subscriber::registry().with(filter);
+    // openraft logs an error for every message to a node that is down. The cluster crate logs the state changes instead.
+    let targets = Targets::new()
+        .with_default(LevelFilter::TRACE)
+        .with_target("openraft", LevelFilter::OFF);
+    let registry = tracing_subscriber::registry().with(filter).with(targets);
     // A closed or full stderr must not end the server: the writer drops what it cannot write.
     let lines = fmt::layer().with_writer(std::io::stderr).with_target(false);
     match format {

@@ -1,0 +1,183 @@
+//! The decisions of a node that does not belong to a cluster yet.
+//!
+//! Each listed node derives the same *plan*, the cluster's first state, from the gossip of all nodes, and stores it. A node
+//! enters the cluster when all nodes have stored its plan, or when another node has entered. Until then, a wiped node
+//! only changes the plan. Afterwards no other plan can complete, because a node that has entered stores no plan.
+
+use std::collections::BTreeMap;
+
+use idem_protocol::NodeId;
+use idem_protocol::cluster::Register;
+use openraft::StoredMembership;
+
+use super::message::{Forming, Phase};
+use super::peers::Contacts;
+use super::state::{Endpoint, Group, Id, LogId, Membership, State, voter};
+use crate::VOTERS_MAX;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    Wait(String),
+    Refuse(String),
+    Store(State),
+    Enter(State),
+}
+
+/// A node without a cluster.
+#[derive(Clone, Copy)]
+pub(super) struct Applicant<'a> {
+    pub id: Id,
+    pub endpoint: &'a Endpoint,
+    pub forming: &'a Forming,
+}
+
+pub(super) fn decide(own: Applicant<'_>, contacts: &Contacts) -> Decision {
+    let list = &own.forming.list;
+    let (mut present, mut missing) = (Vec::new(), Vec::new());
+    for address in list {
+        match contacts.get(address) {
+            _ if *address == own.endpoint.address => present.push(own),
+            None => missing.push(address.clone()),
+            Some(Err(reason)) => missing.push(format!("{address} ({reason})")),
+            Some(Ok(peer)) => match &peer.phase {
+                Phase::Formed(state, _) => return meet(own, state),
+                Phase::Forming(forming) if forming.list != *list => {
+                    missing.push(format!(
+                        "{address} (its cluster-nodes are different: {:?})",
+                        forming.list.join(",")
+                    ));
+                }
+                Phase::Forming(forming) => present.push(Applicant {
+                    id: peer.id,
+                    endpoint: &peer.endpoint,
+                    forming,
+                }),
+            },
+        }
+    }
+    let with_data: Vec<&str> = present
+        .iter()
+        .filter(|node| node.forming.has_data)
+        .map(|node| &*node.endpoint.address)
+        .collect();
+    if with_data.len() > 1 {
+        let reason = format!(
+            "cannot form a cluster: {} have data, but only one node may. Keep the data of one node, and start the other nodes with empty directories",
+            with_data.join(" and ")
+        );
+        return if own.forming.has_data {
+            Decision::Refuse(reason)
+        } else {
+            Decision::Wait(reason)
+        };
+    }
+    if !missing.is_empty() {
+        return Decision::Wait(format!("forming the cluster: waiting for {}", missing.join(", ")));
+    }
+    if let Some(node) = present.iter().find(|node| node.forming.must_join) {
+        return Decision::Wait(format!(
+            "forming the cluster: {} belonged to a cluster, and waits for a node that has its register. If no such node is left, use `walctl restore`, and empty the other directories",
+            node.endpoint.address
+        ));
+    }
+    if !list.contains(&own.endpoint.address) {
+        return Decision::Wait(format!(
+            "waiting for a cluster: cluster-nodes does not list {}",
+            own.endpoint.address
+        ));
+    }
+    match plan(&present) {
+        Err(reason) => Decision::Refuse(format!("cannot form a cluster: {reason}")),
+        Ok(plan) if own.forming.plan.as_ref() != Some(&plan) => Decision::Store(plan),
+        Ok(plan) => match present.iter().find(|node| node.forming.plan != own.forming.plan) {
+            Some(node) => Decision::Wait(format!(
+                "forming the cluster: waiting for {} to reach all nodes",
+                node.endpoint.address
+            )),
+            None => Decision::Enter(plan),
+        },
+    }
+}
+
+/// The first state of a cluster of these nodes, which are in the order of the list.
+fn plan(present: &[Applicant<'_>]) -> Result<State, String> {
+    let nodes: BTreeMap<Id, Endpoint> = present
+        .iter()
+        .map(|node| (node.id, node.endpoint.clone()))
+        .collect();
+    if nodes.len() < present.len() {
+        return Err(
+            "two nodes have the same id. Start with an empty directory instead of a copied one".to_owned(),
+        );
+    }
+    if nodes.len() > VOTERS_MAX {
+        return Err(format!("list at most {VOTERS_MAX} nodes in cluster-nodes"));
+    }
+    let data_nodes: Vec<_> = present.iter().filter(|node| !node.endpoint.is_witness).collect();
+    let [first, _, ..] = &data_nodes[..] else {
+        return Err(
+            "it needs at least two data nodes. Start at least two nodes without --witness".to_owned(),
+        );
+    };
+    let founder = data_nodes
+        .iter()
+        .find(|node| node.forming.has_data)
+        .unwrap_or(first);
+    let voters: Vec<_> = nodes.iter().map(|(id, node)| voter(*id, node)).collect();
+    let ids: Vec<u8> = nodes.keys().flat_map(|id| id.0).collect();
+    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
+    Ok(State {
+        group: Group {
+            cluster: founder.forming.log_cluster,
+            founders_crc: crc32fast::hash(&ids),
+        },
+        applied: LogId::default(),
+        register: (&Register::first(NodeId(founder.id.0), &voters)).into(),
+        nodes: StoredMembership::new(Some(LogId::default()), membership),
+    })
+}
+
+/// A listed node already belongs to a cluster.
+fn meet(own: Applicant<'_>, state: &State) -> Decision {
+    const ADVICE: &str = "Start this node with an empty directory; it then joins as a new node";
+    let (cluster, address) = (state.group.cluster, &own.endpoint.address);
+    let is_voter = state.is_voter(own.id);
+    if is_voter && own.forming.plan.is_none() {
+        Decision::Refuse(format!(
+            "this node is a voter of cluster {cluster}, but has lost its Raft file. {ADVICE}"
+        ))
+    } else if own.forming.has_data && !(is_voter && own.forming.log_cluster == cluster) {
+        Decision::Refuse(format!(
+            "this node has data, and cluster {cluster} has formed without that data. {ADVICE}"
+        ))
+    } else if is_voter {
+        Decision::Enter(state.clone())
+    } else if state.voter_at(address).is_some() {
+        Decision::Wait(format!(
+            "waiting to replace the node at {address} in cluster {cluster}; this needs a majority of its voters"
+        ))
+    } else {
+        Decision::Wait(format!(
+            "cluster {cluster} has no node at {address}; waiting for `NODES ADD {address}` on one of its nodes"
+        ))
+    }
+}
+
+/// Both the leader and the invited node check whether the node may join the cluster of `state`.
+pub(super) fn check_invitation(node: Applicant<'_>, state: &State) -> Result<(), &'static str> {
+    let mut listed = node
+        .forming
+        .list
+        .iter()
+        .filter(|address| **address != node.endpoint.address)
+        .peekable();
+    if node.forming.has_data {
+        Err("it has data. Start it with an empty directory")
+    } else if state.is_voter(node.id) {
+        Err("it has the id of a voter. Start it with an empty directory")
+    } else if listed.peek().is_some() && !listed.any(|address| state.voter_at(address).is_some()) {
+        Err("its cluster-nodes list no other node of this cluster. Correct that option")
+    } else {
+        Ok(())
+    }
+}

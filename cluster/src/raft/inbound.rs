@@ -1,0 +1,98 @@
+//! The incoming links. Each one gets this node's gossip and the replies to its requests.
+
+use std::convert::Infallible;
+use std::io::{self, ErrorKind};
+use std::net::TcpStream;
+use std::rc::Rc;
+use std::time::Duration;
+
+use idem_protocol::repl::{self, Message};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+
+use super::image::Image;
+use super::link::{Link, frame, hello};
+use super::message::{Call, Gossip, Notice};
+use super::peers::Pending;
+use super::runtime::Task;
+use super::state::Id;
+
+pub(super) const LINKS_MAX: usize = 32;
+/// A link is not read while it has this many unanswered requests.
+const UNANSWERED_MAX: usize = 32;
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+pub(super) struct Inbound {
+    /// The oldest link is first.
+    links: Vec<(Id, Task)>,
+    /// The newest gossip as a frame. A slow link skips older gossip.
+    gossip: watch::Sender<Rc<[u8]>>,
+    requests: mpsc::Sender<Pending>,
+}
+
+impl Inbound {
+    pub(super) fn new(requests: mpsc::Sender<Pending>) -> Inbound {
+        Inbound {
+            links: Vec::new(),
+            gossip: watch::Sender::new(Rc::default()),
+            requests,
+        }
+    }
+
+    pub(super) fn broadcast(&self, gossip: Gossip) {
+        self.gossip
+            .send_replace(frame(&Notice::Gossip(Box::new(gossip))).into());
+    }
+
+    pub(super) fn accept(&mut self, stream: TcpStream, input: &[u8], image: &Image) {
+        let Ok(Some((Message::Hello(peer), size))) = repl::decode(input) else {
+            return;
+        };
+        let stream = stream
+            .set_nonblocking(true)
+            .and_then(|()| tokio::net::TcpStream::from_std(stream));
+        let Ok(link) = stream.and_then(|stream| Link::new(stream, input[size..].to_vec(), SILENCE_MAX))
+        else {
+            return;
+        };
+        self.links.retain(|(_, task)| task.is_running());
+        if self.links.len() >= LINKS_MAX {
+            // Unknown nodes must neither displace a voter nor lock it out.
+            let is_voter = |id| image.raft.as_ref().is_some_and(|raft| raft.known.is_voter(id));
+            let unknown = self.links.iter().position(|(id, _)| !is_voter(*id));
+            self.links.remove(unknown.unwrap_or(0));
+        }
+        let served = serve(link, hello(image), self.gossip.subscribe(), self.requests.clone());
+        // The connecting node reports a failure and reconnects.
+        self.links
+            .push((Id(peer.node.0), Task::spawn(async { drop(served.await) })));
+    }
+}
+
+async fn serve(
+    mut link: Link,
+    hello: Vec<u8>,
+    mut gossip: watch::Receiver<Rc<[u8]>>,
+    requests: mpsc::Sender<Pending>,
+) -> io::Result<Infallible> {
+    link.send(&hello).await?;
+    gossip.mark_changed();
+    let mut replies = JoinSet::new();
+    loop {
+        tokio::select! {
+            call = link.receive(), if replies.len() < UNANSWERED_MAX => {
+                if let Call::Request(number, envelope) = call? {
+                    let (sender, reply) = oneshot::channel();
+                    requests.send((envelope, sender)).await.map_err(|_| ErrorKind::BrokenPipe)?;
+                    replies.spawn_local(async move { Notice::Reply(number, reply.await.ok()) });
+                }
+            }
+            Some(reply) = replies.join_next() => link.send(&frame(&reply?)).await?,
+            changed = gossip.changed() => {
+                changed.map_err(io::Error::other)?;
+                let bytes = gossip.borrow_and_update().clone();
+                link.send(&bytes).await?;
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! One connection between two nodes: the handshake and the frames.
+
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use idem_protocol::repl::{self, Hello, LinkKind, Message};
+use idem_protocol::{ClusterId, Lsn, NodeId};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::image::Image;
+
+/// The version of the JSON messages, sent as the hello's format.
+const FORMAT_VERSION: u32 = 1;
+/// The largest message is an append of eight voter changes, with less than 32 KiB.
+const FRAME_BYTES_MAX: usize = 64 << 10;
+
+pub(super) fn hello(image: &Image) -> Vec<u8> {
+    let cluster = image
+        .raft
+        .as_ref()
+        .map(|raft| ClusterId(raft.known.group.cluster.0));
+    encode(&Message::Hello(Hello {
+        node: NodeId(image.node.0),
+        cluster: cluster.unwrap_or_default(),
+        address: image.endpoint.address.clone(),
+        kind: LinkKind::Voter,
+        format: FORMAT_VERSION,
+        history: Vec::new(),
+        durable: Lsn::default(),
+        durable_crc: 0,
+    }))
+}
+
+pub(super) fn frame(message: &impl Serialize) -> Vec<u8> {
+    encode(&Message::Cluster(
+        &serde_json::to_vec(message).expect("all map keys are strings"),
+    ))
+}
+
+fn encode(message: &Message<'_>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    repl::encode(message, &mut bytes);
+    bytes
+}
+
+pub(super) struct Link {
+    stream: TcpStream,
+    input: Vec<u8>,
+    /// The link fails after this time without a whole message. TCP would need minutes to notice a partition.
+    silence_max: Duration,
+    heard_at: Instant,
+}
+
+impl Link {
+    pub(super) fn new(stream: TcpStream, input: Vec<u8>, silence_max: Duration) -> io::Result<Link> {
+        stream.set_nodelay(true)?;
+        Ok(Link {
+            stream,
+            input,
+            silence_max,
+            heard_at: Instant::now(),
+        })
+    }
+
+    /// The handshake of the connecting node.
+    pub(super) async fn greet(&mut self, hello: &[u8]) -> io::Result<()> {
+        self.send(b"*2\r\n$8\r\nIDEMREPL\r\n$1\r\n1\r\n").await?;
+        while !self.input.contains(&b'\n') {
+            self.fill().await?;
+        }
+        let Some(rest) = self.input.strip_prefix(b"+OK\r\n") else {
+            let reply = self.input[..self.input.len().min(120)]
+                .trim_ascii()
+                .escape_ascii();
+            return Err(io::Error::other(format!("it replied \"{reply}\"")));
+        };
+        self.input = rest.to_vec();
+        self.send(hello).await?;
+        self.next(|message| match message {
+            Message::Hello(hello) if hello.kind == LinkKind::Voter => Ok(()),
+            _ => Err(io::Error::other("it runs without --cluster-nodes")),
+        })
+        .await
+    }
+
+    pub(super) async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        timeout(self.silence_max, self.stream.write_all(bytes)).await?
+    }
+
+    /// A cancelled call loses no input.
+    pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+        self.next(|message| match message {
+            Message::Cluster(json) => serde_json::from_slice(json).map_err(|_| ErrorKind::InvalidData.into()),
+            _ => Err(ErrorKind::InvalidData.into()),
+        })
+        .await
+    }
+
+    async fn next<T>(&mut self, parse: fn(Message<'_>) -> io::Result<T>) -> io::Result<T> {
+        loop {
+            if let Some((message, size)) = repl::decode(&self.input).map_err(io::Error::other)? {
+                let parsed = parse(message);
+                self.input.drain(..size);
+                self.heard_at = Instant::now();
+                return parsed;
+            }
+            self.fill().await?;
+        }
+    }
+
+    async fn fill(&mut self) -> io::Result<()> {
+        if self.input.len() >= FRAME_BYTES_MAX {
+            return Err(io::Error::other("it sent an oversized message"));
+        }
+        let mut buffer = [0; 4096];
+        let size = timeout_at(self.heard_at + self.silence_max, self.stream.read(&mut buffer)).await??;
+        if size == 0 {
+            return Err(io::Error::other("it closed the connection"));
+        }
+        self.input.extend_from_slice(&buffer[..size]);
+        Ok(())
+    }
+}

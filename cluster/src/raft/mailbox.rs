@@ -1,0 +1,45 @@
+//! The inputs from the server's threads.
+
+use std::net::TcpStream;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use idem_protocol::cluster::{NodeStatus, Register};
+use tokio::sync::Notify;
+
+use super::message::Change;
+use crate::{Done, Event};
+
+#[derive(Default)]
+pub(super) struct Mailbox {
+    orders: Mutex<Orders>,
+    status: Mutex<Option<(NodeStatus, Instant)>>,
+    /// Makes the Raft thread run one step.
+    pub wake: Notify,
+}
+
+/// The calls since the last step.
+#[derive(Default)]
+pub(super) struct Orders {
+    pub subscriber: Option<Box<dyn Fn(Event) + Send>>,
+    pub connections: Vec<(TcpStream, Vec<u8>)>,
+    pub proposal: Option<Register>,
+    pub changes: Vec<(Change, Done)>,
+    pub must_stop: bool,
+}
+
+impl Mailbox {
+    pub(super) fn post(&self, change: impl FnOnce(&mut Orders)) {
+        change(&mut self.orders.lock().unwrap_or_else(PoisonError::into_inner));
+        self.wake.notify_one();
+    }
+
+    pub(super) fn take(&self) -> Orders {
+        std::mem::take(&mut self.orders.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The last published status and its time.
+    pub(super) fn status(&self) -> MutexGuard<'_, Option<(NodeStatus, Instant)>> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

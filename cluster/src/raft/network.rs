@@ -1,0 +1,128 @@
+//! Carries openraft's requests over the links.
+
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+};
+use openraft::{RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
+use tokio::sync::oneshot;
+
+use super::message::{Reply, Request};
+use super::peers::Peers;
+use super::state::{Endpoint, Id, Raft, Types};
+use super::store::Store;
+
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+
+type Called<T> = Result<T, RPCError<Id, Endpoint, RaftError<Id>>>;
+
+/// Passes another node's request to Raft.
+pub(super) async fn answer(raft: Raft, request: Request) -> Option<Reply> {
+    match request {
+        Request::Append(request) => raft.append_entries(request).await.ok().map(Reply::Append),
+        Request::Vote(request) => raft.vote(request).await.ok().map(Reply::Vote),
+        Request::Snapshot(vote, state) => {
+            let reply = raft.install_full_snapshot(vote, state.into_snapshot()).await;
+            reply.ok().map(|reply| Reply::Snapshot(reply.vote))
+        }
+        Request::Invite(_) | Request::Propose(..) | Request::Change(..) => None,
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Network {
+    pub peers: Peers,
+    pub store: Store,
+}
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Client;
+
+    async fn new_client(&mut self, target: Id, _: &Endpoint) -> Client {
+        Client {
+            network: self.clone(),
+            target,
+        }
+    }
+}
+
+pub(super) struct Client {
+    network: Network,
+    target: Id,
+}
+
+impl Client {
+    async fn call(&self, vote: Vote<Id>, request: Request) -> Option<Reply> {
+        // The replication tasks of a deposed leader keep running, and could read the entries of its successor.
+        if vote.leader_id < self.network.store.raft().vote {
+            return None;
+        }
+        let (sender, reply) = oneshot::channel();
+        self.network.peers.forward(self.target, request, sender);
+        reply.await.ok()
+    }
+
+    /// A higher vote ends openraft's replication task. The Raft core fails if it then gives that task a snapshot, because
+    /// of an older event in its queue. The queue is empty once the core has run without waiting for a write.
+    async fn await_idle_core(&self) {
+        loop {
+            self.network.store.flush().await;
+            tokio::task::yield_now().await;
+            if self.network.store.is_durable() {
+                return;
+            }
+        }
+    }
+}
+
+/// openraft retries every other kind of error without a delay.
+fn unreachable() -> Unreachable {
+    Unreachable::new(&io::Error::from(ErrorKind::NotConnected))
+}
+
+impl RaftNetwork<Types> for Client {
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Called<AppendEntriesResponse<Id>> {
+        let Some(Reply::Append(reply)) = self.call(request.vote, Request::Append(request)).await else {
+            return Err(unreachable().into());
+        };
+        if matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+            self.await_idle_core().await;
+        }
+        Ok(reply)
+    }
+
+    async fn vote(&mut self, request: VoteRequest<Id>, _: RPCOption) -> Called<VoteResponse<Id>> {
+        match self.call(request.vote, Request::Vote(request)).await {
+            Some(Reply::Vote(reply)) => Ok(reply),
+            _ => Err(unreachable().into()),
+        }
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote<Id>,
+        snapshot: Snapshot<Types>,
+        cancel: impl Future<Output = ReplicationClosed> + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<Id>, StreamingError<Types, Fatal<Id>>> {
+        tokio::select! {
+            closed = cancel => Err(closed.into()),
+            reply = self.call(vote, Request::Snapshot(vote, *snapshot.snapshot)) => match reply {
+                Some(Reply::Snapshot(vote)) => Ok(SnapshotResponse::new(vote)),
+                _ => Err(unreachable().into()),
+            },
+        }
+    }
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(std::iter::repeat(RETRY_AFTER))
+    }
+}

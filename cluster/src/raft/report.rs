@@ -1,0 +1,135 @@
+//! The outputs to the server: events, log lines, and the outcome of an operator's change.
+
+use std::time::{Duration, Instant};
+
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use super::message::{Change, Reply};
+use super::running::Running;
+use super::state::State;
+use super::voters::is_complete;
+use crate::{Done, Event, View};
+
+/// A shorter condition is not logged. Nodes that start together would otherwise log each step.
+const LOG_AFTER: Duration = Duration::from_millis(500);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(9);
+const REPEAT_EVERY: Duration = Duration::from_millis(100);
+/// A DNS name, a colon and a port.
+const ADDRESS_BYTES_MAX: usize = 261;
+
+#[derive(Default)]
+pub(super) struct Reporter {
+    subscriber: Option<Box<dyn Fn(Event) + Send>>,
+    /// The view or the refusal that a new subscriber gets first.
+    current: Option<Event>,
+    condition: Option<(String, Instant)>,
+    logged: String,
+}
+
+impl Reporter {
+    pub(super) fn subscribe(&mut self, subscriber: Box<dyn Fn(Event) + Send>) {
+        self.current.iter().cloned().for_each(&subscriber);
+        self.subscriber = Some(subscriber);
+    }
+
+    pub(super) fn send(&self, event: Event) {
+        if let Some(subscriber) = &self.subscriber {
+            subscriber(event);
+        }
+    }
+
+    /// Sends a view or a refusal, unless it is the current one.
+    pub(super) fn set(&mut self, event: Event) {
+        if self.current.as_ref() != Some(&event) {
+            self.current = Some(event.clone());
+            self.send(event);
+        }
+    }
+
+    pub(super) fn set_view(&mut self, view: View) {
+        if !matches!(&self.current, Some(Event::View(old)) if old.voters == view.voters) {
+            let voters: Vec<String> = view
+                .voters
+                .iter()
+                .map(|voter| format!("{} ({})", voter.address, voter.id))
+                .collect();
+            tracing::info!("voters of cluster {}: {}", view.cluster, voters.join(", "));
+        }
+        self.set(Event::View(view));
+    }
+
+    /// Logs the node's condition once.
+    pub(super) fn set_condition(&mut self, text: String, now: Instant) {
+        match &self.condition {
+            Some((old, since)) if *old == text => {
+                if now >= *since + LOG_AFTER && self.logged != text {
+                    tracing::info!("{text}");
+                    self.logged = text;
+                }
+            }
+            _ => self.condition = Some((text, now)),
+        }
+    }
+}
+
+/// A change that an operator has requested on this node. The node repeats it to the leader until its own view shows it.
+pub(super) struct Operation {
+    change: Change,
+    done: Done,
+    deadline: Instant,
+    repeat_at: Instant,
+    reply: oneshot::Receiver<Reply>,
+}
+
+impl Operation {
+    pub(super) fn new(change: Change, done: Done, now: Instant) -> Operation {
+        Operation {
+            change,
+            done,
+            deadline: now + CHANGE_TIMEOUT,
+            repeat_at: now,
+            reply: oneshot::channel().1,
+        }
+    }
+
+    pub(super) fn check(&self, state: &State) -> Result<(), String> {
+        let reason = match &self.change {
+            Change::Add(address) if address.len() > ADDRESS_BYTES_MAX => "the address is too long",
+            Change::Add(address) if state.voter_at(address).is_some() => {
+                "that address is already a voter. An empty node there joins automatically"
+            }
+            Change::Remove(id) if !state.is_voter(*id) => "no voter has that id. NODES lists the ids",
+            _ => return Ok(()),
+        };
+        Err(reason.to_owned())
+    }
+
+    /// Returns the outcome, once there is one.
+    pub(super) fn poll(
+        &mut self,
+        state: &State,
+        running: &mut Running,
+        now: Instant,
+    ) -> Option<Result<(), String>> {
+        if is_complete(&self.change, state) {
+            return Some(Ok(()));
+        }
+        match self.reply.try_recv() {
+            Ok(Reply::Rejected(reason)) => return Some(Err(reason)),
+            Err(TryRecvError::Closed) if now >= self.repeat_at => {
+                let (sender, reply) = oneshot::channel();
+                (self.reply, self.repeat_at) = (reply, now + REPEAT_EVERY);
+                running.request_change(self.change.clone(), 0, sender);
+            }
+            _ => {}
+        }
+        (now >= self.deadline).then(|| Err("timed out. A majority of the voters must be reachable. The change may still complete; check NODES".to_owned()))
+    }
+
+    pub(super) fn finish(self, outcome: Result<(), String>) {
+        (self.done)(outcome.map_err(|reason| match self.change {
+            Change::Add(address) => format!("cannot add {address:.ADDRESS_BYTES_MAX$}: {reason}"),
+            Change::Remove(id) => format!("cannot remove node {id}: {reason}"),
+        }));
+    }
+}

@@ -1,0 +1,183 @@
+//! The replicated state. The JSON form of these types is part of the file format and of the messages.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use idem_protocol::cluster::{Register, Voter};
+use idem_protocol::{ClusterId, NodeId};
+use openraft::{EntryPayload, Snapshot, SnapshotMeta, StoredMembership};
+use serde::{Deserialize, Serialize};
+
+use super::runtime::Runtime;
+use crate::View;
+
+openraft::declare_raft_types!(
+    pub(super) Types: D = StoredRegister, R = (), NodeId = Id, Node = Endpoint, SnapshotData = State, AsyncRuntime = Runtime
+);
+
+pub(super) type Raft = openraft::Raft<Types>;
+pub(super) type Entry = openraft::Entry<Types>;
+pub(super) type LogId = openraft::LogId<Id>;
+pub(super) type Membership = openraft::Membership<Id, Endpoint>;
+
+/// A node id or a cluster id: 32 hexadecimal digits in JSON.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(super) struct Id(pub [u8; 16]);
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", u128::from_be_bytes(self.0))
+    }
+}
+
+impl From<Id> for String {
+    fn from(id: Id) -> String {
+        id.to_string()
+    }
+}
+
+impl TryFrom<String> for Id {
+    type Error = std::num::ParseIntError;
+
+    fn try_from(text: String) -> Result<Id, Self::Error> {
+        Ok(Id(u128::from_str_radix(&text, 16)?.to_be_bytes()))
+    }
+}
+
+/// The address and the kind of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Endpoint {
+    pub address: String,
+    pub is_witness: bool,
+}
+
+/// Identifies a Raft group. The cluster id is not enough, because one log can found a cluster twice.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Group {
+    pub cluster: Id,
+    /// The CRC-32 of the first voters' ids.
+    pub founders_crc: u32,
+}
+
+/// The serializable form of a [`Register`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StoredRegister {
+    pub version: u64,
+    pub epoch: u64,
+    pub primary: Id,
+    pub members: BTreeSet<Id>,
+    pub minimum: usize,
+}
+
+impl From<&Register> for StoredRegister {
+    fn from(register: &Register) -> StoredRegister {
+        StoredRegister {
+            version: register.version,
+            epoch: register.epoch,
+            primary: Id(register.primary.0),
+            members: register.members.iter().map(|node| Id(node.0)).collect(),
+            minimum: register.minimum,
+        }
+    }
+}
+
+impl From<&StoredRegister> for Register {
+    fn from(stored: &StoredRegister) -> Register {
+        Register {
+            version: stored.version,
+            epoch: stored.epoch,
+            primary: NodeId(stored.primary.0),
+            members: stored.members.iter().map(|id| NodeId(id.0)).collect(),
+            minimum: stored.minimum,
+        }
+    }
+}
+
+/// The result of the Raft log up to `applied`. It also serves as the snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct State {
+    pub group: Group,
+    pub applied: LogId,
+    pub register: StoredRegister,
+    pub nodes: StoredMembership<Id, Endpoint>,
+}
+
+impl State {
+    pub(super) fn apply(&mut self, entry: Entry) {
+        self.applied = entry.log_id;
+        match entry.payload {
+            EntryPayload::Blank => {}
+            EntryPayload::Normal(proposal) => {
+                if Register::from(&self.register).compare_and_set(&Register::from(&proposal)) {
+                    self.register = proposal;
+                }
+            }
+            EntryPayload::Membership(nodes) => self.nodes = StoredMembership::new(Some(entry.log_id), nodes),
+        }
+    }
+
+    pub(super) fn is_voter(&self, id: Id) -> bool {
+        self.nodes
+            .membership()
+            .get_joint_config()
+            .iter()
+            .any(|voters| voters.contains(&id))
+    }
+
+    pub(super) fn voter_at(&self, address: &str) -> Option<Id> {
+        self.nodes
+            .nodes()
+            .find(|(id, node)| node.address == address && self.is_voter(**id))
+            .map(|(id, _)| *id)
+    }
+
+    /// The new voters, while a change needs majorities of both the old and the new voters.
+    pub(super) fn next_voters(&self) -> Option<&BTreeSet<Id>> {
+        self.nodes.membership().get_joint_config().get(1)
+    }
+
+    /// The addresses of the voters and the learners.
+    pub(super) fn addresses(&self) -> BTreeSet<String> {
+        self.nodes.nodes().map(|(_, node)| node.address.clone()).collect()
+    }
+
+    pub(super) fn voters(&self) -> Vec<Voter> {
+        let nodes = self.nodes.nodes().filter(|(id, _)| self.is_voter(**id));
+        let mut voters: Vec<Voter> = nodes.map(|(id, node)| voter(*id, node)).collect();
+        voters.sort_by(|a, b| a.address.cmp(&b.address));
+        voters
+    }
+
+    pub(super) fn view(&self) -> View {
+        View {
+            cluster: ClusterId(self.group.cluster.0),
+            register: Register::from(&self.register),
+            voters: self.voters(),
+        }
+    }
+
+    pub(super) fn into_snapshot(self) -> Snapshot<Types> {
+        let meta = SnapshotMeta {
+            last_log_id: Some(self.applied),
+            last_membership: self.nodes.clone(),
+            snapshot_id: self.applied.index.to_string(),
+        };
+        Snapshot {
+            meta,
+            snapshot: Box::new(self),
+        }
+    }
+}
+
+pub(super) fn voter(id: Id, node: &Endpoint) -> Voter {
+    Voter {
+        id: NodeId(id.0),
+        address: node.address.clone(),
+        is_witness: node.is_witness,
+    }
+}
+
+pub(super) fn has_majority(voters: &BTreeSet<Id>, present: &BTreeSet<Id>) -> bool {
+    2 * voters.intersection(present).count() > voters.len()
+}

@@ -1,0 +1,138 @@
+//! Replacing, adding and removing voters.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
+
+use openraft::StoredMembership;
+
+use super::harness::{Cluster, until};
+use crate::FILE_NAME;
+use crate::raft::message::{Change, Phase};
+use crate::raft::state::{Endpoint, Id, Membership, State};
+use crate::raft::voters::Planner;
+
+#[test]
+fn every_node_can_be_replaced_in_turn() {
+    let mut cluster = Cluster::formed();
+    for node in cluster.roles() {
+        cluster.wipe(node);
+        cluster.nodes[node].config.must_join = true;
+        // The replaced file still has the addresses.
+        cluster.nodes[node].config.nodes.clear();
+        cluster.start(&[node]);
+        cluster.await_voters(&[0, 1, 2]);
+        cluster.change_register(node);
+    }
+}
+
+#[test]
+fn a_replacement_survives_a_second_wipe_and_a_new_leader() {
+    let mut cluster = Cluster::formed();
+    for is_promoted in [false, true] {
+        let [leader, _, node] = cluster.roles();
+        cluster.nodes[leader].write_ms.store(100, Relaxed);
+        cluster.wipe(node);
+        cluster.start(&[node]);
+        let id = Id(cluster.id(node).0);
+        until(|| match cluster.gossip(leader).phase {
+            Phase::Formed(state, _) if is_promoted => state.is_voter(id),
+            Phase::Formed(state, _) => state.nodes.membership().get_node(&id).is_some(),
+            Phase::Forming(_) => false,
+        });
+        cluster.wipe(node);
+        cluster.stop(leader);
+        cluster.start(&[leader, node]);
+        cluster.await_voters(&[0, 1, 2]);
+        until(|| cluster.image(node).raft.unwrap().known.nodes.nodes().count() == 3);
+    }
+}
+
+#[test]
+fn a_replaced_node_that_returns_learns_of_its_removal() {
+    let mut cluster = Cluster::formed();
+    cluster.stop(2);
+    let (old, path) = (cluster.id(2), cluster.nodes[2].config.dir.join(FILE_NAME));
+    let old_file = std::fs::read(&path).unwrap();
+    cluster.wipe(2);
+    cluster.start(&[2]);
+    cluster.await_voters(&[0, 1, 2]);
+    let voters = cluster.view(0).voters;
+    cluster.stop(2);
+    std::fs::write(&path, old_file).unwrap();
+    cluster.nodes[2].config.node = old;
+    cluster.start(&[2]);
+    until(|| cluster.view(2).voters == voters && cluster.gossip(0).hears.contains(&Id(old.0)));
+    (0..5).for_each(|_| cluster.change_register(0));
+    assert_eq!(cluster.view(0).voters, voters);
+}
+
+#[test]
+fn a_follower_adds_a_node_and_the_leader_removes_itself() {
+    let mut cluster = Cluster::formed();
+    let [leader, a, b] = cluster.roles();
+    let mut proposal = cluster.proposal(a);
+    proposal.primary = cluster.id(a);
+    until(|| {
+        cluster.handle(a).propose(proposal.clone());
+        cluster.view(a).register == proposal
+    });
+    let new = cluster.add_machine();
+    cluster.start(&[new]);
+    until(|| cluster.gossip(new).hears.len() == 3);
+    assert_eq!(cluster.image(new).raft, None);
+    cluster.add(b, new).unwrap();
+    cluster.await_voters(&[0, 1, 2, new]);
+    assert!(cluster.add(b, new).unwrap_err().contains("already a voter"));
+    assert!(cluster.remove(new, a).unwrap_err().contains("it is the primary"));
+
+    cluster.remove(leader, leader).unwrap();
+    cluster.await_voters(&[a, b, new]);
+    until(|| cluster.gossip(leader).hears.is_empty());
+    assert!(cluster.add(a, leader).unwrap_err().contains("was removed"));
+    cluster.stop(b);
+    cluster.remove(new, b).unwrap();
+    cluster.change_register(new);
+    assert!(cluster.add(a, b).unwrap_err().contains("unreachable"));
+}
+
+/// `kinds` has a `d` for each data node and a `w` for each witness, in upper case if the node is reachable.
+#[track_caller]
+fn check_rejection(kinds: &str, change: Change, expected: &str) {
+    let (mut nodes, mut reachable) = (BTreeMap::new(), BTreeSet::new());
+    for (number, kind) in (1..).zip(kinds.chars()) {
+        nodes.insert(
+            Id([number; 16]),
+            Endpoint {
+                address: number.to_string(),
+                is_witness: "wW".contains(kind),
+            },
+        );
+        reachable.extend(kind.is_uppercase().then_some(Id([number; 16])));
+    }
+    let nodes = StoredMembership::new(
+        None,
+        Membership::new(vec![nodes.keys().copied().collect()], nodes),
+    );
+    let planner = Planner {
+        state: &State {
+            nodes,
+            ..State::default()
+        },
+        contacts: &BTreeMap::new(),
+        reachable: &reachable,
+    };
+    let reason = planner.step_of(&change).err().unwrap_or("accepted".to_owned());
+    assert!(reason.contains(expected), "{reason}");
+}
+
+#[test]
+fn the_leader_rejects_changes_that_would_stop_the_cluster() {
+    let remove_first = || Change::Remove(Id([1; 16]));
+    check_rejection("dDD", remove_first(), "accepted");
+    check_rejection("DDW", remove_first(), "accepted");
+    check_rejection("DDd", remove_first(), "no majority");
+    check_rejection("DD", remove_first(), "at least two voters");
+    check_rejection("DWW", remove_first(), "fewer than the minimum");
+    check_rejection("DDDDDD", Change::Add("new".to_owned()), "accepted");
+    check_rejection("DDDDDDD", Change::Add("new".to_owned()), "at most 7");
+}

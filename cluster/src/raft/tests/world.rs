@@ -1,0 +1,106 @@
+//! Plays the servers of a test cluster: checks every event, and relays each link so that a test can cut it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::thread::spawn;
+
+use idem_protocol::NodeId;
+use idem_protocol::cluster::{NodeStatus, Register};
+use idem_protocol::repl::{self, Message};
+
+use crate::raft::message::Notice;
+use crate::{Consensus, Event, View};
+
+#[derive(Clone, Default)]
+pub(super) struct Seen {
+    pub view: Option<View>,
+    pub refusal: Option<String>,
+    pub statuses: BTreeMap<NodeId, NodeStatus>,
+}
+
+#[derive(Default)]
+pub(super) struct World {
+    pub running: Mutex<BTreeMap<String, Consensus>>,
+    /// Pairs of a connecting and an accepting address.
+    pub cuts: Mutex<BTreeSet<(String, String)>>,
+    /// Every register that any node has reported.
+    pub history: Mutex<BTreeMap<u64, Register>>,
+    pub violations: Mutex<Vec<String>>,
+}
+
+impl World {
+    pub(super) fn record(&self, seen: &mut Seen, event: Event) {
+        let version = seen.view.as_ref().map_or(0, |view| view.register.version);
+        let is_valid = match event.clone() {
+            Event::View(view) => {
+                let register = &seen.view.insert(view).register;
+                let mut history = self.history.lock().unwrap();
+                register.version >= version
+                    && history.entry(register.version).or_insert(register.clone()) == register
+            }
+            Event::Status(node, status) => {
+                seen.statuses.insert(node, status);
+                status.version <= version
+            }
+            Event::Refused(reason) => seen.refusal.replace(reason).is_none(),
+        };
+        if !is_valid {
+            self.violations
+                .lock()
+                .unwrap()
+                .push(format!("{event:?} after version {version}"));
+        }
+    }
+
+    pub(super) fn serve(self: Arc<World>, mut outer: TcpStream, address: String) -> io::Result<()> {
+        if !self.running.lock().unwrap().contains_key(&address) {
+            return Ok(());
+        }
+        outer.read_exact(&mut [0; 25])?;
+        outer.write_all(b"+OK\r\n")?;
+        let input = read_frame(&mut outer)?;
+        let Ok(Some((Message::Hello(hello), _))) = repl::decode(&input) else {
+            panic!("no hello")
+        };
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let inner = TcpStream::connect(listener.local_addr()?)?;
+        if let Some(consensus) = self.running.lock().unwrap().get(&address) {
+            consensus.accept(listener.accept()?.0, input);
+        }
+        for (source, target) in [(outer.try_clone()?, inner.try_clone()?), (inner, outer)] {
+            let (world, pair) = (self.clone(), (hello.address.clone(), address.clone()));
+            spawn(move || world.relay(source, target, &pair));
+        }
+        Ok(())
+    }
+
+    /// A connection that has lost bytes stays half-open for good.
+    fn relay(&self, mut source: TcpStream, mut target: TcpStream, pair: &(String, String)) {
+        let (mut buffer, mut is_cut) = ([0; 4096], false);
+        let _ = target.set_nodelay(true);
+        while let Ok(size @ 1..) = source.read(&mut buffer) {
+            is_cut |= self.cuts.lock().unwrap().contains(pair);
+            if !is_cut && target.write_all(&buffer[..size]).is_err() {
+                break;
+            }
+        }
+        if !is_cut {
+            let _ = target.shutdown(Shutdown::Both);
+        }
+    }
+}
+
+pub(super) fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let mut body = vec![0; u32::from_le_bytes(length) as usize];
+    stream.read_exact(&mut body)?;
+    Ok([&length[..], &body].concat())
+}
+
+pub(super) fn read_notice(stream: &mut TcpStream) -> io::Result<Notice> {
+    let frame = read_frame(stream)?;
+    Ok(serde_json::from_slice(&frame[5..]).unwrap())
+}

@@ -1,0 +1,147 @@
+//! The leader's changes of the voters, including the replacement of a wiped node (rule 9).
+//!
+//! Each step follows from the committed state and the gossip, so a new leader continues where the old one stopped.
+//!
+//! A replacement is one joint change, from {A, B, old} to {A, B, new}, and A and B are a majority throughout. With four voters
+//! in between, a second wipe of the same machine would leave no majority.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use idem_protocol::cluster::{Voter, minimum_members};
+use openraft::ChangeMembers;
+
+use super::forming::{Applicant, check_invitation};
+use super::message::{Change, Gossip, Phase};
+use super::peers::Contacts;
+use super::state::{Endpoint, Id, State, has_majority, voter};
+use crate::VOTERS_MAX;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// The new node is not connected, or is catching up.
+    Wait,
+    Invite(Id),
+    Append(ChangeMembers<Id, Endpoint>),
+}
+
+pub(super) fn is_complete(change: &Change, state: &State) -> bool {
+    state.next_voters().is_none()
+        && match change {
+            Change::Add(address) => state.voter_at(address).is_some(),
+            Change::Remove(id) => !state.is_voter(*id),
+        }
+}
+
+pub(super) struct Planner<'a> {
+    pub state: &'a State,
+    pub contacts: &'a Contacts,
+    /// The leader and the nodes that have links to it in both directions.
+    pub reachable: &'a BTreeSet<Id>,
+}
+
+impl Planner<'_> {
+    pub(super) fn next_step(&self, requested: Option<&Change>) -> Step {
+        if let Some(voters) = self.state.next_voters() {
+            return Step::Append(ChangeMembers::ReplaceAllVoters(voters.clone()));
+        }
+        let mut learners: BTreeSet<Id> = self.state.nodes.membership().learner_ids().collect();
+        let mut steps: Vec<Step> = requested
+            .and_then(|change| self.step_of(change).ok())
+            .into_iter()
+            .collect();
+        for peer in self.contacts.values().flatten() {
+            let address = &peer.endpoint.address;
+            let is_successor = self.state.voter_at(address).is_some_and(|old| old != peer.id);
+            if is_successor {
+                steps.extend(self.admit(peer));
+            }
+            if is_successor || matches!(requested, Some(Change::Add(added)) if added == address) {
+                learners.remove(&peer.id);
+            }
+        }
+        // These learners were wiped or stopped, or their change has timed out.
+        if !learners.is_empty() {
+            return Step::Append(ChangeMembers::RemoveNodes(learners));
+        }
+        steps
+            .into_iter()
+            .find(|step| *step != Step::Wait)
+            .unwrap_or(Step::Wait)
+    }
+
+    /// The next step of an operator's change, or the reason to reject the change.
+    pub(super) fn step_of(&self, change: &Change) -> Result<Step, String> {
+        if self.state.next_voters().is_some() || is_complete(change, self.state) {
+            return Ok(Step::Wait);
+        }
+        let mut voters = self.state.voters();
+        match change {
+            Change::Add(_) if voters.len() >= VOTERS_MAX => Err(format!(
+                "a cluster has at most {VOTERS_MAX} voters. Remove a node first"
+            )),
+            Change::Add(address) => match self.contacts.get(address) {
+                Some(Ok(peer)) => self.admit(peer),
+                _ => Ok(Step::Wait),
+            },
+            Change::Remove(id) if *id == self.state.register.primary => {
+                Err("it is the primary. Move the primary with FAILOVER first".to_owned())
+            }
+            Change::Remove(id) => {
+                voters.retain(|voter| voter.id.0 != id.0);
+                change_to(&voters, self.reachable)
+            }
+        }
+    }
+
+    fn admit(&self, peer: &Gossip) -> Result<Step, String> {
+        let mut voters = self.state.voters();
+        voters.retain(|voter| voter.address != peer.endpoint.address);
+        voters.push(voter(peer.id, &peer.endpoint));
+        let promotion = change_to(&voters, &(self.reachable | &BTreeSet::from([peer.id])))?;
+        if let Phase::Forming(forming) = &peer.phase {
+            check_invitation(
+                Applicant {
+                    id: peer.id,
+                    endpoint: &peer.endpoint,
+                    forming,
+                },
+                self.state,
+            )?;
+            return Ok(Step::Invite(peer.id));
+        }
+        let raft = peer
+            .raft_in(self.state.group)
+            .ok_or("it belongs to another cluster. Start it with an empty directory")?;
+        if raft.was_voter {
+            return Err("it was removed from this cluster. Start it with an empty directory".to_owned());
+        }
+        if self.state.nodes.membership().get_node(&peer.id).is_none() {
+            return Ok(Step::Append(ChangeMembers::AddNodes(BTreeMap::from([(
+                peer.id,
+                peer.endpoint.clone(),
+            )]))));
+        }
+        let has_caught_up =
+            Some(raft.last_log) >= *self.state.nodes.log_id() && self.reachable.contains(&peer.id);
+        Ok(if has_caught_up { promotion } else { Step::Wait })
+    }
+}
+
+fn change_to(voters: &[Voter], reachable: &BTreeSet<Id>) -> Result<Step, String> {
+    let ids: BTreeSet<Id> = voters.iter().map(|voter| Id(voter.id.0)).collect();
+    let minimum = minimum_members(voters);
+    if ids.len() < 2 {
+        Err("a cluster needs at least two voters. Add a node first".to_owned())
+    } else if voters.iter().filter(|voter| !voter.is_witness).count() < minimum {
+        Err(format!(
+            "the data nodes would be fewer than the minimum of {minimum}. Add a data node first"
+        ))
+    } else if !has_majority(&ids, reachable) {
+        Err(
+            "no majority of the remaining voters is reachable. Start or remove the nodes that are down first"
+                .to_owned(),
+        )
+    } else {
+        Ok(Step::Append(ChangeMembers::ReplaceAllVoters(ids)))
+    }
+}
