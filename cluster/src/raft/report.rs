@@ -54,6 +54,16 @@ impl Reporter {
                 .map(|voter| format!("{} ({})", voter.address, voter.id))
                 .collect();
             tracing::info!("voters of cluster {}: {}", view.cluster, voters.join(", "));
+            if !view
+                .voters
+                .iter()
+                .any(|voter| view.register.members.contains(&voter.id))
+            {
+                tracing::error!(
+                    "every member was replaced by an empty node, so no node can become the primary. Make a new cluster \
+                     with `walctl restore`, or with empty directories if this cluster never had data"
+                );
+            }
         }
         self.set(Event::View(view));
     }

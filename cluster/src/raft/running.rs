@@ -157,13 +157,11 @@ impl Running {
         match next_hop.map(|node| &node.address) {
             _ if self.is_removed() => "this node was removed from the cluster; stop it".to_owned(),
             _ if !known.is_voter(self.id) => "this node is waiting to become a voter".to_owned(),
-            _ if !known.register.members.iter().any(|id| known.is_voter(*id)) => {
-                "all members have lost their data, so no node can become the primary; make a new cluster with `walctl restore`".to_owned()
-            }
             _ if self.is_leader() => "this node is the Raft leader".to_owned(),
             Some(address) if self.status.leader_hops.is_some() => format!("the Raft leader is {address}"),
             Some(address) => format!("the Raft leader is reachable only through {address}"),
-            None => "no Raft leader is reachable; the register needs a majority of the voters to change".to_owned(),
+            None => "no Raft leader is reachable; the register needs a majority of the voters to change"
+                .to_owned(),
         }
     }
 

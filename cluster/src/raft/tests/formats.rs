@@ -11,7 +11,7 @@ use crate::raft::link::frame;
 use crate::raft::message::{Call, Notice};
 use crate::{Error, FILE_NAME};
 
-const COPY: &[u8] = include_bytes!("../../../fixtures/copy-v1.bin");
+const COPY: &[u8] = include_bytes!("../../../testdata/copy-v1.bin");
 const SLOT_BYTES: usize = 131_072;
 
 fn golden_file() -> Vec<u8> {
@@ -39,13 +39,13 @@ fn the_file_matches_its_golden_bytes() {
 
 #[test]
 fn the_messages_match_their_golden_bytes() {
-    for line in include_str!("../../../fixtures/calls-v1.jsonl").lines() {
+    for line in include_str!("../../../testdata/calls-v1.jsonl").lines() {
         assert_eq!(
             str::from_utf8(&frame(&serde_json::from_str::<Call>(line).unwrap())[5..]),
             Ok(line)
         );
     }
-    for line in include_str!("../../../fixtures/notices-v1.jsonl").lines() {
+    for line in include_str!("../../../testdata/notices-v1.jsonl").lines() {
         assert_eq!(
             str::from_utf8(&frame(&serde_json::from_str::<Notice>(line).unwrap())[5..]),
             Ok(line)
