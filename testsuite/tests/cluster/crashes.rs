@@ -1,0 +1,158 @@
+//! Nodes that are killed or paused.
+
+use std::time::Instant;
+
+use idem_testsuite::cluster::{Cluster, Timeouts, WITNESS, Writers, is_long};
+use idem_testsuite::nodes::{assert_waits, seconds_ahead, send, text, with_shifted_clock};
+use idem_testsuite::require::skip;
+use idem_testsuite::wait::wait_until;
+
+use crate::support::{assert_closed, patient, quick, switch_to};
+
+/// Kills a node, proves that the other two accept writes, and starts it again.
+#[track_caller]
+fn survive_without(cluster: &mut Cluster, writers: &Writers, victim: usize) {
+    cluster[victim].kill();
+    writers.advance();
+    cluster[victim].start();
+    cluster.wait_until_whole();
+}
+
+#[test]
+fn killing_one_primary_after_another_loses_nothing() {
+    let mut cluster = Cluster::three(&quick());
+    let writers = Writers::start(&cluster);
+    for _ in 0..if is_long() { 10 } else { 2 } {
+        let primary = cluster.primary();
+        survive_without(&mut cluster, &writers, primary);
+    }
+    writers.finish(&cluster);
+}
+
+#[test]
+fn any_two_nodes_serve_writes_and_reads() {
+    let mut cluster = Cluster::three(&quick());
+    let writers = Writers::start(&cluster);
+    for victim in (0..3).rev() {
+        survive_without(&mut cluster, &writers, victim);
+    }
+    writers.finish(&cluster);
+}
+
+#[test]
+fn two_data_nodes_and_a_witness_survive_the_loss_of_each_one() {
+    let mut cluster = Cluster::with_witness(&patient());
+    let writers = Writers::start(&cluster);
+    for victim in [WITNESS, 1, 0] {
+        // After an unplanned removal, the victim could be the only member.
+        cluster.settle();
+        cluster[victim].kill();
+        cluster.set_timeouts(Timeouts::QUICK);
+        writers.advance();
+        cluster[victim].start();
+    }
+    assert_eq!(cluster[WITNESS].number("wal_lsn"), 0);
+    writers.finish(&cluster);
+}
+
+#[test]
+fn a_primary_that_resumes_after_a_failover_acknowledges_nothing() {
+    let mut cluster = Cluster::three(&patient());
+    let writers = Writers::start(&cluster);
+    let old = cluster.primary();
+    let mut client = cluster[old].client();
+    client.ask("PING");
+    cluster.pause(old);
+    cluster.set_timeouts(Timeouts::QUICK);
+    cluster.successor_of(old);
+    writers.advance();
+    send(&mut client, "SET late 1");
+    cluster.resume(old);
+    if let Ok(reply) = client.receive() {
+        assert!(reply.as_error().is_some(), "{}", text(&reply));
+    }
+    assert_eq!(cluster[cluster.settle()].ask("GET late"), "nil");
+    writers.finish(&cluster);
+}
+
+#[test]
+fn a_primary_alone_refuses_commands_and_closes_the_connections_that_wait() {
+    let mut cluster = Cluster::three(&patient());
+    let writers = Writers::start(&cluster);
+    let primary = cluster.primary();
+    let [mut writer, mut reader, mut idle] = [(); 3].map(|()| cluster[primary].client());
+    assert_eq!(text(&idle.ask("SET k v")), "OK");
+    for other in cluster.others(primary) {
+        cluster.pause(other);
+    }
+    send(&mut reader, "GET k");
+    send(&mut writer, "SET unknown 1");
+    assert_waits(&mut reader);
+    assert_waits(&mut writer);
+    let start = Instant::now();
+    cluster.set_timeouts(Timeouts::QUICK);
+    assert_closed(&mut writer);
+    assert_closed(&mut reader);
+
+    let lsn = cluster[primary].number("wal_lsn");
+    for command in [
+        "SET refused 1",
+        "IDEM refused BEGIN f o 600000",
+        "ONCE refused 600000",
+        "GET k",
+        "GET missing",
+    ] {
+        let reply = text(&idle.ask(command));
+        assert!(reply.starts_with("-NOREPLICAS"), "{command}: {reply}");
+    }
+    wait_until("a writer is refused", || {
+        writers
+            .since(start)
+            .calls
+            .iter()
+            .any(|call| call.was_refused_with("NOREPLICAS"))
+    });
+    assert_eq!(cluster[primary].number("wal_lsn"), lsn);
+    assert_eq!(cluster[primary].info("cluster_state"), "noreplicas");
+
+    for other in cluster.others(primary) {
+        cluster.resume(other);
+        writers.advance();
+    }
+    assert_eq!(cluster[cluster.settle()].ask("GET k; GET refused"), "v; nil");
+    writers.finish(&cluster);
+}
+
+#[test]
+fn clocks_that_are_an_hour_apart_shift_no_deadline() {
+    let mut nodes = Cluster::nodes(&quick());
+    for (node, offset) in nodes[1..].iter_mut().zip(["+1h", "-1h"]) {
+        match with_shifted_clock(node.options.clone(), offset) {
+            Some(options) => node.options = options,
+            None => return skip("cluster-clocks", "faketime is missing"),
+        }
+    }
+    let mut cluster = Cluster::of(nodes);
+    for (index, expected) in [(1, 3600), (2, -3600), (0, 0)] {
+        cluster[index].start();
+        assert!(
+            (seconds_ahead(&cluster[index]) - expected).abs() < 30,
+            "faketime has no effect"
+        );
+    }
+    cluster.wait_until_whole();
+    let writers = Writers::start(&cluster);
+    for target in [1, 2, 1] {
+        switch_to(&cluster, target);
+        writers.advance();
+        assert!((-30..=1).contains(&seconds_ahead(&cluster[target])));
+        if target == 2 {
+            survive_without(&mut cluster, &writers, target);
+        } else {
+            // The node may lead again before it has heard another clock.
+            cluster[target].kill_and_start();
+        }
+    }
+    assert!((-30..=1).contains(&seconds_ahead(&cluster[cluster.settle()])));
+    writers.finish(&cluster);
+}

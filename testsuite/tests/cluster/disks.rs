@@ -1,0 +1,99 @@
+//! Disks that lose power, stall or fill up.
+
+use std::fs;
+
+use idem_testsuite::cluster::{Cluster, Timeouts, Writers, is_long};
+use idem_testsuite::nodes::Node;
+use idem_testsuite::process::Strace;
+use idem_testsuite::process::loopfs::LossyDisk;
+use idem_testsuite::process::namespace::SmallDisk;
+use idem_testsuite::require::{not_permitted, skip};
+use idem_testsuite::wait::wait_until;
+
+use crate::support::{REMOVALS_ONLY, patient, quick};
+
+const DISK_BYTES: usize = 48 << 20;
+
+#[test]
+fn a_power_cut_of_all_nodes_loses_nothing() {
+    let mut nodes = Cluster::nodes(&quick());
+    let mut disks = Vec::new();
+    for node in &mut nodes {
+        let disk = match LossyDisk::new(node.dir.path(), DISK_BYTES as u64) {
+            Ok(disk) => disk,
+            Err(reason) => return not_permitted("cluster-power-cut", &reason),
+        };
+        (node.data, node.options) = (
+            disk.path().join("data"),
+            node.options.clone().through(disk.enter()),
+        );
+        disks.push(disk);
+    }
+    let mut cluster = Cluster::of(nodes).start();
+    let writers = Writers::start(&cluster);
+    for _ in 0..if is_long() { 10 } else { 2 } {
+        // A kill syncs nothing. It comes first, so that no node outlives the others by the time that a cut takes.
+        cluster.nodes.iter().for_each(Node::kill);
+        disks.iter().for_each(LossyDisk::cut_power);
+        disks.iter().for_each(LossyDisk::restore_power);
+        cluster.nodes.iter_mut().for_each(Node::start);
+        writers.advance();
+    }
+    for (node, disk) in cluster.nodes.iter_mut().zip(&disks) {
+        node.data = disk.host_path().join("data");
+    }
+    writers.finish(&cluster);
+}
+
+#[test]
+fn a_stalled_disk_replaces_a_primary_and_removes_a_member() {
+    if !Strace::available() {
+        return skip("cluster-stalled-disk", "strace is missing or not permitted");
+    }
+    let cluster = Cluster::three(&patient());
+    let writers = Writers::start(&cluster);
+    let victim = cluster.primary();
+    let (pid, log) = (
+        cluster[victim].server().pid(),
+        cluster[victim].dir.path().join("strace.log"),
+    );
+    // The victim is the primary in the first round and a member in the second.
+    for _ in 0..2 {
+        let stall = Strace::attach_thread(pid, "wal", &log, &["fdatasync:delay_enter=60000000"]);
+        cluster.set_timeouts(Timeouts::QUICK);
+        cluster.successor_of(victim);
+        cluster.wait_for_members(2);
+        writers.advance();
+        drop(stall);
+        cluster.settle();
+    }
+    writers.finish(&cluster);
+}
+
+#[test]
+fn a_member_with_a_full_disk_is_removed_and_returns() {
+    let mut nodes = Cluster::nodes(&patient());
+    let disk = match SmallDisk::mount(nodes[2].dir.path(), DISK_BYTES as u64) {
+        Ok(disk) => disk,
+        Err(reason) => return not_permitted("cluster-full-disk", &reason),
+    };
+    nodes[2].options = nodes[2].options.clone().through(disk.enter());
+    let mut cluster = Cluster::of(nodes).start();
+    let writers = Writers::start(&cluster);
+    let filler = disk.host_path().join("filler");
+    fs::write(&filler, vec![0; DISK_BYTES]).unwrap_err();
+    cluster.set_timeouts(REMOVALS_ONLY);
+    let command = format!("SET bulk {}", "x".repeat(256 << 10));
+    wait_until("the member has used its spare segments", || {
+        cluster[0].try_ask(&command);
+        cluster[2]
+            .try_info("master_link_error")
+            .is_some_and(|error| error.contains("disk is full"))
+    });
+    cluster[0].try_ask(&command);
+    cluster.wait_for_members(2);
+    writers.advance();
+    fs::remove_file(filler).unwrap();
+    cluster[2].data = disk.host_path().join("data");
+    writers.finish(&cluster);
+}

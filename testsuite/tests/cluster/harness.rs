@@ -1,0 +1,77 @@
+//! Proves that the check of the writers' history can fail.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use idem_protocol::resp::value::Value;
+use idem_testsuite::cluster::{Action, Call, History, Outcome};
+use idem_testsuite::nodes::{Node, options};
+
+fn words(reply: &str) -> Outcome {
+    Outcome::Acknowledged(Value::Array(
+        reply.split(' ').map(|word| Value::Bulk(word.into())).collect(),
+    ))
+}
+
+#[test]
+fn each_kind_of_violation_is_reported() {
+    use Action::{Begin, Complete, Inspect};
+    // Key 0 is missing, key 1 is pending and key 2 is completed. The owner is 7.
+    let node = Node::primary(options());
+    node.ask("IDEM op:1 BEGIN f 7 600000; IDEM op:2 BEGIN f 7 700000; IDEM op:2 COMPLETE f 7 result-7");
+    let check = |key, calls: &[(u64, Action, Outcome)], expected: &[&str]| {
+        let calls = calls.iter().cloned().map(|(owner, action, outcome)| Call {
+            node: node.address,
+            key,
+            owner,
+            action,
+            outcome,
+            sent: Instant::now(),
+            ended: Instant::now(),
+        });
+        let violations = History {
+            calls: calls.collect(),
+        }
+        .violations(&node);
+        let kinds: BTreeSet<_> = violations
+            .iter()
+            .filter_map(|line| line.split(':').next())
+            .collect();
+        assert_eq!(Vec::from_iter(kinds), expected, "{violations:?}");
+    };
+    let acquired = |owner| (owner, Begin, words("acquired"));
+    let completed = || (7, Complete, Outcome::Acknowledged(Value::Int(1)));
+    let inspected = || {
+        (
+            7,
+            Inspect,
+            Outcome::Acknowledged(node.client().ask("IDEM op:2 INSPECT")),
+        )
+    };
+    let refused = |action, error: &str| (7, action, Outcome::Refused(error.to_owned()));
+
+    check(
+        2,
+        &[
+            acquired(7),
+            inspected(),
+            completed(),
+            (8, Begin, Outcome::Unknown),
+        ],
+        &[],
+    );
+    check(0, &[acquired(7)], &["lost"]);
+    check(0, &[(8, Begin, words("pending"))], &["lost"]);
+    check(1, &[completed()], &["lost"]);
+    check(2, &[(8, Begin, words("completed result-9"))], &["lost"]);
+    check(1, &[acquired(6), acquired(7)], &["acquired twice", "lost"]);
+    check(1, &[inspected()], &["deadline changed"]);
+    check(
+        2,
+        &[completed(), inspected(), (8, Begin, words("pending"))],
+        &["stale reply"],
+    );
+    check(1, &[refused(Begin, "NOREPLICAS")], &["refused but applied"]);
+    check(2, &[refused(Complete, "READONLY")], &["refused but applied"]);
+    check(0, &[refused(Begin, "ERR")], &["unexpected error"]);
+}

@@ -1,0 +1,14 @@
+//! A cluster of real processes loses nothing under kills, pauses, partitions, lost disks and power cuts.
+//!
+//! Writers on all nodes compete for the same keys during each fault. A test ends by checking every reply against the
+//! final records, and by comparing the nodes. `IDEM_CLUSTER_LONG=1` selects more rounds and stricter timing.
+
+mod crashes;
+mod disks;
+mod harness;
+mod operations;
+mod partitions;
+mod rejoining;
+mod rules;
+mod support;
+mod timing;

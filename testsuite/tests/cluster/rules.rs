@@ -1,0 +1,168 @@
+//! One scenario for each rule that a sabotage build violates. The normal build must pass it, and the broken one must not.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use idem_testsuite::cluster::{Cluster, Timeouts, Traffic};
+use idem_testsuite::nodes::{Node, text};
+use idem_testsuite::process::IdemdOptions;
+use idem_testsuite::process::binaries::sabotaged_idemd;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+
+use crate::support::{REMOVALS_ONLY, patient, proxied};
+
+struct Build {
+    options: IdemdOptions,
+    /// The time for which a scenario watches for the violation. A slow machine cannot fail either build.
+    watch_for: Duration,
+}
+
+impl Build {
+    fn normal() -> Build {
+        Build {
+            options: patient(),
+            watch_for: Duration::from_millis(1500),
+        }
+    }
+
+    fn broken(bug: &str) -> Build {
+        let options = IdemdOptions::for_binary(sabotaged_idemd())
+            .small_files()
+            .env("IDEM_SABOTAGE", bug);
+        Build {
+            options: Timeouts::PATIENT.add_to(options),
+            watch_for: TIMEOUT,
+        }
+    }
+
+    fn acknowledges_a_write(&self, node: &Node) -> bool {
+        let (mut client, end) = (node.client(), Instant::now() + self.watch_for);
+        client.set_timeout(self.watch_for);
+        while Instant::now() < end
+            && let Ok(reply) = client.call(&[b"SET", b"probe", b"1"])
+        {
+            if text(&reply) == "OK" {
+                return true;
+            }
+            sleep(Duration::from_millis(30));
+        }
+        false
+    }
+}
+
+/// Rule 5. A member is late, and the primary cannot reach the register to remove it.
+fn replies_without_a_late_member(build: &Build) -> bool {
+    let (cluster, network) = proxied(&build.options);
+    let primary = cluster.primary();
+    network.isolate(primary, Traffic::Votes);
+    network.cut(primary, cluster.others(primary)[0], Traffic::Data);
+    REMOVALS_ONLY.set_on(&cluster[primary]);
+    build.acknowledges_a_write(&cluster[primary])
+}
+
+/// Rule 6. The primary has asked the register to add a node, and gets no answer.
+fn replies_without_a_joining_node(build: &Build) -> bool {
+    let (cluster, network) = proxied(&build.options);
+    let primary = cluster.primary();
+    let [joining, _] = cluster.others(primary);
+    network.cut(primary, joining, Traffic::Data);
+    REMOVALS_ONLY.set_on(&cluster[primary]);
+    cluster.wait_for_members(2);
+    // With these timeouts the node is never late, so the primary asks as soon as the node has caught up.
+    Timeouts::PATIENT.set_on(&cluster[primary]);
+    network.isolate(primary, Traffic::Votes);
+    network.heal_only(Traffic::Data);
+    // The primary makes at most one proposal in 50 ms.
+    for _ in 0..3 {
+        wait_until("the node acknowledges", || {
+            cluster[primary].ask("SET k v; WAIT 2 0") == "OK; :2"
+        });
+        sleep(Duration::from_millis(60));
+    }
+    network.cut(primary, joining, Traffic::Data);
+    REMOVALS_ONLY.set_on(&cluster[primary]);
+    build.acknowledges_a_write(&cluster[primary])
+}
+
+/// Rule 7. The only member is down. The witness and a node with an outdated log form a majority.
+fn promotes_an_outdated_node(build: &Build) -> bool {
+    let mut cluster = Cluster::with_witness(&build.options);
+    cluster[1].kill();
+    REMOVALS_ONLY.set_on(&cluster[0]);
+    assert_eq!(cluster[0].ask("IDEM op BEGIN f o 600000"), "[acquired]");
+    cluster[0].kill();
+    cluster[1].start();
+    cluster.set_timeouts(Timeouts::QUICK);
+    wait_until("Raft has a leader again", || {
+        cluster[1].number("cluster_version") >= cluster[2].number("cluster_version")
+    });
+    if build.acknowledges_a_write(&cluster[1]) {
+        return true;
+    }
+    cluster[0].start();
+    assert_eq!(
+        cluster[cluster.settle()].ask("IDEM op BEGIN f p 600000"),
+        "[pending]"
+    );
+    cluster.stop_and_compare();
+    false
+}
+
+/// Rule 3. The primary restarts before any member misses it.
+fn continues_in_the_old_epoch(build: &Build) -> bool {
+    let mut cluster = Cluster::three(&build.options);
+    let primary = cluster.primary();
+    let epoch = cluster[primary].number("cluster_epoch");
+    // One member stays down and the other one is patient, so only the old primary asks for an epoch.
+    cluster.nodes.iter().for_each(Node::kill);
+    cluster[primary].start();
+    let other = cluster.others(primary)[0];
+    cluster[other].start();
+    Timeouts::QUICK.set_on(&cluster[primary]);
+    cluster[primary].wait_for("role", "master");
+    cluster[primary].number("cluster_epoch") == epoch
+}
+
+#[test]
+fn replies_wait_for_a_late_member_until_the_register_has_removed_it() {
+    assert!(!replies_without_a_late_member(&Build::normal()));
+}
+
+#[test]
+fn replies_wait_for_a_node_that_the_register_may_have_added() {
+    assert!(!replies_without_a_joining_node(&Build::normal()));
+}
+
+#[test]
+fn a_node_that_is_not_a_member_is_never_promoted() {
+    assert!(!promotes_an_outdated_node(&Build::normal()));
+}
+
+#[test]
+fn a_restarted_primary_takes_a_new_epoch() {
+    assert!(!continues_in_the_old_epoch(&Build::normal()));
+}
+
+#[test]
+fn sabotage_member_removed_early_is_caught() {
+    assert!(replies_without_a_late_member(&Build::broken(
+        "member-removed-early"
+    )));
+}
+
+#[test]
+fn sabotage_member_added_late_is_caught() {
+    assert!(replies_without_a_joining_node(&Build::broken(
+        "member-added-late"
+    )));
+}
+
+#[test]
+fn sabotage_non_member_promoted_is_caught() {
+    assert!(promotes_an_outdated_node(&Build::broken("non-member-promoted")));
+}
+
+#[test]
+fn sabotage_epoch_reused_is_caught() {
+    assert!(continues_in_the_old_epoch(&Build::broken("epoch-reused")));
+}
