@@ -6,6 +6,7 @@ use idem_cluster::{Event as RaftEvent, View};
 use idem_protocol::Epoch;
 use idem_protocol::control::{Control, Role};
 use idem_replica::cluster::{LogState, Progress, Service, TICK_EVERY};
+use idem_replica::members::Member;
 
 use super::state::{Cluster, timeouts};
 use crate::client::DropReason;
@@ -228,11 +229,25 @@ impl Core {
                      that wait. Commands get NOREPLICAS"
                 );
                 self.drop_waiting_clients();
+                self.close_silent_links();
             }
         }
         self.drop_stranded_clients(new);
         if old == Some(Service::Paused) {
             self.clients.resume();
+        }
+    }
+
+    /// A proxy can deliver heartbeats while it loses the acks. The members would then keep a primary that cannot commit.
+    fn close_silent_links(&self) {
+        let (replication, timeout) = (&self.state.replication, timeouts(self.config.options()).member);
+        let is_silent = |member: &&Member| !member.is_copying && member.last_contact.elapsed() >= timeout;
+        for member in replication.members.iter().filter(is_silent) {
+            let links = replication
+                .senders
+                .values()
+                .filter(|sender| sender.is_voter && sender.node == Some(member.node));
+            links.for_each(|sender| sender.handle.stop());
         }
     }
 
