@@ -8,6 +8,7 @@ mod disks;
 mod harness;
 mod operations;
 mod partitions;
+mod random;
 mod rejoining;
 mod rules;
 mod support;

@@ -3,6 +3,7 @@
 use idem_testsuite::cluster::{Cluster, Writers};
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::nodes::Node;
+use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 
 use crate::support::{patient, quick, switch_to};
@@ -49,6 +50,44 @@ fn a_restore_founds_a_new_cluster_after_two_voters_are_lost() {
     switch_to(&new, 0);
     history.check(&new[new.settle()]);
     new.stop_and_compare();
+}
+
+#[test]
+fn a_lost_primary_is_replaced_at_another_address_under_load() {
+    let mut cluster = Cluster::three(&quick());
+    let writers = Writers::start(&cluster);
+    let lost = cluster.primary();
+    let old_id = cluster[lost].info("cluster_node_id");
+    cluster[lost].kill();
+    // The old node keeps its port reserved, because writers still connect to it.
+    let _old = std::mem::replace(&mut cluster[lost], Node::new("replacement", quick()));
+    let addresses = cluster.addresses().map(|address| address.to_string());
+    cluster[lost].options = cluster[lost]
+        .options
+        .clone()
+        .option("cluster-nodes", addresses.join(","));
+    cluster[lost].start();
+    let [survivor, _] = cluster.others(lost);
+    // A node that truncates its log closes the connection, so NODES decides and not the reply.
+    let lists = |word: &str| {
+        cluster[survivor]
+            .try_ask("NODES")
+            .map(|nodes| nodes.contains(word))
+    };
+    wait_until("the new node is a voter", || {
+        cluster[survivor].try_ask(&format!("NODES ADD {}", addresses[lost]));
+        lists(&addresses[lost]) == Some(true)
+    });
+    writers.advance();
+    wait_until("the lost node is removed", || {
+        cluster[survivor].try_ask(&format!("NODES REMOVE {old_id}"));
+        lists(&old_id) == Some(false)
+    });
+    cluster.settle();
+    let history = writers.stop();
+    switch_to(&cluster, lost);
+    history.check(&cluster[cluster.settle()]);
+    cluster.stop_and_compare();
 }
 
 #[test]
