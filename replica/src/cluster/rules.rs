@@ -58,6 +58,8 @@ pub enum Fault {
     AddLate,
     /// A new member needs no records until the epoch's first commit.
     AddWithoutEpochStart,
+    /// The primary forgets an unanswered addition instead of repeating it.
+    ForgetAddition,
     /// A node that is not a member asks to become the primary.
     PromoteNonMember,
     /// The new primary is the only member after a failover.
@@ -262,6 +264,10 @@ impl Rules {
     /// Rule 6: the proposal that adds `node`, if it has the EpochStart and all committed records. Replies wait for the
     /// node from now on. The caller repeats the proposal until it learns a newer version.
     pub fn propose_addition(&mut self, node: NodeId) -> Option<Register> {
+        if self.has(Fault::ForgetAddition) && self.term.as_mut()?.joining.remove(&node) {
+            self.commit();
+            return None;
+        }
         let term = self.term.as_ref()?;
         let epoch_start_end = if self.has(Fault::AddWithoutEpochStart) {
             Lsn::ZERO
