@@ -44,6 +44,7 @@ pub mod oracle;
 pub mod process;
 pub mod require;
 pub mod rng;
+pub mod sim;
 pub mod testdir;
 pub mod trace;
 pub mod transactions;

@@ -42,6 +42,16 @@ impl Rng {
         low + self.below(high - low + 1)
     }
 
+    /// True in `percent` of 100 calls.
+    pub fn chance(&mut self, percent: u64) -> bool {
+        self.below(100) < percent
+    }
+
+    /// One of `items`. Panics when there are none.
+    pub fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.index(items.len())]
+    }
+
     /// An index of a slice of `len` elements.
     pub fn index(&mut self, len: usize) -> usize {
         let bound = u64::try_from(len).expect("a usize has at most 64 bits");

@@ -1,0 +1,147 @@
+//! Clients that compete for a few recent keys. Each request has a connection of its own.
+
+use idem_protocol::Lsn;
+use idem_protocol::resp::value::{ReplyDecoder, Value};
+
+use crate::invariants::at_most_one_acquired::Stage;
+use crate::rng::Rng;
+
+/// The lifetime of every fourth key. The other keys outlive the run, but not a jump to another machine's wall clock.
+pub(super) const SHORT_TTL_MS: u64 = 3000;
+const LONG_TTL_MS: u64 = 600_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    Begin,
+    /// The owner that received `acquired` stores its own name as the result.
+    Complete,
+    Inspect,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Command {
+    pub(super) action: Action,
+    pub(super) key: String,
+    pub(super) owner: String,
+    pub(super) expires: bool,
+}
+
+impl Command {
+    pub(super) fn line(&self) -> String {
+        let Command { key, owner, .. } = self;
+        let ttl_ms = if self.expires { SHORT_TTL_MS } else { LONG_TTL_MS };
+        match self.action {
+            Action::Begin => format!("IDEM {key} BEGIN fingerprint {owner} {ttl_ms}"),
+            Action::Complete => format!("IDEM {key} COMPLETE fingerprint {owner} {owner}"),
+            Action::Inspect => format!("IDEM {key} INSPECT"),
+        }
+    }
+}
+
+/// A command, and the clients' knowledge of its key when it was sent.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) command: Command,
+    pub(super) sent_at: u64,
+    pub(super) stage: Stage,
+    pub(super) known_versions: usize,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    Acquired,
+    Pending,
+    Completed {
+        owner: String,
+    },
+    /// COMPLETE answered 0, or INSPECT found no key.
+    Absent,
+    Found {
+        owner: String,
+        is_completed: bool,
+        deadline_ms: u64,
+    },
+}
+
+impl Answer {
+    /// Returns `None` for an error reply.
+    pub(super) fn parse(command: &Command, bytes: &[u8]) -> Option<Answer> {
+        let mut decoder = ReplyDecoder::new();
+        decoder.push(bytes);
+        let value = decoder.next().ok()??;
+        let text = |value: &Value| Some(String::from_utf8_lossy(value.as_bytes()?).into_owned());
+        Some(match (command.action, &value) {
+            (_, Value::Null | Value::Int(0)) => Answer::Absent,
+            (_, Value::Int(1)) => Answer::Completed {
+                owner: command.owner.clone(),
+            },
+            (Action::Begin, Value::Array(words)) => match words.first()?.as_bytes()? {
+                b"acquired" => Answer::Acquired,
+                b"pending" => Answer::Pending,
+                _ => Answer::Completed {
+                    owner: text(words.get(1)?)?,
+                },
+            },
+            _ => Answer::Found {
+                owner: text(value.entry(b"owner")?)?,
+                is_completed: text(value.entry(b"state")?)? == "completed",
+                deadline_ms: value.entry(b"deadline_ms")?.as_int()?.unsigned_abs(),
+            },
+        })
+    }
+}
+
+/// A primary's reply, and the position and round that it waits for.
+#[derive(Debug)]
+pub(super) struct Reply {
+    pub(super) request: Request,
+    pub(super) answer: Answer,
+    pub(super) epoch: u64,
+    pub(super) depends_on: Lsn,
+    pub(super) round: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Clients {
+    keys: u64,
+    owners: u64,
+    completions: Vec<Command>,
+    /// The time at which the newest successful BEGIN was sent.
+    pub(super) acquired_sent_at: u64,
+}
+
+impl Clients {
+    /// With `only_new`, the command acquires a new key.
+    pub(super) fn next_command(&mut self, rng: &mut Rng, only_new: bool) -> Command {
+        if !only_new && !self.completions.is_empty() && rng.chance(25) {
+            return self.completions.swap_remove(rng.index(self.completions.len()));
+        }
+        let (action, key) = if only_new || rng.chance(40) {
+            self.keys += 1;
+            (Action::Begin, self.keys)
+        } else {
+            let range = rng.pick(&[3, 3, 30]);
+            (
+                rng.pick(&[Action::Begin, Action::Inspect]),
+                self.keys.saturating_sub(rng.below(range)),
+            )
+        };
+        self.owners += 1;
+        Command {
+            action,
+            key: format!("key-{key}"),
+            owner: format!("owner-{}", self.owners),
+            expires: key.is_multiple_of(4),
+        }
+    }
+
+    pub(super) fn receive(&mut self, reply: Reply) {
+        if reply.answer == Answer::Acquired {
+            self.acquired_sent_at = self.acquired_sent_at.max(reply.request.sent_at);
+            self.completions.push(Command {
+                action: Action::Complete,
+                ..reply.request.command
+            });
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The surroundings that all actors share: time, chance, the network and the trace. Times are virtual milliseconds.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::fmt;
+use std::time::Duration;
+
+use idem_protocol::UnixMs;
+use idem_protocol::cluster::{Register, Voter};
+
+use super::mix::Mix;
+use super::network::{Network, Packet, Plane};
+use super::rule::Rule;
+use crate::rng::Rng;
+
+/// The events that runs have reached. A count near zero means that the runs prove little about that path.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Coverage {
+    /// Replies from primaries.
+    pub replies: u64,
+    /// Requests that a primary ran after the register had replaced it.
+    pub deposed_requests: u64,
+    /// EpochStart records.
+    pub epochs: u64,
+    /// Rewinds of a diverged log.
+    pub truncations: u64,
+    /// Whole copies that replaced a log with records.
+    pub copies: u64,
+    /// Starts with an unproven tail.
+    pub unproven_starts: u64,
+    /// Lost disks.
+    pub wipes: u64,
+    /// Runs that ended early, because the only surviving member had an unproven tail.
+    pub restores_needed: u64,
+}
+
+/// An actor checks its own deadlines, so an extra wake-up is harmless.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Actor {
+    Machine(usize),
+    Register,
+    Clients,
+    Faults,
+}
+
+/// A committed state of Raft. Voter `n` runs on machine `n`.
+#[derive(Clone, Debug)]
+pub(super) struct View {
+    pub(super) register: Register,
+    pub(super) voters: Vec<Voter>,
+}
+
+pub(super) struct Env<'a> {
+    pub(super) now: u64,
+    pub(super) rng: Rng,
+    pub(super) mix: Mix,
+    pub(super) without: Option<Rule>,
+    pub(super) network: Network,
+    /// All committed views, oldest first.
+    pub(super) views: Vec<View>,
+    pub(super) coverage: &'a mut Coverage,
+    trace: Option<&'a mut dyn FnMut(&str)>,
+    agenda: BinaryHeap<Reverse<(u64, Actor)>>,
+}
+
+impl<'a> Env<'a> {
+    pub(super) fn new(
+        seed: u64,
+        without: Option<Rule>,
+        coverage: &'a mut Coverage,
+        trace: Option<&'a mut dyn FnMut(&str)>,
+    ) -> Self {
+        let mut rng = Rng::new(seed).part(0);
+        let mix = Mix::draw(&mut rng);
+        let mut env = Env {
+            now: 0,
+            rng,
+            mix,
+            without,
+            network: Network::default(),
+            views: Vec::new(),
+            coverage,
+            trace,
+            agenda: BinaryHeap::new(),
+        };
+        env.note(format_args!("{mix:?}"));
+        env
+    }
+
+    pub(super) fn lacks(&self, rule: Rule) -> bool {
+        self.without == Some(rule)
+    }
+
+    pub(super) fn note(&mut self, text: fmt::Arguments<'_>) {
+        if let Some(trace) = &mut self.trace {
+            trace(&format!("{:>6} {text}", self.now));
+        }
+    }
+
+    /// The true state. Nodes know only the views that have reached them.
+    pub(super) fn view(&self) -> &View {
+        self.views.last().expect("the world begins with a view")
+    }
+
+    pub(super) fn boot_time(&self) -> Duration {
+        Duration::from_millis(self.now)
+    }
+
+    pub(super) fn wall_time(&self, machine: usize) -> UnixMs {
+        UnixMs::new(1_700_000_000_000 + self.now + self.mix.skew_ms[machine])
+    }
+
+    /// Wakes `actor` after `low..=high` milliseconds, and returns that time.
+    pub(super) fn wake_in(&mut self, actor: Actor, low: u64, high: u64) -> u64 {
+        let at = self.now + self.rng.between(low, high);
+        self.agenda.push(Reverse((at, actor)));
+        at
+    }
+
+    /// Advances the time to the next wake-up.
+    pub(super) fn advance(&mut self) -> Actor {
+        let next = self.agenda.pop().expect("the timers never end");
+        while self.agenda.peek() == Some(&next) {
+            self.agenda.pop();
+        }
+        let Reverse((at, actor)) = next;
+        self.now = at;
+        actor
+    }
+
+    pub(super) fn send(&mut self, from: usize, to: usize, packet: Packet) {
+        let plane = match packet {
+            Packet::Open(..) | Packet::Bytes(..) | Packet::Close(_) => Plane::Data,
+            Packet::View(_) | Packet::Status { .. } => Plane::Control,
+        };
+        let channel = self.network.channel(plane, from, to);
+        if plane == Plane::Control && self.now < channel.cut_until {
+            return;
+        }
+        let longest = channel
+            .slow_until
+            .saturating_sub(self.now)
+            .clamp(self.mix.latency_ms, 1000);
+        let at =
+            (self.now + self.rng.between(1, longest)).max(channel.packets.back().map_or(0, |(at, _)| *at));
+        channel.packets.push_back((at, packet));
+        self.agenda.push(Reverse((at, Actor::Machine(to))));
+    }
+}

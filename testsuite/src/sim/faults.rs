@@ -1,0 +1,259 @@
+//! The faults. They overlap freely, with one exception: the cluster loses only one disk at a time.
+
+use super::env::{Actor, Env};
+use super::machine::{Machine, name};
+use super::mix::MACHINES;
+use super::network::{Packet, Plane};
+
+/// All random faults end by this time.
+pub(super) const HEALED_AT: u64 = 15_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Kill,
+    Restart,
+    PowerLoss,
+    PowerLossOfAll,
+    /// The machine stops between two disk operations, for example inside a rewind or a recovery.
+    CrashInDiskWork,
+    Wipe,
+    Pause,
+    /// Like `Pause`, but Raft returns seconds after the process does.
+    PauseWithLateViews,
+    StallDisk,
+    Isolate,
+    /// Like `Isolate`, but replication returns seconds before Raft does.
+    IsolateWithLateViews,
+    CutOneLink,
+    CutOneWay,
+    CutReplication,
+    CutRaft,
+    CutRaftAndOneLink,
+    /// The node restarts and then sends, but receives nothing.
+    RestartDeaf,
+    SlowNetwork,
+    ResetLink,
+    Switchover,
+}
+
+/// Faults that the cluster must tolerate for ever, one at a time.
+const LASTING: [Fault; 11] = [
+    Fault::Kill,
+    Fault::PowerLoss,
+    Fault::Pause,
+    Fault::StallDisk,
+    Fault::Isolate,
+    Fault::CutOneLink,
+    Fault::CutOneWay,
+    Fault::CutReplication,
+    Fault::CutRaft,
+    Fault::CutRaftAndOneLink,
+    Fault::RestartDeaf,
+];
+
+const TEMPORARY: [Fault; 9] = [
+    Fault::Restart,
+    Fault::PauseWithLateViews,
+    Fault::PowerLossOfAll,
+    Fault::CrashInDiskWork,
+    Fault::Wipe,
+    Fault::IsolateWithLateViews,
+    Fault::SlowNetwork,
+    Fault::ResetLink,
+    Fault::Switchover,
+];
+
+/// Faults that are dangerous together: a replaced primary that continues, a lost disk among few members, members that
+/// leave and return, epochs that change during a copy, and torn writes.
+const THEMES: [&[Fault]; 5] = [
+    &[
+        Fault::IsolateWithLateViews,
+        Fault::PauseWithLateViews,
+        Fault::ResetLink,
+        Fault::Restart,
+    ],
+    &[Fault::CutReplication, Fault::Kill, Fault::Wipe],
+    &[Fault::CutOneLink, Fault::StallDisk, Fault::Switchover],
+    &[Fault::Switchover, Fault::Restart, Fault::ResetLink],
+    &[Fault::CrashInDiskWork, Fault::PowerLoss, Fault::Switchover],
+];
+
+pub(super) struct Faults {
+    kinds: Vec<Fault>,
+    /// The next fault takes the primary's disk, because the cluster has just lost a member.
+    is_wipe_due: bool,
+    next_at: u64,
+    /// All data nodes have been members since the last lost disk.
+    is_repaired: bool,
+}
+
+impl Faults {
+    pub(super) fn new(env: &mut Env<'_>) -> Faults {
+        let draw = |env: &mut Env<'_>| {
+            if env.rng.chance(50) {
+                env.rng.pick(&LASTING)
+            } else {
+                env.rng.pick(&TEMPORARY)
+            }
+        };
+        let kinds = if env.rng.chance(60) {
+            env.rng.pick(&THEMES).to_vec()
+        } else {
+            (0..env.rng.between(2, 12)).map(|_| draw(env)).collect()
+        };
+        Faults {
+            kinds,
+            is_wipe_due: false,
+            next_at: env.wake_in(Actor::Faults, 1, 2500),
+            is_repaired: false,
+        }
+    }
+
+    pub(super) fn view_changed(&mut self, env: &mut Env<'_>, machines: &[Machine]) {
+        let members = &env.view().register.members;
+        self.is_repaired |= members.len() == env.mix.data_nodes()
+            && machines[..members.len()]
+                .iter()
+                .all(|machine| members.contains(&machine.id));
+        self.is_wipe_due = self.is_repaired
+            && members.len() < env.mix.data_nodes()
+            && self.kinds.contains(&Fault::Wipe)
+            && env.rng.chance(50);
+        if self.is_wipe_due || env.rng.chance(env.mix.noise.follow_up_percent) {
+            let longest = env.rng.pick(&[10, 100, 400]);
+            self.next_at = env.wake_in(Actor::Faults, 0, longest);
+        }
+    }
+
+    /// `is_changing` says that a proposal is under way.
+    pub(super) fn step(&mut self, env: &mut Env<'_>, machines: &mut [Machine], is_changing: bool) {
+        if !(self.next_at..HEALED_AT).contains(&env.now) {
+            return;
+        }
+        self.next_at = env.wake_in(Actor::Faults, 1, env.mix.fault_gap_ms);
+        let is_wipe_due = std::mem::take(&mut self.is_wipe_due);
+        let fault = if is_wipe_due {
+            Fault::Wipe
+        } else {
+            env.rng.pick(&self.kinds)
+        };
+        // Late views matter on a primary that is away long enough to be replaced.
+        let deposes = matches!(fault, Fault::PauseWithLateViews | Fault::IsolateWithLateViews);
+        let target = choose_target(env, machines, is_wipe_due || deposes);
+        if deposes && !(0..MACHINES).all(|other| env.network.connects(target, other, env.now)) {
+            return;
+        }
+        if fault == Fault::Wipe {
+            // With a witness, the minimum is 1. That cluster does not promise to survive the loss of its only member.
+            let view = env.view();
+            let may_be_alone = env.mix.has_witness && (is_changing || view.register.members.len() < 2);
+            let all_vote = view
+                .voters
+                .iter()
+                .zip(&*machines)
+                .all(|(voter, machine)| voter.id == machine.id);
+            if may_be_alone || !all_vote || !std::mem::take(&mut self.is_repaired) {
+                return;
+            }
+        }
+        let (low, high) = if deposes {
+            (1800, 3000)
+        } else {
+            env.rng.pick(&[(1, 200), (800, 1600), (1800, 4000)])
+        };
+        let until = HEALED_AT.min(env.now + env.rng.between(low, high));
+        inject(env, machines, fault, target, until);
+    }
+}
+
+/// Begins a fault that never ends.
+pub(super) fn inject_lasting(env: &mut Env<'_>, machines: &mut [Machine]) -> Fault {
+    let (fault, target) = (env.rng.pick(&LASTING), choose_target(env, machines, false));
+    inject(env, machines, fault, target, u32::MAX.into());
+    fault
+}
+
+fn choose_target(env: &mut Env<'_>, machines: &[Machine], wants_primary: bool) -> usize {
+    let primary = machines
+        .iter()
+        .position(|machine| machine.id == env.view().register.primary);
+    primary
+        .filter(|_| wants_primary || env.rng.chance(30))
+        .unwrap_or_else(|| env.rng.index(MACHINES))
+}
+
+fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usize, until: u64) {
+    let step = 1 + env.rng.index(2);
+    let (peer, third) = ((target + step) % MACHINES, (target + 2 * step) % MACHINES);
+    env.note(format_args!(
+        "FAULT {fault:?} on {} (peer {}) until {until}",
+        name(machines[target].id),
+        name(machines[peer].id)
+    ));
+    let routes = [(target, peer), (peer, target), (third, target), (target, third)];
+    let (machine, both) = (&mut machines[target], [Plane::Data, Plane::Control]);
+    match fault {
+        Fault::Kill => machine.kill(env, until),
+        Fault::Restart => machine.kill(env, 0),
+        Fault::PowerLoss => machine.lose_power(env, until),
+        Fault::PowerLossOfAll => {
+            for machine in machines {
+                let until = env.rng.between(env.now, until);
+                machine.lose_power(env, until);
+            }
+        }
+        Fault::CrashInDiskWork => machine.disk.crash_after(env.rng.below(80)),
+        Fault::Wipe => machine.wipe(env, until),
+        Fault::Pause => machine.paused_until = until,
+        Fault::PauseWithLateViews => {
+            machine.paused_until = until;
+            cut(env, &[Plane::Control], &routes, HEALED_AT.min(until + 3000));
+        }
+        Fault::StallDisk => machine.stalled_until = until,
+        Fault::Isolate => cut(env, &both, &routes, until),
+        Fault::IsolateWithLateViews => {
+            cut(env, &[Plane::Data], &routes, until);
+            cut(env, &[Plane::Control], &routes, HEALED_AT.min(until + 3000));
+        }
+        Fault::CutOneLink => cut(env, &both, &routes[..2], until),
+        Fault::CutOneWay => cut(env, &both, &routes[..1], until),
+        Fault::CutReplication => cut(env, &[Plane::Data], &routes, until),
+        Fault::CutRaft => cut(env, &[Plane::Control], &routes, until),
+        Fault::CutRaftAndOneLink => {
+            cut(env, &[Plane::Control], &routes, until);
+            cut(env, &[Plane::Data], &routes[..2], until);
+        }
+        Fault::RestartDeaf => {
+            machine.kill(env, 0);
+            cut(env, &both, &routes[1..3], until);
+        }
+        Fault::SlowNetwork => {
+            for (from, to) in routes {
+                env.network.channel(env.rng.pick(&both), from, to).slow_until = until;
+            }
+        }
+        Fault::ResetLink => {
+            if let Some((primary, link)) = machine
+                .process
+                .as_ref()
+                .and_then(|process| process.upstream_link())
+            {
+                env.send(primary, target, Packet::Close(link));
+            }
+        }
+        Fault::Switchover => {
+            for process in machines.iter_mut().filter_map(|machine| machine.process.as_mut()) {
+                // A replica refuses, and so does a primary without a target.
+                let _ = process.coordinator.begin_switchover(None);
+            }
+        }
+    }
+}
+
+fn cut(env: &mut Env<'_>, planes: &[Plane], routes: &[(usize, usize)], until: u64) {
+    for plane in planes {
+        for (from, to) in routes {
+            env.network.channel(*plane, *from, *to).cut_until = until;
+        }
+    }
+}

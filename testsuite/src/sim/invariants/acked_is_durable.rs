@@ -1,0 +1,27 @@
+//! Every member has every revealed record on disk, at all times and after every recovery.
+//!
+//! The other checks see a loss only if the faults then promote the member that lacks the record. The rules allow that
+//! promotion at any time, so this check does not wait for it.
+
+use idem_protocol::cluster::Register;
+
+use crate::sim::machine::{Machine, name};
+
+pub(super) fn check(revealed: &[u8], register: &Register, machines: &[Machine]) -> Result<(), String> {
+    let (end, lacks) = (revealed.len(), |machine: &Machine| {
+        !machine.synced_log().starts_with(revealed)
+    });
+    if let Some(member) = machines
+        .iter()
+        .find(|machine| register.members.contains(&machine.id) && lacks(machine))
+    {
+        return Err(format!(
+            "the disk of member {} lacks revealed records below lsn {end}",
+            name(member.id)
+        ));
+    }
+    if machines.iter().all(lacks) {
+        return Err(format!("no disk has the revealed records below lsn {end}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,50 @@
+//! At most one client receives `acquired` per key and lifetime.
+//!
+//! This check reads no log, and measures lifetimes in true time. It alone notices a new primary that keeps every record
+//! but expires it by its own wall clock.
+
+use std::collections::BTreeMap;
+
+use crate::invariants::at_most_one_acquired::{History, Observation};
+use crate::sim::clients::{Answer, Reply, SHORT_TTL_MS};
+
+/// A replica tolerates a lead of 250 ms over its primary, and stores its clock offset in steps of a second.
+const CLOCK_ERROR_MS: u64 = 1250;
+
+#[derive(Default)]
+pub(super) struct Acquisitions {
+    pub(super) lasting: History,
+    /// For each expiring key, the time at which its last successful BEGIN was sent.
+    expiring: BTreeMap<String, u64>,
+}
+
+impl Acquisitions {
+    pub(super) fn check(&mut self, reply: &Reply, now: u64) -> Result<(), String> {
+        let (request, command) = (&reply.request, &reply.request.command);
+        if command.expires {
+            if reply.answer == Answer::Acquired
+                && let Some(previous) = self.expiring.insert(command.key.clone(), request.sent_at)
+                && now - previous + CLOCK_ERROR_MS < SHORT_TTL_MS
+            {
+                return Err(format!(
+                    "{} was acquired again after {} ms",
+                    command.key,
+                    now - previous
+                ));
+            }
+            return Ok(());
+        }
+        let observation = match &reply.answer {
+            Answer::Acquired => Observation::Acquired(command.owner.clone()),
+            Answer::Pending
+            | Answer::Found {
+                is_completed: false, ..
+            } => Observation::Pending,
+            Answer::Completed { owner } | Answer::Found { owner, .. } => {
+                Observation::Completed(owner.clone().into_bytes())
+            }
+            Answer::Absent => return Ok(()),
+        };
+        self.lasting.record(&command.key, &request.stage, observation)
+    }
+}

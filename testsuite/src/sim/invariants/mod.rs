@@ -1,0 +1,134 @@
+//! The properties of every run, one per file. Each file explains why the other checks do not imply its property.
+
+mod acked_is_durable;
+mod at_most_one_acquired;
+mod completed_has_deadline;
+mod epochs_never_fork_silently;
+pub(super) mod liveness;
+mod log_order;
+mod no_stale_read;
+mod nothing_lost_on_failover;
+mod owner_and_deadline_preserved;
+mod replica_is_prefix;
+mod reply_reveals_only_durable;
+mod revealed;
+pub(super) mod state_equals_replay;
+
+use idem_protocol::cluster::Register;
+use idem_protocol::wal::scan;
+
+use super::clients::{Command, Reply, Request};
+use super::machine::Machine;
+use super::mix::MACHINES;
+use super::node::Process;
+use super::node::log::SimLog;
+
+/// A broken invariant.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{invariant}: {detail}")]
+pub struct Violation {
+    /// The name of its file in `sim/invariants`.
+    pub invariant: &'static str,
+    /// The node, key or lsn that breaks it.
+    pub detail: String,
+}
+
+pub(super) fn named(invariant: &'static str, result: Result<(), String>) -> Result<(), Violation> {
+    result.map_err(|detail| Violation { invariant, detail })
+}
+
+#[derive(Default)]
+pub(super) struct Checker {
+    revealed: revealed::Revealed,
+    acquisitions: at_most_one_acquired::Acquisitions,
+    records: epochs_never_fork_silently::Records,
+    /// The checked part of each running process's log.
+    cursors: [log_order::Cursor; MACHINES],
+    /// The register version, the revealed length and the log lengths at the last comparison of the logs.
+    compared: (u64, usize, [(usize, usize); MACHINES]),
+}
+
+impl Checker {
+    pub(super) fn request(&self, command: Command, now: u64) -> Request {
+        Request {
+            sent_at: now,
+            stage: self.acquisitions.lasting.before(&command.key),
+            known_versions: self.revealed.versions(&command.key).len(),
+            command,
+        }
+    }
+
+    /// Checks the records that a process has recovered, received or appended since the last call.
+    pub(super) fn check_records(
+        &mut self,
+        machine: usize,
+        process: Option<&Process>,
+    ) -> Result<(), Violation> {
+        let cursor = &mut self.cursors[machine];
+        let Some(process) = process.filter(|process| process.log.bytes.len() > cursor.end) else {
+            return Ok(());
+        };
+        for (_, raw) in scan::records(&process.log.bytes[cursor.end..]) {
+            let record = raw.decode().expect("the engine has applied the record");
+            named("log_order", cursor.advance(&raw, &record))?;
+            named(
+                "completed_has_deadline",
+                completed_has_deadline::in_record(&raw, &record),
+            )?;
+            named(
+                "epochs_never_fork_silently",
+                self.records.check(cursor.epoch, &raw),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Checks a reply as it leaves the primary with `log`.
+    pub(super) fn check_reply(&mut self, reply: &Reply, log: &SimLog, now: u64) -> Result<(), Violation> {
+        let prefix = log.prefix(reply.depends_on);
+        named(
+            "nothing_lost_on_failover",
+            nothing_lost_on_failover::in_reply(&self.revealed, prefix),
+        )?;
+        self.revealed.extend(prefix, reply.epoch);
+        let versions = self.revealed.versions(&reply.request.command.key);
+        named(
+            "reply_reveals_only_durable",
+            reply_reveals_only_durable::check(reply, versions, log),
+        )?;
+        named("no_stale_read", no_stale_read::check(reply, versions))?;
+        named("completed_has_deadline", completed_has_deadline::in_reply(reply))?;
+        named(
+            "owner_and_deadline_preserved",
+            owner_and_deadline_preserved::check(reply, versions),
+        )?;
+        named("at_most_one_acquired", self.acquisitions.check(reply, now))
+    }
+
+    /// Runs after every event. `register` is the true one.
+    pub(super) fn check_cluster(
+        &mut self,
+        register: &Register,
+        machines: &[Machine],
+    ) -> Result<(), Violation> {
+        let mut state = (register.version, self.revealed.log.len(), [(0, 0); MACHINES]);
+        for (index, machine) in machines.iter().enumerate() {
+            if machine.process.is_none() {
+                self.cursors[index] = log_order::Cursor::default();
+            }
+            state.2[index] = (self.cursors[index].end, machine.synced_log().len());
+        }
+        if std::mem::replace(&mut self.compared, state) == state {
+            return Ok(());
+        }
+        named(
+            "nothing_lost_on_failover",
+            nothing_lost_on_failover::in_primaries(&self.revealed, machines),
+        )?;
+        named(
+            "acked_is_durable",
+            acked_is_durable::check(&self.revealed.log, register, machines),
+        )?;
+        named("replica_is_prefix", replica_is_prefix::check(machines))
+    }
+}

@@ -1,0 +1,72 @@
+//! The part of the log that replies have revealed. The cluster must never take it back.
+
+use std::collections::BTreeMap;
+
+use idem_protocol::Lsn;
+use idem_protocol::idem::IdemState;
+use idem_protocol::wal::{Record, scan};
+
+use crate::sim::clients::{Answer, Reply};
+
+/// One record of a key.
+#[derive(Debug)]
+pub(super) struct Version {
+    pub(super) end: Lsn,
+    pub(super) owner: String,
+    pub(super) is_completed: bool,
+    pub(super) deadline_ms: u64,
+}
+
+impl Version {
+    /// Whether a node whose newest record of the key is this one can give `reply`.
+    pub(super) fn explains(&self, reply: &Reply) -> bool {
+        let command = &reply.request.command;
+        match &reply.answer {
+            Answer::Acquired => !self.is_completed && self.owner == command.owner,
+            Answer::Pending => !self.is_completed,
+            Answer::Completed { owner } => self.is_completed && self.owner == *owner,
+            Answer::Absent => command.expires,
+            Answer::Found {
+                owner,
+                is_completed,
+                deadline_ms,
+            } => (owner, *is_completed, *deadline_ms) == (&self.owner, self.is_completed, self.deadline_ms),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Revealed {
+    pub(super) log: Vec<u8>,
+    /// The length that the primary of each epoch has revealed.
+    pub(super) lengths: BTreeMap<u64, usize>,
+    keys: BTreeMap<Vec<u8>, Vec<Version>>,
+}
+
+impl Revealed {
+    pub(super) fn versions(&self, key: &str) -> &[Version] {
+        self.keys.get(key.as_bytes()).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn extend(&mut self, prefix: &[u8], epoch: u64) {
+        let length = self.lengths.entry(epoch).or_default();
+        *length = prefix.len().max(*length);
+        let new = prefix.get(self.log.len()..).unwrap_or_default();
+        self.log.extend_from_slice(new);
+        for (_, raw) in scan::records(new) {
+            if let Ok(Record::IdempotencyPut {
+                key,
+                deadline,
+                record,
+            }) = raw.decode()
+            {
+                self.keys.entry(key.to_vec()).or_default().push(Version {
+                    end: raw.end(),
+                    owner: String::from_utf8_lossy(record.owner).into_owned(),
+                    is_completed: record.state == IdemState::Completed,
+                    deadline_ms: deadline.get(),
+                });
+            }
+        }
+    }
+}

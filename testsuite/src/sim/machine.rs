@@ -1,0 +1,176 @@
+//! A machine: a disk, and the processes that run on it one after another.
+
+use idem_protocol::NodeId;
+use idem_wal::recovery::rewind;
+use idem_wal::storage::sim::SimDisk;
+
+use super::env::{Actor, Env};
+use super::network::Packet;
+use super::node::log::{DiskResult, empty_disk};
+use super::node::{Process, Restart, TICK_MS};
+use super::rule::Rule;
+
+/// The name of a node in the trace: its machine as a letter, and the number of disks that the machine has lost.
+pub(super) fn name(node: NodeId) -> String {
+    format!("{}{}", char::from(b'a' + node.0[1]), node.0[2])
+}
+
+pub(super) struct Machine {
+    index: usize,
+    pub(super) id: NodeId,
+    pub(super) disk: SimDisk,
+    pub(super) process: Option<Process>,
+    /// The newest view that the Raft thread has.
+    pub(super) view: usize,
+    pub(super) down_until: u64,
+    pub(super) paused_until: u64,
+    pub(super) stalled_until: u64,
+    tick_at: u64,
+    /// The shard restarts inside a running process.
+    is_restarting: bool,
+    can_truncate: bool,
+    /// The synced records of the last process.
+    left_on_disk: Vec<u8>,
+}
+
+impl Machine {
+    pub(super) fn new(env: &mut Env<'_>, index: usize) -> Machine {
+        let mut id = NodeId::default();
+        // The first byte varies the order of the ids.
+        (id.0[0], id.0[1]) = (env.rng.next().to_le_bytes()[0] | 1, index.to_le_bytes()[0]);
+        Machine {
+            index,
+            id,
+            disk: empty_disk(env, id, 0),
+            process: None,
+            view: 0,
+            down_until: 0,
+            paused_until: 0,
+            stalled_until: 0,
+            tick_at: env.wake_in(Actor::Machine(index), 0, TICK_MS),
+            is_restarting: false,
+            can_truncate: true,
+            left_on_disk: Vec::new(),
+        }
+    }
+
+    /// Whether the Raft thread runs.
+    pub(super) fn is_awake(&self, now: u64) -> bool {
+        (self.process.is_some() || self.is_restarting) && now >= self.paused_until
+    }
+
+    /// The process, if it acts as the primary. It may have been replaced.
+    pub(super) fn primary(&self) -> Option<&Process> {
+        self.process
+            .as_ref()
+            .filter(|process| !process.engine.is_replica())
+    }
+
+    /// The records that a power loss cannot take.
+    pub(super) fn synced_log(&self) -> &[u8] {
+        self.process
+            .as_ref()
+            .map_or(&self.left_on_disk, |process| process.log.synced_bytes())
+    }
+
+    /// Handles all events that are due. The caller collects the output of the process, also after an error.
+    pub(super) fn step(&mut self, env: &mut Env<'_>) -> DiskResult {
+        if env.now >= self.tick_at {
+            self.tick_at = env.wake_in(Actor::Machine(self.index), TICK_MS, TICK_MS);
+        }
+        if env.now < self.paused_until {
+            return Ok(());
+        }
+        let has_disk = env.now >= self.stalled_until;
+        let Some(process) = &mut self.process else {
+            self.refuse_packets(env);
+            if has_disk && env.now >= self.down_until {
+                self.process = Some(Process::start(
+                    env,
+                    self.index,
+                    &self.disk,
+                    self.view,
+                    self.can_truncate,
+                )?);
+            }
+            return Ok(());
+        };
+        if process.restart.is_some() {
+            return if has_disk { self.restart(env) } else { Ok(()) };
+        }
+        let result = process.step(env, has_disk);
+        self.view = process.view;
+        result
+    }
+
+    fn refuse_packets(&self, env: &mut Env<'_>) {
+        while let Some((from, packet)) = env.network.receive(self.index, env.now, 0) {
+            if let Packet::Open(link, _) = packet {
+                env.send(self.index, from, Packet::Close(link));
+            }
+        }
+    }
+
+    fn restart(&mut self, env: &mut Env<'_>) -> DiskResult {
+        let process = self.process.as_mut().expect("only a process restarts");
+        process.close_links(env);
+        process.log.close()?;
+        self.can_truncate = true;
+        match process.restart.take().expect("the caller has checked it") {
+            Restart::Install(copy) => self.disk = copy,
+            Restart::Truncate(_) if env.lacks(Rule::KeepLog) => {
+                self.disk = empty_disk(env, self.id, process.coordinator.rules().epoch());
+            }
+            Restart::Truncate(_) if env.rng.chance(env.mix.noise.copy_percent) => self.can_truncate = false,
+            Restart::Truncate(lsn) => {
+                if !rewind::begin(&self.disk.storage(), lsn)? {
+                    return Err(format!("a complete log cannot be truncated at lsn {lsn}").into());
+                }
+                env.coverage.truncations += 1;
+            }
+        }
+        self.left_on_disk = self.synced_log().to_vec();
+        (self.process, self.is_restarting) = (None, true);
+        self.down_until = env.now + env.rng.below(100);
+        Ok(())
+    }
+
+    /// Ends the process. The kernel closes its connections and keeps its unsynced writes.
+    pub(super) fn kill(&mut self, env: &mut Env<'_>, until: u64) {
+        if let Some(process) = &mut self.process {
+            process.close_links(env);
+        }
+        self.disk.kill();
+        self.stop(env, until);
+    }
+
+    /// The other machines are left with half-open connections.
+    pub(super) fn lose_power(&mut self, env: &mut Env<'_>, until: u64) {
+        self.disk.power_loss_seeded(env.rng.next());
+        self.stop(env, until);
+    }
+
+    pub(super) fn wipe(&mut self, env: &mut Env<'_>, until: u64) {
+        self.stop(env, until);
+        self.id.0[2] += u8::from(!env.lacks(Rule::NewId));
+        (self.disk, self.left_on_disk, self.view) = (empty_disk(env, self.id, 0), Vec::new(), 0);
+        env.coverage.wipes += 1;
+    }
+
+    fn stop(&mut self, env: &mut Env<'_>, until: u64) {
+        self.left_on_disk = self.synced_log().to_vec();
+        // The next start installs a copy that was committed.
+        if let Some(Restart::Install(copy)) = self.process.take().and_then(|process| process.restart) {
+            self.disk = copy;
+        }
+        self.view = self
+            .view
+            .saturating_sub(env.rng.index(env.mix.noise.forgotten_views + 1));
+        (
+            self.down_until,
+            self.paused_until,
+            self.is_restarting,
+            self.can_truncate,
+        ) = (until, 0, false, true);
+    }
+}

@@ -1,0 +1,67 @@
+//! The character of one run, drawn from its seed.
+
+use crate::rng::Rng;
+
+/// The machines of a cluster.
+pub(super) const MACHINES: usize = 3;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Mix {
+    /// The last machine holds no data.
+    pub(super) has_witness: bool,
+    pub(super) page_bytes: usize,
+    /// The longest durations without a fault.
+    pub(super) latency_ms: u64,
+    pub(super) sync_ms: [u64; MACHINES],
+    /// The longest intervals between two requests and between two faults.
+    pub(super) request_gap_ms: u64,
+    pub(super) fault_gap_ms: u64,
+    /// The lead of each wall clock.
+    pub(super) skew_ms: [u64; MACHINES],
+    pub(super) noise: Noise,
+}
+
+/// Small, frequent faults. The default has none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Noise {
+    pub(super) lost_status_percent: u64,
+    pub(super) lost_proposal_percent: u64,
+    /// Such a proposal arrives a second time, seconds later.
+    pub(super) repeated_proposal_percent: u64,
+    pub(super) proposal_delay_ms: u64,
+    /// A start sees a view that is up to this many changes older than the last one.
+    pub(super) forgotten_views: usize,
+    /// The share of links and truncations that need a whole copy, as if retention had removed the log.
+    pub(super) copy_percent: u64,
+    pub(super) copy_ms: u64,
+    /// The share of register changes that a fault follows at once. Nodes are most vulnerable then.
+    pub(super) follow_up_percent: u64,
+}
+
+impl Mix {
+    pub(super) fn draw(rng: &mut Rng) -> Mix {
+        Mix {
+            has_witness: rng.chance(30),
+            page_bytes: rng.pick(&[512, 4096]),
+            latency_ms: rng.pick(&[1, 5, 25]),
+            sync_ms: std::array::from_fn(|_| rng.pick(&[2, 10, 40])),
+            request_gap_ms: rng.pick(&[40, 120, 300]),
+            fault_gap_ms: rng.pick(&[700, 2000, 4000]),
+            skew_ms: std::array::from_fn(|_| rng.pick(&[0, 200, 3_600_000])),
+            noise: Noise {
+                lost_status_percent: rng.pick(&[0, 0, 30, 85]),
+                lost_proposal_percent: rng.pick(&[0, 0, 70]),
+                repeated_proposal_percent: rng.pick(&[0, 50, 100]),
+                proposal_delay_ms: rng.pick(&[0, 100, 1000]),
+                forgotten_views: rng.pick(&[0, 2, 3]),
+                copy_percent: rng.pick(&[0, 40]),
+                copy_ms: rng.pick(&[20, 300, 2500]),
+                follow_up_percent: rng.pick(&[0, 25, 60]),
+            },
+        }
+    }
+
+    pub(super) fn data_nodes(&self) -> usize {
+        MACHINES - usize::from(self.has_witness)
+    }
+}

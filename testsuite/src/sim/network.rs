@@ -1,0 +1,69 @@
+//! The network. Each direction between two machines is an ordered channel, and channels overtake each other freely.
+
+use std::collections::VecDeque;
+
+use idem_protocol::NodeId;
+use idem_protocol::cluster::NodeStatus;
+
+use super::mix::MACHINES;
+
+/// The two kinds of traffic use separate connections, so they can fail separately.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Plane {
+    /// Replication links. A cut holds their packets back, as TCP does.
+    Data,
+    /// Raft and status reports. A cut drops their packets.
+    Control,
+}
+
+#[derive(Debug)]
+pub(super) enum Packet {
+    /// A replica opens the link with this number, and sends its hello.
+    Open(u64, Vec<u8>),
+    Bytes(u64, Vec<u8>),
+    Close(u64),
+    /// An index into the committed views.
+    View(usize),
+    Status {
+        node: NodeId,
+        view: usize,
+        status: NodeStatus,
+    },
+}
+
+#[derive(Default)]
+pub(super) struct Channel {
+    pub(super) cut_until: u64,
+    /// Packets are delayed by up to a second before this time.
+    pub(super) slow_until: u64,
+    /// Arrival times never decrease.
+    pub(super) packets: VecDeque<(u64, Packet)>,
+}
+
+/// The channels, by receiver. Each one has two per sender.
+#[derive(Default)]
+pub(super) struct Network([[Channel; 2 * MACHINES]; MACHINES]);
+
+impl Network {
+    pub(super) fn channel(&mut self, plane: Plane, from: usize, to: usize) -> &mut Channel {
+        &mut self.0[to][2 * from + plane as usize]
+    }
+
+    /// Whether Raft messages pass in both directions.
+    pub(super) fn connects(&mut self, a: usize, b: usize, now: u64) -> bool {
+        self.channel(Plane::Control, a, b).cut_until <= now
+            && self.channel(Plane::Control, b, a).cut_until <= now
+    }
+
+    /// Takes a packet that has arrived, and returns it with its sender. `first` selects the channel that is tried first.
+    pub(super) fn receive(&mut self, to: usize, now: u64, first: usize) -> Option<(usize, Packet)> {
+        for offset in 0..2 * MACHINES {
+            let index = (first + offset) % (2 * MACHINES);
+            let channel = &mut self.0[to][index];
+            if !channel.packets.is_empty() && channel.cut_until <= now && channel.packets[0].0 <= now {
+                return Some((index / 2, channel.packets.pop_front()?.1));
+            }
+        }
+        None
+    }
+}

@@ -1,0 +1,191 @@
+//! The real log on a simulated disk.
+
+use std::error::Error;
+
+use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
+use idem_protocol::control::Control;
+use idem_protocol::wal::{RawRecord, Record, scan};
+use idem_protocol::{Lsn, NodeId, UnixMs};
+use idem_wal::batch::{NotReserved, Spare};
+use idem_wal::recovery::{self, LogReport, OpenParams, Opened, RecordLocation, Sink, VerifyOptions, rewind};
+use idem_wal::segment::make_spare;
+use idem_wal::storage::sim::{SimDisk, SimStorage};
+
+use crate::rng::Rng;
+use crate::sim::env::Env;
+
+/// A segment holds about thirty groups, so that rotations meet the faults.
+const SEGMENT_BYTES: u64 = 8192;
+
+/// An error ends the process.
+pub(in crate::sim) type DiskResult<T = ()> = Result<T, Box<dyn Error>>;
+
+pub(in crate::sim) struct SimLog {
+    pub(super) opened: Opened<SimStorage>,
+    pub(super) storage: SimStorage,
+    /// All recovered and appended records, for the invariants. An lsn is an index.
+    pub(in crate::sim) bytes: Vec<u8>,
+}
+
+impl SimLog {
+    /// Recovers the log as a start does. The node is a replica.
+    pub(super) fn open(env: &mut Env<'_>, disk: &SimDisk) -> DiskResult<(SimLog, Node)> {
+        let storage = disk.storage();
+        rewind::finish(&storage)?;
+        let (Replay { mut node, bytes }, report) = Replay::read(disk);
+        let opened = recovery::open(&storage, report, open_params(env))?;
+        node.open(opened.end_lsn, opened.log_time, opened.epoch);
+        node.demote();
+        Ok((
+            SimLog {
+                opened,
+                storage,
+                bytes,
+            },
+            node,
+        ))
+    }
+
+    pub(in crate::sim) fn prefix(&self, end: Lsn) -> &[u8] {
+        &self.bytes[..usize::try_from(end.get()).expect("the log is in memory")]
+    }
+
+    pub(in crate::sim) fn synced_bytes(&self) -> &[u8] {
+        self.prefix(self.opened.writer.synced())
+    }
+
+    /// Writes the open group without a sync.
+    pub(in crate::sim) fn write(&mut self) -> DiskResult {
+        let group = self.opened.batch.take(Vec::new());
+        Ok(group.map_or(Ok(()), |mut group| self.opened.writer.write(&mut group))?)
+    }
+
+    pub(in crate::sim) fn close(&mut self) -> DiskResult {
+        self.write()?;
+        Ok(self.opened.writer.shut_down()?)
+    }
+
+    pub(super) fn store(&self, change: impl FnOnce(&mut Control)) -> DiskResult {
+        Ok(self.opened.control.try_update(change)?)
+    }
+}
+
+impl Log for SimLog {
+    fn reserve(&mut self, record_bytes: u64) -> Reservation {
+        let batch = &mut self.opened.batch;
+        match batch.reserve(record_bytes) {
+            Ok(()) => Reservation::Granted,
+            Err(NotReserved::GroupFull) => Reservation::Wait,
+            Err(NotReserved::NeedsSpare { bytes }) => {
+                let spare = Spare {
+                    number: batch.next_spare_number(),
+                    bytes,
+                };
+                // Only a crash fails here, and the world then ends the process.
+                if make_spare(&self.storage, spare, &mut || {}).is_err() {
+                    return Reservation::Wait;
+                }
+                batch.spare_ready(spare);
+                self.reserve(record_bytes)
+            }
+        }
+    }
+
+    fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
+        record.encode(self.appended(), time, db, &mut self.bytes);
+        self.opened.batch.append(time, db, record)
+    }
+
+    fn append_raw(&mut self, raw: &RawRecord<'_>, _: &Record<'_>) -> Lsn {
+        self.bytes.extend_from_slice(raw.bytes);
+        self.opened.batch.append_raw(raw)
+    }
+
+    fn appended(&self) -> Lsn {
+        self.opened.batch.appended()
+    }
+}
+
+/// The state and the records that recovery finds on a disk.
+pub(in crate::sim) struct Replay {
+    pub(in crate::sim) node: Node,
+    pub(in crate::sim) bytes: Vec<u8>,
+}
+
+impl Replay {
+    pub(in crate::sim) fn read(disk: &SimDisk) -> (Replay, LogReport) {
+        let node = Node::new(NodeConfig {
+            databases: 1,
+            hash_seed: [disk.operations(), 1, 2, 3],
+            policy: Durability::Always,
+            bulk_bytes_max: 1 << 20,
+            #[cfg(feature = "sabotage")]
+            sabotage: idem_engine::Sabotage::None,
+        });
+        let mut replay = Replay {
+            node,
+            bytes: Vec::new(),
+        };
+        let options = VerifyOptions {
+            retain_tail: true,
+            ..VerifyOptions::default()
+        };
+        let report = recovery::verify_log(&disk.storage(), &options, &mut replay);
+        (replay, report)
+    }
+}
+
+impl Sink for Replay {
+    fn reset(&mut self) {
+        self.node.reset();
+        self.bytes.clear();
+    }
+
+    fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &Record<'_>) {
+        unreachable!("the simulator writes no snapshots");
+    }
+
+    fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
+        self.node.recover(raw.end(), raw.time, raw.db, record);
+        self.bytes.extend_from_slice(raw.bytes);
+    }
+}
+
+fn open_params(env: &mut Env<'_>) -> OpenParams {
+    let mut rng = Rng::new(env.rng.next());
+    OpenParams {
+        now: env.wall_time(0),
+        segment_bytes: SEGMENT_BYTES,
+        entropy: Box::new(move || (u128::from(rng.next()) << 64 | u128::from(rng.next())).to_le_bytes()),
+    }
+}
+
+/// A disk with the empty log of a cluster node that knows of `epoch`.
+pub(in crate::sim) fn empty_disk(env: &mut Env<'_>, node: NodeId, epoch: u64) -> SimDisk {
+    let disk = SimDisk::with_page_bytes(env.mix.page_bytes);
+    let prepare = |control: &mut Control| (control.node, control.newest_epoch.number) = (node, epoch);
+    recovery::create_cluster_log(&disk.storage(), open_params(env), prepare)
+        .expect("a new disk has no faults");
+    disk
+}
+
+/// A disk with a complete copy of `records`.
+pub(super) fn copied_disk(env: &mut Env<'_>, control: Control, records: &[u8]) -> DiskResult<SimDisk> {
+    let disk = SimDisk::with_page_bytes(env.mix.page_bytes);
+    let storage = disk.storage();
+    let opened = recovery::begin_copy(&storage, control, Lsn::ZERO, open_params(env))?;
+    let mut log = SimLog {
+        opened,
+        storage,
+        bytes: Vec::new(),
+    };
+    for (_, raw) in scan::records(records) {
+        while log.reserve(raw.bytes.len() as u64) != Reservation::Granted {
+            log.write()?;
+        }
+        log.opened.batch.append_raw(&raw);
+    }
+    log.close()?;
+    log.opened.control.publish(|_| ())?;
+    Ok(disk)
+}

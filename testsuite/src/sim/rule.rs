@@ -1,0 +1,71 @@
+//! The rules that a run can switch off, to prove that the simulator can fail.
+
+use std::fmt;
+
+use clap::ValueEnum;
+use idem_replica::cluster::Fault;
+
+/// A necessary part of the cluster protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Rule {
+    /// A replica acknowledges only synced records.
+    AckAfterSync,
+    /// A replica takes nothing from an older epoch.
+    Fence,
+    /// A node remembers its epoch across a restart.
+    StoreEpoch,
+    /// A restarted primary needs a new epoch.
+    FreshEpoch,
+    /// Replies wait for a member until the register has removed it.
+    WaitUntilRemoved,
+    /// Replies wait for a new member before the register adds it.
+    WaitBeforeAdded,
+    /// A new member has the current EpochStart.
+    JoinWithEpochStart,
+    /// The register compares versions, not the epoch and the members.
+    CompareVersions,
+    /// The primary remembers an unanswered addition.
+    RememberAddition,
+    /// Only a member becomes the primary.
+    PromoteMembers,
+    /// A failover keeps the other members.
+    KeepMembers,
+    /// A removal leaves at least the minimum of members.
+    KeepMinimum,
+    /// A reply needs at least the minimum of members.
+    ReplyWithMinimum,
+    /// A node that has lost its disk gets a new id.
+    NewId,
+    /// A member keeps its log until the replacement is complete.
+    KeepLog,
+    /// A reply without a record waits for a heartbeat round.
+    ConfirmReads,
+    /// The register also compares the version of a failover.
+    CompareFailovers,
+    /// A node discards a whole copy from a replaced primary.
+    DiscardOldCopy,
+}
+
+impl Rule {
+    /// The switch in the product. The simulator itself breaks the other rules.
+    pub(super) fn fault(self) -> Option<Fault> {
+        Some(match self {
+            Rule::FreshEpoch => Fault::ReuseEpoch,
+            Rule::WaitUntilRemoved => Fault::RemoveEarly,
+            Rule::WaitBeforeAdded => Fault::AddLate,
+            Rule::JoinWithEpochStart => Fault::AddWithoutEpochStart,
+            Rule::RememberAddition => Fault::ForgetAddition,
+            Rule::PromoteMembers => Fault::PromoteNonMember,
+            Rule::KeepMembers => Fault::FailoverAlone,
+            Rule::KeepMinimum => Fault::RemoveBelowMinimum,
+            Rule::ReplyWithMinimum => Fault::IgnoreMinimum,
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().expect("no rule is hidden").get_name())
+    }
+}

@@ -1,0 +1,188 @@
+//! The event loop and the phases of a run.
+
+use idem_protocol::cluster::{Register, Voter};
+
+use super::clients::Clients;
+use super::env::{Actor, Env, View};
+use super::faults::{Faults, HEALED_AT, inject_lasting};
+use super::invariants::{Checker, Violation, liveness, named, state_equals_replay};
+use super::machine::{Machine, name};
+use super::mix::{MACHINES, Noise};
+use super::register::Raft;
+
+pub(super) struct World<'a> {
+    env: Env<'a>,
+    machines: Vec<Machine>,
+    raft: Raft,
+    clients: Clients,
+    faults: Faults,
+    checker: Checker,
+    /// The last phase measures the time until a write succeeds, so its clients only write.
+    only_writes: bool,
+}
+
+impl<'a> World<'a> {
+    /// Three empty nodes whose Raft threads have just formed a cluster.
+    pub(super) fn new(mut env: Env<'a>) -> Self {
+        let machines: Vec<Machine> = (0..MACHINES).map(|index| Machine::new(&mut env, index)).collect();
+        let voter = |index: usize| Voter {
+            id: machines[index].id,
+            address: format!("machine-{index}:6379"),
+            is_witness: index >= env.mix.data_nodes(),
+        };
+        let voters: Vec<Voter> = (0..MACHINES).map(voter).collect();
+        env.views.push(View {
+            register: Register::first(machines[0].id, &voters),
+            voters,
+        });
+        env.wake_in(Actor::Register, 0, 0);
+        env.wake_in(Actor::Clients, 0, 0);
+        World {
+            faults: Faults::new(&mut env),
+            env,
+            machines,
+            raft: Raft::default(),
+            clients: Clients::default(),
+            checker: Checker::default(),
+            only_writes: false,
+        }
+    }
+
+    pub(super) fn run(mut self) -> Result<(), Violation> {
+        self.run_until(HEALED_AT, |_| false)?;
+        self.env.note(format_args!("all faults have ended"));
+        self.env.mix.noise = Noise::default();
+        self.machines
+            .iter()
+            .for_each(|machine| machine.disk.crash_after(u64::MAX));
+        let has_recovered = self.run_until(HEALED_AT + liveness::RECOVERY_MS, |world| {
+            world.clients.acquired_sent_at > HEALED_AT + liveness::SETTLE_MS
+                && world.raft.has_leader()
+                && !world.raft.is_changing(&world.env)
+                && liveness::is_complete(world.env.view(), &world.machines)
+        })?;
+        if !has_recovered && liveness::needs_restore(self.env.view(), &self.machines) {
+            self.env.coverage.restores_needed += 1;
+            return Ok(());
+        }
+        liveness::require(
+            has_recovered,
+            "the cluster did not recover after the faults had ended",
+        )?;
+
+        // A mere delay must not count as the proof that a rule is necessary.
+        if self.env.without.is_some() {
+            return Ok(());
+        }
+
+        self.only_writes = true;
+        let (fault, began) = (inject_lasting(&mut self.env, &mut self.machines), self.env.now);
+        let limit_ms = liveness::outage_limit_ms(fault);
+        let has_written = self.run_until(began + limit_ms, |world| world.clients.acquired_sent_at > began)?;
+        liveness::require(
+            has_written,
+            &format!("no write succeeded within {limit_ms} ms of a single {fault:?}"),
+        )?;
+        named(
+            "state_equals_replay",
+            self.machines.iter_mut().try_for_each(state_equals_replay::check),
+        )
+    }
+
+    /// Returns false if `deadline` comes first.
+    fn run_until(&mut self, deadline: u64, is_done: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
+        while self.env.now < deadline {
+            let views = self.env.views.len();
+            match self.env.advance() {
+                Actor::Machine(index) => self.step_machine(index)?,
+                Actor::Register => self.raft.step(&mut self.env, &self.machines),
+                Actor::Clients => self.send_request(),
+                Actor::Faults => {
+                    let is_changing = self.raft.is_changing(&self.env);
+                    self.faults.step(&mut self.env, &mut self.machines, is_changing);
+                }
+            }
+            if self.env.views.len() > views {
+                self.faults.view_changed(&mut self.env, &self.machines);
+            }
+            self.checker
+                .check_cluster(&self.env.view().register, &self.machines)?;
+            if is_done(self) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn step_machine(&mut self, index: usize) -> Result<(), Violation> {
+        let env = &mut self.env;
+        let result = self.machines[index].step(env);
+        if let Some(proposal) = self.machines[index]
+            .process
+            .as_mut()
+            .and_then(|process| process.proposal.take())
+        {
+            self.raft.propose(env, &self.machines, index, proposal);
+        }
+        let machine = &mut self.machines[index];
+        self.checker.check_records(index, machine.process.as_ref())?;
+        if let Some(process) = &mut machine.process {
+            while let Some(reply) = process.released.pop_front() {
+                let command = &reply.request.command;
+                process.note(
+                    env,
+                    format_args!(
+                        "answers {:?} {} of {}: {:?}, lsn {}",
+                        command.action, command.key, command.owner, reply.answer, reply.depends_on
+                    ),
+                );
+                env.coverage.replies += 1;
+                self.checker.check_reply(&reply, &process.log, env.now)?;
+                self.clients.receive(reply);
+            }
+        }
+        if !machine.disk.is_crashed() {
+            // No simulated fault damages a disk, so no start may be refused and no other call may fail.
+            return named(
+                "liveness",
+                result.map_err(|error| format!("{} exits: {error}", name(machine.id))),
+            );
+        }
+        env.note(format_args!("{} crashes in its disk work", name(machine.id)));
+        let until = HEALED_AT.min(env.now + env.rng.below(500));
+        if env.rng.chance(70) {
+            machine.lose_power(env, until);
+        } else {
+            machine.kill(env, until);
+        }
+        if env.rng.chance(30) {
+            machine.disk.crash_after(env.rng.below(30));
+        }
+        Ok(())
+    }
+
+    /// Every node that acts as a primary has clients, also a paused or replaced one.
+    fn send_request(&mut self) {
+        let env = &mut self.env;
+        env.wake_in(
+            Actor::Clients,
+            1,
+            if self.only_writes {
+                50
+            } else {
+                env.mix.request_gap_ms
+            },
+        );
+        for (index, machine) in self.machines.iter_mut().enumerate() {
+            if let Some(process) = machine
+                .process
+                .as_mut()
+                .filter(|process| !process.engine.is_replica())
+            {
+                let command = self.clients.next_command(&mut env.rng, self.only_writes);
+                process.requests.push_back(self.checker.request(command, env.now));
+                env.wake_in(Actor::Machine(index), 0, 0);
+            }
+        }
+    }
+}
