@@ -96,6 +96,7 @@ impl Coordinator {
         let is_new_epoch = self.rules.learn(register, self.may_lead);
         if is_new_epoch {
             (self.supervisor, self.election.heard_at) = (None, self.now);
+            self.election.yielding_since = None;
         }
         is_new_epoch
     }

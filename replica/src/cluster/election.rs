@@ -19,12 +19,14 @@ pub(super) struct Election {
     pub(super) has_unproven_tail: bool,
     /// The last report of each other node, and its arrival time.
     pub(super) reports: BTreeMap<NodeId, (NodeStatus, Duration)>,
+    /// This node has left the proposal to a member with a longer log since this time.
+    pub(super) yielding_since: Option<Duration>,
 }
 
 impl Election {
     /// The proposal that makes this node the primary, if it is due. `own` is this node's status.
     pub(super) fn proposal(
-        &self,
+        &mut self,
         rules: &Rules,
         own: NodeStatus,
         now: Duration,
@@ -51,9 +53,13 @@ impl Election {
         let is_due = is_vacant || now - self.heard_at >= timeout;
         let is_isolated = self.reports.keys().all(|node| report(node).is_none());
         // The longest log saves a truncation. It also keeps a directory that was rolled back from taking the lead.
-        let must_yield = others()
+        let has_longer = others()
             .flatten()
             .any(|other| is_candidate(&other) && is_longer(&other));
+        self.yielding_since = (is_due && has_longer).then(|| self.yielding_since.unwrap_or(now));
+        // That member may have just started, and then asks after one timeout. It may also never ask: it can still hear a
+        // primary that reaches neither this node nor the register.
+        let must_yield = self.yielding_since.is_some_and(|since| now - since < 2 * timeout);
         let is_proven = !self.has_unproven_tail
             || others().next().is_none()
             || others().flatten().any(|other| !is_longer(&other));
