@@ -224,8 +224,10 @@ impl Supervisor {
         if let Some(node) = joining {
             return rules.propose_addition(node);
         }
-        // A removal that releases no reply would only leave fewer candidates for a failover.
-        let removal_helps = self.members_in_reach(rules).count() >= rules.removal_floor();
+        // A removal that releases no reply would only leave fewer candidates for a failover. A primary that is cut
+        // off sees its members become late shortly after one another, so the remaining ones must be far from late.
+        let is_prompt = |node: &NodeId| self.delay(*node) < self.timeouts.member / 2;
+        let removal_helps = self.members_in_reach(rules).filter(is_prompt).count() >= rules.removal_floor();
         let change = self
             .probes
             .keys()
