@@ -8,6 +8,7 @@ use idem_protocol::repl::{self, Hello, HelloEpoch, LinkKind, Message};
 use idem_protocol::wal::{EpochReason, Record, scan};
 use idem_protocol::{ClusterId, Deadline, Epoch, Lsn, NodeId, UnixMs};
 use idem_replica::LinkError;
+use idem_replica::cluster::Fence;
 use idem_replica::feeder::{Feeder, TIMEOUT};
 use idem_replica::follower::{Follower, Step};
 use idem_replica::history::{self, Relation, compare, newest_epoch};
@@ -215,4 +216,63 @@ fn the_feeder_counts_only_possible_acks_and_drops_a_stuck_replica() {
         assert_eq!(feeder.check_timeout(TIMEOUT * period).is_ok(), survives);
     }
     assert!(feeder.check_timeout(TIMEOUT * 5).is_err());
+}
+
+/// The error of a cluster node with the log `own`, after the hello of the log `other` and `then`.
+fn cluster_error(
+    own: &str,
+    other: &str,
+    fence: Fence,
+    can_truncate: bool,
+    then: &[Message<'_>],
+) -> Option<LinkError> {
+    let wire = [encode(&[Message::Hello(log(other).0)]), encode(then)].concat();
+    feed(&mut Follower::in_cluster(log(own).0, fence, can_truncate), &wire).1
+}
+
+#[test]
+fn a_cluster_node_accepts_only_the_primary_and_epoch_of_its_fence() {
+    for (epoch, primary, is_accepted) in [(2, 0, true), (1, 0, false), (3, 0, false), (2, 1, false)] {
+        let fence = Fence {
+            epoch,
+            primary: NodeId([primary; 16]),
+        };
+        match cluster_error(
+            "aw",
+            "awb",
+            fence,
+            true,
+            &[Message::Continue {
+                lsn: log("aw").0.durable,
+            }],
+        ) {
+            None if is_accepted => {}
+            Some(LinkError::Fenced(_)) if !is_accepted => {}
+            other => panic!("{fence:?}: {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_cluster_node_truncates_at_the_common_prefix_only_for_an_acting_primary() {
+    let fence = Fence {
+        epoch: 3,
+        primary: NodeId::default(),
+    };
+    let start_over = [Message::StartOver {
+        reason: String::new(),
+    }];
+    for (own, shared) in [("aww", "aw"), ("adw", "a"), ("awwd", "aw"), ("awbw", "awb")] {
+        let error = cluster_error(own, "awbc", fence, true, &start_over);
+        assert!(
+            matches!(error, Some(LinkError::Diverged(lsn)) if lsn == log(shared).0.durable),
+            "{own}: {error:?}"
+        );
+        assert!(cluster_error(own, "awbc", fence, true, &[]).is_none());
+        assert!(cluster_error(own, "awbc", fence, false, &start_over).is_none());
+    }
+    // An empty log, or a prefix that the primary no longer retains, needs a copy.
+    for own in ["", "aw"] {
+        assert!(cluster_error(own, "awbc", fence, true, &start_over).is_none());
+    }
 }

@@ -10,6 +10,7 @@ mod hashes;
 mod keys;
 mod limits;
 mod log_bound;
+mod members;
 mod memory;
 mod model;
 mod recovery;

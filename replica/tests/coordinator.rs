@@ -1,0 +1,300 @@
+//! The timing of one coordinator, in steps of one millisecond. Each test scripts the other nodes.
+
+use std::time::Duration;
+
+use idem_protocol::cluster::{NodeStatus, Register, Voter};
+use idem_protocol::{Lsn, NodeId};
+use idem_replica::cluster::{Coordinator, LogState, Progress, Rules, Service, SwitchoverError, Timeouts};
+
+/// A is the node under test.
+const A: NodeId = NodeId([1; 16]);
+const B: NodeId = NodeId([2; 16]);
+const C: NodeId = NodeId([3; 16]);
+
+const MEMBER_MS: u64 = 1000;
+const FAILOVER_MS: u64 = 2000;
+/// The end of A's log at the start of a test.
+const END: u64 = 100;
+
+struct Node {
+    coordinator: Coordinator,
+    log: LogState,
+    now_ms: u64,
+}
+
+/// The delay of a proposal in milliseconds, its primary and its members.
+type Proposal = Option<(u64, NodeId, Vec<NodeId>)>;
+
+impl Node {
+    fn new(primary: NodeId, members: &[NodeId], has_unproven_tail: bool) -> Node {
+        let timeouts = Timeouts {
+            member: Duration::from_millis(MEMBER_MS),
+            failover: Duration::from_millis(FAILOVER_MS),
+        };
+        let mut coordinator = Coordinator::new(Rules::new(A, 0), timeouts, has_unproven_tail);
+        if !has_unproven_tail {
+            coordinator.caught_up();
+        }
+        let register = Register {
+            version: 1,
+            epoch: 1,
+            primary,
+            members: members.iter().copied().collect(),
+            minimum: 2,
+        };
+        let voters = [A, B, C].map(|id| Voter {
+            id,
+            address: id.to_string(),
+            is_witness: false,
+        });
+        assert!(coordinator.learn(&register, &voters));
+        let mut node = Node {
+            coordinator,
+            log: LogState {
+                epoch: 1,
+                ..LogState::default()
+            },
+            now_ms: 0,
+        };
+        node.append(END);
+        node.log.synced = node.log.written;
+        node
+    }
+
+    /// A follows B.
+    fn replica() -> Node {
+        Node::new(B, &[A, B, C], false)
+    }
+
+    fn primary(members: &[NodeId]) -> Node {
+        let mut node = Node::new(A, members, false);
+        node.coordinator.begin_epoch(Lsn::new(END));
+        assert_eq!(node.run(10, |node| node.acks(members)), None);
+        node
+    }
+
+    /// Calls `script` before each tick, and stops at the first proposal.
+    fn run(&mut self, limit_ms: u64, mut script: impl FnMut(&mut Node)) -> Proposal {
+        (1..=limit_ms).find_map(|delay_ms| {
+            self.now_ms += 1;
+            script(self);
+            let proposal = self
+                .coordinator
+                .tick(Duration::from_millis(self.now_ms), self.log)?;
+            Some((delay_ms, proposal.primary, proposal.members.into_iter().collect()))
+        })
+    }
+
+    fn append(&mut self, bytes: u64) {
+        self.log.appended = self.log.appended.plus(bytes);
+        self.log.written = self.log.appended;
+    }
+
+    /// Appends a record, which `nodes` sync at once.
+    fn write(&mut self, nodes: &[NodeId]) {
+        self.append(1);
+        assert_eq!(self.run(1, |node| node.acks(nodes)), None);
+    }
+
+    fn acks(&mut self, nodes: &[NodeId]) {
+        for node in nodes {
+            match *node {
+                A => self.log.synced = self.log.written,
+                other => self.ack(other, self.log.written.get()),
+            }
+        }
+    }
+
+    fn ack(&mut self, node: NodeId, lsn: u64) {
+        self.coordinator.acknowledge(
+            node,
+            Progress {
+                lsn: Lsn::new(lsn),
+                round: self.coordinator.round(),
+            },
+        );
+    }
+
+    /// `node` reports that it is a healthy replica whose log ends at `end`.
+    fn report(&mut self, node: NodeId, end: u64) {
+        let status = NodeStatus {
+            version: 1,
+            is_primary: false,
+            is_healthy: true,
+            log_epoch: 1,
+            durable: Lsn::new(end),
+        };
+        self.coordinator.receive_status(node, status);
+    }
+}
+
+#[test]
+fn a_silent_member_is_removed_exactly_at_the_member_timeout() {
+    let mut node = Node::primary(&[A, B, C]);
+    node.write(&[A, B]);
+    assert_eq!(
+        node.run(9000, |node| node.acks(&[B])),
+        Some((MEMBER_MS, A, vec![A, B]))
+    );
+    assert_eq!(
+        node.run(9000, |node| node.acks(&[B])),
+        Some((50, A, vec![A, B])),
+        "the proposal is repeated"
+    );
+    assert_eq!(node.coordinator.rules().committed().lsn.get(), END);
+}
+
+#[test]
+fn a_lone_primary_removes_no_member_and_refuses_commands() {
+    let mut node = Node::primary(&[A, B, C]);
+    node.write(&[A]);
+    let phases = [
+        (MEMBER_MS - 1, Service::Open),
+        (1, Service::Refusing),
+        (FAILOVER_MS - MEMBER_MS - 1, Service::Refusing),
+        (1, Service::Stuck),
+    ];
+    for (duration_ms, service) in phases {
+        assert_eq!(node.run(duration_ms, |_| ()), None);
+        assert_eq!(node.coordinator.service(), Some(service));
+    }
+    node.write(&[A, B, C]);
+    assert_eq!(node.coordinator.service(), Some(Service::Open));
+}
+
+#[test]
+fn a_primary_that_loses_both_members_within_a_heartbeat_removes_neither() {
+    let mut node = Node::primary(&[A, B, C]);
+    node.write(&[A, B]);
+    assert_eq!(node.run(100, |node| node.acks(&[B])), None);
+    assert_eq!(node.run(9000, |_| ()), None);
+}
+
+#[test]
+fn a_member_asks_exactly_at_the_failover_timeout_after_the_last_heartbeat() {
+    let mut node = Node::replica();
+    assert_eq!(node.run(FAILOVER_MS - 1, |node| node.report(C, END)), None);
+    node.coordinator.receive_heartbeat();
+    assert_eq!(
+        node.run(9000, |node| node.report(C, END)),
+        Some((FAILOVER_MS, A, vec![A, C]))
+    );
+}
+
+#[test]
+fn a_restarted_primary_is_replaced_at_once_and_stays_a_member() {
+    let reports = |node: &mut Node| [B, C].into_iter().for_each(|other| node.report(other, END));
+    assert_eq!(Node::replica().run(9000, reports), Some((1, A, vec![A, B, C])));
+}
+
+#[test]
+fn an_isolated_or_stalled_member_and_a_removed_node_never_ask() {
+    assert_eq!(Node::replica().run(9000, |_| ()), None);
+    assert_eq!(
+        Node::new(B, &[B, C], false).run(9000, |node| node.report(C, END)),
+        None
+    );
+    let mut stalled = Node::replica();
+    stalled.append(1);
+    assert_eq!(stalled.run(9000, |node| node.report(C, END)), None);
+}
+
+#[test]
+fn a_member_waits_two_more_timeouts_for_a_longer_log() {
+    let proposal = Node::replica().run(9000, |node| node.report(C, END + 1));
+    assert_eq!(proposal, Some((3 * FAILOVER_MS, A, vec![A, C])));
+}
+
+#[test]
+fn an_unproven_tail_needs_another_member_whose_log_is_not_longer() {
+    let mut node = Node::new(B, &[A, B], true);
+    assert_eq!(node.run(9000, |node| node.report(C, END)), None);
+    assert_eq!(node.run(9000, |node| node.report(B, END + 1)), None);
+    assert_eq!(
+        node.run(9000, |node| node.report(B, END)),
+        Some((1, A, vec![A, B]))
+    );
+
+    let mut alone = Node::new(A, &[A], true);
+    assert!(
+        !alone.coordinator.rules().is_primary(),
+        "an earlier process asked for this epoch"
+    );
+    assert_eq!(alone.run(9000, |node| node.report(C, 0)), Some((1, A, vec![A])));
+}
+
+#[test]
+fn a_suspension_counts_as_200_ms() {
+    let mut primary = Node::primary(&[A, B, C]);
+    primary.write(&[A, B]);
+    primary.now_ms += 60_000;
+    assert_eq!(
+        primary.run(9000, |node| node.acks(&[B])),
+        Some((MEMBER_MS - 199, A, vec![A, B]))
+    );
+
+    let mut replica = Node::replica();
+    replica.now_ms += 60_000;
+    assert_eq!(
+        replica.run(9000, |node| node.report(C, END)),
+        Some((FAILOVER_MS - 199, A, vec![A, C]))
+    );
+}
+
+#[test]
+fn a_primary_with_a_stalled_disk_stops_its_heartbeats_and_removes_no_member() {
+    let mut node = Node::primary(&[A, B, C]);
+    node.write(&[B]);
+    assert_eq!(node.run(MEMBER_MS, |node| node.acks(&[B])), None);
+    let round = node.coordinator.round();
+    assert!(round >= 10 && !node.coordinator.status().is_healthy);
+    assert_eq!(node.run(9000, |node| node.acks(&[B])), None);
+    assert_eq!(node.coordinator.round(), round);
+    node.write(&[A, B, C]);
+    assert_eq!(node.coordinator.round(), round + 1);
+}
+
+#[test]
+fn a_slower_node_joins_under_steady_load_and_a_distant_one_delays_no_reply() {
+    for (lag_ms, joins) in [(1, true), (200, true), (400, false)] {
+        let mut node = Node::primary(&[A, B]);
+        assert_eq!(node.run(1000, |node| node.acks(&[B])), None);
+        node.append(1000);
+        // The primary writes one byte per millisecond.
+        let proposal = node.run(3000, |node| {
+            node.append(1);
+            node.acks(&[A, B]);
+            node.ack(C, node.log.written.get() - lag_ms);
+        });
+        assert_eq!(
+            proposal.map(|(.., members)| members),
+            joins.then(|| vec![A, B, C]),
+            "{lag_ms}"
+        );
+        assert!(joins || node.coordinator.rules().committed().lsn == node.log.written);
+    }
+}
+
+#[test]
+fn a_switchover_waits_for_all_records_and_ends_after_900_ms() {
+    let mut node = Node::primary(&[A, B, C]);
+    node.write(&[A, B]);
+    assert_eq!(
+        node.coordinator.begin_switchover(Some(A)),
+        Err(SwitchoverError::NoTarget)
+    );
+    assert_eq!(node.coordinator.begin_switchover(Some(C)), Ok(C));
+    assert_eq!(
+        node.coordinator.begin_switchover(None),
+        Err(SwitchoverError::InProgress)
+    );
+    for (duration_ms, service) in [(899, Service::Paused), (1, Service::Open)] {
+        assert_eq!(node.run(duration_ms, |node| node.acks(&[B])), None);
+        assert_eq!(node.coordinator.service(), Some(service));
+    }
+    assert_eq!(node.coordinator.begin_switchover(None), Ok(B));
+    assert_eq!(
+        node.run(9000, |node| node.acks(&[B, C])),
+        Some((1, B, vec![A, B, C]))
+    );
+}
