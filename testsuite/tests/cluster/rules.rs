@@ -86,14 +86,16 @@ fn replies_without_a_joining_node(build: &Build) -> bool {
 
 /// Rule 7. The only member is down. The witness and a node with an outdated log form a majority.
 fn promotes_an_outdated_node(build: &Build) -> bool {
-    let mut cluster = Cluster::with_witness(&build.options);
+    // A broken node would take the lead while the cluster forms, so the build applies only from the restart on.
+    let mut cluster = Cluster::with_witness(&patient());
     cluster[1].kill();
     REMOVALS_ONLY.set_on(&cluster[0]);
     assert_eq!(cluster[0].ask("IDEM op BEGIN f o 600000"), "[acquired]");
     cluster[0].kill();
+    cluster[1].options = build.options.clone().port(cluster[1].address.port());
     cluster[1].start();
     cluster.set_timeouts(Timeouts::QUICK);
-    wait_until("Raft has a leader again", || {
+    wait_until("the node knows the witness's register", || {
         cluster[1].number("cluster_version") >= cluster[2].number("cluster_version")
     });
     if build.acknowledges_a_write(&cluster[1]) {
