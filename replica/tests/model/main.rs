@@ -69,9 +69,10 @@ fn bounds(text: &str) -> Bounds {
 const SMALL_BOUNDS: &[&str] = &[
     "crashes=1 changes=1",
     "crashes=1 live-with-cut",
-    "changes=2 disconnects=1",
+    "changes=2",
+    "nodes=2 minimum=1 changes=3 disconnects=1",
     "reads=1",
-    "lost-disks=1 live",
+    "failovers=0 changes=2 lost-disks=1 live",
     "writes=2 copies",
     "crashes=1 changes=2 begins-alone",
     "nodes=2 minimum=1 failovers=2 crashes=1 changes=1 reads=1",
@@ -135,7 +136,7 @@ fn each_rule_is_necessary() {
         ),
         (
             Switch::Rules(Fault::AddWithoutEpochStart),
-            "nodes=2 minimum=1 failovers=2 changes=1",
+            "nodes=2 minimum=1 failovers=2 changes=2",
             LostWrite,
         ),
         (
