@@ -57,7 +57,7 @@ pub struct Control {
     pub cluster: ClusterId,
     /// The replication role.
     pub role: Role,
-    /// `HOST:PORT` of the primary; empty on a primary.
+    /// `HOST:PORT` of the primary; empty on a primary. A replica of a cluster appends `,HOST:PORT` for each voter.
     pub primary_address: String,
     /// The newest epoch that this node knows of.
     pub newest_epoch: Epoch,

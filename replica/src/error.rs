@@ -7,6 +7,9 @@ use idem_protocol::{ClusterId, Epoch, Lsn};
 use idem_wal::recovery::OpenError;
 use idem_wal::{FatalError, WriteError};
 
+use crate::address::Address;
+use crate::node_list::NodeList;
+
 /// The reason why a link ended. Each message is one line for the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
@@ -19,6 +22,16 @@ pub enum LinkError {
     /// The peer rejected the link.
     #[error("the other node refused the link: {0}")]
     Refused(String),
+    /// A cluster node has rejected a replica outside the cluster, because it is not a working primary.
+    #[error("the other node refused the link: {text}")]
+    Redirected {
+        /// The node's reason.
+        text: String,
+        /// The primary, if the node sees one.
+        primary: Option<Address>,
+        /// The cluster's voters.
+        nodes: NodeList,
+    },
     /// The primary has an unrelated log.
     #[error(
         "the primary belongs to cluster {primary}, but this data belongs to cluster {local}. The data is kept. \

@@ -25,6 +25,7 @@ use crate::follower::{Follower, Step};
 use crate::history::{hello, newest_epoch};
 use crate::install;
 use crate::link::LinkHandle;
+use crate::node_list::NodeList;
 use crate::receiver::Receiver;
 
 /// The snapshot is synced at this interval. One large sync at the end could outlast the primary's timeout.
@@ -110,7 +111,7 @@ fn receive_files(
         node: NodeId((params.open.entropy)()),
         cluster: receiver.primary().cluster,
         role: Role::Replica,
-        primary_address: params.primary.to_string(),
+        primary_address: NodeList::of(receiver.primary()).join(&params.primary),
         newest_epoch: newest_epoch(receiver.primary()),
         ..Control::default()
     };

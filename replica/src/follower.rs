@@ -14,6 +14,8 @@ use idem_protocol::{Epoch, Lsn, UnixMs};
 use crate::cluster::Fence;
 use crate::error::{LinkError, sanitize};
 use crate::history::{Relation, common_prefix, compare, has_client_records, newest_epoch};
+use crate::link::Refusal;
+use crate::node_list::NodeList;
 
 /// An instruction for the owner of the replica's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,6 +155,16 @@ impl Follower {
 
     fn handle(&mut self, message: Message<'_>) -> Result<Option<Step>, LinkError> {
         let step = match (self.phase, message) {
+            (
+                Phase::Choice,
+                Message::Refuse {
+                    code,
+                    text,
+                    primary_address,
+                },
+            ) if code == Refusal::NotPrimary as u8 => {
+                return Err(self.redirection(sanitize(&text), &primary_address));
+            }
             (_, Message::Refuse { text, .. }) => return Err(LinkError::Refused(sanitize(&text))),
             // The bound keeps the arithmetic on lsns from overflowing.
             (Phase::Hello, Message::Hello(hello)) if hello.durable.get() < 1 << 63 => {
@@ -215,6 +227,27 @@ impl Follower {
         Ok(())
     }
 
+    /// Only a replica outside a cluster follows a redirection. A foreign cluster must not replace its list of nodes.
+    fn redirection(&self, text: String, primary: &str) -> LinkError {
+        let nodes = NodeList::of(&self.primary);
+        match self.check_start_over() {
+            _ if nodes.is_empty() || self.fence.is_some() => LinkError::Refused(text),
+            Err(error @ LinkError::OtherCluster { .. }) => error,
+            _ => LinkError::Redirected {
+                text,
+                primary: primary.parse().ok(),
+                nodes,
+            },
+        }
+    }
+
+    /// Whether the primary leads a cluster in a later epoch. It then has every acknowledged record, even if its bounded
+    /// history no longer lists the local epoch.
+    fn is_cluster_ahead(&self) -> bool {
+        !NodeList::of(&self.primary).is_empty()
+            && newest_epoch(&self.primary).number > newest_epoch(&self.local).number
+    }
+
     /// An empty, foreign or outdated primary must not replace client data.
     fn check_start_over(&self) -> Result<(), LinkError> {
         match compare(&self.local, &self.primary) {
@@ -223,7 +256,9 @@ impl Follower {
                 primary: self.primary.cluster,
                 local: self.local.cluster,
             }),
-            Relation::UnknownEpoch if self.checks_epochs && !self.may_start_over => {
+            Relation::UnknownEpoch
+                if self.checks_epochs && !self.may_start_over && !self.is_cluster_ahead() =>
+            {
                 Err(LinkError::UnknownEpoch(newest_epoch(&self.local)))
             }
             _ => Ok(()),

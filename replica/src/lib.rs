@@ -35,9 +35,11 @@ pub mod history;
 pub mod install;
 mod link;
 pub mod members;
+mod node_list;
 pub mod receiver;
 pub mod sender;
 
 pub use address::Address;
 pub use error::LinkError;
 pub use link::LinkHandle;
+pub use node_list::NodeList;

@@ -124,7 +124,8 @@ fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError>
         link.flush()?;
         link.wait(read, HEARTBEAT_EVERY)
     };
-    while link.handle.position() < source.hello.durable {
+    // A refusal must not wait: the log of an isolated primary may never be committed.
+    while !matches!(source.role, SourceRole::Replica(_)) && link.handle.position() < source.hello.durable {
         wait(link, false)?;
     }
     link.queue(&Message::Hello(source.hello.clone()));
@@ -150,7 +151,7 @@ fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError>
     } else if source.role == SourceRole::Replica(None) {
         (
             Refusal::NotPrimary,
-            "this node is not the primary and knows no primary".to_owned(),
+            "this node knows no working primary".to_owned(),
         )
     } else if replica.format < source.hello.format {
         (

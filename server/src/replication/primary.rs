@@ -4,6 +4,7 @@ use std::net::TcpStream;
 use std::time::Instant;
 
 use idem_protocol::repl::{Hello, LinkKind};
+use idem_replica::NodeList;
 use idem_replica::sender::{self, SenderEvent, Source, SourceRole};
 
 use super::state::Sender;
@@ -27,7 +28,7 @@ impl Core {
         if self.stopping || (!is_voter && self.state.replication.check_link_limit().is_err()) {
             return;
         }
-        let (clock, hello) = (self.clock.clone(), self.hello());
+        let source = self.source(is_voter);
         let replication = &mut self.state.replication;
         // A voter is exempt from the link limit, so it gets only one link.
         if let Some((&old, _)) = replication
@@ -37,22 +38,12 @@ impl Core {
         {
             replication.stop_sender(old);
         }
-        let source = Source {
-            storage: self.storage.clone(),
-            hello,
-            snapshot: self.snapshots.last_start(),
-            role: match (self.node.is_replica(), is_voter) {
-                (true, _) => SourceRole::Replica(
-                    replication
-                        .upstream
-                        .as_ref()
-                        .map(|upstream| upstream.address.clone()),
-                ),
-                (false, true) => SourceRole::ClusterPrimary,
-                (false, false) => SourceRole::Primary,
-            },
-            clock: Box::new(move || clock.now()),
-        };
+        // A replaced primary cannot complete a new round, so it never makes an outside replica start over.
+        let round = replication
+            .cluster
+            .as_mut()
+            .filter(|_| !is_voter)
+            .and_then(|cluster| cluster.require_round());
         replication.last_link += 1;
         let spawned = threads::spawn(replication.last_link, &self.events, move |handle, report| {
             let Err(error) = sender::serve(stream, input, &source, handle, &|event| {
@@ -67,11 +58,44 @@ impl Core {
                     handle,
                     node,
                     is_voter,
+                    round: round.unwrap_or(0),
                 },
             )),
             Err(error) => self.warn_about_link(format_args!("cannot serve a replication link: {error}")),
         }
         self.advance_links();
+    }
+
+    /// This node as the replica of a new link sees it.
+    fn source(&self, is_voter: bool) -> Source {
+        let (replication, clock, mut hello) = (&self.state.replication, self.clock.clone(), self.hello());
+        let role = match &replication.cluster {
+            Some(cluster) if !is_voter => {
+                let voters = cluster.view.voters.iter().map(|voter| voter.address.as_str());
+                // The log of a witness or of an empty node has a provisional cluster id.
+                (hello.address, hello.cluster) =
+                    (NodeList::new(voters).join(&cluster.address), cluster.view.cluster);
+                match self.overview().living_primary() {
+                    Some(_) if !self.node.is_replica() => SourceRole::Primary,
+                    primary => SourceRole::Replica(primary.and_then(|voter| voter.address.parse().ok())),
+                }
+            }
+            _ if self.node.is_replica() => SourceRole::Replica(
+                replication
+                    .upstream
+                    .as_ref()
+                    .map(|upstream| upstream.address.clone()),
+            ),
+            Some(_) => SourceRole::ClusterPrimary,
+            None => SourceRole::Primary,
+        };
+        Source {
+            storage: self.storage.clone(),
+            hello,
+            snapshot: self.snapshots.last_start(),
+            role,
+            clock: Box::new(move || clock.now()),
+        }
     }
 
     pub(super) fn sender_event(&mut self, link: u64, event: LinkEvent, now: Instant) {

@@ -7,10 +7,10 @@ use idem_engine::{Log, NotReplicated, Reservation};
 use idem_protocol::control::PENDING_UNPROVEN;
 use idem_protocol::wal::{RawRecord, scan};
 use idem_protocol::{Lsn, UnixMs};
-use idem_replica::LinkError;
 use idem_replica::first_copy::Copied;
 use idem_replica::follower::Follower;
 use idem_replica::receiver::reconnect_delay;
+use idem_replica::{LinkError, NodeList};
 use idem_wal::recovery::epoch_start_bytes;
 
 use super::state::{LinkState, Upstream};
@@ -38,7 +38,12 @@ impl Core {
     pub(super) fn follow(&mut self, now: Instant) {
         // The hello names one end, so the whole log must be synced first.
         let is_synced = self.node.synced() == self.node.appended();
+        // After this time, a cluster has replaced a silent primary. An earlier search could return to it.
+        let silence_max = 2 * Duration::from_millis(self.config.options().failover_timeout_ms);
         let result = match self.upstream() {
+            upstream if is_synced && upstream.has_lost_cluster(now, silence_max) => {
+                Err(std::io::Error::other("the cluster's primary has stopped its heartbeats").into())
+            }
             upstream if upstream.state == LinkState::Up => self.apply_queue(),
             upstream if upstream.state == LinkState::Down && is_synced && now >= upstream.retry_at => {
                 self.connect()
@@ -100,7 +105,7 @@ impl Core {
         let appended = self.node.appended();
         let upstream = self.upstream();
         match event {
-            LinkEvent::Following { epoch, end } => {
+            LinkEvent::Following { epoch, end, nodes } => {
                 tracing::info!(
                     "following the primary {} from lsn {appended}; it is in epoch {epoch} at lsn {end}",
                     upstream.address
@@ -109,6 +114,7 @@ impl Core {
                 (upstream.primary_end, upstream.last_contact) = (end, now);
                 upstream.has_diverged = false;
                 upstream.error.clear();
+                self.learn_nodes(&nodes);
             }
             LinkEvent::Records(records) => upstream.queue.push_back(records),
             LinkEvent::Time(time) => self.heartbeat(time, now),
@@ -219,31 +225,55 @@ impl Core {
         }
     }
 
+    /// Stores the voters of the cluster that this node follows from outside.
+    fn learn_nodes(&mut self, nodes: &NodeList) {
+        if self.state.replication.cluster.is_some() || self.upstream().nodes == *nodes {
+            return;
+        }
+        self.upstream().nodes.clone_from(nodes);
+        let field = nodes.join(&self.upstream().address);
+        if let Err(error) = self
+            .state
+            .replication
+            .store(|control| control.primary_address = field)
+        {
+            tracing::error!(
+                "cannot store the addresses of the cluster: {error}; repeat REPLICAOF before the next restart"
+            );
+        }
+    }
+
     pub(super) fn link_failed(&mut self, error: &LinkError, now: Instant) {
-        // A failed copy is expensive to repeat, so it keeps the back-off.
-        let is_urgent =
-            self.state.replication.cluster.is_some() && self.upstream().state != LinkState::Copying;
+        if let LinkError::Redirected { nodes, .. } = error {
+            self.learn_nodes(nodes);
+        }
+        let in_cluster = self.state.replication.cluster.is_some();
         let upstream = self.upstream();
-        upstream.close_link();
+        let is_searching = !upstream.nodes.is_empty() && upstream.failing_since.is_some();
+        let mut down_for = || now - *upstream.failing_since.get_or_insert(now);
         upstream.retry_at = now
-            + if is_urgent {
-                CLUSTER_RECONNECT_DELAY
-            } else {
-                reconnect_delay(now - *upstream.failing_since.get_or_insert(now))
+            + match upstream.state {
+                // A failed copy is expensive to repeat, so it keeps the back-off.
+                LinkState::Copying => reconnect_delay(down_for()),
+                _ if in_cluster => CLUSTER_RECONNECT_DELAY,
+                _ => upstream.nodes.retry_delay(down_for()),
             };
+        upstream.close_link();
+        let next = upstream.nodes.next_after(&upstream.address, error);
+        let failed = std::mem::replace(&mut upstream.address, next);
         let needs_operator = matches!(error, LinkError::OtherCluster { .. } | LinkError::UnknownEpoch(_));
         upstream.has_diverged |= needs_operator;
         let text = error.to_string().replace(char::is_control, " ");
-        if text == upstream.error {
+        // The steps of a search must neither flood the log nor hide the cause in INFO.
+        let is_search_step =
+            is_searching && matches!(error, LinkError::Network(_) | LinkError::Redirected { .. });
+        if text == upstream.error || (is_search_step && !upstream.error.is_empty()) {
             return;
         }
         if needs_operator {
-            tracing::error!("refusing the primary {}: {text}", upstream.address);
+            tracing::error!("refusing the primary {failed}: {text}");
         } else {
-            tracing::warn!(
-                "the link to the primary {} is down: {text}; retrying",
-                upstream.address
-            );
+            tracing::warn!("the link to the primary {failed} is down: {text}; retrying");
         }
         upstream.error = text;
     }

@@ -39,7 +39,8 @@ impl Core {
             }
             (Some(address), _) => {
                 tracing::info!("this node is now a replica of {address}, at lsn {end}");
-                replication.upstream = Some(Upstream::new(address, true));
+                let nodes = replication.nodes_with(&address);
+                replication.upstream.insert(Upstream::new(address, true)).nodes = nodes;
                 replication.stop_senders();
                 self.node.demote();
                 self.wake_waiters();
@@ -128,6 +129,7 @@ impl Core {
                     sender.handle.advance(self.node.written());
                     sender.handle.begin_round(cluster.coordinator.round());
                 }
+                Some(cluster) if cluster.confirmed_round < sender.round => {}
                 Some(cluster) => sender.handle.advance(cluster.coordinator.rules().committed().lsn),
                 None => sender
                     .handle

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use idem_protocol::control::{Control, Role};
 use idem_protocol::{Epoch, Lsn, NodeId};
 use idem_replica::install::PENDING_START_OVER;
 use idem_replica::members::{Member, Members};
-use idem_replica::{Address, LinkHandle};
+use idem_replica::{Address, LinkHandle, NodeList};
 use idem_wal::WriteError;
 use idem_wal::control::ControlFile;
 use idem_wal::storage::DiskStorage;
@@ -55,10 +55,13 @@ impl Replication {
         let control = file.read();
         let upstream = match control.role {
             Role::Primary | Role::ClusterNode => None,
-            Role::Replica => Some(Upstream::new(
-                control.primary_address.parse()?,
-                control.pending_change == PENDING_START_OVER,
-            )),
+            Role::Replica => {
+                let (address, nodes) = NodeList::split(&control.primary_address);
+                let mut upstream =
+                    Upstream::new(address.parse()?, control.pending_change == PENDING_START_OVER);
+                upstream.nodes = nodes;
+                Some(upstream)
+            }
         };
         Ok(Replication {
             upstream,
@@ -96,11 +99,25 @@ impl Replication {
         Ok(())
     }
 
+    /// The voters of the followed cluster, if `address` belongs to it. REPLICAOF keeps them, because that node may be dead.
+    pub(crate) fn nodes_with(&self, address: &Address) -> NodeList {
+        match &self.upstream {
+            Some(upstream) if upstream.address == *address || upstream.nodes.contains(address) => {
+                upstream.nodes.clone()
+            }
+            _ => NodeList::default(),
+        }
+    }
+
     /// Makes the role durable. Naming a primary also permits a start over from it.
     pub(crate) fn store_role(&self, primary: Option<&Address>) -> io::Result<()> {
         self.store(|control| {
             (control.role, control.primary_address, control.pending_change) = match primary {
-                Some(address) => (Role::Replica, address.to_string(), PENDING_START_OVER),
+                Some(address) => (
+                    Role::Replica,
+                    self.nodes_with(address).join(address),
+                    PENDING_START_OVER,
+                ),
                 None => (Role::Primary, String::new(), 0),
             };
             control.pending_detail.clear();
@@ -131,6 +148,13 @@ impl Replication {
         Some(member)
     }
 
+    /// Closes the links to replicas and observers outside the cluster. They then search for the primary again.
+    pub(super) fn stop_outside_links(&self) {
+        for sender in self.senders.values().filter(|sender| !sender.is_voter) {
+            sender.handle.stop();
+        }
+    }
+
     /// Closes the links to all replicas and observers.
     pub(crate) fn stop_senders(&mut self) {
         std::mem::take(&mut self.senders)
@@ -148,6 +172,8 @@ pub(super) struct Sender {
     pub(super) node: Option<NodeId>,
     /// The replica is a data node of this cluster. It receives uncommitted records, and its acks count.
     pub(super) is_voter: bool,
+    /// A cluster's primary serves any other replica only after the members have confirmed this round.
+    pub(super) round: u64,
 }
 
 /// The state of a replica's link.
@@ -178,6 +204,8 @@ pub struct Upstream {
     pub has_diverged: bool,
     /// The disk has no room for the next record or for an EpochStart.
     pub is_disk_full: bool,
+    /// The voters, if this node follows a cluster from outside.
+    pub(super) nodes: NodeList,
     pub(super) may_start_over: bool,
     pub(super) link: Option<(u64, LinkHandle)>,
     /// The first failure since the link last worked. The back-off grows from this time.
@@ -202,6 +230,7 @@ impl Upstream {
             has_diverged: false,
             is_disk_full: false,
             may_start_over,
+            nodes: NodeList::default(),
             link: None,
             failing_since: None,
             retry_at: now,
@@ -209,6 +238,14 @@ impl Upstream {
             primary_end: Lsn::ZERO,
             queue: VecDeque::new(),
         }
+    }
+
+    /// Whether a followed cluster's primary is silent. A replica with queued records does not read, so it cannot tell.
+    pub(super) fn has_lost_cluster(&self, now: Instant, silence_max: Duration) -> bool {
+        !self.nodes.is_empty()
+            && self.state == LinkState::Up
+            && self.queue.is_empty()
+            && now - self.last_contact >= silence_max
     }
 
     pub(crate) fn close_link(&mut self) {

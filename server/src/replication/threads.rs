@@ -11,7 +11,7 @@ use idem_replica::follower::{Follower, Step};
 use idem_replica::history::newest_epoch;
 use idem_replica::receiver::Receiver;
 use idem_replica::sender::SenderEvent;
-use idem_replica::{Address, LinkError, LinkHandle};
+use idem_replica::{Address, LinkError, LinkHandle, NodeList};
 use idem_wal::storage::DiskStorage;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -32,6 +32,8 @@ pub enum LinkEvent {
         epoch: Epoch,
         /// The end of the primary's log.
         end: Lsn,
+        /// The voters, if the primary serves this node as a replica outside its cluster.
+        nodes: NodeList,
     },
     /// Whole records from the primary.
     Records(Vec<u8>),
@@ -92,6 +94,7 @@ pub(super) fn receive(
             Step::Continue(_) => LinkEvent::Following {
                 epoch: newest_epoch(receiver.primary()),
                 end: receiver.primary().durable,
+                nodes: NodeList::of(receiver.primary()),
             },
             Step::Records(records) => LinkEvent::Records(records),
             // Only records have backpressure, so a flood of heartbeats must not reach the event queue.

@@ -1,11 +1,11 @@
 //! The start steps that concern a replica's copy in `next/` and its old records in `diverged/`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Instant;
 
 use idem_protocol::repl::LinkKind;
-use idem_replica::receiver::reconnect_delay;
-use idem_replica::{Address, LinkError, first_copy, install};
+use idem_replica::{Address, LinkError, NodeList, first_copy, install};
 use idem_wal::recovery::rewind;
 use idem_wal::storage::{Dir, DiskStorage};
 
@@ -67,21 +67,22 @@ pub(super) fn make_first(
         )));
     }
     tracing::info!("copying the primary {primary}");
-    let (began, mut last_error) = (Instant::now(), String::new());
+    let (began, mut last_errors) = (Instant::now(), BTreeMap::new());
+    let (mut primary, mut nodes) = (primary.clone(), NodeList::default());
     let copy = || loop {
-        let (address, params) = (announced_address(options, port), copy_params(primary, options));
+        let (address, params) = (announced_address(options, port), copy_params(&primary, options));
         let error = match first_copy::into_new_directory(dir, LinkKind::Replica, address, params) {
             Ok(_) => return Ok(()),
             Err(error @ (LinkError::Disk(_) | LinkError::Fatal(_))) => {
                 return Err(StartError::failure(format!("{}: {error}", dir.display())));
             }
-            Err(error) => error.to_string(),
+            Err(error) => error,
         };
-        if error != last_error {
+        if last_errors.insert(primary.to_string(), error.to_string()) != Some(error.to_string()) {
             tracing::warn!("cannot copy the primary {primary}: {error}; retrying");
-            last_error = error;
         }
-        std::thread::sleep(reconnect_delay(began.elapsed()));
+        primary = nodes.next_after(&primary, &error);
+        std::thread::sleep(nodes.retry_delay(began.elapsed()));
     };
     exit_on_signal_during(copy).map_err(StartError::signals)?
 }

@@ -194,7 +194,7 @@ impl Process {
             .options()
             .replicaof
             .as_ref()
-            .filter(|option| Some(*option) != stored)
+            .filter(|option| Some(*option) != stored && replication.nodes_with(option).is_empty())
         {
             let role = stored.map_or("primary".to_owned(), |address| format!("replica of {address}"));
             tracing::warn!(

@@ -9,8 +9,8 @@ use idem_protocol::{Lsn, UnixMs};
 use idem_replica::first_copy::{self, CopyParams, LocalLog};
 use idem_replica::follower::{Follower, Step};
 use idem_replica::history::{Relation, compare};
-use idem_replica::receiver::{Receiver, reconnect_delay};
-use idem_replica::{Address, LinkError, LinkHandle, install};
+use idem_replica::receiver::Receiver;
+use idem_replica::{Address, LinkError, LinkHandle, NodeList, install};
 use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use idem_wal::recovery::{self, NullSink, OpenParams, Verdict, VerifyOptions};
@@ -52,17 +52,24 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let lock = DirLock::exclusive(&args.into, LOCK_WAIT).context(&dir)?;
     let mut log = open(args, &lock, until)?;
     let mut last_up = None;
+    let (mut primary, mut nodes) = (args.addr.clone(), NodeList::default());
     while log.end() < until {
-        let Err(error) = follow(&args.addr, &mut log, until, &mut last_up) else {
+        let Err(error) = follow(&primary, &mut nodes, &mut log, until, &mut last_up) else {
             continue;
         };
         match (error, last_up) {
-            (Stop::Link(error @ (LinkError::Network(_) | LinkError::Refused(_))), Some(at)) => {
-                note!("{}: {error}; reconnecting", args.addr);
+            (
+                Stop::Link(
+                    error @ (LinkError::Network(_) | LinkError::Refused(_) | LinkError::Redirected { .. }),
+                ),
+                Some(at),
+            ) => {
+                note!("{primary}: {error}; reconnecting");
+                primary = nodes.next_after(&primary, &error);
                 log.seal().context(&dir)?;
-                std::thread::sleep(reconnect_delay(at.elapsed()));
+                std::thread::sleep(nodes.retry_delay(at.elapsed()));
             }
-            (Stop::Link(error), _) => return Err(error).context(&args.addr),
+            (Stop::Link(error), _) => return Err(error).context(&primary),
             (Stop::Diverged(exit, reason), _) => {
                 log.close().context(&dir)?;
                 return Err(Error::Failed(
@@ -156,9 +163,10 @@ impl From<LinkError> for Stop {
     }
 }
 
-/// Runs one link. Sets `last_up` with each message of the stream.
+/// Runs one link. Sets `last_up` with each message of the stream, and `nodes` if the primary leads a cluster.
 fn follow(
     primary: &Address,
+    nodes: &mut NodeList,
     log: &mut LocalLog,
     until: Lsn,
     last_up: &mut Option<Instant>,
@@ -178,6 +186,7 @@ fn follow(
                 log.append(&records, until)?;
                 handle.advance(log.sync()?);
             }
+            Step::Continue(_) => *nodes = NodeList::of(receiver.primary()),
             _ => log.seal()?,
         }
         *last_up = Some(Instant::now());

@@ -69,8 +69,13 @@ impl Core {
                 register.minimum
             );
         }
+        let have_voters_changed = old.voters != *voters;
         if cluster.coordinator.learn(register, voters) {
             self.enter_epoch();
+        }
+        if have_voters_changed {
+            // Only a hello carries the addresses.
+            self.state.replication.stop_outside_links();
         }
         self.update_links();
     }
@@ -230,6 +235,7 @@ impl Core {
                 );
                 self.drop_waiting_clients();
                 self.close_silent_links();
+                self.state.replication.stop_outside_links();
             }
         }
         self.drop_stranded_clients(new);
