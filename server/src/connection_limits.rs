@@ -1,11 +1,12 @@
 //! Limits the number of open client sockets.
 //!
 //! The log needs file descriptors for segments, snapshots and directory syncs. Clients that used up all descriptors would
-//! stop the server. Each socket therefore holds a permit from one of three pools until it is closed:
+//! stop the server. Each socket therefore holds a permit from one of four pools until it is closed:
 //!
 //! ```text
 //!   accepted ─▶ served ──(QUIT, protocol error)──▶ lingering ─▶ closed
 //!         └──▶ refused ─▶ closed
+//!                 └──(IDEMREPL on a cluster node)──▶ handshaking ─▶ link
 //! ```
 //!
 //! # Invariants
@@ -26,6 +27,9 @@ pub const RESERVED: usize = 64;
 
 /// Maximum lingering sockets, and maximum refused sockets. Each stays open for at most half a second.
 const CLOSING_MAX: usize = 32;
+
+/// Maximum links above `maxclients` that have not sent their hello. They use [`RESERVED`] descriptors, as all links do.
+const HANDSHAKES_MAX: usize = 4;
 
 /// The size of each pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,11 +107,12 @@ pub struct Socket {
     _permit: Permit,
 }
 
-/// The three permit pools of a shard.
+/// The permit pools of a shard.
 pub struct ConnectionLimits {
     served: Pool,
     lingering: Pool,
     refused: Pool,
+    handshaking: Pool,
 }
 
 impl ConnectionLimits {
@@ -117,6 +122,7 @@ impl ConnectionLimits {
             served: Pool::new(bounds.served),
             lingering: Pool::new(bounds.lingering),
             refused: Pool::new(bounds.refused),
+            handshaking: Pool::new(HANDSHAKES_MAX),
         }
     }
 
@@ -145,6 +151,19 @@ impl ConnectionLimits {
     pub fn refuse(&self, stream: TcpStream) -> Option<Socket> {
         self.refused.take().map(|permit| Socket {
             stream,
+            _permit: permit,
+        })
+    }
+
+    /// Whether [`ConnectionLimits::refuse`] has a free permit.
+    pub fn can_refuse(&self) -> bool {
+        self.refused.taken.get() < self.refused.bound.get()
+    }
+
+    /// Exchanges a refused socket's permit for a link's handshake. Closes the socket if no permit is free.
+    pub fn handshake(&self, socket: Socket) -> Option<Socket> {
+        self.handshaking.take().map(|permit| Socket {
+            stream: socket.stream,
             _permit: permit,
         })
     }

@@ -10,12 +10,12 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 
 use crate::client::Endpoint;
 use crate::conn;
+use crate::connection_limits;
 use crate::core::Shard;
-use crate::socket;
 
 /// The length of the kernel's accept queue.
 const BACKLOG: i32 = 1024;
@@ -72,6 +72,7 @@ impl Bound {
 /// Accepts until the shard stops. Returns the listener if the server restarts, so that new clients wait in its queue.
 pub async fn accept(shard: Rc<Shard>, listener: TcpListener) -> Option<TcpListener> {
     let mut logged_at = None;
+    let mut overflow = conn::Overflow::default();
     loop {
         let accepted = tokio::select! {
             biased;
@@ -79,7 +80,10 @@ pub async fn accept(shard: Rc<Shard>, listener: TcpListener) -> Option<TcpListen
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, address)) => admit(&shard, stream, address),
+            Ok((stream, address)) => match shard.connection_limits.serve(stream) {
+                Ok(socket) => admit(&shard, socket, address),
+                Err(stream) => overflow.handle(&shard, stream, address).await,
+            },
             Err(error) => {
                 let now = Instant::now();
                 if logged_at.is_none_or(|at| now.duration_since(at) > Duration::from_secs(1)) {
@@ -92,20 +96,9 @@ pub async fn accept(shard: Rc<Shard>, listener: TcpListener) -> Option<TcpListen
     }
 }
 
-/// Serves or rejects a new connection according to the [`connection_limits`](crate::connection_limits).
-fn admit(shard: &Rc<Shard>, stream: TcpStream, address: SocketAddr) {
+/// Registers a new client and starts its task.
+fn admit(shard: &Rc<Shard>, socket: connection_limits::Socket, address: SocketAddr) {
     let mut core = shard.core.borrow_mut();
-    let socket = match shard.connection_limits.serve(stream) {
-        Ok(socket) => socket,
-        Err(stream) => {
-            core.stats.count_rejected();
-            core.client_log.refused(address, shard.options.get().maxclients);
-            if let Some(socket) = shard.connection_limits.refuse(stream) {
-                tokio::task::spawn_local(socket::refuse(socket));
-            }
-            return;
-        }
-    };
     core.stats.count_accepted();
     // Both options are optimizations, so a failure does not close the connection.
     let _ = socket.stream.set_nodelay(true);

@@ -50,12 +50,19 @@ pub fn append_error(output: &mut OutputBuffer, protocol: Protocol, text: &str) {
     append(output, protocol, &Reply::Error(format!("ERR {text}").into()));
 }
 
+/// Sends a short reply on a new connection, whose send buffer is still empty.
+pub async fn send_first(stream: &TcpStream, reply: &Reply<'_>) -> io::Result<usize> {
+    let mut output = OutputBuffer::default();
+    append(&mut output, Protocol::Resp2, reply);
+    output.release(Lsn::ZERO);
+    stream.writable().await?;
+    send(stream, &mut output)
+}
+
 /// Sends the `maxclients` error and closes the socket.
 pub async fn refuse(socket: Socket) {
-    let mut output = OutputBuffer::default();
-    append_error(&mut output, Protocol::Resp2, "max number of clients reached");
-    output.release(Lsn::ZERO);
-    if socket.stream.writable().await.is_ok() && send(&socket.stream, &mut output).is_ok() {
+    let error = Reply::error("ERR max number of clients reached");
+    if send_first(&socket.stream, &error).await.is_ok() {
         linger(socket).await;
     }
 }

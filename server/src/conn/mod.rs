@@ -17,6 +17,7 @@ mod actions;
 mod execute;
 mod limits;
 mod link;
+mod overflow;
 mod replicas;
 
 use std::cell::Cell;
@@ -33,6 +34,7 @@ use tokio::time::timeout_at;
 
 use self::execute::Stopped;
 use self::limits::{BACKPRESSURE_BYTES, ClientLimits, MESSAGES_UNSENT_BYTES_MAX};
+pub(crate) use self::overflow::Overflow;
 use self::replicas::ReplicaWaits;
 use crate::client::{Client, DropReason};
 use crate::connection_limits::Socket;

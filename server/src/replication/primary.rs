@@ -25,7 +25,10 @@ impl Core {
             .map(|peer| peer.node);
         let is_voter = node.is_some_and(|node| self.cluster().coordinator.is_data_node(node));
         // Several connections can pass the check in the command before the first one arrives here.
-        if self.stopping || (!is_voter && self.state.replication.check_link_limit().is_err()) {
+        if !is_voter && let Err(error) = self.state.replication.check_link_limit() {
+            return self.warn_about_link(format_args!("rejecting a replica: {error}"));
+        }
+        if self.stopping {
             return;
         }
         let source = self.source(is_voter);

@@ -20,6 +20,9 @@ use crate::exit::end_at_once;
 /// The limit for replicas and observers together. Each link takes a thread and up to four of the log's descriptors.
 const LINKS_MAX: usize = 10;
 
+/// On a cluster node, the links between the voters take the other descriptors.
+const OUTSIDE_LINKS_MAX: usize = 4;
+
 /// The role of a shard and its links.
 #[derive(Debug, Default)]
 pub struct Replication {
@@ -91,10 +94,13 @@ impl Replication {
 
     /// Fails with an error reply if the server has no room for another link.
     pub(crate) fn check_link_limit(&self) -> Result<(), String> {
-        if self.senders.values().filter(|sender| !sender.is_voter).count() >= LINKS_MAX {
-            return Err(format!(
-                "ERR the server already has {LINKS_MAX} replication links"
-            ));
+        let limit = if self.cluster.is_some() {
+            OUTSIDE_LINKS_MAX
+        } else {
+            LINKS_MAX
+        };
+        if self.senders.values().filter(|sender| !sender.is_voter).count() >= limit {
+            return Err(format!("ERR the server already has {limit} replication links"));
         }
         Ok(())
     }

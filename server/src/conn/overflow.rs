@@ -1,0 +1,115 @@
+//! Handles connections above `maxclients`.
+//!
+//! A connection storm during a failover must not keep the other nodes out. A cluster node therefore reads the first bytes
+//! before it refuses a connection. A node sends `IDEMREPL` at once, so the oldest connection makes room for the newest.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use idem_protocol::resp::encode::Reply;
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, spawn_local, yield_now};
+use tokio::time::timeout;
+
+use super::link;
+use crate::connection_limits::Socket;
+use crate::core::Shard;
+use crate::socket;
+
+const LINK_REQUEST: &[u8] = b"*2\r\n$8\r\nIDEMREPL\r\n$1\r\n1\r\n";
+
+/// A silent client gets its error after this time.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Handshakes have few permits, so a dead peer must release its permit soon.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The tasks of a cluster node's refused connections, oldest first. Dropping a sender ends its task.
+#[derive(Default)]
+pub(crate) struct Overflow(VecDeque<(oneshot::Sender<()>, JoinHandle<()>)>);
+
+impl Overflow {
+    /// Refuses the connection, unless it is a link to a cluster node. Never waits for a socket.
+    pub(crate) async fn handle(&mut self, shard: &Rc<Shard>, stream: TcpStream, address: SocketAddr) {
+        let limits = &shard.connection_limits;
+        if shard.core.borrow().state.replication.cluster.is_none() {
+            count_refusal(shard, address);
+            if let Some(socket) = limits.refuse(stream) {
+                spawn_local(socket::refuse(socket));
+            }
+            return;
+        }
+        self.0.retain(|(_, task)| !task.is_finished());
+        if !limits.can_refuse()
+            && let Some((keep, task)) = self.0.pop_front()
+        {
+            // The runtime polls the sockets meanwhile, so a request that has arrived is not lost.
+            yield_now().await;
+            drop(keep);
+            // The panic hook has already reported any panic of the task.
+            let _ = task.await;
+        }
+        if let Some(socket) = limits.refuse(stream) {
+            let (keep, evicted) = oneshot::channel();
+            self.0.push_back((
+                keep,
+                spawn_local(screen(Rc::downgrade(shard), socket, address, evicted)),
+            ));
+        }
+    }
+}
+
+fn count_refusal(shard: &Shard, address: SocketAddr) {
+    let mut core = shard.core.borrow_mut();
+    core.stats.count_rejected();
+    core.client_log.refused(address, shard.options.get().maxclients);
+}
+
+async fn screen(
+    shard: Weak<Shard>,
+    mut socket: Socket,
+    address: SocketAddr,
+    mut evicted: oneshot::Receiver<()>,
+) {
+    let is_link = tokio::select! {
+        biased;
+        result = timeout(REQUEST_TIMEOUT, read_link_request(&mut socket.stream)) => result == Ok(true),
+        _ = &mut evicted => false,
+    };
+    if !is_link {
+        shard.upgrade().inspect(|shard| count_refusal(shard, address));
+        tokio::select! {
+            biased;
+            () = socket::refuse(socket) => {}
+            () = std::future::ready(()), if evicted.is_terminated() => {}
+            _ = evicted => {}
+        }
+    } else if let Some(socket) = shard
+        .upgrade()
+        .and_then(|shard| shard.connection_limits.handshake(socket))
+    {
+        spawn_local(timeout(HELLO_TIMEOUT, async move {
+            if socket.stream.set_nodelay(true).is_ok()
+                && socket::send_first(&socket.stream, &Reply::Ok).await.is_ok()
+            {
+                link::start(shard, socket, Vec::new()).await;
+            }
+        }));
+    }
+}
+
+/// Reads until the input equals [`LINK_REQUEST`] or differs from it.
+async fn read_link_request(stream: &mut TcpStream) -> bool {
+    let (mut input, mut length) = ([0; LINK_REQUEST.len()], 0);
+    while length < input.len() && LINK_REQUEST.starts_with(&input[..length]) {
+        match stream.read(&mut input[length..]).await {
+            Ok(count @ 1..) => length += count,
+            _ => break,
+        }
+    }
+    input == LINK_REQUEST
+}
