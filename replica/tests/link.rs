@@ -276,3 +276,40 @@ fn a_cluster_node_truncates_at_the_common_prefix_only_for_an_acting_primary() {
         assert!(cluster_error(own, "awbc", fence, true, &start_over).is_none());
     }
 }
+
+#[test]
+fn an_outside_replica_trusts_only_a_later_epoch_and_only_its_own_cluster() {
+    let outcome = |script, address: &str, cluster, message: &Message<'_>| {
+        let primary = Hello {
+            address: address.to_owned(),
+            cluster: ClusterId([cluster; 16]),
+            ..log(script).0
+        };
+        let wire = encode(&[Message::Hello(primary), message.clone()]);
+        feed(&mut Follower::new(log("aaw").0, false), &wire).1
+    };
+    let (single, listing) = ("a:1", "a:1,a:1,b:1,c:1");
+    let start_over = Message::StartOver {
+        reason: String::new(),
+    };
+    assert!(outcome("bbb", listing, 0, &start_over).is_none());
+    for (script, address) in [("bbb", single), ("a", listing), ("ab", listing)] {
+        let error = outcome(script, address, 0, &start_over);
+        assert!(matches!(error, Some(LinkError::UnknownEpoch(_))), "{script}");
+    }
+    let refuse = Message::Refuse {
+        code: 1,
+        text: String::new(),
+        primary_address: "b:1".to_owned(),
+    };
+    let errors = [(single, 0), (listing, 0), (listing, 1)]
+        .map(|(address, cluster)| outcome("", address, cluster, &refuse).unwrap());
+    assert!(matches!(
+        errors,
+        [
+            LinkError::Refused(_),
+            LinkError::Redirected { primary: Some(_), .. },
+            LinkError::OtherCluster { .. }
+        ]
+    ));
+}

@@ -29,7 +29,7 @@ pub struct Hello {
     pub node: NodeId,
     /// The sender's cluster id.
     pub cluster: ClusterId,
-    /// The address that the sender announces.
+    /// The address that the sender announces. A cluster node appends `,HOST:PORT` per voter for a peer outside the cluster.
     pub address: String,
     /// The purpose of the link.
     pub kind: LinkKind,
