@@ -3,10 +3,12 @@
 //! Writers on all nodes compete for the same keys during each fault. A test ends by checking every reply against the
 //! final records, and by comparing the nodes. `IDEM_CLUSTER_LONG=1` selects more rounds and stricter timing.
 
+mod commands;
 mod crashes;
 mod disks;
 mod harness;
 mod operations;
+mod outside;
 mod partitions;
 mod random;
 mod rejoining;

@@ -1,0 +1,263 @@
+//! NODES, FAILOVER, SENTINEL and the roles, as clients and operators see them.
+
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use idem_protocol::resp::value::Value;
+use idem_testsuite::cluster::{Cluster, Timeouts, Traffic, WITNESS};
+use idem_testsuite::nodes::{Node, assert_waits, options, receive, send, text};
+use idem_testsuite::process::{Client, ClientError};
+use idem_testsuite::wait::wait_until;
+
+const AS_REDIS_RS: &str = "CLIENT SETINFO LIB-NAME redis-rs";
+
+fn spaced(address: SocketAddr) -> String {
+    format!("{} {}", address.ip(), address.port())
+}
+
+/// The named fields of each map in a reply, sorted. RESP2 and RESP3 must agree.
+#[track_caller]
+fn table(node: &Node, command: &str, fields: &str) -> Vec<String> {
+    let [resp2, resp3] = [2, 3].map(|version| {
+        let mut client = node.client();
+        client.ask(&format!("HELLO {version}"));
+        let line = |row: &Value| {
+            assert_eq!(matches!(row, Value::Map(_)), version == 3);
+            let values = fields
+                .split(' ')
+                .map(|field| text(row.entry(field.as_bytes()).expect(field)));
+            values.collect::<Vec<_>>().join(" ")
+        };
+        let mut lines: Vec<_> = client
+            .ask(command)
+            .as_items()
+            .expect(command)
+            .iter()
+            .map(line)
+            .collect();
+        lines.sort();
+        lines
+    });
+    assert_eq!(resp2, resp3);
+    resp2
+}
+
+#[track_caller]
+fn assert_contains(reply: &str, words: &str) {
+    assert!(reply.contains(words), "`{words}` is missing in: {reply}");
+}
+
+fn connect_with(node: &Node, command: &str) -> Client {
+    let mut client = node.client();
+    assert_eq!(client.ask(command).as_error(), None);
+    client
+}
+
+#[track_caller]
+fn assert_closed(client: &mut Client) {
+    assert!(!matches!(client.receive(), Ok(_) | Err(ClientError::Timeout)));
+}
+
+/// Each library needs its own reply to ask the next node.
+#[track_caller]
+fn assert_names_no_primary(node: &Node) {
+    assert_eq!(
+        node.ask("SENTINEL GET-MASTER-ADDR-BY-NAME idem; SENTINEL MASTERS"),
+        "nil; []"
+    );
+    for command in [
+        "SENTINEL MASTER idem",
+        &format!("{AS_REDIS_RS}; SENTINEL MASTERS"),
+    ] {
+        assert_contains(&node.ask(command), "-MASTERDOWN");
+    }
+}
+
+#[track_caller]
+fn assert_replica_of(node: &Node, primary: &str) {
+    assert_contains(
+        &node.ask("ROLE"),
+        &format!("[slave {}", primary.replace(' ', " :")),
+    );
+    assert_contains(&node.ask("HELLO"), "role replica");
+    let info = ["role", "master_host", "master_port", "slave_priority"].map(|field| node.info(field));
+    assert_eq!(info.join(" "), format!("slave {primary} 0"));
+    assert_eq!(node.ask("REPLICAS"), "[]");
+    assert_contains(
+        &node.ask(&format!("{AS_REDIS_RS}; ROLE")),
+        "OK; [sentinel [mymaster",
+    );
+}
+
+#[test]
+fn a_forming_node_is_a_replica_without_a_primary() {
+    let mut cluster = Cluster::of(Cluster::nodes(&options()));
+    cluster[0].start();
+    let node = &cluster[0];
+    assert_eq!(node.info("cluster_state"), "forming");
+    let own = format!("{} {} forming :0", node.info("cluster_node_id"), node.address);
+    assert_eq!(table(node, "NODES", "id address state version"), [own]);
+    assert_replica_of(node, "? 0");
+    assert_names_no_primary(node);
+    for (command, words) in [
+        ("REPLICAOF NO ONE", "Sentinel must not manage a cluster"),
+        ("SLAVEOF a 1", "Sentinel must not manage a cluster"),
+        ("FAILOVER; PING", "not the primary; check NODES; PONG"),
+        ("FAILOVER ABORT", "-ERR syntax error"),
+        ("FAILOVER TO a 0", "-ERR the port"),
+        ("FAILOVER TO a 1", "-ERR a:1 is not a node"),
+        ("NODES ADD a", "HOST:PORT"),
+        ("NODES ADD a:1", "-ERR"),
+        ("NODES REMOVE 12", "32 hexadecimal digits"),
+        ("NODES HELP", "REMOVE"),
+    ] {
+        assert_contains(&node.ask(command), words);
+    }
+}
+
+#[test]
+fn every_node_describes_the_cluster_and_announces_a_switchover() {
+    let cluster = Cluster::with_witness(&options().option("sentinel-names", "mymaster"));
+    let index = cluster.settle();
+    let (old, new, witness) = (&cluster[index], &cluster[1 - index], &cluster[WITNESS]);
+    let (from, to) = (spaced(old.address), spaced(new.address));
+    for node in &cluster.nodes {
+        wait_until("all nodes have reported", || !node.ask("NODES").contains("down"));
+        assert_eq!(
+            table(node, "NODES", "state kind member"),
+            ["member data :1", "primary data :1", "witness witness :0"]
+        );
+        assert_eq!(node.info("cluster_primary"), old.address.to_string());
+        assert_eq!(
+            node.ask("SENTINEL GET-MASTER-ADDR-BY-NAME shop"),
+            format!("[{from}]")
+        );
+        assert_contains(
+            &node.ask("SENTINEL MASTER shop"),
+            &format!("[name shop ip 127.0.0.1 port {}", old.address.port()),
+        );
+        assert_eq!(
+            table(node, "SENTINEL MASTERS", "name ip port flags num-other-sentinels"),
+            ["mymaster", "shop"].map(|name| format!("{name} {from} master 2"))
+        );
+        for command in ["SENTINEL REPLICAS shop", "SENTINEL SLAVES shop"] {
+            assert_eq!(table(node, command, "ip port flags"), [format!("{to} slave")]);
+        }
+        assert_eq!(table(node, "SENTINEL SENTINELS shop", "flags"), ["sentinel"; 2]);
+    }
+    assert_contains(&old.ask(&format!("{AS_REDIS_RS}; ROLE")), "[master");
+    for node in [new, witness] {
+        assert_replica_of(node, &from);
+        assert_contains(
+            &node.ask("FAILOVER"),
+            &format!("send FAILOVER to {}", old.address),
+        );
+    }
+    for target in [old, witness] {
+        assert_contains(
+            &old.ask(&format!("FAILOVER TO {}", spaced(target.address))),
+            "must be another member",
+        );
+    }
+
+    let subscribers = cluster
+        .nodes
+        .each_ref()
+        .map(|node| connect_with(node, "SUBSCRIBE +switch-master"));
+    let mut ioredis = connect_with(old, "CLIENT SETINFO LIB-NAME ioredis");
+    assert_contains(
+        &old.ask(&format!("SET k 1; FAILOVER TO {to}; SET k 2")),
+        "OK; OK; -READONLY",
+    );
+    assert_eq!(new.ask("INCR k"), ":2");
+    assert_closed(&mut ioredis);
+    for mut subscriber in subscribers {
+        for name in ["mymaster", "shop"] {
+            assert_eq!(
+                receive(&mut subscriber, 1),
+                format!("[message +switch-master {name} {from} {to}]")
+            );
+        }
+    }
+    assert_replica_of(old, &to);
+}
+
+#[test]
+fn an_isolated_node_sends_clients_away_and_ends_every_change() {
+    let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&options()));
+    let cluster = cluster.start();
+    let index = cluster.settle();
+    let (primary, member) = (&cluster[index], &cluster[cluster.others(index)[0]]);
+    let mut subscriber = connect_with(primary, "SUBSCRIBE +sdown");
+    let mut redis_py = connect_with(primary, "CLIENT SETINFO LIB-NAME redis-py");
+    (0..3).for_each(|node| network.isolate(node, Traffic::All));
+
+    // The switchover times out. On a slow machine, it already finds no target.
+    let reply = primary.ask("CONFIG SET member-timeout-ms 1000 failover-timeout-ms 1100; FAILOVER");
+    assert_contains(&reply, "OK; -ERR the ");
+    assert_contains(&receive(&mut subscriber, 1), "+sdown master mymaster");
+    assert_closed(&mut redis_py);
+    Timeouts::QUICK.set_on(member);
+    for (node, state) in [(primary, "noreplicas"), (member, "electing")] {
+        node.wait_for("cluster_state", state);
+        assert_names_no_primary(node);
+        wait_until("the other nodes are down", || {
+            node.ask("NODES").matches("state down").count() == 2
+        });
+    }
+
+    Timeouts::PATIENT.set_on(primary);
+    primary.wait_for("cluster_state", "ok");
+    let mut operator = primary.client();
+    send(&mut operator, "PING; FAILOVER");
+    assert_eq!(receive(&mut operator, 1), "PONG");
+    assert_waits(&mut operator);
+    primary.stop();
+    assert_contains(&receive(&mut operator, 1), "-ERR this node is stopping");
+}
+
+#[test]
+fn a_member_reconnects_to_a_full_primary_during_a_connection_storm() {
+    let mut cluster = Cluster::three(&options());
+    let index = cluster.settle();
+    let (address, member) = (cluster[index].address, cluster.others(index)[0]);
+    let mut clients =
+        [index, cluster.others(index)[1]].map(|node| connect_with(&cluster[node], "CONFIG SET maxclients 1"));
+    let refusal = "-ERR max number of clients reached";
+    assert_eq!(cluster[index].ask("PING"), refusal);
+    assert_eq!(receive(&mut cluster[index].client(), 1), refusal);
+
+    // Silent connections hold every permit for refusals.
+    let is_over = Arc::new(AtomicBool::new(false));
+    let flag = Arc::clone(&is_over);
+    let storm = std::thread::spawn(move || {
+        let mut sockets = std::collections::VecDeque::new();
+        while !flag.load(Ordering::Relaxed)
+            && let Ok(socket) = TcpStream::connect(address)
+        {
+            sockets.push_front(socket);
+            sockets.truncate(100);
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
+    });
+    wait_until("the storm has begun", || {
+        clients[0].info("rejected_connections") > 100
+    });
+    cluster[member].options = Timeouts::PATIENT.add_to(cluster[member].options.clone());
+    cluster[member].kill_and_start();
+    // The reply needs the member's link for records. A recent status needs its link for votes.
+    assert_eq!(text(&clients[0].ask("SET k v")), "OK");
+    let (id, lsn) = (
+        cluster[member].info("cluster_node_id"),
+        clients[0].info("wal_lsn"),
+    );
+    wait_until("the third node has the member's status", || {
+        let nodes = text(&clients[1].ask("NODES"));
+        nodes
+            .split('[')
+            .any(|row| row.contains(&id) && row.contains(&format!("durable_lsn :{lsn} ")))
+    });
+    is_over.store(true, Ordering::Relaxed);
+    storm.join().unwrap();
+}

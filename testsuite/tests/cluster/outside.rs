@@ -1,0 +1,91 @@
+//! A replica outside the cluster follows it from primary to primary.
+
+use idem_testsuite::cluster::{Cluster, Timeouts, Traffic, WITNESS};
+use idem_testsuite::nodes::{Node, assert_waits, contents, options, send};
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::walctl;
+
+#[track_caller]
+fn assert_follows(replica: &Node, primary: &Node) {
+    assert!(primary.ask("INCR writes").starts_with(':'));
+    replica.catch_up(primary);
+    assert_eq!(contents(replica), contents(primary));
+    assert!(replica.diverged().is_empty(), "the replica has started over");
+}
+
+/// Lets the only other data node replace `old`, and then prevents further changes by it.
+#[track_caller]
+fn replace_primary(cluster: &Cluster, old: usize) -> &Node {
+    let new = &cluster[1 - old];
+    Timeouts::QUICK.set_on(new);
+    cluster.successor_of(old);
+    Timeouts::PATIENT.set_on(new);
+    new
+}
+
+#[test]
+fn a_replica_finds_the_primary_after_a_restart_and_after_a_silence() {
+    let mut cluster = Cluster::with_witness(&options());
+    let first = cluster.settle();
+    let second = 1 - first;
+    let mut replica = Node::replica(cluster[WITNESS].address, Timeouts::QUICK.add_to(options()));
+    assert_follows(&replica, &cluster[first]);
+    assert_eq!(cluster[first].info("cluster_members"), "2");
+
+    let into = replica.data.with_file_name("fetched");
+    let fetch = walctl::run(
+        "fetch",
+        cluster[second].address.to_string(),
+        &["--into", &into.to_string_lossy()],
+    );
+    assert!(
+        fetch
+            .stderr
+            .contains(&format!("its primary {}", cluster[first].address)),
+        "{fetch:?}"
+    );
+
+    // The stored list is the only way to the new primary.
+    replica.follow(cluster[first].address);
+    replica.kill();
+    assert_eq!(cluster[first].ask("SET unreplicated 1"), "OK");
+    cluster[first].kill();
+    replace_primary(&cluster, first);
+    cluster[WITNESS].kill();
+    replica.start();
+    assert_follows(&replica, &cluster[second]);
+
+    cluster[WITNESS].start();
+    cluster[first].start();
+    let primary = cluster.settle();
+    assert_follows(&replica, &cluster[primary]);
+    cluster.pause(primary);
+    assert_follows(&replica, replace_primary(&cluster, primary));
+}
+
+#[test]
+fn a_replaced_primary_neither_keeps_a_replica_nor_rolls_it_back() {
+    let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&options()));
+    let cluster = cluster.witness().start();
+    let index = cluster.settle();
+    let old = &cluster[index];
+    let behind = Node::replica(old.address, options());
+    assert_follows(&behind, old);
+
+    // With its long timeouts, the old primary does not notice the partition.
+    network.isolate(index, Traffic::All);
+    let new = replace_primary(&cluster, index);
+    let ahead = Node::replica(new.address, options());
+    assert_follows(&ahead, new);
+    ahead.follow(old.address);
+    wait_until("the replica connects", || {
+        ahead.ask("ROLE").contains("connecting")
+    });
+    let mut client = old.client();
+    send(&mut client, "SET uncommitted 1");
+    assert_waits(&mut client);
+
+    Timeouts::QUICK.set_on(old);
+    assert_follows(&behind, new);
+    assert_follows(&ahead, new);
+}
