@@ -184,7 +184,7 @@ fn every_node_describes_the_cluster_and_announces_a_switchover() {
 }
 
 #[test]
-fn an_isolated_node_sends_clients_away_and_ends_every_change() {
+fn an_isolated_node_sends_clients_away() {
     let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&options()));
     let cluster = cluster.start();
     let index = cluster.settle();
@@ -206,14 +206,42 @@ fn an_isolated_node_sends_clients_away_and_ends_every_change() {
             node.ask("NODES").matches("state down").count() == 2
         });
     }
+}
 
-    Timeouts::PATIENT.set_on(primary);
-    primary.wait_for("cluster_state", "ok");
-    let mut operator = primary.client();
+#[test]
+fn changes_reply_when_they_are_done_or_when_the_node_stops() {
+    let mut cluster = Cluster::three(&options());
+    let index = cluster.settle();
+    let (member, list) = (
+        &cluster[cluster.others(index)[0]],
+        cluster.addresses().map(|address| address.to_string()).join(","),
+    );
+    let mut fourth = Node::new("fourth", Timeouts::PATIENT.add_to(options()));
+    fourth.options = fourth
+        .options
+        .clone()
+        .option("cluster-nodes", format!("{list},{}", fourth.address));
+    fourth.start();
+    let id = fourth.info("cluster_node_id");
+    assert_contains(&member.ask(&format!("NODES REMOVE {id}")), "-ERR");
+    assert_eq!(member.ask(&format!("NODES ADD {}", fourth.address)), "OK");
+    assert_contains(&member.ask("NODES"), &id);
+    fourth.wait_for("cluster_state", "ok");
+    assert_eq!(member.ask(&format!("NODES REMOVE {id}")), "OK");
+    assert_eq!(member.info("cluster_voters"), "3");
+    fourth.wait_for("cluster_state", "removed");
+    assert_eq!(fourth.info("role"), "slave");
+    assert_names_no_primary(&fourth);
+
+    // Without the other voters, the switchover cannot end.
+    for other in cluster.others(index) {
+        cluster.pause(other);
+    }
+    let mut operator = cluster[index].client();
     send(&mut operator, "PING; FAILOVER");
     assert_eq!(receive(&mut operator, 1), "PONG");
     assert_waits(&mut operator);
-    primary.stop();
+    cluster[index].server().sigterm();
     assert_contains(&receive(&mut operator, 1), "-ERR this node is stopping");
 }
 

@@ -105,8 +105,10 @@ impl<'a> Overview<'a> {
     }
 
     /// The primary that clients should use. A primary without its members may have been replaced, so it names none.
+    /// Neither does a removed node, which receives no further registers.
     pub(crate) fn living_primary(self) -> Option<&'a Voter> {
-        let is_cut_off = matches!(self.cluster.service, Some(Service::Refusing | Service::Stuck));
+        let is_cut_off = matches!(self.cluster.service, Some(Service::Refusing | Service::Stuck))
+            || self.voter(self.own_id()).is_none();
         self.voter(self.cluster.view.register.primary)
             .filter(|_| !is_cut_off && self.is_primary_acting())
     }
