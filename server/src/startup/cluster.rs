@@ -121,7 +121,7 @@ pub(super) fn start(
         return reject_cluster_options(options).map(|()| Start::NoCluster);
     }
     if !cfg!(feature = "cluster") {
-        return Err(StartError::usage(idem_cluster::Error::Unsupported.to_string()));
+        return Err(raft_error(&dir, &idem_cluster::Error::Unsupported));
     }
     check_cluster_node(options)?;
     let (address, is_witness) = address_and_kind(stored, options)?;
@@ -167,6 +167,9 @@ pub(super) fn start(
 }
 
 fn raft_error(dir: &Path, error: &idem_cluster::Error) -> StartError {
+    if let idem_cluster::Error::Unsupported = error {
+        return StartError::usage(format!("cannot start a cluster node: {error}"));
+    }
     StartError::failure(format!("cannot use {}: {error}", dir.join(FILE_NAME).display()))
 }
 
