@@ -13,5 +13,6 @@ mod partitions;
 mod random;
 mod rejoining;
 mod rules;
+mod start;
 mod support;
 mod timing;
