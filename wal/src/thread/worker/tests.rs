@@ -188,7 +188,7 @@ fn a_policy_change_syncs_earlier_writes_and_applies_to_later_ones() {
         fixture.events();
         fixture.submit(Job::Policy(second)).unwrap();
         let synced = match first {
-            Policy::Always => vec![],
+            Policy::Always | Policy::Pipelined => vec![],
             Policy::Everysec | Policy::No => vec![format!("sync {RECORD} {RECORD}")],
         };
         assert_eq!(fixture.events(), synced, "{first:?} {second:?}");
@@ -200,7 +200,7 @@ fn a_policy_change_syncs_earlier_writes_and_applies_to_later_ones() {
         fixture.at(10_000).unwrap();
         let expected = match second {
             Policy::Everysec => vec![format!("sync {written} {written}")],
-            Policy::Always | Policy::No => vec![],
+            Policy::Always | Policy::Pipelined | Policy::No => vec![],
         };
         assert_eq!(fixture.events(), expected, "{first:?} {second:?}");
     }
@@ -293,7 +293,7 @@ fn after_a_failed_sync_there_is_no_event() {
         fixture.events();
         fixture.disk.fail_sync_at(1, 3);
         let result = match policy {
-            Policy::Always => fixture.write(),
+            Policy::Always | Policy::Pipelined => fixture.write(),
             Policy::Everysec => fixture.at(500),
             Policy::No => fixture.submit(Job::ShutDown),
         };
