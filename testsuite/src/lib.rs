@@ -10,6 +10,7 @@
 //! * **trace**: the system calls of a run, recorded by strace ([`trace`]).
 //! * **invariant**: a property of the traces or logs of every correct build ([`invariants`]).
 //!
+//! [`sim`] runs whole clusters in virtual time.
 //! [`clients`] runs third-party client libraries, and [`mod@bench`] compares performance with Redis.
 //!
 //! # Invariants of the harness

@@ -29,7 +29,8 @@ pub(super) enum Fault {
     CutReplication,
     CutRaft,
     CutRaftAndOneLink,
-    /// The node restarts and then sends, but receives nothing.
+    /// The node sends, but receives nothing.
+    Deaf,
     RestartDeaf,
     SlowNetwork,
     ResetLink,
@@ -37,7 +38,7 @@ pub(super) enum Fault {
 }
 
 /// Faults that the cluster must tolerate for ever, one at a time.
-const LASTING: [Fault; 11] = [
+const LASTING: [Fault; 12] = [
     Fault::Kill,
     Fault::PowerLoss,
     Fault::Pause,
@@ -48,6 +49,7 @@ const LASTING: [Fault; 11] = [
     Fault::CutReplication,
     Fault::CutRaft,
     Fault::CutRaftAndOneLink,
+    Fault::Deaf,
     Fault::RestartDeaf,
 ];
 
@@ -223,6 +225,7 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
             cut(env, &[Plane::Control], &routes, until);
             cut(env, &[Plane::Data], &routes[..2], until);
         }
+        Fault::Deaf => cut(env, &both, &routes[1..3], until),
         Fault::RestartDeaf => {
             machine.kill(env, 0);
             cut(env, &both, &routes[1..3], until);

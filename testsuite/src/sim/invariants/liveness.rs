@@ -18,6 +18,8 @@ pub(in crate::sim) fn outage_limit_ms(fault: Fault) -> u64 {
     match fault {
         // The primary notices the stall after the member timeout, and only then stops its heartbeats.
         Fault::StallDisk => 4000,
+        // A primary without acks closes its links after the failover timeout.
+        Fault::Deaf => 5000,
         // A member may first wait for another one that has a longer log but does not ask.
         Fault::CutRaftAndOneLink | Fault::RestartDeaf => 7000,
         _ => 3000,

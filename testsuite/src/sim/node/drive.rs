@@ -117,6 +117,7 @@ impl Process {
             self.release_replies(env);
             self.advance_links(env)?;
         }
+        self.update_service(env);
         Ok(())
     }
 

@@ -12,8 +12,8 @@ use idem_replica::history::{Relation, compare, newest_epoch};
 use idem_wal::reader::LogTail;
 use idem_wal::storage::sim::SimStorage;
 
-use super::Process;
 use super::log::DiskResult;
+use super::{Process, TIMEOUTS};
 use crate::sim::clients::{Answer, Reply};
 use crate::sim::env::Env;
 use crate::sim::network::Packet;
@@ -30,7 +30,8 @@ pub(super) struct Sender {
     /// Present once the log is written up to the end that `hello` names.
     stream: Option<(Feeder, LogTail<SimStorage>)>,
     is_copying: bool,
-    has_joined: bool,
+    /// The time of the last ack.
+    heard_at: Option<Duration>,
 }
 
 impl Sender {
@@ -137,8 +138,17 @@ impl Process {
         self.released.extend(self.waiting.extract_if(.., |reply| {
             reply.depends_on <= barrier && reply.round <= committed.round
         }));
-        if self.coordinator.service() == Some(Service::Stuck) {
+    }
+
+    /// A primary that becomes stuck drops its waiting clients and its silent links.
+    pub(super) fn update_service(&mut self, env: &mut Env<'_>) {
+        let is_stuck = self.coordinator.service() == Some(Service::Stuck);
+        if !std::mem::replace(&mut self.is_stuck, is_stuck) && is_stuck {
             self.waiting.clear();
+            let now = env.boot_time();
+            self.stop_senders(env, |sender| {
+                !sender.is_copying && sender.heard_at.is_some_and(|at| now - at >= TIMEOUTS.member)
+            });
         }
     }
 
@@ -168,7 +178,7 @@ impl Process {
             hello: self.hello(),
             stream: None,
             is_copying: false,
-            has_joined: false,
+            heard_at: None,
         });
         Ok(())
     }
@@ -187,7 +197,7 @@ impl Process {
         let (feeder, _) = sender.stream.as_mut().expect("an ack follows the handshake");
         let (message, _) = repl::decode(bytes)?.expect("a packet holds whole messages");
         let progress = feeder.receive(&message, env.boot_time())?;
-        sender.has_joined = true;
+        sender.heard_at = Some(env.boot_time());
         if !sender.is_copying {
             self.coordinator.acknowledge(sender.replica.node, progress);
         }
@@ -197,7 +207,7 @@ impl Process {
     pub(super) fn stop_senders(&mut self, env: &mut Env<'_>, is_selected: impl Fn(&Sender) -> bool) {
         for sender in self.senders.extract_if(.., |sender| is_selected(sender)) {
             env.send(self.machine, sender.machine, Packet::Close(sender.link));
-            if sender.has_joined {
+            if sender.heard_at.is_some() {
                 self.coordinator.disconnect(sender.replica.node);
             }
         }

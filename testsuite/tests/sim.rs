@@ -1,0 +1,102 @@
+//! Simulated clusters keep all invariants with all rules, and break one without any single rule.
+
+use std::io::Write;
+
+use clap::ValueEnum;
+use idem_testsuite::cluster::is_long;
+use idem_testsuite::rng;
+use idem_testsuite::sim::{Coverage, Rule, Run};
+
+/// Even the rarest violation occurs about once in 200 seeds.
+const SEARCH_SEEDS: u64 = 3000;
+
+#[test]
+fn no_seed_breaks_an_invariant() {
+    let (first, mut coverage) = (rng::seed(0), Coverage::default());
+    let seeds = if is_long() { 10_000 } else { 80 };
+    for offset in 0..seeds {
+        let run = Run {
+            seed: first.wrapping_add(offset),
+            without: None,
+        };
+        if let Err(violation) = run.simulate(&mut coverage, None) {
+            panic!("{violation}\nrepeat with: {run}");
+        }
+    }
+    println!("{coverage:?}");
+    let rare = [
+        coverage.deposed_requests,
+        coverage.truncations,
+        coverage.copies,
+        coverage.wipes,
+    ];
+    assert!(coverage.replies > 100 * seeds && coverage.epochs > 2 * seeds);
+    assert!(rare.iter().all(|count| *count > seeds / 20));
+    assert!(coverage.restores_needed <= seeds / 50);
+}
+
+#[test]
+fn the_same_seed_gives_the_same_trace() {
+    let trace = |seed| {
+        let mut lines = Vec::new();
+        let run = Run { seed, without: None };
+        let result = run.simulate(
+            &mut Coverage::default(),
+            Some(&mut |line| lines.push(line.to_owned())),
+        );
+        (lines, result)
+    };
+    let traces = [0, 1, 2, 3].map(trace);
+    assert!(traces == [0, 1, 2, 3].map(trace));
+    assert!(traces[0] != traces[1]);
+}
+
+/// A seed that is known to fail without `rule`, and the invariant that it breaks.
+fn known_failure(rule: Rule) -> (u64, &'static str) {
+    const LOSS: &str = "acked_is_durable";
+    match rule {
+        Rule::AckAfterSync => (0, LOSS),
+        Rule::Fence => (90, LOSS),
+        Rule::StoreEpoch => (2, LOSS),
+        Rule::FreshEpoch => (4, LOSS),
+        Rule::WaitUntilRemoved => (1, LOSS),
+        Rule::WaitBeforeAdded => (6, LOSS),
+        Rule::JoinWithEpochStart => (2, LOSS),
+        Rule::CompareVersions => (31, LOSS),
+        Rule::RememberAddition => (82, LOSS),
+        Rule::PromoteMembers => (15, LOSS),
+        Rule::KeepMembers => (17, "liveness"),
+        Rule::KeepMinimum => (87, "liveness"),
+        Rule::ReplyWithMinimum => (17, LOSS),
+        Rule::NewId => (3, LOSS),
+        Rule::KeepLog => (17, LOSS),
+        Rule::ConfirmReads => (26, "no_stale_read"),
+        Rule::CompareFailovers => (172, LOSS),
+        Rule::DiscardOldCopy => (10, LOSS),
+    }
+}
+
+#[test]
+fn each_rule_is_necessary() {
+    for &rule in Rule::value_variants() {
+        let (known, invariant) = known_failure(rule);
+        let fails = |&seed: &u64| {
+            let run = Run {
+                seed,
+                without: Some(rule),
+            };
+            run.simulate(&mut Coverage::default(), None)
+                .is_err_and(|found| found.invariant == invariant)
+        };
+        let Some(seed) = (known..known + SEARCH_SEEDS).find(fails) else {
+            panic!("no seed breaks {invariant} without {rule}");
+        };
+        if seed != known {
+            // The line bypasses the output capture, because the test passes.
+            let _ = writeln!(
+                std::io::stderr(),
+                "to save time, set the known seed of {rule:?} to {seed}"
+            );
+        }
+    }
+}
