@@ -71,7 +71,10 @@ pub(crate) fn compare(a: &Source, b: &Source, from: Lsn) -> Result<Comparison> {
                 return Ok(Comparison::different(
                     to,
                     "epoch",
-                    format!("A is in epoch {}, B in epoch {}", a.epoch, b.epoch),
+                    format!(
+                        "the first log is in epoch {}, the second in epoch {}",
+                        a.epoch, b.epoch
+                    ),
                 ));
             }
             (Some(a), Some(b)) if a.raw.bytes != b.raw.bytes => {

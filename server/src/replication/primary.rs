@@ -4,8 +4,8 @@ use std::net::TcpStream;
 use std::time::Instant;
 
 use idem_protocol::repl::{Hello, LinkKind};
-use idem_replica::NodeList;
 use idem_replica::sender::{self, SenderEvent, Source, SourceRole};
+use idem_replica::{LinkError, NodeList};
 
 use super::state::Sender;
 use super::threads::{self, LinkEvent};
@@ -143,6 +143,12 @@ impl Core {
                     "lost replica {} at lsn {}: {error}",
                     member.address, member.durable
                 )),
+                // The replica closes the link when its copy is complete, so the error says nothing.
+                Some(member) if matches!(error, LinkError::Network(_)) => {
+                    self.client_log.write(ClientLine::Link, now, || {
+                        tracing::info!("replica {} has closed the link of its full copy", member.address)
+                    })
+                }
                 _ => self.client_log.write(ClientLine::Link, now, || {
                     tracing::info!("a replication link ended: {error}")
                 }),

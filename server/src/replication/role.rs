@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use idem_protocol::Epoch;
 use idem_protocol::repl::{Hello, LinkKind};
+use idem_protocol::{Epoch, Lsn};
 use idem_replica::{Address, history};
 use idem_wal::thread::Policy;
 
@@ -23,6 +23,15 @@ impl Core {
         let replication = &mut self.state.replication;
         match (primary, &mut replication.upstream) {
             (None, None) => return,
+            (None, Some(old)) if old.primary_end == Lsn::ZERO => {
+                tracing::warn!(
+                    "promoting this replica at lsn {end}; this process has never followed the old primary {}, which may be \
+                     any amount ahead",
+                    old.address
+                );
+                replication.upstream = None;
+                self.store_clock_offset();
+            }
             (None, Some(old)) => {
                 let queued: u64 = old.queue.iter().map(|records| records.len() as u64).sum();
                 tracing::warn!(
