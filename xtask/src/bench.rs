@@ -18,8 +18,8 @@ pub(crate) fn run(arguments: &[OsString]) -> Result<(), Failure> {
             .map_err(Failure::io("printing the help"));
     }
     // Cargo unifies features per invocation. Building the benchmark separately keeps its features out of the server.
-    let [idemd, walctl] = build("release", &["idem-server", "walctl"], ["idemd", "walctl"])?;
-    let [bench] = build("release", &["idem-testsuite"], ["bench"])?;
+    let [idemd, walctl] = build(&["--release"], &["idem-server", "walctl"], ["idemd", "walctl"])?;
+    let [bench] = build(&["--release"], &["idem-testsuite"], ["bench"])?;
     let status = Command::new(bench)
         .args(arguments)
         .arg("--idemd")

@@ -19,16 +19,17 @@ pub(crate) fn workspace() -> PathBuf {
         .to_owned()
 }
 
-/// Builds `packages` with `profile` and returns the paths of the executables `names`.
+/// Builds `packages` with the cargo `flags` and returns the paths of the executables `names`.
 pub(crate) fn build<const N: usize>(
-    profile: &str,
+    flags: &[&str],
     packages: &[&str],
     names: [&str; N],
 ) -> Result<[PathBuf; N], Failure> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
     let output = Command::new(cargo)
         .current_dir(workspace())
-        .args(["build", "--bins", "--profile", profile])
+        .args(["build", "--bins"])
+        .args(flags)
         .args(packages.iter().flat_map(|package| ["--package", package]))
         .args(["--message-format", "json-render-diagnostics"])
         .stdin(Stdio::null())

@@ -29,6 +29,8 @@ const LONG: &[(&str, &str)] = &[
     ("IDEM_FUZZ_ROUNDS", "100"),
     // More kills of replicas and primaries, and outages of a minute.
     ("IDEM_REPLICATION_LONG", "1"),
+    // Ten failovers in a row, the complete model searches and 10,000 simulated clusters.
+    ("IDEM_CLUSTER_LONG", "1"),
 ];
 
 /// Runs `.ci/run` and waits for it.

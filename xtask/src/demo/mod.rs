@@ -35,7 +35,19 @@ const RESULT: &str = r#"{"charge":"ch_42","paid":true}"#;
 /// Builds the binaries and runs the demo in a temporary directory.
 pub(crate) fn run() -> Result<(), Failure> {
     say("Building idemd and walctl.")?;
-    let [idemd, walctl] = binaries::build("dev", &["idem-server", "walctl"], ["idemd", "walctl"])?;
+    // The demo needs no cluster, so it skips Raft's dependencies. Its own target directory keeps that build from replacing
+    // target/debug/idemd. The shared build directory lets cargo reuse compiled crates.
+    let target = std::env::current_exe().map_err(Failure::io("locating the target directory"))?;
+    let target = target.ancestors().nth(2).expect("xtask is in target/debug");
+    let flags = [
+        "--no-default-features",
+        &format!("--target-dir={}", target.join("demo").display()),
+        &format!(
+            "--config=build.build-dir={}",
+            serde_json::json!(target.to_string_lossy())
+        ),
+    ];
+    let [idemd, walctl] = binaries::build(&flags, &["idem-server", "walctl"], ["idemd", "walctl"])?;
     let directory =
         TempDir::with_prefix("idemd-demo-").map_err(Failure::io("creating a temporary directory"))?;
     let begun = Instant::now();
