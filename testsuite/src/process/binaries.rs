@@ -14,7 +14,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 /// Separate builds of these packages would select different features and compile shared dependencies twice.
 const PACKAGES: [&str; 4] = ["-p", "idem-server", "-p", "walctl"];
 
-/// If this variable is 1, tests use the examples in the target directory without rebuilding them.
+/// If this variable is 1, tests use idemd, walctl and the examples in the target directory without rebuilding them.
 const BUILT_VARIABLE: &str = "IDEM_TEST_BUILT";
 
 /// The path of `idemd`, built with the test's profile.
@@ -33,8 +33,7 @@ pub fn walctl() -> &'static Path {
 pub fn example(package: &str, name: &str) -> PathBuf {
     static BUILT: Mutex<Vec<String>> = Mutex::new(Vec::new());
     let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_built = std::env::var_os(BUILT_VARIABLE).is_some_and(|value| value == "1");
-    if let Some(cargo) = cargo().filter(|_| !is_built)
+    if let Some(cargo) = cargo().filter(|_| !is_built())
         && !built.iter().any(|done| done == package)
     {
         let mut command = cargo_build(&cargo);
@@ -56,6 +55,10 @@ pub fn sabotaged_idemd() -> &'static Path {
             .env("CARGO_BUILD_BUILD_DIR", target_directory())
             .args(PACKAGES);
         command.args(["--bin", "idemd", "--features", "idem-server/sabotage"]);
+        // The feature recompiles these crates, and optimizing them would take longer than their tests.
+        for package in ["idem-engine", "idem-replica", "idem-server", "idem-wal"] {
+            command.arg(format!("--config=profile.dev.package.{package}.opt-level=0"));
+        }
         run(command.arg("--target-dir").arg(&target));
         target.join("debug").join(executable_name("idemd"))
     })
@@ -71,10 +74,14 @@ pub fn target_directory() -> PathBuf {
 
 fn located(name: &str) -> PathBuf {
     static BUILT: OnceLock<()> = OnceLock::new();
-    if let Some(cargo) = cargo() {
+    if let Some(cargo) = cargo().filter(|_| !is_built()) {
         BUILT.get_or_init(|| build(&cargo));
     }
     existing(profile_directory().join(executable_name(name)))
+}
+
+fn is_built() -> bool {
+    std::env::var_os(BUILT_VARIABLE).is_some_and(|value| value == "1")
 }
 
 fn existing(path: PathBuf) -> PathBuf {
