@@ -25,6 +25,14 @@ struct Node {
 /// The delay of a proposal in milliseconds, its primary and its members.
 type Proposal = Option<(u64, NodeId, Vec<NodeId>)>;
 
+fn voter(id: NodeId) -> Voter {
+    Voter {
+        id,
+        address: id.to_string(),
+        is_witness: false,
+    }
+}
+
 impl Node {
     fn new(primary: NodeId, members: &[NodeId], has_unproven_tail: bool) -> Node {
         let timeouts = Timeouts {
@@ -42,12 +50,7 @@ impl Node {
             members: members.iter().copied().collect(),
             minimum: 2,
         };
-        let voters = [A, B, C].map(|id| Voter {
-            id,
-            address: id.to_string(),
-            is_witness: false,
-        });
-        assert!(coordinator.learn(&register, &voters));
+        assert!(coordinator.learn(&register, &[A, B, C].map(voter)));
         let mut node = Node {
             coordinator,
             log: LogState {
@@ -142,6 +145,14 @@ fn a_silent_member_is_removed_exactly_at_the_member_timeout() {
         "the proposal is repeated"
     );
     assert_eq!(node.coordinator.rules().committed().lsn.get(), END);
+}
+
+#[test]
+fn a_member_that_is_no_longer_a_voter_is_removed_without_a_timeout() {
+    let mut node = Node::primary(&[A, B, C]);
+    let register = node.coordinator.rules().register().clone();
+    assert!(!node.coordinator.learn(&register, &[A, B].map(voter)));
+    assert_eq!(node.run(9000, |node| node.acks(&[B])), Some((1, A, vec![A, B])));
 }
 
 #[test]

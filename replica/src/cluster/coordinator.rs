@@ -220,7 +220,7 @@ impl Coordinator {
             return None;
         }
         let proposal = match &self.supervisor {
-            Some(supervisor) => supervisor.proposal(&mut self.rules, log, self.minimum)?,
+            Some(supervisor) => supervisor.proposal(&mut self.rules, &self.data_nodes, log, self.minimum)?,
             None if self.rules.is_primary() => return None,
             None => self
                 .election

@@ -207,7 +207,13 @@ impl Supervisor {
     }
 
     /// The most urgent change of the register. `minimum` is the value that fits the present voters.
-    pub(super) fn proposal(&self, rules: &mut Rules, log: LogState, minimum: usize) -> Option<Register> {
+    pub(super) fn proposal(
+        &self,
+        rules: &mut Rules,
+        data_nodes: &BTreeSet<NodeId>,
+        log: LogState,
+        minimum: usize,
+    ) -> Option<Register> {
         // A stalled primary must not remove the member that will replace it.
         if self.is_stalled() {
             return None;
@@ -226,15 +232,16 @@ impl Supervisor {
         }
         // A removal that releases no reply would only leave fewer candidates for a failover. A primary that is cut
         // off sees its members become late shortly after one another, so the remaining ones must be far from late.
-        let is_prompt = |node: &NodeId| self.delay(*node) < self.timeouts.member / 2;
+        let is_prompt =
+            |node: &NodeId| data_nodes.contains(node) && self.delay(*node) < self.timeouts.member / 2;
         let removal_helps = self.members_in_reach(rules).filter(is_prompt).count() >= rules.removal_floor();
+        // A node that is no longer a voter will never acknowledge again.
+        let is_lost = |node| self.delay(node) >= self.timeouts.member || !data_nodes.contains(&node);
         let change = self
             .probes
             .keys()
             .find_map(|&node| match rules.register().members.contains(&node) {
-                true if removal_helps && self.delay(node) >= self.timeouts.member => {
-                    rules.propose_removal(node)
-                }
+                true if removal_helps && is_lost(node) => rules.propose_removal(node),
                 false if self.is_in_reach(node) => rules.propose_addition(node),
                 _ => None,
             });
