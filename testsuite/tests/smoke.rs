@@ -342,7 +342,6 @@ fn info_has_the_documented_fields_and_counts_outcomes() {
         ("wal_segments", 1),
         ("connected_slaves", 0),
         ("connected_clients", 1),
-        ("fenced", 0),
         ("clock_ahead_ms", 0),
         ("loading", 0),
     ] {

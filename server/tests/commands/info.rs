@@ -44,7 +44,6 @@ fn info() {
         "tcp_port:6379",
         "loading:0",
         "clock_ahead_ms:0",
-        "fenced:0",
         "connected_slaves:0",
         "idem_acquired:1",
         "idem_records:1",

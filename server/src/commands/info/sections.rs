@@ -212,7 +212,6 @@ pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
             format_args!("ip={ip},port={port},state={state},offset={offset},lag={lag}"),
         );
     }
-    page.line("fenced", 0);
     let is_paused = context
         .cluster()
         .is_ok_and(|overview| overview.cluster.is_paused());
