@@ -22,14 +22,14 @@ pub enum LinkError {
     /// The peer rejected the link.
     #[error("the other node refused the link: {0}")]
     Refused(String),
-    /// A cluster node has rejected a replica outside the cluster, because it is not a working primary.
+    /// The peer rejected the link because it is not a working primary.
     #[error("the other node refused the link: {text}")]
     Redirected {
         /// The node's reason.
         text: String,
         /// The primary, if the node sees one.
         primary: Option<Address>,
-        /// The cluster's voters.
+        /// The voters of its cluster. The list is empty outside a cluster.
         nodes: NodeList,
     },
     /// The primary has an unrelated log.
@@ -52,6 +52,9 @@ pub enum LinkError {
     /// The other node is not the primary that the cluster's register names.
     #[error("the other node is not the primary of epoch {0}")]
     Fenced(u64),
+    /// This node rejected the link.
+    #[error("refused: {0}")]
+    Rejected(String),
     /// A cluster node must truncate its log before it can follow.
     #[error("the replica's log differs from the primary's log after lsn {0}")]
     Diverged(Lsn),

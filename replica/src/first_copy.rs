@@ -262,6 +262,14 @@ impl LocalLog {
             .map_or(Ok(()), |mut group| self.opened.writer.write(&mut group))
     }
 
+    /// Stores the primary that a server on this directory would follow.
+    pub fn set_primary(&self, primary: &Address, nodes: &NodeList) -> Result<(), LinkError> {
+        Ok(self
+            .opened
+            .control
+            .try_update(|control| control.primary_address = nodes.join(primary))?)
+    }
+
     /// Syncs the log and returns its end.
     pub fn sync(&mut self) -> Result<Lsn, LinkError> {
         Ok(self.opened.writer.sync()?)

@@ -231,8 +231,8 @@ impl Follower {
     fn redirection(&self, text: String, primary: &str) -> LinkError {
         let nodes = NodeList::of(&self.primary);
         match self.check_start_over() {
-            _ if nodes.is_empty() || self.fence.is_some() => LinkError::Refused(text),
-            Err(error @ LinkError::OtherCluster { .. }) => error,
+            _ if self.fence.is_some() => LinkError::Refused(text),
+            Err(error @ LinkError::OtherCluster { .. }) if !nodes.is_empty() => error,
             _ => LinkError::Redirected {
                 text,
                 primary: primary.parse().ok(),

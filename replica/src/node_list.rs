@@ -61,8 +61,11 @@ impl NodeList {
     }
 
     /// The address to try after the link to `failed` has ended with `error`. A redirection also updates the list.
+    /// Outside a cluster, only REPLICAOF changes the address.
     pub fn next_after(&mut self, failed: &Address, error: &LinkError) -> Address {
-        if let LinkError::Redirected { primary, nodes, .. } = error {
+        if let LinkError::Redirected { primary, nodes, .. } = error
+            && !nodes.is_empty()
+        {
             self.clone_from(nodes);
             if let Some(primary) = primary {
                 return primary.clone();

@@ -165,7 +165,7 @@ fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError>
         return Ok(replica);
     };
     link.refuse(code, text.clone(), primary_address);
-    Err(LinkError::Protocol(text))
+    Err(LinkError::Rejected(text))
 }
 
 /// Opens the log where the stream begins. Also returns the reason if the replica must start over.

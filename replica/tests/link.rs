@@ -307,7 +307,7 @@ fn an_outside_replica_trusts_only_a_later_epoch_and_only_its_own_cluster() {
     assert!(matches!(
         errors,
         [
-            LinkError::Refused(_),
+            LinkError::Redirected { .. },
             LinkError::Redirected { primary: Some(_), .. },
             LinkError::OtherCluster { .. }
         ]

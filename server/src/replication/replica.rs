@@ -244,7 +244,9 @@ impl Core {
     }
 
     pub(super) fn link_failed(&mut self, error: &LinkError, now: Instant) {
-        if let LinkError::Redirected { nodes, .. } = error {
+        if let LinkError::Redirected { nodes, .. } = error
+            && !nodes.is_empty()
+        {
             self.learn_nodes(nodes);
         }
         let in_cluster = self.state.replication.cluster.is_some();

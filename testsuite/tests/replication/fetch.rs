@@ -97,3 +97,39 @@ fn fetch_keeps_a_copy_that_it_cannot_continue() {
     assert_eq!(exit_code(&fetch(primary.address, &copy, None)), Some(7));
     assert_eq!(walctl::dump(&copy, &[]).lines, records);
 }
+
+#[test]
+fn fetch_follows_a_switch_and_stores_the_new_primary() {
+    let old = Node::primary(options());
+    let (new, mut copy) = (
+        Node::replica(old.address, options()),
+        Node::new("copy", options()),
+    );
+    let streaming = fetch(old.address, &copy.data, None);
+    let write = |primary: &Node| {
+        primary.ask("INCR n");
+        wait_until("the copy has the write", || {
+            end_lsn(&copy.data) == Some(primary.number("wal_lsn"))
+        });
+    };
+    // The second write arrives after the first copy, on an established link.
+    write(&old);
+    write(&old);
+    new.catch_up(&old);
+    old.follow(new.address);
+    new.promote();
+    write(&new);
+    drop(streaming);
+    copy.start();
+    copy.catch_up(&new);
+}
+
+#[test]
+fn fetch_refuses_a_directory_with_other_files() {
+    let primary = Node::primary(options());
+    assert_eq!(
+        exit_code(&fetch(primary.address, primary.dir.path(), Some(1))),
+        Some(1)
+    );
+    assert!(!primary.dir.path().join("wal").exists());
+}

@@ -1,6 +1,6 @@
 //! `walctl fetch`: streams a primary's log into a directory, with the code that replicas use.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use idem_protocol::control::Role;
@@ -25,7 +25,7 @@ use crate::{output_guard, parse};
 const HELP: &str = "\
 walctl connects as an observer: the primary does not count it as a replica. The first run copies the newest snapshot \
 and the log after it. A later run resumes at the end of DIR. Without --until-lsn, walctl runs until it is killed. It \
-reconnects when an established link fails.
+reconnects when an established link fails, and follows a primary that has become a replica to its successor.
 
 walctl never removes or replaces data in DIR. It exits with 6 if the primary belongs to another cluster, and with 7 if \
 the primary cannot continue DIR's log. Every walctl command reads DIR, and idemd starts on it as a replica.
@@ -65,7 +65,13 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 Some(at),
             ) => {
                 note!("{primary}: {error}; reconnecting");
-                primary = nodes.next_after(&primary, &error);
+                primary = match error {
+                    // No operator or Sentinel reconfigures a fetch, so it also follows a promotion outside a cluster.
+                    LinkError::Redirected {
+                        primary: Some(new), ..
+                    } => new,
+                    _ => nodes.next_after(&primary, &error),
+                };
                 log.seal().context(&dir)?;
                 std::thread::sleep(nodes.retry_delay(at.elapsed()));
             }
@@ -111,6 +117,7 @@ fn open(args: &Args, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
     };
     let report = recovery::verify_log(&storage, &options, &mut NullSink);
     if report.verdict == Verdict::New {
+        check_unused(&args.into)?;
         let params = CopyParams {
             cluster_node: None,
             primary: args.addr.clone(),
@@ -142,6 +149,24 @@ fn open(args: &Args, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
         recovery::open(&storage, report, open_params()).context(&dir)?,
         storage,
     ))
+}
+
+/// Accepts only the entries that an interrupted first copy or a new file system can leave.
+fn check_unused(dir: &Path) -> Result<()> {
+    for entry in std::fs::read_dir(dir).context(dir.display())? {
+        let name = entry.context(dir.display())?.file_name();
+        if !["wal", "snap", "next", "control.tmp", "lost+found"]
+            .iter()
+            .any(|known| name == *known)
+        {
+            return Err(Error::usage(format!(
+                "{} contains {} and no log; fetch into a new directory",
+                dir.display(),
+                name.display()
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// The reason why a link ended.
@@ -186,7 +211,11 @@ fn follow(
                 log.append(&records, until)?;
                 handle.advance(log.sync()?);
             }
-            Step::Continue(_) => *nodes = NodeList::of(receiver.primary()),
+            Step::Continue(lsn) => {
+                *nodes = NodeList::of(receiver.primary());
+                log.set_primary(primary, nodes)?;
+                note!("following {primary} from lsn {lsn}");
+            }
             _ => log.seal()?,
         }
         *last_up = Some(Instant::now());
