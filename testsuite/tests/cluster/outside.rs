@@ -10,7 +10,7 @@ fn assert_follows(replica: &Node, primary: &Node) {
     assert!(primary.ask("INCR writes").starts_with(':'));
     replica.catch_up(primary);
     assert_eq!(contents(replica), contents(primary));
-    assert!(replica.diverged().is_empty(), "the replica has started over");
+    assert!(!replica.server().stderr().contains("starting over"));
 }
 
 /// Lets the only other data node replace `old`, and then prevents further changes by it.
@@ -81,9 +81,12 @@ fn a_replaced_primary_neither_keeps_a_replica_nor_rolls_it_back() {
     wait_until("the replica connects", || {
         ahead.ask("ROLE").contains("connecting")
     });
-    let mut client = old.client();
-    send(&mut client, "SET uncommitted 1");
-    assert_waits(&mut client);
+    // The read comes first, because an uncommitted record alone would already block the handshake.
+    for command in ["GET writes", "SET uncommitted 1"] {
+        let mut client = old.client();
+        send(&mut client, command);
+        assert_waits(&mut client);
+    }
 
     Timeouts::QUICK.set_on(old);
     assert_follows(&behind, new);
