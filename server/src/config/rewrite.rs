@@ -267,7 +267,16 @@ mod tests {
     #[test]
     fn every_option_round_trips() {
         let changed = |row: &crate::config::table::OptionRow| {
-            let values = ["7", "1500", "9mb", "no", "yes", "everysec", "debug", "allkeys-lru"];
+            let values = [
+                "7",
+                "1500",
+                "9mb",
+                "no",
+                "yes",
+                "everysec",
+                "debug",
+                "allkeys-lru",
+            ];
             values.into_iter().find_map(|value| {
                 let mut options = Options::default();
                 (row.set)(&mut options, value).ok()?;
