@@ -9,7 +9,7 @@ use std::borrow::Cow;
 /// A failed call to the store.
 ///
 /// Check [`may_have_run`](Error::may_have_run): a failed BEGIN may still have acquired the record, and a failed
-/// COMPLETE may still have stored the result. This crate never retries a command.
+/// COMPLETE may still have stored the result. This crate never resends such a command.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
@@ -32,7 +32,7 @@ pub enum ErrorKind {
     NotWritable,
     /// The node is out of memory or disk space (`OOM`, `MISCONF`). Transient.
     NoSpace,
-    /// Too few replicas (`NOREPLICAS`). Transient. After a replication timeout, the write was applied and may survive.
+    /// Too few replicas (`NOREPLICAS`). Transient. An idemd cluster replies this before it executes the command.
     NoReplicas,
     /// The key holds another type (`WRONGTYPE`), or its record has no deadline.
     WrongType,

@@ -5,7 +5,7 @@
 //! * After a failure to connect, [`may_have_run`](crate::Error::may_have_run) is false.
 //! * Concurrent calls share one connection attempt and fail with it. There is no backoff or queue.
 //! * A lost connection is never reused, so the first call after a server restart works.
-//! * Commands are never retried.
+//! * A command that may have run is never resent. In a cluster, a command that the old primary rejected is resent once.
 //!
 //! Each tokio runtime gets its own connection, because a task of that runtime drives it. A shared connection would
 //! stall while that runtime is idle, and close when it shuts down.
@@ -23,18 +23,23 @@ use futures_util::future::{BoxFuture, Shared};
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::{
     AsyncConnectionConfig, Client, Cmd, ErrorKind, Pipeline, ProtocolVersion, PushInfo, PushKind, RedisError,
-    RedisFuture, RedisResult, ServerErrorKind, Value,
+    RedisFuture, RedisResult, ServerError, Value,
 };
 use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tokio::task;
 
 use crate::classify::NotSent;
+use crate::discovery::find_primary;
+use crate::error::Error;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Long enough for a failover with the default timeouts of the server.
+const CLUSTER_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Long enough for a slow sync. A BEGIN that times out may leave its key pending.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// A connection to one server. It connects on the first command, and again on the first command after a disconnect.
+/// A connection to one server, or to the primary of a cluster. It connects on the first command, and again on the first
+/// command after a disconnect.
 ///
 /// Clones share one multiplexed connection per tokio runtime. Commands need a runtime; construction does not. Pub/Sub
 /// is not supported.
@@ -43,8 +48,15 @@ pub struct LazyConnection {
     shared: Arc<Settings>,
 }
 
+#[derive(Clone)]
+enum Target {
+    Server(Box<Client>),
+    /// At least one node.
+    Cluster(Vec<Client>),
+}
+
 struct Settings {
-    client: Client,
+    target: Target,
     connect_timeout: Duration,
     response_timeout: Duration,
     /// `CLIENT DURABILITY REPLICAS`, or 0.
@@ -71,7 +83,7 @@ struct Link {
 }
 
 impl fmt::Debug for LazyConnection {
-    /// Omits the client, because its URL may contain a password.
+    /// Omits the target, because a URL may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LazyConnection")
             .field("connect_timeout", &self.shared.connect_timeout)
@@ -103,39 +115,61 @@ impl LazyConnection {
             let error = "timeouts must be greater than zero";
             return Err((ErrorKind::InvalidClientConfig, error).into());
         }
-        let info = client.get_connection_info().clone();
-        let redis = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
-        Ok(LazyConnection {
+        let target = Target::Server(Box::new(with_resp3(client)?));
+        Ok(LazyConnection::build(
+            target,
+            (connect_timeout, response_timeout),
+            0,
+        ))
+    }
+
+    /// A connection that follows the primary of an idemd cluster. Does not connect yet.
+    /// [`RedisStore::open_cluster`](crate::RedisStore::open_cluster) describes a failover. Pipelines are never resent.
+    ///
+    /// # Errors
+    /// `nodes` is empty, or the clients select different databases.
+    pub fn cluster(nodes: &[Client]) -> RedisResult<LazyConnection> {
+        // With different databases, a failover would hide every record.
+        if nodes.is_empty() || nodes.iter().any(|node| database(node) != database(&nodes[0])) {
+            let error = "list at least one node, and the same database for all nodes";
+            return Err((ErrorKind::InvalidClientConfig, error).into());
+        }
+        let target = Target::Cluster(nodes.iter().map(with_resp3).collect::<RedisResult<_>>()?);
+        Ok(LazyConnection::build(
+            target,
+            (CLUSTER_CONNECT_TIMEOUT, RESPONSE_TIMEOUT),
+            0,
+        ))
+    }
+
+    fn build(
+        target: Target,
+        (connect_timeout, response_timeout): (Duration, Duration),
+        replicas: u8,
+    ) -> LazyConnection {
+        LazyConnection {
             shared: Arc::new(Settings {
-                client: Client::open(info.set_redis_settings(redis))?,
+                target,
                 connect_timeout,
                 response_timeout,
-                replicas: 0,
+                replicas,
                 links: Mutex::default(),
             }),
-        })
+        }
     }
 
     /// Returns a new connection whose replies wait until `replicas` replicas have synced the data that they reveal. It
     /// sends `CLIENT DURABILITY` after each connect. 0 turns this off.
     pub fn with_replicas(&self, replicas: u8) -> LazyConnection {
-        let settings = Settings {
-            client: self.shared.client.clone(),
-            replicas,
-            links: Mutex::default(),
-            ..*self.shared
-        };
-        LazyConnection {
-            shared: Arc::new(settings),
-        }
+        LazyConnection::build(self.shared.target.clone(), self.timeouts(), replicas)
     }
 
-    pub(crate) fn replicas(&self) -> u8 {
-        self.shared.replicas
-    }
-
-    pub(crate) fn client(&self) -> &Client {
-        &self.shared.client
+    pub(crate) fn with_new_timeouts(&self, connect: Duration, response: Duration) -> LazyConnection {
+        LazyConnection::build(
+            self.shared.target.clone(),
+            (connect, response),
+            self.shared.replicas,
+        )
     }
 
     pub(crate) fn timeouts(&self) -> (Duration, Duration) {
@@ -177,6 +211,23 @@ impl LazyConnection {
             }
         }
     }
+
+    async fn send(&self, cmd: &Cmd) -> RedisResult<Value> {
+        let (mut connection, link) = self.connected().await?;
+        let result = connection.req_packed_command(cmd).await;
+        link.check_result(result.as_ref().map(std::slice::from_ref));
+        result
+    }
+}
+
+fn with_resp3(client: &Client) -> RedisResult<Client> {
+    let info = client.get_connection_info().clone();
+    let redis = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
+    Client::open(info.set_redis_settings(redis))
+}
+
+fn database(client: &Client) -> i64 {
+    client.get_connection_info().redis_settings().db()
 }
 
 /// Yields twice: once to poll the sockets, and once more because `block_on` polls its future before other tasks.
@@ -200,8 +251,12 @@ impl Settings {
                 }
                 Ok::<(), redis::aio::SendError>(())
             });
-        let (client, replicas) = (self.client.clone(), self.replicas);
+        let (target, replicas, limit) = (self.target.clone(), self.replicas, self.connect_timeout);
         let task = tokio::spawn(async move {
+            let client = match target {
+                Target::Server(client) => *client,
+                Target::Cluster(nodes) => find_primary(&nodes, limit).await?,
+            };
             let mut connection = client
                 .get_multiplexed_async_connection_with_config(&config)
                 .await?;
@@ -242,31 +297,44 @@ impl Link {
 
     /// Marks the link as lost after a connection error. This includes timeouts, because TCP can take 15 minutes to
     /// detect a dead peer.
-    fn check_result<T>(&self, result: &RedisResult<T>) {
-        if result.as_ref().err().is_some_and(needs_reconnect) {
+    fn check_result(&self, result: Result<&[Value], &RedisError>) {
+        let is_lost = match result {
+            // The `redis` crate returns most error replies as values.
+            Ok(replies) => replies.iter().any(
+                |reply| matches!(reply, Value::ServerError(error) if needs_reconnect(&error.clone().into())),
+            ),
+            Err(error) => needs_reconnect(error),
+        };
+        if is_lost {
             self.mark_lost();
         }
     }
 }
 
 fn needs_reconnect(error: &RedisError) -> bool {
+    let replies = error.clone().into_server_errors();
     error.is_io_error()
         || error.is_unrecoverable_error()
-        // The primary was demoted. Its host name may now resolve to the new primary.
-        || error.kind() == ErrorKind::Server(ServerErrorKind::ReadOnly)
+        || replies.is_some_and(|replies| replies.iter().any(|(_, reply)| may_be_demoted(reply)))
+}
+
+/// Another node may be the primary now. The host name of a single server may resolve to that node.
+fn may_be_demoted(reply: &ServerError) -> bool {
+    matches!(reply.code(), "READONLY" | "NOREPLICAS")
 }
 
 impl ConnectionLike for LazyConnection {
     fn req_packed_command<'a>(&'a mut self, cmd: &'a Cmd) -> RedisFuture<'a, Value> {
         async move {
-            let (mut connection, link) = self.connected().await?;
-            let result = connection.req_packed_command(cmd).await;
-            // The `redis` crate returns error replies as values here.
-            match &result {
-                Ok(Value::ServerError(error)) => link.check_result(&Err::<(), _>(error.clone().into())),
-                _ => link.check_result(&result),
+            let reply = self.send(cmd).await?;
+            // Otherwise a planned switchover would reject COMPLETE and leave finished operations pending.
+            if let (Target::Cluster(_), Value::ServerError(error)) = (&self.shared.target, &reply)
+                && may_be_demoted(error)
+                && !Error::from_command(error.clone().into()).may_have_run()
+            {
+                return self.send(cmd).await;
             }
-            result
+            Ok(reply)
         }
         .boxed()
     }
@@ -280,13 +348,16 @@ impl ConnectionLike for LazyConnection {
         async move {
             let (mut connection, link) = self.connected().await?;
             let result = connection.req_packed_commands(pipeline, offset, count).await;
-            link.check_result(&result);
+            link.check_result(result.as_deref());
             result
         }
         .boxed()
     }
 
     fn get_db(&self) -> i64 {
-        self.shared.client.get_connection_info().redis_settings().db()
+        match &self.shared.target {
+            Target::Server(client) => database(client),
+            Target::Cluster(nodes) => database(&nodes[0]),
+        }
     }
 }

@@ -24,7 +24,7 @@
 //! * The *fingerprint* identifies the request's contents. The same key with a different fingerprint is a conflict.
 //! * The *owner* identifies one attempt, never a worker.
 //! * The *retention* is the lifetime of the record, counted from BEGIN.
-//! * A *store* holds the records: [`RedisStore`] for a server, [`MemoryStore`] for tests.
+//! * A *store* holds the records: [`RedisStore`] for a server or a cluster, [`MemoryStore`] for tests.
 //!
 //! # Main types
 //! * [`IdempotentExecutor`] runs work, stores its result and replays it.
@@ -32,7 +32,7 @@
 //! * [`Error`] reports whether a command may have run, and whether a retry can succeed.
 //!
 //! # Invariants
-//! * Each command is sent once. A lost reply is an error with [`Error::may_have_run`] set.
+//! * A command that may have run is never resent. A lost reply is an error with [`Error::may_have_run`] set.
 //! * Arguments are validated before anything is sent.
 //! * Logs, metrics and errors contain no keys, values or tokens.
 //!
@@ -40,6 +40,8 @@
 //! A RESP implementation, a connection pool, automatic retries, deletion of results, and lease renewal.
 //!
 //! # Features
+//! An idemd cluster needs no feature; see [`RedisStore::open_cluster`].
+//!
 //! `cluster`, `sentinel`, `connection-manager` and `tls` enable the matching features of the `redis` crate. With `tls`,
 //! the application must install a rustls crypto provider, or every call to a `rediss://` URL fails.
 #![forbid(unsafe_code)]
@@ -47,6 +49,7 @@
 mod classify;
 mod codec;
 mod commands;
+mod discovery;
 mod error;
 mod executor;
 mod lazy;

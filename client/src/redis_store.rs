@@ -36,6 +36,25 @@ impl RedisStore {
         RedisStore::from_client(&Client::open(server).map_err(Error::from_address)?)
     }
 
+    /// Creates a store that follows the primary of an idemd cluster. `nodes` are addresses as for [`RedisStore::open`].
+    ///
+    /// The store searches for the primary again after `READONLY`, `NOREPLICAS`, a timeout or a closed connection. Calls
+    /// wait for that search, at most for the connect timeout. The store resends a command once if the old primary rejected
+    /// it. It never resends a command whose reply was lost.
+    ///
+    /// ```
+    /// let store = idem_client::RedisStore::open_cluster(["redis://a:6379", "redis://b:6379", "redis://c:6379"])?;
+    /// # Ok::<(), idem_client::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// `nodes` is empty, an address is invalid, or the addresses select different databases.
+    pub fn open_cluster(nodes: impl IntoIterator<Item: IntoConnectionInfo>) -> Result<RedisStore, Error> {
+        let nodes: Result<Vec<Client>, _> = nodes.into_iter().map(Client::open).collect();
+        let connection = LazyConnection::cluster(&nodes.map_err(Error::from_address)?)?;
+        Ok(RedisStore::from_connection(connection))
+    }
+
     /// Creates a store with the address and settings of `client`.
     ///
     /// # Errors
@@ -45,7 +64,7 @@ impl RedisStore {
         Ok(RedisStore::from_connection(connection))
     }
 
-    /// Sets the connect timeout (default: 2 s). Existing clones are not affected.
+    /// Sets the connect timeout (default: 2 s, or 5 s for a cluster). Existing clones are not affected.
     ///
     /// # Errors
     /// The timeout is zero.
@@ -74,8 +93,9 @@ impl RedisStore {
         if connect.is_zero() || response.is_zero() {
             return Err(Error::invalid("timeouts must be greater than zero"));
         }
-        let connection = LazyConnection::with_timeouts(self.connection.client(), connect, response)?;
-        Ok(RedisStore::from_connection(connection).with_replicas(self.connection.replicas()))
+        Ok(RedisStore::from_connection(
+            self.connection.with_new_timeouts(connect, response),
+        ))
     }
 }
 

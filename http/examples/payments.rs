@@ -48,6 +48,14 @@ struct Flags {
     /// The idempotency store: HOST:PORT of an idemd, or a redis:// URL. It may be down at startup.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:6379")]
     store: String,
+    /// Use a cluster instead of --store: the comma-separated addresses of its nodes.
+    #[arg(
+        long,
+        value_name = "ADDRESSES",
+        value_delimiter = ',',
+        conflicts_with = "store"
+    )]
+    cluster_nodes: Vec<String>,
     /// The address to listen on; port 0 picks a free port.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8080")]
     listen: SocketAddr,
@@ -112,15 +120,26 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn serve(flags: Flags) -> Result<(), Box<dyn std::error::Error>> {
-    let address = if flags.store.contains("://") {
-        flags.store
-    } else {
-        format!("redis://{}", flags.store)
+fn open_store(flags: &Flags) -> Result<RedisStore, String> {
+    let url = |address: &String| {
+        if address.contains("://") {
+            address.clone()
+        } else {
+            format!("redis://{address}")
+        }
     };
+    if flags.cluster_nodes.is_empty() {
+        RedisStore::open(url(&flags.store)).map_err(|error| format!("--store: {error}"))
+    } else {
+        RedisStore::open_cluster(flags.cluster_nodes.iter().map(url))
+            .map_err(|error| format!("--cluster-nodes: {error}"))
+    }
+}
+
+async fn serve(flags: Flags) -> Result<(), Box<dyn std::error::Error>> {
     let response_timeout = Duration::from_millis(flags.response_timeout_ms);
     // Neither the store nor the layer connects yet.
-    let store = RedisStore::open(address.as_str()).map_err(|error| format!("--store: {error}"))?;
+    let store = open_store(&flags)?;
     let once = IdempotencyLayer::builder(store, flags.namespace, principal, tenant)
         .profile(match flags.profile {
             ProfileName::Standard => Profile::Standard,

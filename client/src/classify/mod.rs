@@ -1,7 +1,7 @@
 //! Converts errors of the `redis` crate into [`Error`], and decides whether the command may have run.
 //!
 //! * An error reply to a single command means that nothing was written. The exceptions are unknown error codes, and any
-//!   `NOREPLICAS` other than "not enough".
+//!   `NOREPLICAS` that says neither "not enough" nor "not executed".
 //! * After a socket error, the command may have run, unless connecting failed ([`NotSent`]).
 //! * After an error in a pipeline or transaction, some commands may have run. Even a queueing error proves nothing: the
 //!   server may have rejected `MULTI`, and some errors do not abort `EXEC`.
@@ -165,7 +165,10 @@ fn classify_reply(code: &str, detail: Option<&str>) -> Classification {
         "READONLY" | "MASTERDOWN" | "LOADING" | "BUSY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN"
         | "FAILOVER" => (ErrorKind::NotWritable, false),
         "OOM" | "MISCONF" => (ErrorKind::NoSpace, false),
-        "NOREPLICAS" => (ErrorKind::NoReplicas, !starts_with("not enough")),
+        "NOREPLICAS" => (
+            ErrorKind::NoReplicas,
+            !starts_with("not enough") && !detail.contains("not executed"),
+        ),
         "WRONGTYPE" => (ErrorKind::WrongType, false),
         "NOAUTH" | "WRONGPASS" | "NOPERM" | "DENIED" => (ErrorKind::Denied, false),
         "NOPROTO" => (ErrorKind::Unsupported, false),

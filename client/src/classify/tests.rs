@@ -60,6 +60,12 @@ fn error_replies_are_classified_by_code_and_text() {
             true,
             true,
         ),
+        (
+            "NOREPLICAS Too few members of the cluster are in reach; the command was not executed.",
+            NoReplicas,
+            true,
+            false,
+        ),
         ("NOREPLICAS", NoReplicas, true, true),
         (
             "WRONGTYPE Operation against a key holding the wrong kind of value",

@@ -1,0 +1,101 @@
+//! Finds the primary of an idemd cluster.
+//!
+//! The search polls all listed nodes concurrently, so that a silent node does not delay it. A node counts only if it
+//! confirms that it serves commands. An isolated old primary still reports the role `master`, but not that state.
+//!
+//! Safety does not depend on the result: a replaced primary cannot acknowledge a command.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::select_ok;
+use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, InfoDict, RedisResult};
+use tokio::time::{sleep, timeout};
+
+use crate::error::Error;
+
+/// The limit for each connect and each reply. A node may name a primary that has stopped responding.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// One node's view of the primary.
+enum Primary {
+    ThisNode,
+    At(String, u16),
+    Unknown,
+}
+
+/// Waits at most `limit` for a primary. `nodes` must not be empty.
+pub(crate) async fn find_primary(nodes: &[Client], limit: Duration) -> RedisResult<Client> {
+    let searches = nodes.iter().map(|node| poll(node).boxed());
+    match timeout(limit, select_ok(searches)).await {
+        Ok(found) => found.map(|(primary, _)| primary),
+        Err(_) => {
+            let text = "found no primary that accepts commands; check the addresses, and NODES on a node";
+            Err(io::Error::new(io::ErrorKind::TimedOut, text).into())
+        }
+    }
+}
+
+/// Ends only with a primary or a permanent error.
+async fn poll(node: &Client) -> RedisResult<Client> {
+    loop {
+        match resolve(node).await {
+            Ok(Some(primary)) => return Ok(primary),
+            Err(error) if !Error::from(error.clone()).is_transient() => return Err(error),
+            Ok(None) | Err(_) => sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+/// Follows one referral, because the primary may have joined the cluster after the application started.
+async fn resolve(node: &Client) -> RedisResult<Option<Client>> {
+    Ok(match probe(node).await? {
+        Primary::ThisNode => Some(node.clone()),
+        Primary::At(host, port) => {
+            let named = with_address(node, host, port)?;
+            matches!(probe(&named).await?, Primary::ThisNode).then_some(named)
+        }
+        Primary::Unknown => None,
+    })
+}
+
+async fn probe(node: &Client) -> RedisResult<Primary> {
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(PROBE_TIMEOUT))
+        .set_response_timeout(Some(PROBE_TIMEOUT));
+    let mut connection = node.get_multiplexed_async_connection_with_config(&config).await?;
+    let info: InfoDict = redis::cmd("INFO")
+        .arg("replication")
+        .query_async(&mut connection)
+        .await?;
+    // Independent servers would each admit the same operation.
+    let Some(state) = info.get::<String>("cluster_state") else {
+        let text = "a listed server is not a cluster node; use RedisStore::open for a single server";
+        return Err((ErrorKind::InvalidClientConfig, text).into());
+    };
+    if info.get::<String>("role").as_deref() == Some("master") {
+        return Ok(if state == "ok" {
+            Primary::ThisNode
+        } else {
+            Primary::Unknown
+        });
+    }
+    let address: Option<(String, u16)> = redis::cmd("SENTINEL")
+        .arg(("get-master-addr-by-name", "idem"))
+        .query_async(&mut connection)
+        .await?;
+    Ok(address.map_or(Primary::Unknown, |(host, port)| Primary::At(host, port)))
+}
+
+/// Keeps the database, the credentials and the TLS settings of `node`.
+fn with_address(node: &Client, new_host: String, new_port: u16) -> RedisResult<Client> {
+    let info = node.get_connection_info().clone();
+    let mut address = info.addr().clone();
+    match &mut address {
+        ConnectionAddr::TcpTls { host, port, .. } => (*host, *port) = (new_host, new_port),
+        other => *other = ConnectionAddr::Tcp(new_host, new_port),
+    }
+    Client::open(info.set_addr(address))
+}
