@@ -20,6 +20,7 @@
 //!
 //! Tuning of either server beyond making them comparable.
 
+pub mod cluster;
 mod convert;
 pub mod disk;
 pub mod drive;
@@ -74,6 +75,14 @@ pub fn run(
             results
                 .replications
                 .push(replication::round(testbed, options, round)?);
+        }
+        if options.only.part("cluster") {
+            results
+                .cluster_rates
+                .extend(cluster::rates::round(testbed, options, round)?);
+            results
+                .write_gaps
+                .extend(cluster::gaps::round(testbed, options, round)?);
         }
         after_round(&results)?;
     }

@@ -8,12 +8,13 @@ use super::wire::Phase;
 use crate::process::Policy;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 15] = [
+const WORDS: [(&str, Kind); 16] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
     ("snapshot", Kind::Part),
     ("replication", Kind::Part),
+    ("cluster", Kind::Part),
     ("always", Kind::Policy),
     ("everysec", Kind::Policy),
     ("c1", Kind::Connections),
@@ -54,7 +55,7 @@ impl Filter {
         Ok(Filter(chosen))
     }
 
-    /// Whether the part `rates`, `latency`, `insert`, `snapshot` or `replication` is selected.
+    /// Whether the part `rates`, `latency`, `insert`, `snapshot`, `replication` or `cluster` is selected.
     pub fn part(&self, word: &str) -> bool {
         self.has(Kind::Part, word)
     }
@@ -64,7 +65,7 @@ impl Filter {
         self.has(Kind::Policy, policy.word())
     }
 
-    /// Whether `rates` runs with this shape.
+    /// Whether `rates` and `cluster` run with this shape.
     pub fn shape(&self, shape: Shape) -> bool {
         self.has(Kind::Connections, &format!("c{}", shape.connections))
             && self.has(Kind::Depth, &format!("d{}", shape.depth))

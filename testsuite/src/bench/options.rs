@@ -19,6 +19,8 @@ pub struct Options {
     pub snapshot_time: Duration,
     /// Whether to wait for a server's background work before measuring it.
     pub wait_for_idle: bool,
+    /// How often each fault of the part `cluster` occurs in a round.
+    pub fault_repetitions: usize,
     /// The selected parts.
     pub only: Filter,
 }

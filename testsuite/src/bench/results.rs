@@ -1,5 +1,7 @@
 //! The results of a benchmark run.
 
+use super::cluster::gaps::Gap;
+use super::cluster::rates::Rate;
 use super::latency::Latency;
 use super::million::{Insert, Snapshot};
 use super::rates::Run;
@@ -18,4 +20,8 @@ pub struct Results {
     pub snapshots: Vec<Snapshot>,
     /// Part `replication`.
     pub replications: Vec<Replication>,
+    /// Part `cluster`: throughput and latency.
+    pub cluster_rates: Vec<Rate>,
+    /// Part `cluster`: interruptions.
+    pub write_gaps: Vec<Gap>,
 }

@@ -144,6 +144,19 @@ impl Server {
         })
     }
 
+    /// Starts or restarts an idemd on the caller's core.
+    pub(super) fn start_with(dir: &Path, options: &IdemdOptions) -> Result<Server, Failure> {
+        let begun = Instant::now();
+        let (running, address) = spawn_idemd(dir, options)?;
+        Ok(Server {
+            running,
+            address,
+            dir: dir.to_owned(),
+            dialect: Dialect::Idem,
+            startup_time: begun.elapsed(),
+        })
+    }
+
     /// Sends a signal.
     pub fn signal(&self, signal: Signal) {
         match &self.running {
@@ -267,6 +280,14 @@ fn kill_with_parent() -> Vec<OsString> {
     words.iter().map(OsString::from).collect()
 }
 
+pub(super) fn idemd_options(testbed: &Testbed, policy: Policy) -> IdemdOptions {
+    IdemdOptions::for_binary(&testbed.idemd)
+        .through(kill_with_parent())
+        .policy(policy)
+        // Disable automatic snapshots, as automatic AOF rewrites are disabled for Redis.
+        .option("snapshot-wal-bytes", "1000gb")
+}
+
 fn start_idemd(
     testbed: &Testbed,
     policy: Policy,
@@ -274,11 +295,7 @@ fn start_idemd(
     primary: Option<SocketAddr>,
     disk: Option<&SmallDisk>,
 ) -> Result<(Running, SocketAddr), Failure> {
-    let mut options = IdemdOptions::for_binary(&testbed.idemd)
-        .through(kill_with_parent())
-        .policy(policy)
-        // Disable automatic snapshots, as automatic AOF rewrites are disabled for Redis.
-        .option("snapshot-wal-bytes", "1000gb");
+    let mut options = idemd_options(testbed, policy);
     if let Some(primary) = primary {
         options = options.option("replicaof", primary.to_string());
     }
@@ -288,7 +305,11 @@ fn start_idemd(
         // A preallocated segment of the default size would hold a whole run.
         options = options.through(prefix).option("wal-segment-bytes", "1mb");
     }
-    let server = Idemd::try_start(dir, &options).map_err(|failure| {
+    spawn_idemd(dir, &options)
+}
+
+fn spawn_idemd(dir: &Path, options: &IdemdOptions) -> Result<(Running, SocketAddr), Failure> {
+    let server = Idemd::try_start(dir, options).map_err(|failure| {
         let (status, stderr) = (failure.code(), failure.stderr);
         Failure::new(format!("idemd failed to start (exit {status}): {stderr}"))
     })?;

@@ -19,7 +19,7 @@ use idem_testsuite::require::is_installed;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask bench                                        all parts, about 18 minutes
+  cargo xtask bench                                        all parts, about 23 minutes
   cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections
   cargo xtask bench --load begin --conns 50 --depth 16 --seconds 10 --addr 127.0.0.1:6379
                                                            one phase, for a profiler";
@@ -37,8 +37,8 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with_all = ["strict", "write_docs"])]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication; always, everysec; c1, c50; d1, d16;
-    /// begin, probe, complete, replay. Words of one group combine with OR, groups with AND.
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster; always, everysec; c1, c50;
+    /// d1, d16; begin, probe, complete, replay. Words of one group combine with OR, groups with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
     /// Duration of each phase in seconds.
@@ -131,6 +131,7 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         },
         phase_operations: if flags.quick { 300 } else { u64::MAX },
         wait_for_idle: !flags.quick,
+        fault_repetitions: if flags.quick { 1 } else { 3 },
         only: flags.only.clone(),
     };
     let arguments: Vec<String> = std::env::args().skip(1).collect();

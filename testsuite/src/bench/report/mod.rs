@@ -1,5 +1,6 @@
 //! Renders the results as Markdown, for both the terminal and `docs/benchmarks.md`.
 
+mod cluster;
 pub mod docs;
 mod numbers;
 mod parts;
@@ -39,6 +40,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         parts::inserts(&results.inserts),
         parts::snapshots(&results.snapshots),
         replication::render(&results.replications),
+        cluster::render(&results.cluster_rates, &results.write_gaps),
     ]
     .concat()
 }

@@ -6,6 +6,7 @@ use super::numbers::median;
 use super::phases::Cell;
 use super::replication::{Case, SLOW_REPLICAS};
 use super::table::table;
+use crate::bench::cluster::gaps::{Fault, Gap};
 use crate::bench::convert::to_f64;
 use crate::bench::million::Insert;
 use crate::bench::replication::Replication;
@@ -55,6 +56,7 @@ pub fn all(results: &Results) -> Vec<Target> {
     for (label, case) in SLOW_REPLICAS {
         targets.extend(slow_replica(label, &results.replications, case));
     }
+    targets.extend(Fault::ALL.map(|fault| write_gap(&results.write_gaps, fault)));
     targets
 }
 
@@ -246,6 +248,21 @@ fn slow_replica(label: &str, rounds: &[Replication], case: Case) -> [Target; 2] 
             memory.map(|bytes| (format!("{:+.1} MB", bytes / 1e6), bytes <= 8e6)),
         ),
     ]
+}
+
+/// The worst repetition decides.
+fn write_gap(gaps: &[Gap], fault: Fault) -> Target {
+    let (requirement, ms_max) = match fault {
+        Fault::KilledPrimary => ("at most 3000 ms", 3000.0),
+        Fault::Switchover => ("at most 1000 ms", 1000.0),
+        Fault::StoppedMember => ("at most member-timeout-ms + 250 ms", 1250.0),
+    };
+    let worst = fault.gaps_ms(gaps).max_by(f64::total_cmp);
+    line(
+        format!("gap in writes after {}", fault.label()),
+        requirement,
+        worst.map(|ms| (format!("{ms:.0} ms"), ms <= ms_max)),
+    )
 }
 
 /// In milliseconds: the median pause, and the median and worst excess of a pause over the slowest sync of its round.

@@ -32,6 +32,13 @@ const LATENCY_NS_MAX: u64 = 60_000_000_000;
 /// A rate-limited run sleeps once it is this far ahead of its schedule. Shorter sleeps would cost too much CPU.
 const LEAD_MAX: Duration = Duration::from_micros(200);
 
+/// A request that ends each batch, and its reply. Both are empty by default.
+#[derive(Clone, Copy, Default)]
+struct Trailer {
+    request: &'static [u8],
+    reply: &'static [u8],
+}
+
 /// The concurrency of a load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Shape {
@@ -121,6 +128,7 @@ pub struct Connections {
     dialect: Dialect,
     /// Operations per second.
     rate_max: Option<f64>,
+    trailer: Trailer,
 }
 
 struct Connection {
@@ -134,6 +142,12 @@ struct Connection {
     next: u64,
     end: u64,
     sent: Instant,
+}
+
+impl Connection {
+    fn has_all_replies(&self) -> bool {
+        self.filled + 1 == self.replies.len()
+    }
 }
 
 impl Connections {
@@ -167,6 +181,7 @@ impl Connections {
             ready: Vec::with_capacity(connections),
             dialect: dialect.clone(),
             rate_max: None,
+            trailer: Trailer::default(),
         })
     }
 
@@ -175,9 +190,17 @@ impl Connections {
         self.rate_max = Some(operations_per_second);
     }
 
+    /// Ends each batch of later runs with `WAIT 1 0`. The batch's operations complete with the reply to WAIT.
+    pub fn wait_for_replica(&mut self) {
+        self.trailer = Trailer {
+            request: b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n",
+            reply: b":1\r\n",
+        };
+    }
+
     /// Runs a plan.
     pub fn run(&mut self, plan: &Plan<'_>) -> Result<Measurement, Failure> {
-        let mut state = RunState::new(&self.dialect, plan);
+        let mut state = RunState::new(&self.dialect, self.trailer, plan);
         let cpu = thread_cpu();
         let begun = Instant::now();
         let mut now = begun;
@@ -207,7 +230,7 @@ impl Connections {
                         std::thread::sleep(due - now);
                     }
                 }
-                if connection.next == connection.end && !state.send(connection, now.duration_since(begun))? {
+                if connection.has_all_replies() && !state.send(connection, now.duration_since(begun))? {
                     busy -= 1;
                 }
             }
@@ -239,6 +262,7 @@ struct RunState<'a> {
     plan: &'a Plan<'a>,
     request: Template,
     checker: Checker,
+    trailer: Trailer,
     batch: Vec<u8>,
     sent: u64,
     answered: u64,
@@ -246,11 +270,12 @@ struct RunState<'a> {
 }
 
 impl<'a> RunState<'a> {
-    fn new(dialect: &Dialect, plan: &'a Plan<'a>) -> RunState<'a> {
+    fn new(dialect: &Dialect, trailer: Trailer, plan: &'a Plan<'a>) -> RunState<'a> {
         RunState {
             plan,
             request: Template::request(dialect, plan.phase),
             checker: Checker::new(plan.phase),
+            trailer,
             batch: Vec::new(),
             sent: 0,
             answered: 0,
@@ -276,8 +301,11 @@ impl<'a> RunState<'a> {
             self.batch
                 .extend_from_slice(self.request.render(self.plan.numbers.nth(index)));
         }
+        self.batch.extend_from_slice(self.trailer.request);
         let expected = usize::try_from(size).expect("a depth is small") * self.checker.reply_bytes();
-        connection.replies.resize(expected + 1, 0);
+        connection
+            .replies
+            .resize(expected + self.trailer.reply.len() + 1, 0);
         (connection.filled, connection.checked) = (0, 0);
         connection.sent = Instant::now();
         connection
@@ -308,16 +336,21 @@ impl<'a> RunState<'a> {
             done += 1;
         }
         let rest = &connection.replies[connection.checked..connection.filled];
-        if !rest.is_empty() {
-            if connection.next == connection.end {
+        if connection.next == connection.end {
+            if !self.trailer.reply.starts_with(rest) {
                 return Err(Failure::new(
                     "the server sent unexpected data after the last reply",
                 ));
             }
+        } else if !rest.is_empty() {
             // Check partial replies too. A short error reply would otherwise end in a timeout.
             self.checker.check(self.plan.numbers.nth(connection.next), rest)?;
         }
-        Ok(done)
+        Ok(match self.trailer.reply {
+            [] => done,
+            _ if connection.has_all_replies() => to_u64(connection.checked / reply_bytes),
+            _ => 0,
+        })
     }
 
     fn record(&mut self, connection: &Connection, done: u64, now: Instant) -> Result<(), Failure> {
@@ -336,71 +369,4 @@ pub fn latency_histogram() -> Histogram<u64> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::io::{Read, Write};
-    use std::net::TcpListener;
-    use std::time::Duration;
-
-    use super::super::wire::{Dialect, Phase};
-    use super::{Connections, Numbers, Plan, Stop};
-
-    /// Starts a server that responds to every read with `answer`.
-    fn fake_server(connections: usize, answer: &'static [u8]) -> std::net::SocketAddr {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
-        let address = listener.local_addr().unwrap();
-        std::thread::spawn(move || {
-            for _ in 0..connections {
-                let (mut stream, _) = listener.accept().unwrap();
-                std::thread::spawn(move || {
-                    let mut buffer = [0; 1 << 16];
-                    while let Ok(1..) = stream.read(&mut buffer) {
-                        // Split the reply, as a network may.
-                        let (one, two) = answer.split_at(answer.len() / 2);
-                        if stream
-                            .write_all(one)
-                            .and_then(|()| stream.write_all(two))
-                            .is_err()
-                        {
-                            return;
-                        }
-                    }
-                });
-            }
-        });
-        address
-    }
-
-    fn check(connections: usize, depth: u64, answer: &'static [u8], expected: Result<u64, &str>) {
-        let address = fake_server(connections, answer);
-        let mut open = Connections::open(address, &Dialect::Idem, connections).unwrap();
-        let measured = open.run(&Plan {
-            phase: Phase::Ping,
-            depth,
-            numbers: Numbers::From(0),
-            stop: Stop::After(Duration::from_secs(60), 6),
-        });
-        match (measured, expected) {
-            (Ok(measured), Ok(operations)) => {
-                assert_eq!(measured.operations, operations);
-                assert_eq!(measured.latency.len(), operations);
-            }
-            (Err(failure), Err(words)) => assert!(failure.to_string().contains(words), "{failure}"),
-            (measured, expected) => panic!("{:?}, not {expected:?}", measured.map(|it| it.operations)),
-        }
-    }
-
-    #[test]
-    fn a_run_stops_after_the_requested_operations() {
-        check(1, 1, b"+PONG\r\n", Ok(6));
-        check(3, 1, b"+PONG\r\n", Ok(6));
-        check(1, 2, b"+PONG\r\n+PONG\r\n", Ok(6));
-    }
-
-    #[test]
-    fn a_wrong_reply_fails_the_run() {
-        // The run fails on the first wrong piece, so the expected text must be in that piece.
-        check(1, 1, b"-ERR no\r\n", Err("-ERR"));
-        check(2, 1, b"-LOADING", Err("-L"));
-        check(1, 1, b"+PONG\r\n+", Err("unexpected data"));
-    }
-}
+mod tests;

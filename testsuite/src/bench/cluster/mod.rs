@@ -1,0 +1,7 @@
+//! Measures the price of a cluster ([`rates`]) and its interruptions ([`gaps`]).
+//!
+//! The first primary has the server's core. The other nodes share the generator's core, and all use the same disk.
+
+pub mod gaps;
+mod nodes;
+pub mod rates;
