@@ -1,7 +1,10 @@
-//! Runs the contract cases against an in-process node, and against the real server under every sync policy.
+//! Runs the contract cases against an in-process node, the real server under every sync policy, and a cluster.
 
+use std::time::Duration;
+
+use idem_testsuite::cluster::{Cluster, is_long};
 use idem_testsuite::contract::{NodeTarget, Report, ServerTarget, Target, files, run};
-use idem_testsuite::process::{IdemdOptions, Policy};
+use idem_testsuite::process::{Client, IdemdOptions, Policy};
 use idem_testsuite::testdir::TestDir;
 
 fn check(target: &mut impl Target) {
@@ -41,4 +44,51 @@ fn the_server_keeps_the_contract_with_everysec() {
 #[test]
 fn the_server_keeps_the_contract_with_no() {
     server_keeps_the_contract(Policy::No);
+}
+
+/// The primary of a cluster. After each restart of a case, another node answers.
+struct ClusterTarget {
+    cluster: Cluster,
+    primary: usize,
+}
+
+impl ClusterTarget {
+    fn crash(&mut self) {
+        self.cluster[self.primary].kill();
+        self.cluster.allow_failover(self.primary);
+        self.cluster[self.primary].start();
+        self.primary = self.cluster.wait_until_whole();
+    }
+}
+
+impl Target for ClusterTarget {
+    type Connection = Client;
+
+    fn connect(&mut self) -> Client {
+        self.cluster[self.primary].client()
+    }
+
+    fn idle(&mut self, time: Duration) {
+        std::thread::sleep(time);
+    }
+
+    fn restart(&mut self) {
+        // Thirty crashes would take too long for the default tier.
+        if is_long() {
+            self.crash();
+        } else {
+            self.primary = self.cluster.move_primary();
+        }
+    }
+}
+
+#[test]
+fn a_cluster_keeps_the_contract_after_a_failover() {
+    let cluster = Cluster::patient();
+    let mut target = ClusterTarget {
+        primary: cluster.primary(),
+        cluster,
+    };
+    target.crash();
+    check(&mut target);
 }

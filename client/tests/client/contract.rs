@@ -23,7 +23,7 @@ const FILES: [&str; 6] = [
 /// Guards against skipping most cases by accident.
 const CASES_MIN: usize = 40;
 
-trait InspectableStore: Store {
+pub(crate) trait InspectableStore: Store {
     async fn lookup(&self, key: &[u8]) -> Result<Option<Inspection>, Error>;
 }
 
@@ -52,7 +52,7 @@ async fn redis_store_passes_the_contract_cases() {
     run_cases(&server.store(), server.prefix()).await;
 }
 
-async fn run_cases(store: &impl InspectableStore, prefix: &str) {
+pub(crate) async fn run_cases(store: &impl InspectableStore, prefix: &str) {
     let mut executed = 0;
     let mut failures = Vec::new();
     for file in files().iter().filter(|file| FILES.contains(&file.name.as_str())) {
@@ -231,7 +231,7 @@ async fn concurrent_begins_acquire_once() {
     }
 }
 
-async fn check_concurrent(store: impl Store, key: Vec<u8>) {
+pub(crate) async fn check_concurrent(store: impl Store, key: Vec<u8>) {
     const CALLERS: usize = 200;
     for expected in [Begin::Pending, Begin::Completed(b"r".to_vec())] {
         let tasks: Vec<_> = (0..CALLERS)

@@ -5,6 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod cluster;
 mod commands;
 mod contract;
 mod disconnects;

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod concurrent;
+mod failover;
 mod instrumentation;
 mod outcomes;
 mod payments;

@@ -22,7 +22,7 @@ fn executable() -> PathBuf {
 }
 
 /// The example's process. Killed on drop.
-struct Payments {
+pub(crate) struct Payments {
     child: Child,
     address: String,
     namespace: String,
@@ -34,15 +34,12 @@ impl Payments {
     }
 
     fn start_as(namespace: String, store: &str, flags: &[&str]) -> Payments {
+        Payments::spawn(namespace, &[&["--store", store], flags].concat())
+    }
+
+    pub(crate) fn spawn(namespace: String, flags: &[&str]) -> Payments {
         let mut child = Command::new(executable())
-            .args([
-                "--store",
-                store,
-                "--listen",
-                "127.0.0.1:0",
-                "--namespace",
-                &namespace,
-            ])
+            .args(["--listen", "127.0.0.1:0", "--namespace", &namespace])
             .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -84,12 +81,12 @@ impl Payments {
     }
 
     /// Sends an authenticated request with an idempotency key.
-    async fn keyed(&self, method: &str, path: &str, key: &str, body: &str) -> TestResponse {
+    pub(crate) async fn keyed(&self, method: &str, path: &str, key: &str, body: &str) -> TestResponse {
         let headers = [("authorization", "Bearer acme:ada"), ("idempotency-key", key)];
         self.call(method, path, &headers, body).await
     }
 
-    async fn runs(&self, route: &str) -> u64 {
+    pub(crate) async fn runs(&self, route: &str) -> u64 {
         let runs = self.call("GET", "/runs", &[], "").await;
         assert_eq!(runs.status, 200);
         let runs: serde_json::Value = serde_json::from_slice(&runs.body).unwrap();

@@ -50,11 +50,7 @@ impl Server {
     }
 
     pub(crate) fn start(test: &str) -> Option<Server> {
-        if catch_unwind(|| binaries::idemd().to_owned()).is_err() {
-            skip(
-                test,
-                "idemd cannot be built here: only the in-memory store was tested",
-            );
+        if !can_start(test) {
             return None;
         }
         let dir = TestDir::new(test, 1);
@@ -91,6 +87,18 @@ impl Server {
     pub(crate) fn track(&self, key: impl Into<Vec<u8>>) {
         self.keys.lock().unwrap().insert(key.into());
     }
+}
+
+/// Whether idemd can be built. Otherwise reports a skip.
+pub(crate) fn can_start(test: &str) -> bool {
+    let is_available = catch_unwind(|| binaries::idemd().to_owned()).is_ok();
+    if !is_available {
+        skip(
+            test,
+            "idemd cannot be built here: only the in-memory store was tested",
+        );
+    }
+    is_available
 }
 
 impl Drop for Server {

@@ -1,0 +1,181 @@
+//! One store across the failovers of a real cluster.
+//!
+//! The cluster's methods block. The tests therefore use a worker thread, which drives the connections meanwhile.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use idem_client::{Begin, Error, ErrorKind, IdempotentExecutor, LazyConnection, Outcome, RedisStore, Store};
+use idem_testsuite::cluster::{Cluster, Timeouts, Traffic};
+use idem_testsuite::nodes::{options, reserve_port};
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+use tokio::task::JoinHandle;
+
+use crate::contract::{check_concurrent, run_cases};
+use crate::support::{Server, can_start};
+
+fn store_for(nodes: &[SocketAddr]) -> RedisStore {
+    let store = RedisStore::open_cluster(nodes.iter().map(|node| format!("redis://{node}/1"))).unwrap();
+    store.with_connect_timeout(TIMEOUT).unwrap()
+}
+
+fn begin(store: &RedisStore, key: &'static str) -> JoinHandle<Result<Begin, Error>> {
+    let store = store.clone();
+    tokio::spawn(async move {
+        store
+            .begin(key.as_bytes(), b"f", b"o", Duration::from_secs(3600))
+            .await
+    })
+}
+
+async fn outcome(call: JoinHandle<Result<Begin, Error>>) -> Result<Begin, (ErrorKind, bool)> {
+    call.await
+        .unwrap()
+        .map_err(|error| (error.kind(), error.may_have_run()))
+}
+
+/// Each change of the primary happens between the BEGIN and the COMPLETE of an operation.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_contract_holds_across_a_switchover_and_a_crash() {
+    if !can_start("the_contract_holds_across_a_switchover_and_a_crash") {
+        return;
+    }
+    let cluster = Cluster::patient();
+    let store = store_for(&cluster.addresses());
+    let once = IdempotentExecutor::builder(store.clone(), "once:")
+        .build()
+        .unwrap();
+    let crash = || {
+        let old = cluster.wait_until_whole();
+        cluster[old].kill();
+        cluster.allow_failover(old)
+    };
+    let events: [(&str, &dyn Fn() -> usize); 2] =
+        [("switchover", &|| cluster.move_primary()), ("crash", &crash)];
+
+    run_cases(&store, "before").await;
+    let mut values = Vec::new();
+    for (key, event) in events {
+        let first = once
+            .execute_once(key, None, None, async || Ok::<_, Infallible>(event()))
+            .await;
+        let Ok(Outcome::Executed { value, stored: true }) = first else {
+            panic!("{key}: {first:?}")
+        };
+        values.push((key, value));
+        run_cases(&store, key).await;
+        check_concurrent(store.clone(), key.into()).await;
+    }
+    for (key, value) in values {
+        let again = once
+            .execute_once(key, None, None, async || Ok::<_, Infallible>(0))
+            .await;
+        assert_eq!(again.unwrap(), Outcome::Replayed { value });
+    }
+}
+
+/// A paused member holds the reply back until the primary is dead. A resend would wait for the next primary instead of failing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_begin_with_a_lost_reply_is_not_resent() {
+    if !can_start("a_begin_with_a_lost_reply_is_not_resent") {
+        return;
+    }
+    let mut cluster = Cluster::patient();
+    let old = cluster.primary();
+    let [paused, running] = cluster.others(old);
+    // The store learns the other addresses from this node.
+    let store = store_for(&[cluster[running].address]);
+    assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Acquired));
+
+    cluster.pause(paused);
+    let lsn = cluster[old].number("wal_lsn");
+    let lost = begin(&store, "lost");
+    wait_until("the primary has executed BEGIN", || {
+        cluster[old].number("wal_lsn") > lsn
+    });
+    cluster[old].kill();
+    cluster.resume(paused);
+    assert_eq!(outcome(lost).await, Err((ErrorKind::Connection, true)));
+
+    let waiting = begin(&store, "before");
+    cluster.allow_failover(old);
+    assert_eq!(outcome(waiting).await, Ok(Begin::Pending));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_store_leaves_a_frozen_primary_after_a_timeout() {
+    if !can_start("the_store_leaves_a_frozen_primary_after_a_timeout") {
+        return;
+    }
+    let mut cluster = Cluster::patient();
+    let old = cluster.primary();
+    let store = store_for(&cluster.addresses())
+        .with_response_timeout(Duration::from_secs(3))
+        .unwrap();
+    assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Acquired));
+
+    cluster.pause(old);
+    let lost = begin(&store, "lost");
+    cluster.allow_failover(old);
+    assert_eq!(outcome(lost).await, Err((ErrorKind::Timeout, true)));
+    assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Pending));
+}
+
+/// The clients still reach the old primary, which reports the role `master` and replies NOREPLICAS.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn clients_leave_an_isolated_primary() {
+    if !can_start("clients_leave_an_isolated_primary") {
+        return;
+    }
+    let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&Timeouts::PATIENT.add_to(options())));
+    let cluster = cluster.start();
+    let old = cluster.primary();
+    let store = store_for(&cluster.addresses());
+    let nodes = cluster
+        .addresses()
+        .map(|node| redis::Client::open(format!("redis://{node}")).unwrap());
+    let mut connection = LazyConnection::cluster(&nodes).unwrap();
+    let mut increment = async || {
+        redis::pipe()
+            .incr("n", 1)
+            .query_async::<(u64,)>(&mut connection)
+            .await
+    };
+    assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Acquired));
+    assert_eq!(increment().await, Ok((1,)));
+
+    network.isolate(old, Traffic::All);
+    cluster.allow_failover(old);
+    Timeouts::QUICK.set_on(&cluster[old]);
+    cluster[old].wait_for("cluster_state", "noreplicas");
+    assert_eq!(outcome(begin(&store, "before")).await, Ok(Begin::Pending));
+    // A pipeline is not resent, but the next one reaches the new primary.
+    assert_eq!(
+        Error::from(increment().await.unwrap_err()).kind(),
+        ErrorKind::NoReplicas
+    );
+    assert_eq!(increment().await, Ok((2,)));
+}
+
+#[tokio::test]
+async fn wrong_nodes_are_errors_before_any_command() {
+    for nodes in [vec![], vec!["nonsense"], vec!["redis://a/0", "redis://b/1"]] {
+        assert_eq!(
+            RedisStore::open_cluster(nodes).unwrap_err().kind(),
+            ErrorKind::InvalidArgument
+        );
+    }
+    let (_reservation, closed) = reserve_port();
+    let down = store_for(&[closed])
+        .with_connect_timeout(Duration::from_millis(100))
+        .unwrap();
+    assert_eq!(outcome(begin(&down, "k")).await, Err((ErrorKind::Timeout, false)));
+    if let Some(server) = Server::start("wrong_nodes_are_errors_before_any_command") {
+        let single = store_for(&[server.idemd().address()]);
+        assert_eq!(
+            outcome(begin(&single, "k")).await,
+            Err((ErrorKind::InvalidArgument, false))
+        );
+    }
+}

@@ -1,0 +1,32 @@
+//! Changes of the primary at moments that a test chooses. In between, the nodes keep [`Timeouts::PATIENT`].
+
+use super::deployment::Cluster;
+use super::timeouts::Timeouts;
+use crate::nodes::options;
+use crate::wait::wait_until;
+
+impl Cluster {
+    /// Three data nodes that begin no failover on their own.
+    pub fn patient() -> Cluster {
+        Cluster::three(&Timeouts::PATIENT.add_to(options()))
+    }
+
+    /// Lets the other nodes replace the failed primary `old`. Returns the new primary's index.
+    #[track_caller]
+    pub fn allow_failover(&self, old: usize) -> usize {
+        self.set_timeouts(Timeouts::QUICK);
+        self.successor_of(old);
+        self.set_timeouts(Timeouts::PATIENT);
+        self.successor_of(old)
+    }
+
+    /// Runs FAILOVER, again if a busy machine makes it time out. Returns the new primary's index.
+    #[track_caller]
+    pub fn move_primary(&self) -> usize {
+        let old = self.primary();
+        wait_until("FAILOVER succeeds", || {
+            self[old].try_ask("FAILOVER").as_deref() == Some("OK") || self.primary() != old
+        });
+        self.successor_of(old)
+    }
+}
