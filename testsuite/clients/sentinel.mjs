@@ -1,4 +1,4 @@
-// ioredis or node-redis through Sentinel: sentinel.mjs ioredis|node-redis SENTINEL_PORT…
+// ioredis or node-redis through Sentinel: sentinel.mjs ioredis|node-redis default|recommended SENTINEL_PORT…
 //
 // Sets each key that arrives on stdin, and prints the key once a primary has acknowledged the write.
 // The script only repeats a failed command. The library has to find the new primary.
@@ -9,17 +9,30 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 // The packages are in NODE_PATH, which `import` ignores.
 const require = createRequire(import.meta.url);
-const [library, ...ports] = process.argv.slice(2);
+const [library, settings, ...ports] = process.argv.slice(2);
 const sentinels = ports.map((port) => ({ host: "127.0.0.1", port: Number(port) }));
 const report = (error) => console.error(String(error));
+
+const recommended = {
+  ioredis: {
+    socketTimeout: 3000,
+    connectTimeout: 1000,
+    sentinelCommandTimeout: 1000,
+    retryStrategy: () => 100,
+  },
+  "node-redis": {
+    scanInterval: 3000,
+    sentinelClientOptions: { pingInterval: 500, socket: { connectTimeout: 1000, socketTimeout: 1000 } },
+  },
+};
+const options = { name: "idem", ...(settings === "default" ? {} : recommended[library]) };
 
 let client;
 if (library === "ioredis") {
   const Redis = require("ioredis");
-  // The default back-off would round the measured outage up by as much as 1.6 s.
-  client = new Redis({ name: "idem", sentinels, retryStrategy: () => 100 }).on("error", report);
+  client = new Redis({ sentinels, ...options }).on("error", report);
 } else {
-  client = require("redis").createSentinel({ name: "idem", sentinelRootNodes: sentinels }).on("error", report);
+  client = require("redis").createSentinel({ sentinelRootNodes: sentinels, ...options }).on("error", report);
   await client.connect();
 }
 

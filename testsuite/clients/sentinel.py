@@ -1,4 +1,4 @@
-"""redis-py through Sentinel: sentinel.py SENTINEL_PORT…
+"""redis-py through Sentinel: sentinel.py default|recommended SENTINEL_PORT…
 
 Sets each key that arrives on stdin, and prints the key once a primary has acknowledged the write.
 The script only repeats a failed command. The library has to find the new primary.
@@ -8,8 +8,17 @@ import sys
 import time
 
 import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
-client = redis.Sentinel([("127.0.0.1", int(port)) for port in sys.argv[1:]]).master_for("idem")
+settings, *ports = sys.argv[1:]
+nodes = [("127.0.0.1", int(port)) for port in ports]
+if settings == "default":
+    client = redis.Sentinel(nodes).master_for("idem")
+else:
+    no_retry = Retry(NoBackoff(), 0)
+    lookup = {"socket_timeout": 1, "socket_connect_timeout": 1, "retry": no_retry}
+    client = redis.Sentinel(nodes, sentinel_kwargs=lookup).master_for("idem", socket_timeout=3, retry=no_retry)
 
 for line in sys.stdin:
     key = line.strip()

@@ -41,6 +41,15 @@ pub enum Protocol {
     Resp2,
 }
 
+/// The settings of a library that connects through Sentinel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Settings {
+    /// Only the addresses and the service name.
+    Default,
+    /// With timeouts, so that the library also leaves a primary that has stopped responding.
+    Recommended,
+}
+
 /// The server that a script runs against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerKind {
@@ -145,13 +154,17 @@ impl Library {
 
     /// The script that writes through the Sentinels on these local ports. It sets each key that it reads on stdin, and
     /// prints the key once a primary has acknowledged the write.
-    pub fn sentinel_writer(self, ports: &[u16]) -> Command {
+    pub fn sentinel_writer(self, settings: Settings, ports: &[u16]) -> Command {
         let mut command = self.interpreter();
         match self {
             Library::RedisPy => command.arg(sources().join("sentinel.py")),
             Library::Ioredis => command.arg(sources().join("sentinel.mjs")).arg("ioredis"),
             Library::NodeRedis => command.arg(sources().join("sentinel.mjs")).arg("node-redis"),
         };
+        command.arg(match settings {
+            Settings::Default => "default",
+            Settings::Recommended => "recommended",
+        });
         command.args(ports.iter().map(u16::to_string));
         command
     }

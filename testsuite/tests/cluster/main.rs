@@ -7,6 +7,7 @@ mod commands;
 mod crashes;
 mod disks;
 mod harness;
+mod libraries;
 mod operations;
 mod outside;
 mod partitions;

@@ -15,7 +15,7 @@ use socket2::Socket;
 use crate::fixture::reserve_port;
 
 /// A failover takes a few seconds. A split vote adds 10 s, and a Sentinel that was starved of CPU pauses for 30 s.
-pub(super) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// `down-after-milliseconds` outside the planned failure, so that a busy machine causes no other failover.
 const NEVER_DOWN_MS: u32 = 60_000;

@@ -1,6 +1,7 @@
 //! Failover under three unmodified Redis Sentinels, after SIGKILL of the primary.
 
 mod deployment;
+#[path = "../../shared/sentinel_writers.rs"]
 mod writers;
 
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
-use idem_testsuite::clients::{Library, ServerKind};
+use idem_testsuite::clients::{Library, ServerKind, Settings};
 use idem_testsuite::process::Client;
 use idem_testsuite::require::{is_installed, skip};
 
@@ -22,7 +23,7 @@ fn clients_continue_and_replicated_writes_survive() {
         return skip("clients_continue_and_replicated_writes_survive", &reason);
     }
     let mut deployment = Deployment::start(ServerKind::Idemd, "127.0.0.1");
-    let mut writers = Writers::start(&deployment);
+    let mut writers = start_writers(&deployment, Settings::Default);
     writers.set("before");
     let count = Arc::new(AtomicUsize::new(0));
     let workers = [0, 1, 2, 3].map(|worker| {
@@ -109,10 +110,20 @@ fn clients_continue_about_as_soon_as_with_redis() {
     }
 }
 
+fn start_writers(deployment: &Deployment, settings: Settings) -> Writers {
+    let ports: Vec<u16> = deployment
+        .sentinels
+        .iter()
+        .map(|sentinel| sentinel.port)
+        .collect();
+    Writers::start(&ports, settings, deployment.dir.path())
+}
+
 /// For each library, the time from the kill to its next acknowledged write.
 fn outages(kind: ServerKind) -> Vec<Duration> {
     let mut deployment = Deployment::start(kind, "127.0.0.1");
-    let mut writers = Writers::start(&deployment);
+    // The default back-off of ioredis would round the measured outage up by as much as 1.6 s.
+    let mut writers = start_writers(&deployment, Settings::Recommended);
     writers.set("before");
     let killed = deployment.kill_primary();
     writers

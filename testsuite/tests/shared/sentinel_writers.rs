@@ -1,15 +1,30 @@
 //! Client libraries that find the primary through Sentinel. Each keeps one client object across the failover.
+//!
+//! The `replication` and `cluster` tests include this file. It is not in the library, because `redis` is a dev-dependency.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::{ChildStdin, Stdio};
+use std::sync::LazyLock;
 use std::sync::mpsc::Receiver;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use idem_testsuite::clients::Library;
+use idem_testsuite::clients::{Library, Settings};
 use idem_testsuite::process::kill::{Process, read_lines};
+use redis::AsyncConnectionConfig;
 use redis::sentinel::{SentinelClient, SentinelServerType};
+use tokio::runtime::{Builder, Runtime};
 
-use super::deployment::{Deployment, FAILOVER_TIMEOUT, eventually};
+/// Sentinel may need several elections on a busy machine.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Drives the connections that redis-rs keeps to the Sentinels.
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+    Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime starts")
+});
 
 /// The libraries, in the order of [`Writers::set`]'s result.
 pub(super) const NAMES: [&str; 4] = ["redis-py", "ioredis", "node-redis", "redis-rs"];
@@ -22,21 +37,17 @@ enum Writer {
         lines: Receiver<String>,
         _process: Process,
     },
-    RedisRs(Box<SentinelClient>),
+    RedisRs(Box<SentinelClient>, Settings),
 }
 
 impl Writers {
-    pub(super) fn start(deployment: &Deployment) -> Writers {
-        let ports: Vec<u16> = deployment
-            .sentinels
-            .iter()
-            .map(|sentinel| sentinel.port)
-            .collect();
+    /// Connects to the Sentinels on these local ports. The scripts log their errors into `dir`.
+    pub(super) fn start(ports: &[u16], settings: Settings, dir: &Path) -> Writers {
         let mut writers = Vec::from([Library::RedisPy, Library::Ioredis, Library::NodeRedis].map(
             |library| {
-                let log = std::fs::File::create(deployment.dir.path().join(format!("{library:?}.log")))
+                let log = std::fs::File::create(dir.join(format!("{library:?}-{settings:?}.log")))
                     .expect("the test directory is writable");
-                let mut command = library.sentinel_writer(&ports);
+                let mut command = library.sentinel_writer(settings, ports);
                 command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
                 let mut child = command.spawn().expect("the program starts");
                 Writer::Script {
@@ -51,7 +62,10 @@ impl Writers {
             .map(|port| format!("redis://127.0.0.1:{port}"))
             .collect();
         let client = SentinelClient::build(urls, String::from("idem"), None, SentinelServerType::Master);
-        writers.push(Writer::RedisRs(Box::new(client.expect("the URLs are valid"))));
+        writers.push(Writer::RedisRs(
+            Box::new(client.expect("the URLs are valid")),
+            settings,
+        ));
         Writers(writers)
     }
 
@@ -74,16 +88,30 @@ impl Writer {
         match self {
             Writer::Script { stdin, lines, .. } => {
                 writeln!(stdin, "{key}").expect("the script runs");
-                assert_eq!(lines.recv_timeout(FAILOVER_TIMEOUT).as_deref(), Ok(key));
+                assert_eq!(lines.recv_timeout(WRITE_TIMEOUT).as_deref(), Ok(key));
             }
-            // redis-rs does not reconnect. It asks the Sentinels for each new connection.
-            Writer::RedisRs(client) => eventually("redis-rs writes", || {
-                client
-                    .get_connection()
-                    .and_then(|mut connection| redis::cmd("SET").arg(key).arg(1).exec(&mut connection))
-                    .is_ok()
-            }),
+            Writer::RedisRs(client, settings) => {
+                let deadline = Instant::now() + WRITE_TIMEOUT;
+                while let Err(error) = set_with_redis_rs(client, *settings, key) {
+                    assert!(Instant::now() < deadline, "redis-rs cannot set {key}: {error}");
+                    std::thread::sleep(Duration::from_millis(50));
+                }
+            }
         }
         Instant::now()
     }
+}
+
+/// redis-rs does not reconnect. It asks the Sentinels for each new connection. Only its async lookup has timeouts.
+fn set_with_redis_rs(client: &mut SentinelClient, settings: Settings, key: &str) -> redis::RedisResult<()> {
+    let command = redis::Cmd::set(key, 1);
+    if settings == Settings::Default {
+        return command.exec(&mut client.get_connection()?);
+    }
+    RUNTIME.block_on(async {
+        let config = AsyncConnectionConfig::new().set_response_timeout(Some(Duration::from_secs(3)));
+        command
+            .exec_async(&mut client.get_async_connection_with_config(&config).await?)
+            .await
+    })
 }

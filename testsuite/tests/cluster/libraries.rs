@@ -1,0 +1,75 @@
+//! Unmodified client libraries use the nodes as their Sentinels, and continue after each kind of failover.
+
+#[path = "../shared/sentinel_writers.rs"]
+mod writers;
+
+use std::time::Instant;
+
+use idem_testsuite::clients::{Library, Settings};
+use idem_testsuite::cluster::Cluster;
+use idem_testsuite::require::skip;
+use writers::{NAMES, Writers};
+
+#[test]
+fn libraries_continue_with_default_settings() {
+    check("libraries_continue_with_default_settings", Settings::Default);
+}
+
+#[test]
+fn libraries_continue_with_recommended_settings() {
+    check(
+        "libraries_continue_with_recommended_settings",
+        Settings::Recommended,
+    );
+}
+
+fn check(test: &str, settings: Settings) {
+    if let Some(reason) = Library::ALL.into_iter().find_map(Library::missing) {
+        return skip(test, &reason);
+    }
+    let mut cluster = Cluster::patient();
+    // The worst case for the first fault: each library asks the failed node first.
+    let old = cluster.primary();
+    let mut ports = cluster.addresses().map(|address| address.port());
+    ports.rotate_left(old);
+    let mut writers = Writers::start(&ports, settings, cluster[0].dir.path());
+    writers.set("start");
+
+    cluster.pause(old);
+    write_during(&mut writers, "stop", || {
+        cluster.allow_failover(old);
+        // Without timeouts, a library waits until the old primary responds again.
+        if settings == Settings::Default {
+            cluster.resume(old);
+        }
+    });
+    cluster.resume(old);
+    cluster.wait_until_whole();
+
+    let old = cluster.move_primary();
+    write_during(&mut writers, "switchover", || ());
+
+    cluster[old].kill();
+    write_during(&mut writers, "kill", || {
+        cluster.allow_failover(old);
+    });
+
+    let primary = &cluster[cluster.primary()];
+    for name in NAMES {
+        let exists = format!("EXISTS start:{name} stop:{name} switchover:{name} kill:{name}");
+        assert_eq!(primary.ask(&exists), ":4", "{name}");
+    }
+}
+
+/// Each library begins a write while the cluster recovers. Returns when all writes are acknowledged.
+fn write_during(writers: &mut Writers, fault: &str, recover: impl FnOnce()) {
+    let begun = Instant::now();
+    let times = std::thread::scope(|scope| {
+        let writes = scope.spawn(|| writers.set(fault));
+        recover();
+        writes.join().expect("all libraries write")
+    });
+    for (name, time) in NAMES.into_iter().zip(times) {
+        eprintln!("{fault}: {name} continued after {:.2?}", time - begun);
+    }
+}
