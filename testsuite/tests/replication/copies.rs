@@ -65,7 +65,8 @@ impl Scenario {
         let Ok(mut client) = Client::connect(self.replica.address) else {
             return false;
         };
-        client.set_timeout(Duration::from_millis(20));
+        // A shorter timeout lets abandoned probes pile up in a slow server, which then answers none in time.
+        client.set_timeout(Duration::from_secs(2));
         let Ok(reply) = client.call(&[b"GET", b"version"]).map(|reply| text(&reply)) else {
             return false;
         };

@@ -176,11 +176,13 @@ impl Deployment {
         }
     }
 
-    /// Sends SIGKILL to node 0, and returns the time of the kill. The Sentinels notice after one second.
+    /// Sends SIGKILL to node 0, and returns the time of the kill. The Sentinels notice after two seconds.
+    ///
+    /// A promotion closes their connections, and they reconnect once a second. With one second, they could fail over again.
     pub(super) fn kill_primary(&mut self) -> Instant {
         self.nodes[0].kill();
         let killed = Instant::now();
-        self.configure_sentinels("SENTINEL SET idem down-after-milliseconds 1000");
+        self.configure_sentinels("SENTINEL SET idem down-after-milliseconds 2000");
         killed
     }
 
