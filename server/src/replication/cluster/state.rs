@@ -15,6 +15,7 @@ use super::discovery::Announced;
 use super::service_names::ServiceNames;
 use crate::config::Options;
 
+// idem-client resends a command after NOREPLICAS only if the text says "not executed".
 const TOO_FEW_MEMBERS: &str = "NOREPLICAS Too few members of the cluster are in reach; the command was not executed. NODES shows their state.";
 const UNCONFIRMED: &str =
     "NOREPLICAS This node was the primary and has not reached the new one; the command was not executed.";
