@@ -1,7 +1,10 @@
 //! Clients that compete for the same keys and remember every reply.
 //!
-//! Each node has two writers that never move to another node. Some writers therefore stay connected to a replaced
+//! Each node has three writers that never move to another node. Some writers therefore stay connected to a replaced
 //! primary, while others reach the new one as soon as it accepts commands.
+//!
+//! One of the three only writes new keys. A read blocks on a primary that is cut off, so the other two would rarely test
+//! whether that primary still acknowledges writes.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -19,8 +22,8 @@ use crate::rng::Rng;
 use crate::wait::wait_until;
 
 /// The pauses after an operation and after a failure. They leave CPU for the nodes and for other tests.
-const PAUSE: Duration = Duration::from_millis(8);
-const RETRY_DELAY: Duration = Duration::from_millis(30);
+const PAUSE: Duration = Duration::from_millis(15);
+const RETRY_DELAY: Duration = Duration::from_millis(40);
 
 /// The running writers of one cluster.
 pub struct Writers {
@@ -53,11 +56,12 @@ impl Writers {
             let writer = Writer {
                 node,
                 rng: rng.part(index),
+                only_writes: index < 3,
                 shared: Arc::clone(&shared),
             };
             std::thread::spawn(move || writer.run())
         };
-        let threads = (0..).zip(cluster.addresses().repeat(2)).map(spawn).collect();
+        let threads = (0..).zip(cluster.addresses().repeat(3)).map(spawn).collect();
         let writers = Writers { shared, threads };
         writers.advance();
         writers
@@ -113,6 +117,7 @@ impl Drop for Writers {
 struct Writer {
     node: SocketAddr,
     rng: Rng,
+    only_writes: bool,
     shared: Arc<Shared>,
 }
 
@@ -128,12 +133,19 @@ impl Writer {
 
     /// Runs one operation with a new owner. Returns `None` at the first failure, which leaves the record pending.
     fn attempt(&mut self, connection: &mut Option<Client>) -> Option<()> {
-        let key = (self.shared.newest_key.load(Relaxed) + 3).saturating_sub(self.rng.below(6));
+        let distance = if self.only_writes {
+            0
+        } else {
+            self.rng.between(1, 4)
+        };
+        let key = (self.shared.newest_key.load(Relaxed) + 3).saturating_sub(distance);
         let owner = self.shared.attempts.fetch_add(1, Relaxed);
         let reply = self.call(connection, key, owner, Action::Begin)?;
         self.shared.newest_key.fetch_max(key, Relaxed);
         if text(&reply) == "[acquired]" {
-            self.call(connection, key, owner, Action::Inspect)?;
+            if !self.only_writes {
+                self.call(connection, key, owner, Action::Inspect)?;
+            }
             self.call(connection, key, owner, Action::Complete)?;
             self.shared.completions.fetch_add(1, Relaxed);
         }

@@ -1,7 +1,9 @@
 //! Steps that several tests share.
 
+use std::time::{Duration, Instant};
+
 use idem_testsuite::cluster::{Cluster, Network, Timeouts};
-use idem_testsuite::nodes::options;
+use idem_testsuite::nodes::{Node, options, send};
 use idem_testsuite::process::{Client, ClientError, IdemdOptions};
 use idem_testsuite::wait::wait_until;
 
@@ -26,6 +28,15 @@ pub(crate) fn proxied(options: &IdemdOptions) -> (Cluster, Network) {
     (cluster.start(), network)
 }
 
+/// Whether a FAILOVER command succeeds before the primary ends its pause. Its error would take a whole failover timeout.
+pub(crate) fn switches_in_time(primary: &Node, command: &str) -> bool {
+    let (mut client, pause) = (primary.client(), Duration::from_millis(900));
+    client.set_timeout(pause);
+    let start = Instant::now();
+    send(&mut client, command);
+    client.receive().is_ok_and(|reply| reply.as_error().is_none()) && start.elapsed() < pause
+}
+
 /// Makes `target` the primary. An overloaded primary may abandon a switchover, so this repeats it.
 #[track_caller]
 pub(crate) fn switch_to(cluster: &Cluster, target: usize) {
@@ -33,7 +44,10 @@ pub(crate) fn switch_to(cluster: &Cluster, target: usize) {
     wait_until("the switchover succeeds", || {
         let primary = cluster.primary();
         if primary != target {
-            cluster[primary].try_ask(&format!("FAILOVER TO {} {}", address.ip(), address.port()));
+            switches_in_time(
+                &cluster[primary],
+                &format!("FAILOVER TO {} {}", address.ip(), address.port()),
+            );
         }
         primary == target
     });

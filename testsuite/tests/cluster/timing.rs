@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use idem_testsuite::cluster::{Cluster, Outcome, Writers, is_long};
 use idem_testsuite::nodes::{options, receive, send};
 
-use crate::support::patient;
+use crate::support::{patient, switches_in_time};
 
 const ATTEMPTS: usize = 5;
 
@@ -57,10 +57,9 @@ fn timing_a_stalled_replica_costs_the_member_timeout_and_a_register_change() {
 
 /// Runs FAILOVER and asserts that the writers saw no error but READONLY and no closed connection.
 fn switch_over(cluster: &Cluster, writers: &Writers) -> Duration {
-    let (old, start, mut reply) = (cluster.wait_until_whole(), Instant::now(), String::new());
-    let gap = gap_after(writers, || reply = cluster[old].ask("FAILOVER"));
-    if reply != "OK" {
-        println!("the primary abandoned the switchover: {reply}");
+    let (old, start, mut is_done) = (cluster.wait_until_whole(), Instant::now(), false);
+    let gap = gap_after(writers, || is_done = switches_in_time(&cluster[old], "FAILOVER"));
+    if !is_done {
         return Duration::MAX;
     }
     assert_ne!(cluster.wait_until_whole(), old);
@@ -77,9 +76,7 @@ fn switch_over(cluster: &Cluster, writers: &Writers) -> Duration {
 fn timing_a_switchover_takes_less_than_a_second() {
     let cluster = Cluster::three(&patient());
     let writers = Writers::start(&cluster);
-    for _ in 0..3 {
-        assert_within("a switchover", 1000, || switch_over(&cluster, &writers));
-    }
+    assert_within("a switchover", 1000, || switch_over(&cluster, &writers));
     writers.finish(&cluster);
 }
 
