@@ -117,6 +117,7 @@ pub(super) struct Status {
     pub version: u64,
     pub is_primary: bool,
     is_healthy: bool,
+    is_established: bool,
     log_epoch: u64,
     durable: u64,
 }
@@ -127,6 +128,7 @@ impl From<NodeStatus> for Status {
             version: status.version,
             is_primary: status.is_primary,
             is_healthy: status.is_healthy,
+            is_established: status.is_established,
             log_epoch: status.log_epoch,
             durable: status.durable.get(),
         }
@@ -139,6 +141,7 @@ impl From<Status> for NodeStatus {
             version: status.version,
             is_primary: status.is_primary,
             is_healthy: status.is_healthy,
+            is_established: status.is_established,
             log_epoch: status.log_epoch,
             durable: Lsn::new(status.durable),
         }

@@ -39,6 +39,8 @@ pub struct Coordinator {
     minimum: usize,
     /// This process has compared its log with another node. An epoch that an earlier process asked for stays unused.
     may_lead: bool,
+    /// See [`NodeStatus::is_established`].
+    is_established: bool,
     log: LogState,
     /// The caller's time at the last tick.
     ticked_at: Duration,
@@ -62,6 +64,7 @@ impl Coordinator {
             data_nodes: BTreeSet::new(),
             minimum: minimum_members(&[]),
             may_lead: false,
+            is_established: false,
             log: LogState::default(),
             ticked_at: Duration::ZERO,
             now: Duration::ZERO,
@@ -125,6 +128,7 @@ impl Coordinator {
             version: self.rules.register().version,
             is_primary: self.rules.is_primary(),
             is_healthy: !self.log.is_full && self.now - self.disk_progress_at < self.timeouts.member,
+            is_established: self.is_established,
             log_epoch: self.log.epoch,
             durable: self.log.synced,
         }
@@ -138,6 +142,7 @@ impl Coordinator {
     /// The replica has synced the log up to the end that the primary's hello named.
     pub fn caught_up(&mut self) {
         (self.may_lead, self.election.has_unproven_tail) = (true, false);
+        self.is_established = true;
     }
 
     /// Whether the log may still lack acknowledged records. When this turns false, the owner clears the stored mark.
@@ -148,6 +153,7 @@ impl Coordinator {
     /// The primary has appended its EpochStart, which ends at `end`.
     pub fn begin_epoch(&mut self, end: Lsn) {
         self.rules.begin_epoch(end);
+        self.is_established = true;
         self.supervisor = Some(Supervisor::new(self.timeouts, self.now));
         self.election.has_unproven_tail = false;
     }

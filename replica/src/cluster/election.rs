@@ -19,7 +19,7 @@ pub(super) struct Election {
     pub(super) has_unproven_tail: bool,
     /// The last report of each other node, and its arrival time.
     pub(super) reports: BTreeMap<NodeId, (NodeStatus, Duration)>,
-    /// This node has left the proposal to a member with a longer log since this time.
+    /// This node has left the proposal to a better candidate since this time.
     pub(super) yielding_since: Option<Duration>,
 }
 
@@ -52,11 +52,13 @@ impl Election {
         let is_vacant = others().all(|other| other.is_some_and(|other| !other.is_primary));
         let is_due = is_vacant || now - self.heard_at >= timeout;
         let is_isolated = self.reports.keys().all(|node| report(node).is_none());
-        // The longest log saves a truncation. It also keeps a directory that was rolled back from taking the lead.
-        let has_longer = others()
+        // A node that has just started may have a wrong clock, which would expire records early. The longest log saves a
+        // truncation. Both also keep a directory that was rolled back from taking the lead.
+        let rank = |status: &NodeStatus| (status.is_established, status.log_epoch, status.durable);
+        let has_better = others()
             .flatten()
-            .any(|other| is_candidate(&other) && is_longer(&other));
-        self.yielding_since = (is_due && has_longer).then(|| self.yielding_since.unwrap_or(now));
+            .any(|other| is_candidate(&other) && rank(&other) > rank(&own));
+        self.yielding_since = (is_due && has_better).then(|| self.yielding_since.unwrap_or(now));
         // That member may have just started, and then asks after one timeout. It may also never ask: it can still hear a
         // primary that reaches neither this node nor the register.
         let must_yield = self.yielding_since.is_some_and(|since| now - since < 2 * timeout);

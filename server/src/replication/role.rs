@@ -165,7 +165,8 @@ impl Core {
     /// a stale offset would move every deadline at the next start.
     pub(crate) fn store_clock_offset(&mut self) {
         let (replication, lead_ms) = (&mut self.state.replication, self.clock.lead_ms());
-        let has_offset = self.node.is_replica() || replication.clock_offset_ms != 0;
+        let has_offset =
+            self.node.is_replica() || replication.cluster.is_some() || replication.clock_offset_ms != 0;
         if has_offset && lead_ms.abs_diff(replication.clock_offset_ms) >= OFFSET_STEP_MS {
             match replication.store(|control| control.clock_offset_ms = lead_ms) {
                 Ok(()) => replication.clock_offset_ms = lead_ms,

@@ -13,6 +13,7 @@ mod outside;
 mod partitions;
 mod random;
 mod rejoining;
+mod restarts;
 mod rules;
 mod start;
 mod support;
