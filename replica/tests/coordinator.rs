@@ -263,6 +263,13 @@ fn a_primary_with_a_stalled_disk_stops_its_heartbeats_and_removes_no_member() {
     assert_eq!(node.run(9000, |node| node.acks(&[B])), None);
     assert_eq!(node.coordinator.round(), round);
     node.write(&[A, B, C]);
+    // One completed sync must not prevent the failover.
+    assert_eq!(node.run(2 * FAILOVER_MS - 2, |node| node.acks(&[B, C])), None);
+    assert_eq!(
+        (node.coordinator.round(), node.coordinator.service()),
+        (round, Some(Service::Stuck))
+    );
+    node.write(&[A, B, C]);
     assert_eq!(node.coordinator.round(), round + 1);
 }
 

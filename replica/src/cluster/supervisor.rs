@@ -56,6 +56,8 @@ pub(super) struct Supervisor {
     now: Duration,
     /// The time for which the local disk has made no progress.
     disk_delay: Duration,
+    /// The primary sends no heartbeats and runs no commands until this time.
+    resigned_until: Duration,
     probes: BTreeMap<NodeId, Probe>,
     /// The newest round that has begun.
     pub(super) round: u64,
@@ -72,6 +74,7 @@ impl Supervisor {
             timeouts,
             now,
             disk_delay: Duration::ZERO,
+            resigned_until: now,
             probes: BTreeMap::new(),
             round: 1,
             round_at: now,
@@ -101,6 +104,10 @@ impl Supervisor {
         disk_delay: Duration,
     ) {
         (self.now, self.disk_delay) = (now, disk_delay);
+        // Syncs that are too slow for any reply can still be frequent enough to keep the heartbeats going.
+        if disk_delay >= self.timeouts.failover && rules.register().members.len() > 1 {
+            self.resigned_until = now + 2 * self.timeouts.failover;
+        }
         self.switchover.take_if(|(_, deadline)| now >= *deadline);
         // One round is in flight at a time, so that all waiting replies share the next one.
         let is_wanted = self.required_round > self.round && rules.committed().round >= self.round;
@@ -148,7 +155,7 @@ impl Supervisor {
     }
 
     fn is_stalled(&self) -> bool {
-        self.disk_delay >= self.timeouts.member
+        self.disk_delay >= self.timeouts.member || self.now < self.resigned_until
     }
 
     /// The time for which `node` has owed an ack. It is zero for the primary itself.
@@ -173,11 +180,12 @@ impl Supervisor {
     }
 
     pub(super) fn service(&self, rules: &Rules) -> Service {
-        if rules
-            .awaited()
-            .map(|node| self.delay(node))
-            .fold(self.disk_delay, Duration::max)
-            >= self.timeouts.failover
+        if self.now < self.resigned_until
+            || rules
+                .awaited()
+                .map(|node| self.delay(node))
+                .fold(self.disk_delay, Duration::max)
+                >= self.timeouts.failover
         {
             Service::Stuck
         } else if self.switchover.is_some() {
