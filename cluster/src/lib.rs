@@ -98,6 +98,8 @@ pub enum Event {
     /// The register or the voters have changed. The register's version is at least 1.
     View(View),
     /// Another voter has reported its status. Its view, if newer, was reported first.
+    ///
+    /// These events begin when a peer has reached this process at the node's address. A copy at another address gets none.
     Status(NodeId, NodeStatus),
     /// The node cannot form or join the cluster with this configuration or data. The server must exit.
     Refused(String),

@@ -1,6 +1,6 @@
 //! The JSON messages between nodes. The connecting node sends [`Call`]s. The accepting node sends [`Notice`]s.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use idem_protocol::Lsn;
 use idem_protocol::cluster::NodeStatus;
@@ -65,9 +65,11 @@ pub(super) enum Reply {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Gossip {
     pub id: Id,
+    /// A random number for each process. It tells a node from a running copy of its directory.
+    pub process: u64,
     pub endpoint: Endpoint,
-    /// The nodes whose gossip this node receives.
-    pub hears: BTreeSet<Id>,
+    /// The nodes whose gossip this node receives from their addresses, each with its process.
+    pub hears: BTreeMap<Id, u64>,
     pub phase: Phase,
     pub status: Option<Status>,
 }

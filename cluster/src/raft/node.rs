@@ -7,6 +7,7 @@
 //! openraft, the store, a tick ┘            └─▶ elections and entries (openraft)
 //! ```
 
+use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -36,6 +37,10 @@ const QUEUED_MAX: usize = 16;
 
 pub(super) struct Node {
     id: Id,
+    /// See [`Gossip::process`].
+    process: u64,
+    /// A peer has reached this process at the node's address.
+    is_recognized: bool,
     endpoint: Endpoint,
     mailbox: Arc<Mailbox>,
     store: Store,
@@ -59,6 +64,8 @@ impl Node {
         let image = store.image().clone();
         Node {
             id: image.node,
+            process: RandomState::new().hash_one(0),
+            is_recognized: false,
             endpoint: image.endpoint,
             mailbox,
             peers: Peers::new(store.clone(), gossip_sender),
@@ -148,7 +155,9 @@ impl Node {
         self.store.learn(state);
         self.report_view();
         let known = &self.store.raft().known;
+        self.is_recognized |= gossip.hears.get(&self.id) == Some(&self.process);
         if let Some(status) = gossip.status
+            && self.is_recognized
             && state.group == known.group
             && known.is_voter(gossip.id)
             && known.is_voter(self.id)
@@ -186,7 +195,8 @@ impl Node {
         let (now, contacts) = (Instant::now(), self.peers.contacts());
         if self.running.is_none() && self.store.is_durable() {
             if self.store.image().raft.is_some() {
-                self.running = Some(Running::start(self.store.clone(), self.peers.clone()).await?);
+                self.running =
+                    Some(Running::start(self.process, self.store.clone(), self.peers.clone()).await?);
             } else {
                 self.form(&contacts, now);
             }
@@ -204,7 +214,19 @@ impl Node {
             }
             running.step(&contacts, now).await;
             self.peers.connect_to(running.addresses());
-            self.reporter.set_condition(running.condition(), now);
+            let condition = if self.is_recognized
+                || contacts.values().all(Result::is_err)
+                || !self.store.raft().known.is_voter(self.id)
+            {
+                running.condition()
+            } else {
+                format!(
+                    "no other node reaches this process at {}, so it stays passive. Check the address and the \
+                     firewall. A copy of another node's directory cannot join",
+                    self.endpoint.address
+                )
+            };
+            self.reporter.set_condition(condition, now);
         }
         self.send_gossip(&contacts, now);
         Ok(())
@@ -214,8 +236,9 @@ impl Node {
         self.peers.connect_to(self.forming.list.iter().cloned().collect());
         self.forming.plan.clone_from(&self.store.image().plan);
         if let Some((reason, since)) = &self.refusal {
-            let is_informed =
-                |peer: &Rc<Gossip>| peer.hears.contains(&self.id) || matches!(peer.phase, Phase::Formed(..));
+            let is_informed = |peer: &Rc<Gossip>| {
+                peer.hears.contains_key(&self.id) || matches!(peer.phase, Phase::Formed(..))
+            };
             if contacts.values().flatten().all(is_informed) || now >= *since + REFUSAL_DELAY_MAX {
                 self.reporter.set(Event::Refused(reason.clone()));
             }
@@ -243,8 +266,13 @@ impl Node {
             .filter(|(_, at)| now <= *at + STATUS_AGE_MAX);
         let gossip = Gossip {
             id: self.id,
+            process: self.process,
             endpoint: self.endpoint.clone(),
-            hears: contacts.values().flatten().map(|peer| peer.id).collect(),
+            hears: contacts
+                .values()
+                .flatten()
+                .map(|peer| (peer.id, peer.process))
+                .collect(),
             phase: match &self.running {
                 Some(running) => Phase::Formed(self.store.raft().known.clone(), running.status),
                 None => Phase::Forming(self.forming.clone()),

@@ -52,6 +52,7 @@ struct Requested {
 
 pub(super) struct Running {
     id: Id,
+    process: u64,
     raft: Raft,
     metrics: watch::Receiver<RaftMetrics<Id, Endpoint>>,
     store: Store,
@@ -71,7 +72,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub(super) async fn start(store: Store, peers: Peers) -> Result<Running, String> {
+    pub(super) async fn start(process: u64, store: Store, peers: Peers) -> Result<Running, String> {
         let id = store.image().node;
         let config = Arc::new(raft_config().validate().expect("the constants are valid"));
         let network = Network {
@@ -83,6 +84,7 @@ impl Running {
             .map_err(|error| error.to_string())?;
         Ok(Running {
             id,
+            process,
             metrics: raft.metrics(),
             raft,
             store,
@@ -273,7 +275,7 @@ impl Running {
         let linked = contacts
             .values()
             .flatten()
-            .filter(|peer| peer.hears.contains(&self.id));
+            .filter(|peer| peer.hears.get(&self.id) == Some(&self.process));
         let peers: Vec<_> = linked
             .filter_map(|peer| Some((peer.id, peer.raft_in(stored.known.group)?)))
             .collect();

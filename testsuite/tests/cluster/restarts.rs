@@ -22,3 +22,22 @@ fn a_primary_that_restarts_with_a_fast_clock_expires_nothing() {
         assert!(seconds_ahead(new) <= 1);
     }
 }
+
+#[test]
+fn a_running_copy_of_a_member_acknowledges_nothing() {
+    let mut cluster = Cluster::three(&options());
+    let primary = cluster.settle();
+    let [member, _] = cluster.others(primary);
+    cluster[member].stop();
+    let mut copy = Node::new("copy", options());
+    files::restore(&copy.data, &files::tree(&cluster[member].data));
+    copy.start();
+    wait_until("the copy explains its state", || {
+        copy.server().log().contains("stays passive")
+    });
+    cluster[primary].wait_for("connected_slaves", "1");
+    cluster[member].start();
+    assert_eq!(cluster[cluster.settle()].ask("SET key value"), "OK");
+    assert_eq!(copy.info("master_link_status"), "down");
+    assert!(copy.number("wal_lsn") < cluster[member].number("wal_lsn"));
+}

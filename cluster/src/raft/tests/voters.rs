@@ -61,7 +61,7 @@ fn a_replaced_node_that_returns_learns_of_its_removal() {
     std::fs::write(&path, old_file).unwrap();
     cluster.nodes[2].config.node = old;
     cluster.start(&[2]);
-    until(|| cluster.view(2).voters == voters && cluster.gossip(0).hears.contains(&Id(old.0)));
+    until(|| cluster.view(2).voters == voters && cluster.gossip(0).hears.contains_key(&Id(old.0)));
     (0..5).for_each(|_| cluster.change_register(0));
     assert_eq!(cluster.view(0).voters, voters);
 }

@@ -41,7 +41,12 @@ impl Core {
             // Acting on an older register is always safe. The next start gets the newest one.
             _ if self.is_closing() => {}
             RaftEvent::View(view) => self.learn(view),
-            RaftEvent::Status(node, status) => self.cluster().coordinator.receive_status(node, status),
+            RaftEvent::Status(node, status) => {
+                self.cluster().coordinator.receive_status(node, status);
+                if !std::mem::replace(&mut self.cluster().is_recognized, true) {
+                    self.update_links();
+                }
+            }
             RaftEvent::Refused(reason) => self.cluster().refusal = Some(reason),
         }
     }
@@ -117,7 +122,7 @@ impl Core {
         let fence = coordinator
             .rules()
             .fence()
-            .filter(|_| coordinator.is_data_node(replication.node));
+            .filter(|_| cluster.is_recognized && coordinator.is_data_node(replication.node));
         let primary = fence.and_then(|fence| cluster.address_of(fence.primary));
         if replication.upstream.as_ref().map(|upstream| &upstream.address) != primary.as_ref() {
             replication.upstream = primary.map(|address| Upstream::new(address, false));

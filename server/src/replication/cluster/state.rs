@@ -58,6 +58,8 @@ pub struct Cluster {
     pub(crate) can_truncate: bool,
     /// The time of the next timer for the coordinator.
     pub(crate) tick_at: Instant,
+    /// A peer has reached this process at its address. A running copy of a member must not acknowledge in its name.
+    pub(super) is_recognized: bool,
     pub(super) started: Instant,
     /// The service as of the last tick.
     pub(super) service: Option<Service>,
@@ -104,6 +106,7 @@ impl Cluster {
             refusal: None,
             can_truncate: parts.can_truncate,
             tick_at: now,
+            is_recognized: false,
             started: now,
             service: None,
             changes: PendingChanges::default(),
