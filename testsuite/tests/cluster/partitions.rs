@@ -152,3 +152,22 @@ fn real_packet_loss_around_the_primary_loses_nothing() {
     lan.heal();
     writers.finish(&cluster);
 }
+
+#[test]
+fn a_former_primary_refuses_reads_until_it_has_rejoined() {
+    let (cluster, network) = Cluster::behind_proxies(Cluster::nodes(&quick()));
+    let cluster = cluster.start();
+    let old = cluster.settle();
+    let mut client = cluster[old].client();
+    client.ask("MULTI");
+    assert_eq!(text(&client.ask("GET key")), "QUEUED");
+    network.isolate(old, Traffic::Data);
+    cluster.set_timeouts(Timeouts::QUICK);
+    cluster[old].wait_for("role", "slave");
+    for command in ["EXEC", "GET key"] {
+        let reply = text(&client.ask(command));
+        assert!(reply.contains("NOREPLICAS"), "{command}: {reply}");
+    }
+    network.heal();
+    cluster.stop_and_compare();
+}

@@ -89,7 +89,8 @@ impl Core {
     fn enter_epoch(&mut self) {
         if !self.node.is_replica() {
             let is_unconfirmed = self.drop_waiting_clients();
-            self.cluster().has_unconfirmed_tail = is_unconfirmed;
+            // After a planned switchover, the node is an ordinary replica, and the paused reads must not fail.
+            self.cluster().may_be_outdated = is_unconfirmed || !self.cluster().is_paused();
             self.node.demote();
             self.update_sync_policy();
             self.wake_waiters();
@@ -201,7 +202,7 @@ impl Core {
             }
             LinkState::Up if has_caught_up => {
                 cluster.coordinator.caught_up();
-                (cluster.has_unconfirmed_tail, cluster.can_truncate) = (false, true);
+                (cluster.may_be_outdated, cluster.can_truncate) = (false, true);
             }
             LinkState::Up | LinkState::Connecting | LinkState::Down => {}
         }

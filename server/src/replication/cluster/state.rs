@@ -66,8 +66,8 @@ pub struct Cluster {
     /// Rounds restart in each epoch. Connections count them across epochs, from this base.
     pub(super) round_base: u64,
     pub(crate) confirmed_round: u64,
-    /// The node was the primary, so its log may end in records that the cluster never acknowledged.
-    pub(super) has_unconfirmed_tail: bool,
+    /// The node was the primary. Its clients expect current data, but its log may lack writes or hold unacknowledged ones.
+    pub(super) may_be_outdated: bool,
     /// The commands that wait for a change of the cluster.
     pub(super) changes: PendingChanges,
     /// The service names that Sentinel clients have used.
@@ -115,7 +115,7 @@ impl Cluster {
             was_voter: false,
             round_base: 0,
             confirmed_round: 0,
-            has_unconfirmed_tail: control
+            may_be_outdated: control
                 .history
                 .last()
                 .is_some_and(|entry| entry.node == control.node),
@@ -165,11 +165,14 @@ impl Cluster {
             Some(Service::Open) => Admission::Run,
             Some(Service::Paused) => Admission::Pause,
             Some(Service::Refusing | Service::Stuck) => Admission::Refuse(TOO_FEW_MEMBERS),
+            None if self.may_be_outdated && request.route.spec.id == CommandId::Exec => {
+                Admission::Refuse(UNCONFIRMED)
+            }
             // The engine replies READONLY to a write.
             None if request.may_write() || !uses_data => Admission::Run,
             None if self.is_witness => Admission::Refuse(WITNESS),
             None if node.appended() == Lsn::ZERO => Admission::Refuse(NO_COPY),
-            None if self.has_unconfirmed_tail => Admission::Refuse(UNCONFIRMED),
+            None if self.may_be_outdated => Admission::Refuse(UNCONFIRMED),
             None => Admission::Run,
         }
     }
