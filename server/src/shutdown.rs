@@ -22,6 +22,9 @@ use crate::exit::Exit;
 /// The time that clients get to read their last replies.
 const GRACE: Duration = Duration::from_secs(5);
 
+/// The time that the primary of a cluster waits for its successor.
+const SWITCH_OVER_WITHIN: Duration = Duration::from_secs(1);
+
 /// The time that dropped connections get to close.
 const DROP_WITHIN: Duration = Duration::from_secs(1);
 
@@ -112,6 +115,9 @@ fn watch(report: &mpsc::Sender<io::Result<()>>, is_done: oneshot::Receiver<()>) 
 
 /// Shuts the shard down and returns the exit code.
 pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
+    if core_loop.signalled {
+        switch_over(core_loop).await;
+    }
     tracing::info!("stopping: answering commands in flight");
     core_loop.shard.begin_stop();
     let mut deadline = Instant::now() + GRACE;
@@ -143,6 +149,17 @@ pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
     }
     core_loop.shard.core.borrow_mut().state.replication.stop_senders();
     close_log(core_loop).await
+}
+
+/// Moves the primary of a cluster to another member. Writes would otherwise stop for the shutdown and a failover timeout.
+async fn switch_over(core_loop: &mut CoreLoop) {
+    if !core_loop.shard.core.borrow_mut().begin_leaving() {
+        return;
+    }
+    let deadline = Instant::now() + SWITCH_OVER_WITHIN;
+    // The cluster's timer ends each turn in time.
+    while !core_loop.turn().await && core_loop.shard.core.borrow().is_leaving() && Instant::now() < deadline {
+    }
 }
 
 async fn close_log(core_loop: &mut CoreLoop) -> Exit {

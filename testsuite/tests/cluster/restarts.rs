@@ -41,3 +41,21 @@ fn a_running_copy_of_a_member_acknowledges_nothing() {
     assert_eq!(copy.info("master_link_status"), "down");
     assert!(copy.number("wal_lsn") < cluster[member].number("wal_lsn"));
 }
+
+#[test]
+fn sigterm_moves_the_primary_without_a_failover_timeout() {
+    let mut cluster = Cluster::three(&options());
+    // An overloaded machine can exceed the time limit of one switchover.
+    let has_moved = (0..5).any(|_| {
+        let old = cluster.settle();
+        cluster[old].stop();
+        let has_moved = cluster
+            .others(old)
+            .iter()
+            .any(|other| cluster[*other].info("role") == "master");
+        cluster[old].start();
+        has_moved
+    });
+    assert!(has_moved);
+    cluster.stop_and_compare();
+}

@@ -36,6 +36,21 @@ impl Core {
             .expect("the caller has checked the role")
     }
 
+    /// Begins a switchover before a shutdown. Returns false unless this node is a primary with a member in reach.
+    pub(crate) fn begin_leaving(&mut self) -> bool {
+        self.state
+            .replication
+            .cluster
+            .as_mut()
+            .is_some_and(|cluster| cluster.coordinator.begin_switchover(None).is_ok())
+    }
+
+    /// Whether that switchover still needs this node. The successor may depend on it to learn the new register.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.overview().cluster.is_paused()
+            || (self.node.is_replica() && self.overview().living_primary().is_none())
+    }
+
     pub(crate) fn raft_event(&mut self, event: RaftEvent) {
         match event {
             // Acting on an older register is always safe. The next start gets the newest one.
