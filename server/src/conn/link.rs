@@ -11,7 +11,8 @@ use tokio::time::timeout;
 use crate::connection_limits::Socket;
 use crate::core::Shard;
 
-const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+/// A peer sends its hello at once. Silent sockets must not occupy the connections that members need.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A hello with the longest history has 25 KB.
 const HELLO_BYTES_MAX: usize = 32 << 10;

@@ -139,6 +139,14 @@ impl Core {
                 }
             }
             LinkEvent::Ended(error) => match replication.stop_sender(link) {
+                _ if matches!(error, LinkError::Disk(_)) => {
+                    self.client_log.write(ClientLine::Link, now, || {
+                        tracing::error!(
+                            "cannot serve a replica: {error}; run `walctl verify`. \
+ BGSAVE lets new copies skip older segments"
+                        )
+                    })
+                }
                 Some(member) if !member.is_copying => self.warn_about_link(format_args!(
                     "lost replica {} at lsn {}: {error}",
                     member.address, member.durable
