@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use idem_testsuite::cluster::{Cluster, Lan, Timeouts, Traffic, Writers};
-use idem_testsuite::nodes::{assert_waits, send};
+use idem_testsuite::nodes::{assert_waits, send, text};
 use idem_testsuite::require::not_permitted;
 use idem_testsuite::wait::wait_until;
 

@@ -33,7 +33,7 @@ fn a_running_copy_of_a_member_acknowledges_nothing() {
     files::restore(&copy.data, &files::tree(&cluster[member].data));
     copy.start();
     wait_until("the copy explains its state", || {
-        copy.server().log().contains("stays passive")
+        copy.server().stderr().contains("stays passive")
     });
     cluster[primary].wait_for("connected_slaves", "1");
     cluster[member].start();
