@@ -10,10 +10,14 @@ use crate::process::IdemdOptions;
 ///
 /// The `faketime` program forks, so the test uses its library.
 pub fn with_shifted_clock(options: IdemdOptions, offset: &str) -> Option<IdemdOptions> {
-    let output = Command::new("faketime")
-        .args(["-m", "-f", offset, "printenv", "LD_PRELOAD"])
-        .output()
-        .ok()?;
+    // The program fails if a killed process with the same pid has left its shared memory.
+    let run = |_| {
+        Command::new("faketime")
+            .args(["-m", "-f", offset, "printenv", "LD_PRELOAD"])
+            .output()
+            .ok()
+    };
+    let output = (0..10).filter_map(run).find(|output| output.status.success())?;
     let library = String::from_utf8(output.stdout).ok()?;
     Some(
         options

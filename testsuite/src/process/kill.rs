@@ -27,6 +27,10 @@ impl Process {
         std::thread::spawn(move || {
             let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
             while matches!(waitid(WaitId::Pid(pid), options), Err(rustix::io::Errno::INTR)) {}
+            // libfaketime cannot remove these files after SIGKILL.
+            for name in ["faketime_shm", "sem.faketime_sem"] {
+                let _ = std::fs::remove_file(format!("/dev/shm/{name}_{}", child.id()));
+            }
             let (status, changed) = &*shared;
             let mut status = lock(status);
             *status = Some(child.wait().expect("an exited child can be reaped"));

@@ -1,7 +1,8 @@
 //! A node stops or starts while the other two are healthy.
 
+use std::process::Command;
+
 use idem_testsuite::cluster::Cluster;
-use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, options, seconds_ahead, with_shifted_clock};
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
@@ -30,7 +31,14 @@ fn a_running_copy_of_a_member_acknowledges_nothing() {
     let [member, _] = cluster.others(primary);
     cluster[member].stop();
     let mut copy = Node::new("copy", options());
-    files::restore(&copy.data, &files::tree(&cluster[member].data));
+    assert!(
+        Command::new("cp")
+            .arg("-aT")
+            .args([&cluster[member].data, &copy.data])
+            .status()
+            .unwrap()
+            .success()
+    );
     copy.start();
     wait_until("the copy explains its state", || {
         copy.server().stderr().contains("stays passive")
