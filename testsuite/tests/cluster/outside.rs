@@ -33,17 +33,16 @@ fn a_replica_finds_the_primary_after_a_restart_and_after_a_silence() {
     assert_eq!(cluster[first].info("cluster_members"), "2");
 
     let into = replica.data.with_file_name("fetched");
-    let fetch = walctl::run(
-        "fetch",
-        cluster[second].address.to_string(),
-        &["--into", &into.to_string_lossy()],
-    );
-    assert!(
-        fetch
-            .stderr
-            .contains(&format!("its primary {}", cluster[first].address)),
-        "{fetch:?}"
-    );
+    // The first run copies the log, and the second one resumes it.
+    for node in [WITNESS, second] {
+        assert_follows(&replica, &cluster[first]);
+        let lsn = cluster[first].number("wal_lsn");
+        let flags = ["--into", &into.to_string_lossy(), "--until-lsn", &lsn.to_string()];
+        assert_eq!(
+            walctl::run("fetch", cluster[node].address.to_string(), &flags).last()["lsn"],
+            lsn
+        );
+    }
 
     // The stored list is the only way to the new primary.
     replica.follow(cluster[first].address);

@@ -1,5 +1,6 @@
 //! `walctl fetch`: streams a primary's log into a directory, with the code that replicas use.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -36,7 +37,7 @@ Example:
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
-    /// The primary, as HOST:PORT.
+    /// The primary or any node of a cluster, as HOST:PORT.
     addr: Address,
     /// A new directory, or the directory of an earlier fetch.
     #[arg(long, value_name = "DIR")]
@@ -51,7 +52,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     DiskStorage::create(&output_guard::check_outside_data_directories(&args.into)?).context(&dir)?;
     let lock = DirLock::exclusive(&args.into, LOCK_WAIT).context(&dir)?;
     let mut log = open(args, &lock, until)?;
-    let mut last_up = None;
+    let (mut last_up, mut noted) = (None, BTreeSet::new());
     let (mut primary, mut nodes) = (args.addr.clone(), NodeList::default());
     while log.end() < until {
         let Err(error) = follow(&primary, &mut nodes, &mut log, until, &mut last_up) else {
@@ -64,7 +65,11 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 ),
                 Some(at),
             ) => {
-                note!("{primary}: {error}; reconnecting");
+                // Each outage reports each reason once.
+                noted.retain(|(outage, _)| *outage == at);
+                if noted.insert((at, format!("{primary}: {error}"))) {
+                    note!("{primary}: {error}; reconnecting");
+                }
                 primary = match error {
                     // No operator or Sentinel reconfigures a fetch, so it also follows a promotion outside a cluster.
                     LinkError::Redirected {
@@ -74,6 +79,12 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 };
                 log.seal().context(&dir)?;
                 std::thread::sleep(nodes.retry_delay(at.elapsed()));
+            }
+            (Stop::Link(ref error), None)
+                if primary == args.addr
+                    && let Some(new) = cluster_primary(error).filter(|new| **new != primary) =>
+            {
+                primary = new.clone()
             }
             (Stop::Link(error), _) => return Err(error).context(&primary),
             (Stop::Diverged(exit, reason), _) => {
@@ -118,14 +129,18 @@ fn open(args: &Args, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
     let report = recovery::verify_log(&storage, &options, &mut NullSink);
     if report.verdict == Verdict::New {
         check_unused(&args.into)?;
-        let params = CopyParams {
-            cluster_node: None,
-            primary: args.addr.clone(),
-            until,
-            open: open_params(),
-            wall_time: || UnixMs::new(now_ms()),
+        let copy = |primary: &Address| {
+            let params = CopyParams {
+                cluster_node: None,
+                primary: primary.clone(),
+                until,
+                open: open_params(),
+                wall_time: || UnixMs::new(now_ms()),
+            };
+            first_copy::into_new_directory(&args.into, LinkKind::Observer, String::new(), params)
         };
-        first_copy::into_new_directory(&args.into, LinkKind::Observer, String::new(), params)
+        copy(&args.addr)
+            .or_else(|error| cluster_primary(&error).map(copy).unwrap_or(Err(error)))
             .context(&args.addr)?;
         return open(args, lock, until);
     }
@@ -149,6 +164,14 @@ fn open(args: &Args, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
         recovery::open(&storage, report, open_params()).context(&dir)?,
         storage,
     ))
+}
+
+/// The primary that a cluster node has named in its refusal.
+fn cluster_primary(error: &LinkError) -> Option<&Address> {
+    match error {
+        LinkError::Redirected { primary, nodes, .. } if !nodes.is_empty() => primary.as_ref(),
+        _ => None,
+    }
 }
 
 /// Accepts only the entries that an interrupted first copy or a new file system can leave.
