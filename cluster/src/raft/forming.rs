@@ -154,7 +154,8 @@ fn meet(own: Applicant<'_>, state: &State) -> Decision {
         Decision::Enter(state.clone())
     } else if state.voter_at(address).is_some() {
         Decision::Wait(format!(
-            "waiting to replace the node at {address} in cluster {cluster}; this needs a majority of its voters"
+            "waiting to replace the node at {address} in cluster {cluster}; this needs a majority of its voters. \
+             If most of them are lost, make a new cluster with `walctl restore` from a member's directory"
         ))
     } else {
         Decision::Wait(format!(

@@ -54,6 +54,11 @@ impl Reporter {
                 .map(|voter| format!("{} ({})", voter.address, voter.id))
                 .collect();
             tracing::info!("voters of cluster {}: {}", view.cluster, voters.join(", "));
+            if view.voters.len() < 3 {
+                tracing::warn!(
+                    "the cluster has only two voters and survives no failure; add a node with NODES ADD"
+                );
+            }
             if !view
                 .voters
                 .iter()

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use idem_testsuite::cluster::Cluster;
+use idem_testsuite::cluster::{Cluster, WITNESS};
 use idem_testsuite::nodes::{Node, options, seconds_ahead, with_shifted_clock};
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
@@ -48,6 +48,14 @@ fn a_running_copy_of_a_member_acknowledges_nothing() {
     assert_eq!(cluster[cluster.settle()].ask("SET key value"), "OK");
     assert_eq!(copy.info("master_link_status"), "down");
     assert!(copy.number("wal_lsn") < cluster[member].number("wal_lsn"));
+}
+
+#[test]
+fn info_shows_a_stopped_witness() {
+    let cluster = Cluster::with_witness(&options());
+    cluster[0].wait_for("cluster_voters_down", "0");
+    cluster[WITNESS].stop();
+    cluster[0].wait_for("cluster_voters_down", "1");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::page::Page;
 use crate::commands::context::Context;
 use crate::procfs;
 use crate::replication::LinkState;
-use crate::replication::cluster::Overview;
+use crate::replication::cluster::{NodeState, Overview};
 
 /// The server name in HELLO and INFO.
 pub(crate) const SERVER_NAME: &str = "idemd";
@@ -183,6 +183,14 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
     page.line("cluster_members", register.members.len());
     page.line("cluster_minimum", register.minimum);
     page.line("cluster_voters", cluster.view.voters.len());
+    page.line(
+        "cluster_voters_down",
+        overview
+            .rows()
+            .iter()
+            .filter(|row| row.state == NodeState::Down)
+            .count(),
+    );
     page.line(
         "cluster_committed_lsn",
         cluster.coordinator.rules().committed().lsn,

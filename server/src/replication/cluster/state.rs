@@ -17,8 +17,7 @@ use crate::config::Options;
 
 // idem-client resends a command after NOREPLICAS only if the text says "not executed".
 const TOO_FEW_MEMBERS: &str = "NOREPLICAS Too few members of the cluster are in reach; the command was not executed. NODES shows their state.";
-const UNCONFIRMED: &str =
-    "NOREPLICAS This node was the primary and has not reached the new one; the command was not executed.";
+const UNCONFIRMED: &str = "NOREPLICAS This node was a primary and has not caught up with the cluster; the command was not executed.";
 const NO_COPY: &str =
     "LOADING This node has no copy of the cluster's data yet. NODES shows the state of the cluster.";
 const WITNESS: &str = "ERR This node is a witness and holds no data. NODES shows the primary.";
