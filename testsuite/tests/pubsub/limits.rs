@@ -71,6 +71,8 @@ fn slow_subscribers_stay_within_client_buffers_total() {
     let subscribers: Vec<Client> = (0..100).map(|_| subscriber(&server, "2", "news")).collect();
     let (mut publisher, mut observer) = (server.client(), server.client());
     let text = "x".repeat(1 << 20);
+    // The query buffer of the publisher can be as large as the queue of a subscriber.
+    publisher.ask("CLIENT NO-EVICT ON");
     let mut receivers_min = 100;
     for _ in 0..20 {
         let Ok(Value::Int(receivers)) = publisher.call(&[b"PUBLISH", b"news", text.as_bytes()]) else {
