@@ -19,7 +19,7 @@ use idem_testsuite::require::is_installed;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask bench                                        all parts, about 23 minutes
+  cargo xtask bench                                        all parts
   cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections
   cargo xtask bench --load begin --conns 50 --depth 16 --seconds 10 --addr 127.0.0.1:6379
                                                            one phase, for a profiler";
