@@ -5,6 +5,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::net::SocketAddr;
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
@@ -311,29 +312,38 @@ impl Bench<'_> {
     }
 }
 
-/// Writes a marker on the primary and polls the replica for it, repeatedly until `is_done`.
+/// Writes markers on the primary until `is_done`, and measures when the replica shows each one.
+///
+/// The writer does not wait for the reader. Otherwise a stalled replica would suppress the samples that reveal it.
 fn sample_lag(
     primary: &Server,
     replica: &Server,
     is_done: impl Fn() -> bool,
 ) -> Result<Histogram<u64>, Failure> {
     let (mut writer, mut reader) = (primary.client()?, replica.client()?);
-    let mut samples = latency_histogram();
-    while samples.is_empty() || !is_done() {
-        let marker = samples.len().to_string().into_bytes();
-        call(&mut writer, &[b"SET", b"marker", &marker])?;
-        let written = Instant::now();
-        poll(SAMPLE_POLL, || {
-            Ok(call(&mut reader, &[b"GET", b"marker"])?.as_bytes() == Some(&marker))
-        })?;
-        let lag = written.elapsed();
-        // A stall also counts for the samples that it prevented. Otherwise the p99 would hide it.
-        samples
-            .record_correct(nanoseconds(lag), nanoseconds(SAMPLE_INTERVAL))
-            .map_err(|error| Failure::new(format!("recording the lag: {error}")))?;
-        std::thread::sleep(SAMPLE_INTERVAL.saturating_sub(lag));
+    let (markers, written) = mpsc::channel::<(String, Instant)>();
+    let reading = std::thread::spawn(move || {
+        let mut samples = latency_histogram();
+        for (key, acknowledged) in written {
+            poll(SAMPLE_POLL, || {
+                Ok(call(&mut reader, &[b"GET", key.as_bytes()])?.as_bytes().is_some())
+            })?;
+            samples.saturating_record(nanoseconds(acknowledged.elapsed()));
+        }
+        Ok(samples)
+    });
+    for number in 0_u64.. {
+        let key = format!("marker:{number}");
+        call(&mut writer, &[b"SET", key.as_bytes(), b"1"])?;
+        if markers.send((key, Instant::now())).is_err() || is_done() {
+            break;
+        }
+        std::thread::sleep(SAMPLE_INTERVAL);
     }
-    Ok(samples)
+    drop(markers);
+    reading
+        .join()
+        .map_err(|_| Failure::new("the reader of the replica panicked"))?
 }
 
 /// Waits until the replica of an idle primary has all data on disk.
