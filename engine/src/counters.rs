@@ -17,6 +17,8 @@ pub struct Counters {
     pub idem_acquired: u64,
     /// BEGIN replied `pending`.
     pub idem_pending: u64,
+    /// BEGIN replied `abandoned`.
+    pub idem_abandoned: u64,
     /// BEGIN replied `conflict`.
     pub idem_conflict: u64,
     /// BEGIN replied `completed`.
@@ -96,6 +98,8 @@ pub enum IdemMetric {
     Acquired,
     /// BEGIN replied `pending`.
     Pending,
+    /// BEGIN replied `abandoned`.
+    Abandoned,
     /// BEGIN replied `conflict`.
     Conflict,
     /// BEGIN replied `completed`.
@@ -123,6 +127,7 @@ impl Counters {
             IdemMetric::None => return,
             IdemMetric::Acquired => &mut self.idem_acquired,
             IdemMetric::Pending => &mut self.idem_pending,
+            IdemMetric::Abandoned => &mut self.idem_abandoned,
             IdemMetric::Conflict => &mut self.idem_conflict,
             IdemMetric::Replayed => &mut self.idem_replayed,
             IdemMetric::Completed => &mut self.idem_completed,

@@ -31,7 +31,7 @@ pub(crate) struct State<'k> {
 pub(crate) struct Dependency {
     /// The newest change that was read, or zero without reads.
     pub(crate) lsn: Lsn,
-    /// An entry was treated as expired although the log time is before its deadline. A record must advance the log time.
+    /// The reply reveals an expiry or the end of a hold after the log time. A record must advance the log time.
     pub(crate) needs_clock: bool,
 }
 
@@ -195,12 +195,18 @@ impl<'k> View<'k> {
         if !deadline.has_expired(self.now) {
             return false;
         }
-        if deadline.has_expired(self.state.barrier.log_time()) {
-            self.depend_on(self.state.barrier.of_time(deadline.get()));
+        self.depend_on_time(deadline.get());
+        true
+    }
+
+    /// Makes the reply wait for a record at or after `time_ms`, which must have passed. Without that record, a restart
+    /// with an earlier wall clock could take the reply back.
+    pub(crate) fn depend_on_time(&mut self, time_ms: u64) {
+        if time_ms <= self.state.barrier.log_time().get() {
+            self.depend_on(self.state.barrier.of_time(time_ms));
         } else {
             self.dependency.needs_clock = true;
         }
-        true
     }
 
     /// Makes the reply wait for all appended records.

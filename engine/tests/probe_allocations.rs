@@ -106,11 +106,14 @@ fn probes_allocate_nothing() {
     run(&[b"INCRBY", b"number", b"7"], 1000, &mut out);
     run(&[b"ONCE", b"once", b"100000"], 1000, &mut out);
     run(&[b"LIMIT", b"limit", b"1", b"100000"], 1000, &mut out);
+    let held: &[&[u8]] = &[b"IDEM", b"held", b"BEGIN", b"f", b"o", b"100000", b"HOLD", b"5"];
+    run(held, 1000, &mut out);
     run(&[b"GET", b"short"], 1020, &mut out);
     out.clear();
 
     // Each is a whole command: lookup, decision, reply, counters.
-    let probes: [(&[&[u8]], &[u8]); 19] = [
+    let probes: [(&[&[u8]], &[u8]); 20] = [
+        (held, b"*3\r\n$9\r\nabandoned\r\n$1\r\no\r\n$4\r\n1005\r\n"),
         (
             &[b"IDEM", b"0", b"BEGIN", b"fingerprint", b"other", b"5"],
             b"*1\r\n$7\r\npending\r\n",

@@ -64,12 +64,15 @@ def crc(data):
 # --- IDEM and LIMIT records ---------------------------------------------------------------------
 
 
-def idem(state, fingerprint, owner, result=b""):
-    words = ["pending", "completed", "aborted"]
+def idem(state, fingerprint, owner, result=b"", hold_until=None):
+    words = ["pending", "completed", "aborted", "pending with a hold"]
     rows = raw(b"IDM", 'magic "IDM"') + u8(1, "format version 1") + u8(state, f"state: {words[state]}")
     rows += u8(len(fingerprint), "fingerprint length") + u8(len(owner), "owner length")
-    rows += u32(len(result), "result length") + raw(fingerprint, "fingerprint") + raw(owner, "owner")
-    return rows + (raw(result, "result") if result else [])
+    tail = raw(result, "result") if result else []
+    if state == 3:
+        tail = u64(hold_until, "end of the hold, Unix ms")
+    rows += u32(len(join(tail)), "result length") + raw(fingerprint, "fingerprint") + raw(owner, "owner")
+    return rows + tail
 
 
 def limit(mode, maximum, window_ms, start_ms, tail):
@@ -131,6 +134,7 @@ PENDING = idem(0, FINGERPRINT, OWNER)
 COMPLETED = idem(1, FINGERPRINT, OWNER, b"paid\r\n\x00\xff")
 EMPTY = idem(1, FINGERPRINT, OWNER)
 ABORTED = idem(2, FINGERPRINT, OWNER)
+HELD = idem(3, FINGERPRINT, OWNER, hold_until=DEADLINE - 1000)
 
 RECORDS = [
     ("string-put", 1, "StringPut", 0, string_put(b"greeting", DEADLINE, b"hello\r\n")),
@@ -168,6 +172,7 @@ RECORDS = [
     ("idempotency-completed", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, COMPLETED)),
     ("idempotency-completed-empty", 53, "IdempotencyPut", 0, idempotency_put(b"order:2", DEADLINE, EMPTY)),
     ("idempotency-aborted", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, ABORTED)),
+    ("idempotency-held", 53, "IdempotencyPut", 0, idempotency_put(b"order:1", DEADLINE, HELD)),
 ]
 
 
@@ -365,7 +370,7 @@ def main():
     write(
         "idem-record",
         "IDEM record: the string that an idempotency key holds (aborted: only inside opcode 53)",
-        [("pending", PENDING), ("completed", COMPLETED), ("completed-empty", EMPTY), ("aborted", ABORTED)],
+        [("pending", PENDING), ("completed", COMPLETED), ("completed-empty", EMPTY), ("aborted", ABORTED), ("held", HELD)],
     )
     write(
         "limit-record",

@@ -110,6 +110,10 @@ impl<'a> Line<'a> {
         }
     }
 
+    fn hold_until_ms(&self) -> Option<u64> {
+        self.idem()?.state.hold_until_ms()
+    }
+
     fn result(&self) -> Option<&'a [u8]> {
         self.idem()
             .filter(|idem| idem.state == IdemState::Completed)
@@ -164,6 +168,7 @@ impl<'a> Line<'a> {
             self.deadline().map(deadline_text),
             idem.map(|idem| format!("owner {}", Escaped(idem.owner))),
             idem.map(|idem| format!("fingerprint {}", Escaped(idem.fingerprint))),
+            self.hold_until_ms().map(hold_text),
             self.field_count().map(|count| format!("fields {count}")),
             self.value_bytes().map(|bytes| format!("value {bytes} B")),
             self.result().map(|result| format!("result {} B", result.len())),
@@ -186,6 +191,10 @@ pub(crate) fn deadline_text(deadline: Deadline) -> String {
     } else {
         "no deadline".to_owned()
     }
+}
+
+pub(crate) fn hold_text(until_ms: u64) -> String {
+    format!("held until {}", Time::from(Deadline::at(until_ms)))
 }
 
 impl Display for Line<'_> {
@@ -244,6 +253,7 @@ impl Serialize for Line<'_> {
         put(map, "fingerprint", idem.map(|idem| Escaped(idem.fingerprint)))?;
         put(map, "owner", idem.map(|idem| Escaped(idem.owner)))?;
         put(map, "result_bytes", idem.map(|idem| idem.result.len()))?;
+        put(map, "hold_until_ms", self.hold_until_ms())?;
         put(map, "value_bytes", self.value_bytes())?;
         put(map, "fields", self.field_count())?;
         put(map, "reason", self.reason())?;

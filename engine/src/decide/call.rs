@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use idem_protocol::command::errors::Text;
+use idem_protocol::command::args::parse_i64;
+use idem_protocol::command::errors::{self, Text};
 use idem_protocol::command::{Route, SubcommandId};
 use idem_protocol::resp::Args;
 
@@ -34,6 +35,14 @@ impl<'c> Call<'c> {
     /// Argument `index`, which the command's arity must guarantee. The command name is argument 0.
     pub(crate) fn arg(&self, index: usize) -> &'c [u8] {
         self.args.get(index).unwrap_or_default()
+    }
+
+    /// Argument `index` as an integer of 1 to `max`. The error names the argument and its range.
+    pub(crate) fn positive(&self, index: usize, name: &str, max: u64) -> Result<u64, Text> {
+        parse_i64(self.arg(index))
+            .and_then(|number| u64::try_from(number).ok())
+            .filter(|number| (1..=max).contains(number))
+            .ok_or_else(|| errors::out_of_range(name, max))
     }
 
     pub(crate) fn subcommand(&self) -> Option<SubcommandId> {

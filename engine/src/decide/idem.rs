@@ -5,7 +5,6 @@
 
 use idem_protocol::Deadline;
 use idem_protocol::command::SubcommandId;
-use idem_protocol::command::args::parse_i64;
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::idem::transition::{self, Abort, Begin, Complete};
 use idem_protocol::idem::{
@@ -33,20 +32,24 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 
 fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let (key, fingerprint, owner) = tokens(call)?;
-    let ttl_ms = parse_i64(call.arg(5))
-        .and_then(|ttl_ms| u64::try_from(ttl_ms).ok())
-        .filter(|ttl_ms| (1..=TTL_MS_MAX).contains(ttl_ms))
-        .ok_or_else(|| errors::out_of_range("ttl_ms", TTL_MS_MAX))?;
+    let ttl_ms = call.positive(5, "ttl_ms", TTL_MS_MAX)?;
+    let hold_ms = match call.args.len() {
+        6 => None,
+        8 if call.arg(6).eq_ignore_ascii_case(b"hold") => Some(call.positive(7, "hold_ms", ttl_ms)?),
+        8 => return Err("ERR syntax error: only HOLD hold_ms may follow ttl_ms".into()),
+        _ => return Err(errors::wrong_arguments(call.name())),
+    };
+    let now_ms = view.now().get();
     let live = view.idem(call.db, key)?.map(|(record, _)| record);
     Ok(match transition::begin(live, fingerprint) {
         Begin::Acquire => {
             let record = IdemRecord {
-                state: IdemState::Pending,
+                state: IdemState::pending(hold_ms.map(|hold_ms| now_ms + hold_ms)),
                 fingerprint,
                 owner,
                 result: &[],
             };
-            let deadline = Deadline::at(view.now().get() + ttl_ms);
+            let deadline = Deadline::at(now_ms + ttl_ms);
             let record = Record::IdempotencyPut {
                 key,
                 deadline,
@@ -55,7 +58,23 @@ fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
             Decision::record(call.db, record, word("acquired")).counted(IdemMetric::Acquired)
         }
         Begin::Conflict => Decision::reply(word("conflict")).counted(IdemMetric::Conflict),
-        Begin::Pending => Decision::reply(word("pending")).counted(IdemMetric::Pending),
+        Begin::Pending => {
+            if hold_ms.is_some()
+                && let Some(record) = live
+                && let Some(since_ms) = transition::abandoned_since(record, now_ms)
+            {
+                view.depend_on_time(since_ms);
+                let since = call.scratch.digits(since_ms.cast_signed());
+                Decision::reply(Reply::Bulks(smallvec![
+                    b"abandoned".as_slice(),
+                    record.owner,
+                    since
+                ]))
+                .counted(IdemMetric::Abandoned)
+            } else {
+                Decision::reply(word("pending")).counted(IdemMetric::Pending)
+            }
+        }
         Begin::Completed { result } => {
             Decision::reply(Reply::Bulks(smallvec![b"completed".as_slice(), result]))
                 .counted(IdemMetric::Replayed)
@@ -144,9 +163,14 @@ fn inspect<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
         ("ttl_ms", int(ttl_ms)),
         ("result_bytes", int(record.result.len() as u64)),
     ];
+    let hold = record
+        .state
+        .hold_until_ms()
+        .map(|until_ms| ("hold_until_ms", int(until_ms)));
     Ok(Decision::reply(Reply::Map(
         pairs
             .into_iter()
+            .chain(hold)
             .map(|(name, value)| (Reply::text(name), value))
             .collect(),
     )))

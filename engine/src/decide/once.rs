@@ -4,7 +4,6 @@
 //! Replying `0` is the safe choice there, because a second `1` would repeat the work. Any other value is WRONGTYPE.
 
 use idem_protocol::Deadline;
-use idem_protocol::command::args::parse_i64;
 use idem_protocol::command::errors;
 use idem_protocol::idem::TTL_MS_MAX;
 use idem_protocol::limit::ONCE_MARKER;
@@ -17,10 +16,7 @@ use crate::view::View;
 
 pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let key = call.arg(1);
-    let ttl_ms = parse_i64(call.arg(2))
-        .and_then(|ttl_ms| u64::try_from(ttl_ms).ok())
-        .filter(|ttl_ms| (1..=TTL_MS_MAX).contains(ttl_ms))
-        .ok_or_else(|| errors::out_of_range("ttl_ms", TTL_MS_MAX))?;
+    let ttl_ms = call.positive(2, "ttl_ms", TTL_MS_MAX)?;
     match view.string(call.db, key)? {
         None => Ok(Decision::record(
             call.db,

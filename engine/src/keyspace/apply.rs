@@ -64,7 +64,7 @@ impl Keyspace {
 
     fn put_idem(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, record: &IdemRecord<'_>) {
         match record.state {
-            IdemState::Pending | IdemState::Completed => {
+            IdemState::Pending | IdemState::Held { .. } | IdemState::Completed => {
                 self.put(time, db, key, deadline, Content::Idem(record));
             }
             IdemState::Aborted => self.delete(db, key),

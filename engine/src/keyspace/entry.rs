@@ -28,6 +28,8 @@ const FLAG_IDEM: u8 = 1;
 const FLAG_HASH: u8 = 2;
 /// Flag: the cell is in use. Defragmentation skips cells without it.
 const FLAG_ENTRY: u8 = 4;
+/// Flag: the IDEM record is pending.
+const FLAG_PENDING: u8 = 8;
 /// The upper four bits of the flags hold the wheel level.
 const LEVEL_SHIFT: u32 = 4;
 
@@ -64,11 +66,11 @@ impl Entries {
     /// Stores an entry. The caller adds it to the wheel.
     pub(super) fn add(&mut self, key: &[u8], deadline: u64, content: Content<'_>) -> Handle {
         let (flags, value_bytes, stored_bytes) = match &content {
-            Content::String(value) if IdemRecord::decode_stored(value).is_ok() => {
-                (FLAG_IDEM, value.len(), value.len())
+            Content::String(value) => {
+                let flags = IdemRecord::decode_stored(value).map_or(0, |record| idem_flags(&record));
+                (flags, value.len(), value.len())
             }
-            Content::String(value) => (0, value.len(), value.len()),
-            Content::Idem(record) => (FLAG_IDEM, record.encoded_len(), record.encoded_len()),
+            Content::Idem(record) => (idem_flags(record), record.encoded_len(), record.encoded_len()),
             Content::Hash(_) => (FLAG_HASH, 0, 0),
         };
         let handle = self.arena.add(HEADER_BYTES + key.len() + stored_bytes);
@@ -212,6 +214,14 @@ impl Entries {
     }
 }
 
+fn idem_flags(record: &IdemRecord<'_>) -> u8 {
+    if record.state.is_pending() {
+        FLAG_IDEM | FLAG_PENDING
+    } else {
+        FLAG_IDEM
+    }
+}
+
 fn length(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("a key or value fits one record, which is at most 512 MiB")
 }
@@ -272,6 +282,11 @@ impl<'a> EntryRef<'a> {
     /// Whether the value is a well-formed stored IDEM record. Reads a flag and does not parse the value.
     pub fn is_idem(&self) -> bool {
         self.cell[FLAGS_AT] & FLAG_IDEM != 0
+    }
+
+    /// Whether the value is a pending IDEM record.
+    pub(super) fn is_pending(&self) -> bool {
+        self.cell[FLAGS_AT] & FLAG_PENDING != 0
     }
 
     /// The clock of the last [`super::Keyspace::touch`], or 0. The log does not store it.

@@ -161,6 +161,15 @@ impl Keyspace {
             .sum()
     }
 
+    /// The pending ones among [`Keyspace::idem_records`], with or without a hold.
+    pub fn idem_pending_records(&self) -> u64 {
+        self.databases
+            .iter()
+            .flatten()
+            .map(|database| database.idem_pending_records())
+            .sum()
+    }
+
     /// The number of databases that clients may select.
     pub fn databases(&self) -> u16 {
         self.databases_configured

@@ -8,6 +8,7 @@ use crate::support::{World, check_in};
 #[test]
 fn idem_records_are_evicted_only_with_idem_evictable() {
     let script = r#"
+        IDEM held BEGIN f A 100000 HOLD 1 => ["acquired"]
         IDEM a BEGIN f A 100000 => ["acquired"]
         IDEM b BEGIN f A 100000 => ["acquired"]
         IDEM b COMPLETE f A r => 1

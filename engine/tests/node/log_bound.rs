@@ -35,6 +35,7 @@ const WRITES: &[&str] = &[
     "HSETNX $k g $v",
     "IDEM $k ABORT $t $t",
     "IDEM $k BEGIN $t $t 30",
+    "IDEM $k BEGIN $t $t 30 HOLD 1",
     "IDEM $k COMPLETE $t $t $v",
     "INCR $k",
     "INCRBY $k 1",
@@ -61,6 +62,7 @@ const SETUPS: &[&str] = &[
     "SET $k -9000000000000000000",
     "HSET $k f $v n -9000000000000000000",
     "IDEM $k BEGIN $t $t 20",
+    "IDEM $k BEGIN $t $t 100 HOLD 1",
 ];
 
 /// Commands that change which state a later write meets.

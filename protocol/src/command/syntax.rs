@@ -224,9 +224,9 @@ fn type_of(name: &str) -> &'static str {
         "key" => "key",
         "pattern" => "pattern",
         "unix-time-seconds" | "unix-time-milliseconds" => "unix-time",
-        "seconds" | "milliseconds" | "timeout" | "maxage" | "ttl-ms" | "window-ms" | "max" | "cost"
-        | "cursor" | "count" | "client-id" | "slot" | "start-slot" | "end-slot" | "increment" | "index"
-        | "protover" => "integer",
+        "seconds" | "milliseconds" | "timeout" | "maxage" | "ttl-ms" | "hold-ms" | "window-ms" | "max"
+        | "cost" | "cursor" | "count" | "client-id" | "slot" | "start-slot" | "end-slot" | "increment"
+        | "index" | "protover" => "integer",
         _ => "string",
     }
 }

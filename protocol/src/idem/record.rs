@@ -4,15 +4,15 @@
 //! |---|---|---|
 //! | 0 | 3 | magic `IDM` |
 //! | 3 | 1 | format version 1 |
-//! | 4 | 1 | state: 0 pending, 1 completed, 2 aborted (inside opcode 53 only) |
+//! | 4 | 1 | state: 0 pending, 1 completed, 2 aborted (inside opcode 53 only), 3 pending with a hold |
 //! | 5 | 1 | fingerprint length 1–128 |
 //! | 6 | 1 | owner length 1–128 |
-//! | 7 | 4 | result length 0–4194304; 0 unless completed |
-//! | 11 | … | fingerprint, owner, result |
+//! | 7 | 4 | result length 0–4194304; 0 in states 0 and 2; 8 in state 3 |
+//! | 11 | … | fingerprint, owner, result (state 3: the end of the hold, u64 Unix ms) |
 //!
 //! The keyspace stores the record as an ordinary string.
 
-use crate::cursor::u32_at;
+use crate::cursor::{u32_at, u64_at};
 
 /// The first three bytes of every record.
 pub const MAGIC: [u8; 3] = *b"IDM";
@@ -26,6 +26,8 @@ pub const TOKEN_BYTES_MAX: usize = 128;
 pub const RESULT_BYTES_MAX: usize = 4_194_304;
 /// Longest time to live, in milliseconds: seven days; the shortest is 1.
 pub const TTL_MS_MAX: u64 = 604_800_000;
+/// The size of the time that a held record stores in place of a result.
+const HOLD_BYTES: usize = 8;
 
 /// The state of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -36,6 +38,11 @@ pub enum IdemState {
     Completed,
     /// The owner has released the operation. This state appears only in the log; applying it removes the key.
     Aborted,
+    /// Pending, and acquired with HOLD.
+    Held {
+        /// The end of the hold, in Unix ms. Nothing expires at that time.
+        until_ms: u64,
+    },
 }
 
 impl IdemState {
@@ -45,13 +52,35 @@ impl IdemState {
             IdemState::Pending => 0,
             IdemState::Completed => 1,
             IdemState::Aborted => 2,
+            IdemState::Held { .. } => 3,
+        }
+    }
+
+    /// The state that BEGIN writes, with or without a hold.
+    pub const fn pending(hold_until_ms: Option<u64>) -> Self {
+        match hold_until_ms {
+            Some(until_ms) => IdemState::Held { until_ms },
+            None => IdemState::Pending,
+        }
+    }
+
+    /// Whether the operation is pending, with or without a hold.
+    pub const fn is_pending(self) -> bool {
+        matches!(self, IdemState::Pending | IdemState::Held { .. })
+    }
+
+    /// The end of the hold, in Unix ms.
+    pub const fn hold_until_ms(self) -> Option<u64> {
+        match self {
+            IdemState::Held { until_ms } => Some(until_ms),
+            _ => None,
         }
     }
 
     /// The word that tools print.
     pub const fn word(self) -> &'static str {
         match self {
-            IdemState::Pending => "pending",
+            IdemState::Pending | IdemState::Held { .. } => "pending",
             IdemState::Completed => "completed",
             IdemState::Aborted => "aborted",
         }
@@ -104,7 +133,15 @@ pub struct IdemRecord<'a> {
 impl<'a> IdemRecord<'a> {
     /// The size of the packed record in bytes.
     pub const fn encoded_len(&self) -> usize {
-        HEADER_BYTES + self.fingerprint.len() + self.owner.len() + self.result.len()
+        HEADER_BYTES + self.fingerprint.len() + self.owner.len() + self.tail_len()
+    }
+
+    /// The size of the field after the owner.
+    const fn tail_len(&self) -> usize {
+        match self.state {
+            IdemState::Held { .. } => HOLD_BYTES,
+            _ => self.result.len(),
+        }
     }
 
     fn header(&self) -> [u8; HEADER_BYTES] {
@@ -123,7 +160,7 @@ impl<'a> IdemRecord<'a> {
             self.result.is_empty() || self.state == IdemState::Completed,
             "only a completed record has a result"
         );
-        let result = u32::try_from(self.result.len())
+        let result = u32::try_from(self.tail_len())
             .expect("a result has at most 4 MiB")
             .to_le_bytes();
         let [m0, m1, m2] = MAGIC;
@@ -153,7 +190,10 @@ impl<'a> IdemRecord<'a> {
         out.extend_from_slice(&self.header());
         out.extend_from_slice(self.fingerprint);
         out.extend_from_slice(self.owner);
-        out.extend_from_slice(self.result);
+        match self.state {
+            IdemState::Held { until_ms } => out.extend_from_slice(&until_ms.to_le_bytes()),
+            _ => out.extend_from_slice(self.result),
+        }
     }
 
     /// Writes the packed record over `out`, which has exactly [`IdemRecord::encoded_len`] bytes.
@@ -166,9 +206,12 @@ impl<'a> IdemRecord<'a> {
         header.copy_from_slice(&self.header());
         let (fingerprint, rest) = rest.split_at_mut(self.fingerprint.len());
         fingerprint.copy_from_slice(self.fingerprint);
-        let (owner, result) = rest.split_at_mut(self.owner.len());
+        let (owner, tail) = rest.split_at_mut(self.owner.len());
         owner.copy_from_slice(self.owner);
-        result.copy_from_slice(self.result);
+        match self.state {
+            IdemState::Held { until_ms } => tail.copy_from_slice(&until_ms.to_le_bytes()),
+            _ => tail.copy_from_slice(self.result),
+        }
     }
 
     /// Decodes a record in any state, as found in opcode 53.
@@ -179,10 +222,11 @@ impl<'a> IdemRecord<'a> {
         if bytes[3] != FORMAT_VERSION {
             return Err(IdemError::Version(bytes[3]));
         }
-        let state = match bytes[4] {
-            0 => IdemState::Pending,
-            1 => IdemState::Completed,
-            2 => IdemState::Aborted,
+        let (mut state, result_lens) = match bytes[4] {
+            0 => (IdemState::Pending, 0..=0),
+            1 => (IdemState::Completed, 0..=RESULT_BYTES_MAX),
+            2 => (IdemState::Aborted, 0..=0),
+            3 => (IdemState::Held { until_ms: 0 }, HOLD_BYTES..=HOLD_BYTES),
             other => return Err(IdemError::State(other)),
         };
         let token = |field, length: u8| {
@@ -198,13 +242,13 @@ impl<'a> IdemRecord<'a> {
         let fingerprint_len = token("fingerprint", bytes[5])?;
         let owner_len = token("owner", bytes[6])?;
         let length = u32_at(bytes, 7);
-        let too_long = IdemError::Length {
+        let bad_length = IdemError::Length {
             field: "result",
             length,
         };
-        let result_len = usize::try_from(length).map_err(|_| too_long)?;
-        if result_len > RESULT_BYTES_MAX || (result_len > 0 && state != IdemState::Completed) {
-            return Err(too_long);
+        let result_len = usize::try_from(length).map_err(|_| bad_length)?;
+        if !result_lens.contains(&result_len) {
+            return Err(bad_length);
         }
         let expected = HEADER_BYTES + fingerprint_len + owner_len + result_len;
         if expected != bytes.len() {
@@ -214,7 +258,10 @@ impl<'a> IdemRecord<'a> {
             });
         }
         let (fingerprint, rest) = bytes[HEADER_BYTES..].split_at(fingerprint_len);
-        let (owner, result) = rest.split_at(owner_len);
+        let (owner, mut result) = rest.split_at(owner_len);
+        if let IdemState::Held { until_ms } = &mut state {
+            (*until_ms, result) = (u64_at(result, 0), &[]);
+        }
         Ok(IdemRecord {
             state,
             fingerprint,
@@ -227,7 +274,7 @@ impl<'a> IdemRecord<'a> {
     pub fn decode_stored(bytes: &'a [u8]) -> Result<Self, IdemError> {
         let record = Self::decode(bytes)?;
         match record.state {
-            IdemState::Pending | IdemState::Completed => Ok(record),
+            IdemState::Pending | IdemState::Held { .. } | IdemState::Completed => Ok(record),
             IdemState::Aborted => Err(IdemError::State(record.state.to_byte())),
         }
     }

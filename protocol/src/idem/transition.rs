@@ -15,7 +15,7 @@ pub enum Begin<'a> {
     Acquire,
     /// The record has another fingerprint, in any state.
     Conflict,
-    /// A client has acquired the operation and has not completed it.
+    /// A client has acquired the operation and has not completed it. A BEGIN with HOLD also checks [`abandoned_since`].
     Pending,
     /// The operation has completed.
     Completed {
@@ -36,10 +36,21 @@ pub fn begin<'a>(live: Option<IdemRecord<'a>>, fingerprint: &[u8]) -> Begin<'a> 
         }) => Begin::Completed { result },
         // A key never holds an aborted record. Treating one as pending is safe: it cannot run the work twice.
         Some(IdemRecord {
-            state: IdemState::Pending | IdemState::Aborted,
+            state: IdemState::Pending | IdemState::Held { .. } | IdemState::Aborted,
             ..
         }) => Begin::Pending,
     }
+}
+
+/// Returns the end of the record's hold if it has ended at `now_ms`. Both are Unix ms.
+///
+/// A BEGIN with HOLD then replies `abandoned` in place of [`Begin::Pending`]. The record does not change, because the
+/// work may have taken effect. Its owner token still completes or aborts it.
+pub fn abandoned_since(record: IdemRecord<'_>, now_ms: u64) -> Option<u64> {
+    record
+        .state
+        .hold_until_ms()
+        .filter(|until_ms| now_ms >= *until_ms)
 }
 
 /// The outcome of COMPLETE.
@@ -57,7 +68,7 @@ pub enum Complete {
 pub fn complete(live: Option<IdemRecord<'_>>, fingerprint: &[u8], owner: &[u8], result: &[u8]) -> Complete {
     match live {
         Some(record) if record.fingerprint == fingerprint && record.owner == owner => match record.state {
-            IdemState::Pending => Complete::Store,
+            IdemState::Pending | IdemState::Held { .. } => Complete::Store,
             IdemState::Completed if record.result == result => Complete::AlreadyStored,
             IdemState::Completed | IdemState::Aborted => Complete::Refused,
         },
@@ -78,9 +89,7 @@ pub enum Abort {
 pub fn abort(live: Option<IdemRecord<'_>>, fingerprint: &[u8], owner: &[u8]) -> Abort {
     match live {
         Some(record)
-            if record.state == IdemState::Pending
-                && record.fingerprint == fingerprint
-                && record.owner == owner =>
+            if record.state.is_pending() && record.fingerprint == fingerprint && record.owner == owner =>
         {
             Abort::Remove
         }

@@ -54,8 +54,8 @@ pub enum Reply<'a> {
     Null,
     /// A null array.
     NullArray,
-    /// An array of binary strings; up to two are stored inline.
-    Bulks(SmallVec<[&'a [u8]; 2]>),
+    /// An array of binary strings; up to three are stored inline.
+    Bulks(SmallVec<[&'a [u8]; 3]>),
     /// An array of anything.
     Array(Vec<Reply<'a>>),
     /// Keys and values; in RESP2 a flat array of both.

@@ -132,7 +132,7 @@ fn walk(record: Record<'_>) -> usize {
 
 #[test]
 fn idem_transitions_do_not_allocate() {
-    for name in ["pending", "completed", "completed-empty"] {
+    for name in ["pending", "held", "completed", "completed-empty"] {
         let stored = golden::bytes("idem-record", name);
         let (requests, _) = measure(|| {
             let record = IdemRecord::decode_stored(&stored).unwrap();

@@ -52,6 +52,10 @@ fn resolves_commands_or_returns_the_redis_error() {
 #[test]
 fn resolves_idem_actions() {
     check(&["IDEM", "k", "begin", "f", "o", "1000"], "idem|begin");
+    check(
+        &["IDEM", "k", "begin", "f", "o", "1000", "HOLD", "1"],
+        "idem|begin",
+    );
     check(&["idem", "begin", "COMPLETE", "f", "o", ""], "idem|complete");
     check(&["idem", "k", "Abort", "f", "o"], "idem|abort");
     check(&["idem", "k", "INSPECT"], "idem|inspect");
@@ -66,7 +70,7 @@ fn resolves_idem_actions() {
         "ERR wrong number of arguments for 'idem|begin' command",
     );
     check(
-        &["idem", "k", "begin", "f", "o", "1", "2"],
+        &["idem", "k", "begin", "f", "o"],
         "ERR wrong number of arguments for 'idem|begin' command",
     );
     check(

@@ -190,7 +190,7 @@ fn docs_list_subcommands_and_actions() {
     let begin = described(&[b"idem|begin"]);
     assert!(begin.starts_with("{idem|begin: {summary: "), "{begin}");
     assert!(
-        begin.contains("{name: ttl-ms, type: integer, display_text: ttl-ms}"),
+        begin.contains("{name: ttl-ms, type: integer, display_text: ttl-ms}, {name: hold-ms, type: integer, display_text: hold-ms, token: HOLD, "),
         "{begin}"
     );
     let everything = read(&docs::command_docs_reply(names(NOTHING)), Resp2);

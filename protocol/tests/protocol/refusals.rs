@@ -35,7 +35,7 @@ fn rejects_a_completion_without_deadline_or_with_a_malformed_record() {
         (record, b'X', IdemError::NotARecord),
         (record + 2, b'm', IdemError::NotARecord),
         (record + 3, 2, IdemError::Version(2)),
-        (record + 4, 3, IdemError::State(3)),
+        (record + 4, 4, IdemError::State(4)),
         (
             record + 5,
             0,

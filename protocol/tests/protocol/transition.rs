@@ -3,24 +3,27 @@
 //! Method: for every stored record and argument, exactly one table row must apply and match the function. Then run
 //! every sequence of five calls over two fingerprints, two owners, two results and expiry.
 
-use idem_protocol::idem::transition::{Abort, Begin, Complete, abort, begin, complete};
+use idem_protocol::idem::transition::{Abort, Begin, Complete, abandoned_since, abort, begin, complete};
 use idem_protocol::idem::{IdemRecord, IdemState};
 
 const FINGERPRINTS: [&[u8]; 3] = [b"f", b"g", b"ff"];
 const OWNERS: [&[u8]; 3] = [b"o", b"p", b"oo"];
 const RESULTS: [&[u8]; 3] = [b"", b"r", b"s"];
+const HELD: IdemState = IdemState::Held { until_ms: 100 };
 
 /// Every possible state of a key: missing, or any record built from the constants above.
 fn key_states() -> Vec<Option<IdemRecord<'static>>> {
     let mut key_states = vec![None];
     for fingerprint in FINGERPRINTS {
         for owner in OWNERS {
-            key_states.push(Some(IdemRecord {
-                state: IdemState::Pending,
-                fingerprint,
-                owner,
-                result: b"",
-            }));
+            for state in [IdemState::Pending, HELD] {
+                key_states.push(Some(IdemRecord {
+                    state,
+                    fingerprint,
+                    owner,
+                    result: b"",
+                }));
+            }
             for result in RESULTS {
                 key_states.push(Some(IdemRecord {
                     state: IdemState::Completed,
@@ -42,8 +45,9 @@ fn only<T>(rows: impl IntoIterator<Item = (bool, T)>) -> T {
     answer
 }
 
+/// The tables treat a held record as pending.
 fn is(live: Option<IdemRecord<'_>>, state: IdemState) -> bool {
-    live.is_some_and(|record| record.state == state)
+    live.is_some_and(|record| record.state == state || (record.state, state) == (HELD, IdemState::Pending))
 }
 
 #[test]
@@ -64,6 +68,15 @@ fn begin_matches_its_table() {
             ];
             assert_eq!(begin(live, fingerprint), only(rows), "{live:?} {fingerprint:?}");
         }
+    }
+}
+
+#[test]
+fn only_a_held_record_is_abandoned_and_only_from_the_end_of_its_hold() {
+    for record in key_states().into_iter().flatten() {
+        let since = (record.state == HELD).then_some(100);
+        let found = [0, 99, 100, u64::MAX].map(|now_ms| abandoned_since(record, now_ms));
+        assert_eq!(found, [None, None, since, since], "{record:?}");
     }
 }
 

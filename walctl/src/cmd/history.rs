@@ -29,7 +29,7 @@ Events:
   deadline, persisted           the deadline was changed or removed
   deleted, evicted, flushed     the key was removed
 
-Replies that change nothing, such as pending and conflict, are not logged. This command does not read snapshots. For \
+Replies that change nothing, such as pending, abandoned and conflict, are not logged. This command does not read snapshots. For \
 the key's current value, use walctl replay DIR --key KEY.
 
 Example:
@@ -149,7 +149,7 @@ impl KeyTimeline<'_> {
         let before = self.keyspace.get(db, &self.args.key.0);
         Some(match record {
             Record::IdempotencyPut { record, .. } => match record.state {
-                IdemState::Pending => "acquired",
+                IdemState::Pending | IdemState::Held { .. } => "acquired",
                 IdemState::Completed => "completed",
                 IdemState::Aborted => "aborted",
             },

@@ -4,13 +4,12 @@ use std::collections::HashMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use idem_protocol::idem::IdemState;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use serde::Serialize;
 
 use crate::exit::{Exit, Result};
-use crate::line::deadline_text;
+use crate::line::{deadline_text, hold_text};
 use crate::log::Log;
 use crate::output::{Output, note};
 use crate::parse::{self, Bytes};
@@ -19,8 +18,8 @@ use crate::state::{self, State, Target, idem_record};
 use crate::text::{Escaped, Time, now_ms};
 
 const HELP: &str = "\
-Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner. Keys and tokens are quoted where \
-needed, so that you can paste them at the redis-cli prompt.
+Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner, end of the hold. Keys and tokens are \
+quoted where needed, so that you can paste them at the redis-cli prompt.
 
 If the retained log no longer holds the BEGIN, its time is unknown (null in JSON). These operations come first, and \
 --older-than never hides them. Operations that had expired at the time of the newest record are not listed.
@@ -48,7 +47,6 @@ struct Operation<'a> {
     owner: Escaped<'a>,
     fingerprint: Escaped<'a>,
     since_ms: Option<u64>,
-    /// Always null, because this version of the server writes no holds.
     hold_until_ms: Option<u64>,
     deadline_ms: Option<u64>,
     /// Orders operations that began in the same millisecond.
@@ -73,7 +71,9 @@ impl fmt::Display for Operation<'_> {
             "  fingerprint {}  owner {}",
             quoted(self.fingerprint),
             quoted(self.owner)
-        )
+        )?;
+        self.hold_until_ms
+            .map_or(Ok(()), |until_ms| write!(f, "  {}", hold_text(until_ms)))
     }
 }
 
@@ -104,14 +104,14 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 fn pending_operations<'a>(state: &'a State, prefix: &[u8]) -> Vec<Operation<'a>> {
     let entries = state.live().filter(|(_, entry)| entry.key().starts_with(prefix));
     let operations = entries.filter_map(|(db, entry)| {
-        let record = idem_record(entry).filter(|record| record.state == IdemState::Pending)?;
+        let record = idem_record(entry).filter(|record| record.state.is_pending())?;
         Some(Operation {
             db,
             key: Escaped(entry.key()),
             owner: Escaped(record.owner),
             fingerprint: Escaped(record.fingerprint),
             since_ms: None,
-            hold_until_ms: None,
+            hold_until_ms: record.state.hold_until_ms(),
             deadline_ms: entry.deadline().is_some().then(|| entry.deadline().get()),
             begin_lsn: None,
         })
@@ -135,7 +135,7 @@ fn find_begins(source: &Source, end: Lsn, operations: &mut [Operation<'_>]) -> R
                 && let Some(&at) = index.get(&(part.db, key))
             {
                 let operation = &mut operations[at];
-                let is_begin = record.state == IdemState::Pending
+                let is_begin = record.state.is_pending()
                     && (record.owner, record.fingerprint) == (operation.owner.0, operation.fingerprint.0);
                 operation.since_ms = is_begin.then_some(entry.raw.time.get());
                 operation.begin_lsn = is_begin.then_some(entry.raw.lsn);

@@ -56,7 +56,7 @@ pub fn apply_line(keyspace: &mut Keyspace, line: &Json) {
             deadline,
             record: IdemRecord {
                 state: match line["state"].as_str().unwrap() {
-                    "pending" => IdemState::Pending,
+                    "pending" => IdemState::pending(line["hold_until_ms"].as_u64()),
                     "completed" => IdemState::Completed,
                     _ => IdemState::Aborted,
                 },

@@ -16,6 +16,7 @@ pub(super) struct Database {
     entries: Entries,
     wheel: Wheel,
     idem_records: u64,
+    idem_pending_records: u64,
 }
 
 impl Database {
@@ -29,6 +30,10 @@ impl Database {
 
     pub(super) fn idem_records(&self) -> u64 {
         self.idem_records
+    }
+
+    pub(super) fn idem_pending_records(&self) -> u64 {
+        self.idem_pending_records
     }
 
     /// See [`super::Keyspace::is_at_capacity`].
@@ -88,7 +93,9 @@ impl Database {
         time: u64,
     ) -> Option<HashValue> {
         let handle = self.entries.add(key, deadline, content);
-        self.idem_records += u64::from(self.entries.get(handle).is_idem());
+        let new = self.entries.get(handle);
+        self.idem_records += u64::from(new.is_idem());
+        self.idem_pending_records += u64::from(new.is_pending());
         let entries = &self.entries;
         let Some(slot) = self.table.find_mut(hash, holds_key(entries, hash, key)) else {
             self.table.insert(Slot::new(hash, handle));
@@ -99,6 +106,7 @@ impl Database {
         let old = entries.get(old_handle);
         let (old_deadline, old_location) = (old.deadline_ms(), old.location());
         self.idem_records -= u64::from(old.is_idem());
+        self.idem_pending_records -= u64::from(old.is_pending());
         // The common case is a completion, which keeps its deadline and therefore its location in the wheel.
         if old_deadline == deadline {
             if deadline != 0 {
@@ -167,6 +175,7 @@ impl Database {
         let entry = self.entries.get(handle);
         let (deadline, location) = (entry.deadline_ms(), entry.location());
         self.idem_records -= u64::from(entry.is_idem());
+        self.idem_pending_records -= u64::from(entry.is_pending());
         if deadline != 0 {
             let moved = self.wheel.remove(deadline, location);
             self.update_location(moved);

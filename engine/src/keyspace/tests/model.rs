@@ -92,9 +92,13 @@ impl Model {
         u64::try_from(with_deadline.count()).unwrap()
     }
 
-    pub(super) fn idem_records(&self) -> u64 {
-        let is_idem =
-            |value: &Value| matches!(value, Value::String(value) if IdemRecord::decode_stored(value).is_ok());
+    pub(super) fn idem_records(&self, matches: fn(IdemState) -> bool) -> u64 {
+        let is_idem = |value: &Value| match value {
+            Value::String(value) => {
+                IdemRecord::decode_stored(value).is_ok_and(|record| matches(record.state))
+            }
+            Value::Hash(_) => false,
+        };
         u64::try_from(self.content.values().filter(|(_, value)| is_idem(value)).count()).unwrap()
     }
 }

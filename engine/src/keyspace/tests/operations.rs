@@ -187,6 +187,7 @@ fn bytes() -> impl Strategy<Value = Bytes> {
     prop_oneof![
         4 => prop::collection::vec(any::<u8>(), 0..24),
         1 => idem_bytes(IdemState::Pending),
+        1 => idem_bytes(IdemState::Held { until_ms: 7 }),
         1 => idem_bytes(IdemState::Completed),
         1 => idem_bytes(IdemState::Aborted),
     ]
@@ -207,6 +208,7 @@ fn operation() -> impl Strategy<Value = (Operation, When)> {
     };
     let state = prop_oneof![
         Just(IdemState::Pending),
+        Just(IdemState::Held { until_ms: 7 }),
         Just(IdemState::Completed),
         Just(IdemState::Aborted)
     ];

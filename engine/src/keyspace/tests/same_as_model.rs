@@ -55,7 +55,11 @@ fn check(keyspace: &Keyspace, model: &Model) {
         assert_eq!(keyspace.len(db), model.len(db));
         assert_eq!(keyspace.expires(db), model.expires(db));
     }
-    assert_eq!(keyspace.idem_records(), model.idem_records());
+    assert_eq!(keyspace.idem_records(), model.idem_records(|_| true));
+    assert_eq!(
+        keyspace.idem_pending_records(),
+        model.idem_records(|state| state.word() == "pending")
+    );
 }
 
 proptest! {

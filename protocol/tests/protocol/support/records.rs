@@ -1,7 +1,7 @@
 //! The log records that the golden vectors hold.
 
 use super::owned::{Owned, OwnedIdem};
-use super::values::{BEFORE, DEADLINE, EPOCH, NO_EPOCH, idem, node_a, node_b};
+use super::values::{BEFORE, DEADLINE, EPOCH, HELD, NO_EPOCH, idem, node_a, node_b};
 use idem_protocol::Epoch;
 use idem_protocol::idem::IdemState;
 use idem_protocol::wal::{DeleteReason, EpochReason};
@@ -145,5 +145,6 @@ pub(crate) fn records() -> Vec<(&'static str, u8, Owned)> {
             0,
             transition(b"order:1", idem(IdemState::Aborted, b"")),
         ),
+        ("idempotency-held", 0, transition(b"order:1", idem(HELD, b""))),
     ]
 }

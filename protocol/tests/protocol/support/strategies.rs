@@ -58,6 +58,7 @@ pub(crate) fn idem() -> impl Strategy<Value = OwnedIdem> {
     let token = || prop::collection::vec(any::<u8>(), 1..=TOKEN_BYTES_MAX);
     let state = prop_oneof![
         Just(IdemState::Pending),
+        any::<u64>().prop_map(|until_ms| IdemState::Held { until_ms }),
         Just(IdemState::Completed),
         Just(IdemState::Aborted)
     ];

@@ -56,6 +56,10 @@ pub(crate) fn history() -> Vec<HistoryEntry> {
     ]
 }
 
+pub(crate) const HELD: IdemState = IdemState::Held {
+    until_ms: DEADLINE - 1000,
+};
+
 pub(crate) fn idem(state: IdemState, result: &[u8]) -> OwnedIdem {
     let (fingerprint, owner) = (counting::<64>(0x40).to_vec(), counting::<32>(0xa0).to_vec());
     OwnedIdem {
@@ -72,6 +76,7 @@ pub(crate) fn idem_records() -> Vec<(&'static str, OwnedIdem)> {
         ("completed", idem(IdemState::Completed, b"paid\r\n\x00\xff")),
         ("completed-empty", idem(IdemState::Completed, b"")),
         ("aborted", idem(IdemState::Aborted, b"")),
+        ("held", idem(HELD, b"")),
     ]
 }
 

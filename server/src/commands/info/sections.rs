@@ -281,8 +281,10 @@ pub(super) fn idempotency(page: &mut Page, _: &Context<'_>, node: &Node) {
     page.line("idem_replayed", counters.idem_replayed);
     page.line("idem_completed", counters.idem_completed);
     page.line("idem_aborted", counters.idem_aborted);
+    page.line("idem_abandoned", counters.idem_abandoned);
     page.line("idem_refused_complete", counters.idem_refused_complete);
     page.line("idem_records", node.keyspace().idem_records());
+    page.line("idem_pending_records", node.keyspace().idem_pending_records());
 }
 
 pub(super) fn wal(page: &mut Page, context: &Context<'_>, node: &Node) {

@@ -29,14 +29,17 @@ pub(super) fn check(state: &State, part: &Part<'_>) -> Option<InvalidTransition>
     let before = entry.and_then(idem_record);
     let ttl_ms = deadline.get().saturating_sub(state.time.get());
     match record.state {
-        IdemState::Pending if entry.is_some() => {
+        IdemState::Pending | IdemState::Held { .. } if entry.is_some() => {
             invalid("begun_while_live", "BEGIN on a key that already exists")
         }
-        IdemState::Pending if (1..=TTL_MS_MAX).contains(&ttl_ms) => None,
-        IdemState::Pending => invalid(
+        IdemState::Pending | IdemState::Held { .. } if !(1..=TTL_MS_MAX).contains(&ttl_ms) => invalid(
             "deadline_out_of_bounds",
             "BEGIN with a TTL outside 1 ms to 7 days",
         ),
+        IdemState::Held { until_ms } if until_ms <= state.time.get() || until_ms > deadline.get() => {
+            invalid("hold_out_of_bounds", "BEGIN with a hold outside 1 ms to its TTL")
+        }
+        IdemState::Pending | IdemState::Held { .. } => None,
         IdemState::Completed => {
             match transition::complete(before, record.fingerprint, record.owner, record.result) {
                 Complete::Store => None,
