@@ -31,6 +31,8 @@ const LONG: &[(&str, &str)] = &[
     ("IDEM_REPLICATION_LONG", "1"),
     // Ten failovers in a row, the complete model searches and 10,000 simulated clusters.
     ("IDEM_CLUSTER_LONG", "1"),
+    // Ten restarts of the store in each of three ways, under every client library.
+    ("IDEM_LONG", "1"),
 ];
 
 /// Runs `.ci/run` and waits for it.
