@@ -10,25 +10,29 @@
 //!
 //! | outcome | action | reason |
 //! |---|---|---|
-//! | `Executed`, `Replayed` | ack | the order is done |
+//! | `Ok` | ack | the order is done |
 //! | `Pending` | retry later | another consumer is running it or has crashed |
+//! | `Abandoned` | dead letter | a consumer crashed; an operator must check whether the order was shipped |
 //! | `Conflict` | dead letter | the id was used for a different order |
-//! | the work failed | retry later | `abort_on_error` released the key |
+//! | the work failed or exceeded its hold | retry later | `abort_on_error` released the key |
 //! | BEGIN failed | retry later if transient, else dead letter | the work did not run |
-//! | COMPLETE failed | retry later | the work *ran*; the retry gets `Replayed`, or `Pending` until the record expires |
+//! | COMPLETE failed | retry later | the work *ran*; the executor repeats COMPLETE, and a retry gets the value |
 //! | the value cannot be stored or read | dead letter | a retry would not help |
 
 use std::error::Error;
 use std::fs;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use idem_client::{ExecuteError, IdempotentExecutor, Outcome, RedisStore};
+use idem_client::{ExecuteError, IdempotentExecutor, NotCompleted, RedisStore};
+use sha2::{Digest, Sha256};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// Must cover the longest run and the last redelivery. A crashed consumer blocks its message for this long.
-const RETENTION: Duration = Duration::from_secs(600);
+/// Must cover the longest run.
+const HOLD: Duration = Duration::from_secs(60);
+/// Must cover the last redelivery.
+const RETENTION: Duration = Duration::from_secs(86_400);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The action to take on a delivered message.
 #[derive(Debug)]
@@ -47,6 +51,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         _ => return Err("usage: queue_consumer STORE DIRECTORY [--crash-before-ack]".into()),
     };
     let once = IdempotentExecutor::builder(RedisStore::open(store.as_str())?, "example:queue:")
+        .hold(HOLD)
         .retention(RETENTION)
         // This is safe only because a failed order has no effect here.
         .abort_on_error(true)
@@ -70,25 +75,33 @@ async fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     }
+    // An exit would stop the tasks that settle lost replies.
+    tokio::time::timeout(SHUTDOWN_TIMEOUT, once.idle()).await?;
     Ok(())
 }
 
 async fn handle(once: &IdempotentExecutor<RedisStore>, id: &str, order: &str) -> Disposition {
-    let fingerprint = fingerprint_of(order);
-    let outcome = once.execute_once(id, &fingerprint, None, || ship(order)).await;
-    let (label, disposition) = match outcome {
-        Ok(Outcome::Executed { .. }) => ("executed", Disposition::Ack),
-        Ok(Outcome::Replayed { .. }) => ("replayed", Disposition::Ack),
-        Ok(Outcome::Pending) => ("pending", Disposition::Retry),
-        Ok(Outcome::Conflict) => ("conflict", Disposition::DeadLetter),
-        Err(ExecuteError::Work(_)) => ("failed", Disposition::Retry),
-        // The work ran. The next delivery shows whether its result was stored.
-        Err(ExecuteError::Complete { .. }) => ("completion unknown", Disposition::Retry),
-        Err(ExecuteError::Begin(error)) if error.is_transient() => ("store unavailable", Disposition::Retry),
-        Err(ExecuteError::Begin(_)) => ("store error", Disposition::DeadLetter),
-        Err(
-            ExecuteError::Refused(_) | ExecuteError::Unstorable { .. } | ExecuteError::Undecodable { .. },
-        ) => ("permanent error", Disposition::DeadLetter),
+    // The digest must be the same in every build of the consumer. The hashers of `std` do not promise that.
+    let fingerprint = Sha256::digest(order);
+    let mut label = "replayed";
+    let work = || {
+        label = "executed";
+        ship(order)
+    };
+    let (label, disposition) = match once.run_once(id, &fingerprint[..], None, work).await {
+        Ok(_) => (label, Disposition::Ack),
+        Err(NotCompleted::Pending) => ("pending", Disposition::Retry),
+        Err(NotCompleted::Abandoned { .. }) => ("abandoned", Disposition::DeadLetter),
+        Err(NotCompleted::Conflict) => ("conflict", Disposition::DeadLetter),
+        Err(NotCompleted::Failed(error)) => match error {
+            ExecuteError::Work(_) | ExecuteError::HoldExpired => ("failed", Disposition::Retry),
+            ExecuteError::Complete { .. } => ("completion unknown", Disposition::Retry),
+            ExecuteError::Begin(error) if error.is_transient() => ("store unavailable", Disposition::Retry),
+            ExecuteError::Begin(_) => ("store error", Disposition::DeadLetter),
+            ExecuteError::Refused(_) | ExecuteError::Unstorable { .. } | ExecuteError::Undecodable { .. } => {
+                ("permanent error", Disposition::DeadLetter)
+            }
+        },
     };
     println!("{id} {label} {disposition:?}");
     disposition
@@ -102,13 +115,6 @@ async fn ship(order: &str) -> Result<String, std::io::Error> {
         return Err(std::io::Error::other("no parcel left"));
     }
     Ok(format!("shipped: {}", order.trim()))
-}
-
-/// In production, use a digest such as SHA-256. `DefaultHasher` can collide, and changes between Rust releases.
-fn fingerprint_of(order: &str) -> String {
-    let mut hasher = DefaultHasher::new();
-    order.hash(&mut hasher);
-    format!("{:016x}", hasher.finish())
 }
 
 /// The first message by name.

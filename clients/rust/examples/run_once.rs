@@ -4,13 +4,14 @@
 //! cargo run -p idem-client --example run_once -- redis://127.0.0.1:6379 order-17 1200
 //! ```
 //!
-//! Prints `executed`, `replayed`, `pending` or `conflict`, and the receipt. A second run with the same order replays
+//! Prints `executed`, `replayed`, `pending`, `abandoned` or `conflict`, and the receipt. A second run with the same order replays
 //! the receipt; a different amount is a conflict. The exit code is 0 if there is a receipt, and 1 otherwise.
 
 use std::error::Error;
 use std::process::ExitCode;
+use std::time::Duration;
 
-use idem_client::{IdempotentExecutor, Outcome, OwnerToken, RedisStore};
+use idem_client::{IdempotentExecutor, NotCompleted, OwnerToken, RedisStore};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<ExitCode, Box<dyn Error>> {
@@ -20,33 +21,38 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
         return Ok(ExitCode::from(2));
     };
     let amount: u64 = amount.parse()?;
-    let once = IdempotentExecutor::builder(RedisStore::open(store.as_str())?, "example:charge:").build()?;
+    // Hold for a minute, keep for a day. These are also the defaults.
+    let once = IdempotentExecutor::builder(RedisStore::open(store.as_str())?, "example:charge:")
+        .hold(Duration::from_secs(60))
+        .retention(Duration::from_secs(86_400))
+        .build()?;
 
     // The order id is the key, and the amount is the fingerprint. For a larger request, pass a digest.
     let fingerprint = format!("amount={amount}");
-    let outcome = once
-        .execute_once(order, &fingerprint, None, || charge(amount))
-        .await?;
-    Ok(match outcome {
-        Outcome::Executed { value, stored } => {
-            println!("executed {value}");
-            if !stored {
-                eprintln!("the record expired before the receipt was stored; a repeat would charge again");
-            }
-            ExitCode::SUCCESS
-        }
-        Outcome::Replayed { value } => {
-            println!("replayed {value}");
-            ExitCode::SUCCESS
-        }
-        Outcome::Pending => {
-            println!("pending");
-            ExitCode::FAILURE
-        }
-        Outcome::Conflict => {
-            println!("conflict");
-            ExitCode::FAILURE
-        }
+    let mut label = "replayed";
+    let work = || {
+        label = "executed";
+        charge(amount)
+    };
+    let result = once.run_once(order, &fingerprint, None, work).await;
+    match &result {
+        Ok(receipt) => println!("{label} {receipt}"),
+        Err(NotCompleted::Pending) => println!("pending"),
+        Err(NotCompleted::Abandoned { .. }) => println!("abandoned"),
+        Err(NotCompleted::Conflict) => println!("conflict"),
+        Err(NotCompleted::Failed(error)) => eprintln!("{error}"),
+    }
+    // An exit would stop the tasks that settle lost replies.
+    if tokio::time::timeout(Duration::from_secs(15), once.idle())
+        .await
+        .is_err()
+    {
+        eprintln!("the store does not reply; the order may stay pending");
+    }
+    Ok(if result.is_ok() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     })
 }
 

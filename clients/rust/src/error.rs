@@ -9,7 +9,7 @@ use std::borrow::Cow;
 /// A failed call to the store.
 ///
 /// Check [`may_have_run`](Error::may_have_run): a failed BEGIN may still have acquired the record, and a failed
-/// COMPLETE may still have stored the result. This crate never resends such a command.
+/// COMPLETE may still have stored the result. A [`Settler`](crate::Settler) settles both cases.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
@@ -48,6 +48,8 @@ pub enum ErrorKind {
     Server,
     /// The operating system could not supply random bytes for an owner token. Nothing was sent.
     Randomness,
+    /// Too many operations with lost replies wait for the store. Nothing was sent. Transient.
+    Overloaded,
 }
 
 impl Error {
@@ -66,6 +68,17 @@ impl Error {
         Error::new(ErrorKind::InvalidArgument, message, false)
     }
 
+    /// Whether a COMPLETE or ABORT with this error must be repeated.
+    pub(crate) fn is_unanswered(&self) -> bool {
+        self.is_transient() || self.may_have_run
+    }
+
+    /// Another copy of a repeated command may have run, or may still run.
+    pub(crate) fn after_repeats(mut self) -> Error {
+        self.may_have_run = true;
+        self
+    }
+
     /// The category of this error.
     pub fn kind(&self) -> ErrorKind {
         self.kind
@@ -80,12 +93,13 @@ impl Error {
                 | ErrorKind::NotWritable
                 | ErrorKind::NoSpace
                 | ErrorKind::NoReplicas
+                | ErrorKind::Overloaded
         )
     }
 
     /// Whether the server may have executed the command despite the error.
     ///
-    /// After BEGIN, the record may stay pending until its deadline. After COMPLETE, the result may be stored; a later
+    /// After BEGIN, the record may be pending. After COMPLETE, the result may be stored; a later
     /// BEGIN shows whether it is.
     pub fn may_have_run(&self) -> bool {
         self.may_have_run

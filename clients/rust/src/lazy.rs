@@ -35,7 +35,7 @@ use crate::error::Error;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Long enough for a failover with the default timeouts of the server.
 const CLUSTER_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Long enough for a slow sync. A BEGIN that times out may leave its key pending.
+/// Long enough for a slow sync.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A connection to one server, or to the primary of a cluster. It connects on the first command, and again on the first
@@ -226,6 +226,21 @@ fn with_resp3(client: &Client) -> RedisResult<Client> {
     Client::open(info.set_redis_settings(redis))
 }
 
+/// Stops retransmissions after `timeout`. Otherwise the kernel could deliver a BEGIN after the last ABORT for it.
+#[cfg(target_os = "linux")]
+fn with_user_timeout(client: Client, timeout: Duration) -> RedisResult<Client> {
+    // The kernel takes a positive `int` of milliseconds.
+    let timeout = timeout.clamp(Duration::from_millis(1), Duration::from_millis(0x7fff_ffff));
+    let info = client.get_connection_info().clone();
+    let tcp = info.tcp_settings().clone().set_user_timeout(timeout);
+    Client::open(info.set_tcp_settings(tcp))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn with_user_timeout(client: Client, _timeout: Duration) -> RedisResult<Client> {
+    Ok(client)
+}
+
 fn database(client: &Client) -> i64 {
     client.get_connection_info().redis_settings().db()
 }
@@ -252,12 +267,13 @@ impl Settings {
                 Ok::<(), redis::aio::SendError>(())
             });
         let (target, replicas, limit) = (self.target.clone(), self.replicas, self.connect_timeout);
+        let response_timeout = self.response_timeout;
         let task = tokio::spawn(async move {
             let client = match target {
                 Target::Server(client) => *client,
                 Target::Cluster(nodes) => find_primary(&nodes, limit).await?,
             };
-            let mut connection = client
+            let mut connection = with_user_timeout(client, response_timeout)?
                 .get_multiplexed_async_connection_with_config(&config)
                 .await?;
             if replicas > 0 {

@@ -1,21 +1,22 @@
 //! The Rust client for idemd: an executor that runs work once per key, and typed commands for the `redis` crate.
 //!
 //! ```
-//! use idem_client::{IdempotentExecutor, MemoryStore, Outcome};
+//! use idem_client::{IdempotentExecutor, MemoryStore};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! // In production, use RedisStore::open("redis://127.0.0.1:6379")?
 //! let store = MemoryStore::new();
+//! // The defaults: hold for a minute, keep for a day.
 //! let once = IdempotentExecutor::builder(store, "billing:charge:").build()?;
 //!
 //! let charge = || async { Ok::<_, std::io::Error>("receipt 42".to_owned()) };
-//! let first = once.execute_once("order-17", "sha256:9f86d081", None, charge).await?;
-//! assert_eq!(first, Outcome::Executed { value: "receipt 42".to_owned(), stored: true });
+//! let first = once.run_once("order-17", "sha256:9f86d081", None, charge).await?;
+//! assert_eq!(first, "receipt 42");
 //!
 //! // A repeat returns the stored value and does not run the work.
-//! let again = once.execute_once("order-17", "sha256:9f86d081", None, charge).await?;
-//! assert_eq!(again, Outcome::Replayed { value: "receipt 42".to_owned() });
+//! let again = once.run_once("order-17", "sha256:9f86d081", None, charge).await?;
+//! assert_eq!(again, "receipt 42");
 //! # Ok(()) }
 //! ```
 //!
@@ -24,20 +25,23 @@
 //! * The *fingerprint* identifies the request's contents. The same key with a different fingerprint is a conflict.
 //! * The *owner* identifies one attempt, never a worker.
 //! * The *retention* is the lifetime of the record, counted from BEGIN.
+//! * The *hold* is the time that the work may take. After it, a pending operation is *abandoned*.
 //! * A *store* holds the records: [`RedisStore`] for a server or a cluster, [`MemoryStore`] for tests.
 //!
 //! # Main types
 //! * [`IdempotentExecutor`] runs work, stores its result and replays it.
+//! * [`Settler`] settles lost replies for the executor and the HTTP layer.
 //! * [`AsyncIdempotencyCommands`], [`IdempotencyCommands`] and [`IdempotencyPipeline`] have one method per command.
 //! * [`Error`] reports whether a command may have run, and whether a retry can succeed.
 //!
 //! # Invariants
-//! * A command that may have run is never resent. A lost reply is an error with [`Error::may_have_run`] set.
+//! * Stores and typed commands never resend a command that [may have run](Error::may_have_run).
+//! * The settler repeats only COMPLETE and ABORT.
 //! * Arguments are validated before anything is sent.
 //! * Logs, metrics and errors contain no keys, values or tokens.
 //!
 //! # Deliberately absent
-//! A RESP implementation, a connection pool, automatic retries, deletion of results, and lease renewal.
+//! A RESP implementation, a connection pool, retries of the work, deletion of results, and lease renewal.
 //!
 //! # Features
 //! An idemd cluster needs no feature; see [`RedisStore::open_cluster`].
@@ -58,6 +62,7 @@ mod memory;
 mod outcome;
 mod owner;
 mod redis_store;
+mod settler;
 mod store;
 mod validate;
 
@@ -67,12 +72,15 @@ pub use redis;
 pub use codec::{Codec, CodecError, Json};
 pub use commands::{AsyncIdempotencyCommands, IdempotencyCommands, IdempotencyPipeline};
 pub use error::{Error, ErrorKind};
-pub use executor::{ExecuteError, ExecutorBuilder, Fingerprint, IdempotentExecutor, Outcome};
+pub use executor::{
+    AbandonedOperation, ExecuteError, ExecutorBuilder, Fingerprint, IdempotentExecutor, NotCompleted, Outcome,
+};
 pub use lazy::LazyConnection;
 pub use limit::{Limit, LimitMode};
 pub use memory::MemoryStore;
-pub use outcome::{Begin, Inspection, State};
+pub use outcome::{Abandoned, Begin, Inspection, State};
 pub use owner::OwnerToken;
 pub use redis_store::RedisStore;
+pub use settler::{Admission, Attempt, Operation, Resolution, Settler};
 pub use store::Store;
 pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_MAX, TOKEN_BYTES};

@@ -12,7 +12,7 @@ use idem_protocol::idem::transition::{self, Abort, Complete};
 use idem_protocol::idem::{IdemRecord, IdemState};
 
 use crate::error::Error;
-use crate::outcome::{Begin, Inspection, State};
+use crate::outcome::{Abandoned, Begin, Inspection, State};
 use crate::store::Store;
 use crate::validate;
 
@@ -39,21 +39,18 @@ struct Records {
 struct Entry {
     fingerprint: Vec<u8>,
     owner: Vec<u8>,
-    /// `None` while the record is pending.
-    result: Option<Vec<u8>>,
+    state: IdemState,
+    result: Vec<u8>,
     deadline_ms: u64,
 }
 
 impl Entry {
     fn record(&self) -> IdemRecord<'_> {
         IdemRecord {
-            state: match self.result {
-                Some(_) => IdemState::Completed,
-                None => IdemState::Pending,
-            },
+            state: self.state,
             fingerprint: &self.fingerprint,
             owner: &self.owner,
-            result: self.result.as_deref().unwrap_or_default(),
+            result: &self.result,
         }
     }
 }
@@ -101,21 +98,63 @@ impl MemoryStore {
         let mut records = self.lock();
         let entry = records.live(key, now)?;
         Some(Inspection {
-            state: match entry.result {
-                Some(_) => State::Completed,
-                None => State::Pending,
+            state: if entry.state.is_pending() {
+                State::Pending
+            } else {
+                State::Completed
             },
             fingerprint: entry.fingerprint.clone(),
             owner: entry.owner.clone(),
             deadline_ms: entry.deadline_ms,
             ttl: Duration::from_millis(entry.deadline_ms - now),
-            result_bytes: u64::try_from(entry.result.as_ref().map_or(0, Vec::len)).unwrap_or(u64::MAX),
+            result_bytes: u64::try_from(entry.result.len()).unwrap_or(u64::MAX),
+            hold_until_ms: entry.state.hold_until_ms(),
         })
     }
 
     /// Ignores poisoning: each change is a single step, so a panic cannot leave partial state.
     fn lock(&self) -> MutexGuard<'_, Records> {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn apply_begin(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        ttl: Duration,
+        hold: Option<Duration>,
+    ) -> Result<Begin, Error> {
+        validate::attempt(key, fingerprint, owner)?;
+        let ttl_ms = validate::ttl_ms(ttl)?;
+        let hold_ms = hold.map(|hold| validate::hold_ms(hold, ttl)).transpose()?;
+        let now = (self.shared.clock)();
+        let mut records = self.lock();
+        let live = records.live(key, now).map(|entry| entry.record());
+        Ok(match transition::begin(live, fingerprint) {
+            transition::Begin::Pending => live
+                .filter(|_| hold.is_some())
+                .and_then(|record| {
+                    Abandoned::new(record.owner.to_vec(), transition::abandoned_since(record, now)?)
+                })
+                .map_or(Begin::Pending, Begin::Abandoned),
+            transition::Begin::Conflict => Begin::Conflict,
+            transition::Begin::Completed { result } => Begin::Completed(result.to_vec()),
+            transition::Begin::Acquire => {
+                let entry = Entry {
+                    fingerprint: fingerprint.to_vec(),
+                    owner: owner.to_vec(),
+                    state: hold_ms.map_or(IdemState::Pending, |hold_ms| IdemState::Held {
+                        until_ms: now.saturating_add(hold_ms),
+                    }),
+                    result: Vec::new(),
+                    deadline_ms: now.saturating_add(ttl_ms),
+                };
+                records.sweep(now);
+                records.by_key.insert(key.to_vec(), entry);
+                Begin::Acquired
+            }
+        })
     }
 }
 
@@ -127,27 +166,18 @@ impl Store for MemoryStore {
         owner: &[u8],
         ttl: Duration,
     ) -> Result<Begin, Error> {
-        validate::attempt(key, fingerprint, owner)?;
-        let ttl_ms = validate::ttl_ms(ttl)?;
-        let now = (self.shared.clock)();
-        let mut records = self.lock();
-        let live = records.live(key, now).map(|entry| entry.record());
-        Ok(match transition::begin(live, fingerprint) {
-            transition::Begin::Pending => Begin::Pending,
-            transition::Begin::Conflict => Begin::Conflict,
-            transition::Begin::Completed { result } => Begin::Completed(result.to_vec()),
-            transition::Begin::Acquire => {
-                let entry = Entry {
-                    fingerprint: fingerprint.to_vec(),
-                    owner: owner.to_vec(),
-                    result: None,
-                    deadline_ms: now.saturating_add(ttl_ms),
-                };
-                records.sweep(now);
-                records.by_key.insert(key.to_vec(), entry);
-                Begin::Acquired
-            }
-        })
+        self.apply_begin(key, fingerprint, owner, ttl, None)
+    }
+
+    async fn begin_with_hold(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        ttl: Duration,
+        hold: Duration,
+    ) -> Result<Begin, Error> {
+        self.apply_begin(key, fingerprint, owner, ttl, Some(hold))
     }
 
     async fn complete(
@@ -167,7 +197,8 @@ impl Store for MemoryStore {
         Ok(
             match transition::complete(Some(entry.record()), fingerprint, owner, result) {
                 Complete::Store => {
-                    entry.result = Some(result.to_vec());
+                    entry.state = IdemState::Completed;
+                    entry.result = result.to_vec();
                     true
                 }
                 Complete::AlreadyStored => true,

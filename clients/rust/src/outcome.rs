@@ -1,7 +1,7 @@
 //! The reply types of IDEM.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The reply to `IDEM key BEGIN`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,10 +11,38 @@ pub enum Begin {
     Acquired,
     /// An earlier attempt has not completed. The caller must not run the work.
     Pending,
+    /// An earlier attempt did not complete within its hold. Only a BEGIN with HOLD gets this reply.
+    Abandoned(Abandoned),
     /// The key was used with a different fingerprint.
     Conflict,
     /// The operation has completed with this result, which may be empty.
     Completed(Vec<u8>),
+}
+
+/// A pending record whose hold has ended. Its work may have taken effect.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Abandoned {
+    /// The owner token that COMPLETE or ABORT needs to resolve the record.
+    pub owner: Vec<u8>,
+    /// The end of the hold, by the server's clock.
+    pub since: SystemTime,
+}
+
+impl Abandoned {
+    /// Returns `None` if the platform cannot represent the time.
+    pub(crate) fn new(owner: Vec<u8>, hold_until_ms: u64) -> Option<Abandoned> {
+        let since = UNIX_EPOCH.checked_add(Duration::from_millis(hold_until_ms))?;
+        Some(Abandoned { owner, since })
+    }
+}
+
+/// Omits the owner token, because it allows completing the record.
+impl fmt::Debug for Abandoned {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Abandoned")
+            .field("since", &self.since)
+            .finish_non_exhaustive()
+    }
 }
 
 /// The reply to `IDEM key INSPECT` for a live record.
@@ -33,6 +61,8 @@ pub struct Inspection {
     pub ttl: Duration,
     /// The length of the stored result; 0 while the record is pending.
     pub result_bytes: u64,
+    /// The end of the hold in Unix milliseconds, if the record is pending and has a hold.
+    pub hold_until_ms: Option<u64>,
 }
 
 /// Omits the owner token, because it allows completing the record.
@@ -43,6 +73,7 @@ impl fmt::Debug for Inspection {
             .field("deadline_ms", &self.deadline_ms)
             .field("ttl", &self.ttl)
             .field("result_bytes", &self.result_bytes)
+            .field("hold_until_ms", &self.hold_until_ms)
             .finish_non_exhaustive()
     }
 }

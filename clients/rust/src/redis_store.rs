@@ -74,7 +74,7 @@ impl RedisStore {
     }
 
     /// Sets the response timeout (default: 6 s). Existing clones are not affected. A command that times out may have
-    /// run.
+    /// run. On Linux, this is also the `TCP_USER_TIMEOUT` of the connection.
     ///
     /// # Errors
     /// The timeout is zero.
@@ -131,6 +131,20 @@ where
         self.connection
             .clone()
             .idempotency_begin(key, fingerprint, owner, ttl)
+            .await
+    }
+
+    async fn begin_with_hold(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        ttl: Duration,
+        hold: Duration,
+    ) -> Result<Begin, Error> {
+        self.connection
+            .clone()
+            .idempotency_begin_with_hold(key, fingerprint, owner, ttl, hold)
             .await
     }
 

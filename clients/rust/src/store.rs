@@ -10,7 +10,7 @@ use crate::outcome::Begin;
 /// A store of idempotency records. Clones must be cheap and share their records.
 ///
 /// An implementation sends each command once. It reports a lost reply with [`Error::may_have_run`]. After an error from
-/// `begin`, the caller must not run the work.
+/// `begin`, the caller must not run the work. Each command needs a timeout, because only a failed command is repeated.
 ///
 /// The trait is not `dyn`-compatible. Use an enum to choose a store at run time.
 pub trait Store: Clone + Send + Sync + 'static {
@@ -22,6 +22,21 @@ pub trait Store: Clone + Send + Sync + 'static {
         owner: &[u8],
         ttl: Duration,
     ) -> impl Future<Output = Result<Begin, Error>> + Send;
+
+    /// `IDEM key BEGIN fingerprint owner ttl HOLD hold`. `hold` is 1 ms to `ttl`.
+    ///
+    /// The default ignores the hold, so an abandoned operation stays `Pending`. A wrapper must forward this method.
+    fn begin_with_hold(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        ttl: Duration,
+        hold: Duration,
+    ) -> impl Future<Output = Result<Begin, Error>> + Send {
+        let _ = hold;
+        self.begin(key, fingerprint, owner, ttl)
+    }
 
     /// `IDEM key COMPLETE fingerprint owner result`. Returns false if the record is missing, belongs to another
     /// attempt, or holds a different result.
@@ -51,6 +66,17 @@ impl<S: Store> Store for Arc<S> {
         ttl: Duration,
     ) -> Result<Begin, Error> {
         S::begin(self, key, fingerprint, owner, ttl).await
+    }
+
+    async fn begin_with_hold(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        ttl: Duration,
+        hold: Duration,
+    ) -> Result<Begin, Error> {
+        S::begin_with_hold(self, key, fingerprint, owner, ttl, hold).await
     }
 
     async fn complete(

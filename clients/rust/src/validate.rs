@@ -44,10 +44,10 @@ pub(crate) fn token(name: &'static str, bytes: &[u8]) -> Result<(), Error> {
     if (1..=TOKEN_BYTES).contains(&bytes.len()) {
         return Ok(());
     }
-    let advice = if bytes.is_empty() {
-        ""
+    let advice = if name == "fingerprint" {
+        "; pass a digest of the request"
     } else {
-        "; pass a digest instead"
+        ""
     };
     Err(Error::invalid(format!(
         "the {name} has {} bytes, expected 1 to {TOKEN_BYTES}{advice}",
@@ -77,6 +77,15 @@ pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
                 "the retention is {ttl:?}, expected 1 ms to 7 days in whole milliseconds"
             ))
         })
+}
+
+/// Converts a hold to milliseconds.
+pub(crate) fn hold_ms(hold: Duration, ttl: Duration) -> Result<u64, Error> {
+    ttl_ms(hold).ok().filter(|_| hold <= ttl).ok_or_else(|| {
+        Error::invalid(format!(
+            "the hold is {hold:?}, expected 1 ms to the retention ({ttl:?}) in whole milliseconds"
+        ))
+    })
 }
 
 /// Checks the arguments of LIMIT and returns the window in milliseconds.

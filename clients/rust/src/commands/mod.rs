@@ -47,7 +47,7 @@ macro_rules! commands {
         ///         assert!(stored, "the record expired before the work finished");
         ///     }
         ///     Begin::Completed(receipt) => println!("already done: {}", String::from_utf8_lossy(&receipt)),
-        ///     Begin::Pending => println!("another attempt is running or has failed"),
+        ///     Begin::Pending | Begin::Abandoned(_) => println!("another attempt is running or has failed"),
         ///     Begin::Conflict => println!("the key was used for a different order"),
         /// }
         /// # Ok(()) }
@@ -131,6 +131,20 @@ commands! {
         ttl: Duration,
     ) -> Begin {
         request::begin(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), ttl) => reply::parse
+    }
+
+    /// `IDEM key BEGIN fingerprint owner ttl HOLD hold`: also sets how long the work may take (1 ms to `ttl`).
+    ///
+    /// The reply is [`Begin::Abandoned`] for a pending record whose hold has ended. COMPLETE or ABORT with that record's
+    /// owner resolves it. ABORT does not stop the old worker; see [`Resolution::RunAgain`](crate::Resolution::RunAgain).
+    fn idempotency_begin_with_hold(
+        key: impl AsRef<[u8]>,
+        fingerprint: impl AsRef<[u8]>,
+        owner: impl AsRef<[u8]>,
+        ttl: Duration,
+        hold: Duration,
+    ) -> Begin {
+        request::begin_with_hold(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), ttl, hold) => reply::parse
     }
 
     /// `IDEM key COMPLETE fingerprint owner result`: stores a result of at most 4 MiB.

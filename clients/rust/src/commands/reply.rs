@@ -8,7 +8,7 @@ use redis::{FromRedisValue, ParsingError, RedisResult, Value};
 
 use crate::error::Error;
 use crate::limit::Limit;
-use crate::outcome::{Begin, Inspection, State};
+use crate::outcome::{Abandoned, Begin, Inspection, State};
 
 /// Parses the reply to a single command, or classifies its error.
 pub(super) fn parse<T: FromRedisValue>(reply: RedisResult<Value>) -> Result<T, Error> {
@@ -42,6 +42,11 @@ impl FromRedisValue for Begin {
             (b"completed", Some(result), None) => {
                 into_bytes(result).map(Begin::Completed).ok_or_else(unexpected)
             }
+            (b"abandoned", Some(owner), Some(hold_until_ms)) if items.len() == 0 => {
+                into_abandoned(owner, &hold_until_ms)
+                    .map(Begin::Abandoned)
+                    .ok_or_else(unexpected)
+            }
             _ => Err(unexpected()),
         }
     }
@@ -70,6 +75,10 @@ impl FromRedisValue for Inspection {
                 deadline_ms: into_count(&take("deadline_ms")?)?,
                 ttl: Duration::from_millis(into_count(&take("ttl_ms")?)?),
                 result_bytes: into_count(&take("result_bytes")?)?,
+                hold_until_ms: match take("hold_until_ms") {
+                    Some(value) => Some(into_count(&value)?),
+                    None => None,
+                },
             })
         })();
         inspection.ok_or_else(unexpected)
@@ -92,6 +101,11 @@ impl FromRedisValue for Limit {
         }
         Err("unexpected reply to LIMIT".into())
     }
+}
+
+fn into_abandoned(owner: Value, hold_until_ms: &Value) -> Option<Abandoned> {
+    let hold_until_ms = str::from_utf8(as_bytes(hold_until_ms)?).ok()?.parse().ok()?;
+    Abandoned::new(into_bytes(owner)?, hold_until_ms)
 }
 
 fn as_bytes(value: &Value) -> Option<&[u8]> {
@@ -136,7 +150,7 @@ mod tests {
 
     use redis::{FromRedisValue, Value, parse_redis_value};
 
-    use crate::{Begin, Inspection, Limit, State};
+    use crate::{Abandoned, Begin, Inspection, Limit, State};
 
     fn read<T: FromRedisValue>(wire: &str) -> Option<T> {
         let value: Value = parse_redis_value(wire.as_bytes()).unwrap();
@@ -161,6 +175,12 @@ mod tests {
             ("*2\r\n$9\r\ncompleted\r\n$-1\r\n", None),
             ("*2\r\n$8\r\nacquired\r\n$1\r\nx\r\n", None),
             ("*1\r\n$8\r\nACQUIRED\r\n", None),
+            (
+                "*3\r\n+abandoned\r\n+o\r\n$2\r\n17\r\n",
+                Abandoned::new(b"o".to_vec(), 17).map(Begin::Abandoned),
+            ),
+            ("*3\r\n+abandoned\r\n+o\r\n$2\r\n-1\r\n", None),
+            ("*2\r\n+abandoned\r\n+o\r\n", None),
             ("*0\r\n", None),
             ("$8\r\nacquired\r\n", None),
             ("$-1\r\n", None),
@@ -186,6 +206,7 @@ mod tests {
             deadline_ms: 1000,
             ttl: Duration::from_millis(7),
             result_bytes: 0,
+            hold_until_ms: None,
         };
         for head in ["*12\r\n", "%6\r\n"] {
             assert_eq!(read(&fields(head)), Some(Some(expected.clone())), "{head}");

@@ -22,6 +22,18 @@ pub(super) fn begin(key: &[u8], fingerprint: &[u8], owner: &[u8], ttl: Duration)
     Ok(cmd)
 }
 
+pub(super) fn begin_with_hold(
+    key: &[u8],
+    fingerprint: &[u8],
+    owner: &[u8],
+    ttl: Duration,
+    hold: Duration,
+) -> Result<Cmd, Error> {
+    let mut cmd = begin(key, fingerprint, owner, ttl)?;
+    cmd.arg("HOLD").arg(validate::hold_ms(hold, ttl)?);
+    Ok(cmd)
+}
+
 pub(super) fn complete(key: &[u8], fingerprint: &[u8], owner: &[u8], result: &[u8]) -> Result<Cmd, Error> {
     validate::attempt(key, fingerprint, owner)?;
     validate::result(result)?;

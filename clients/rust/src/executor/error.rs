@@ -1,6 +1,7 @@
-//! The error type of the executor.
+//! The error types of the executor.
 
 use std::fmt;
+use std::time::SystemTime;
 
 use crate::codec::CodecError;
 use crate::error::Error;
@@ -9,13 +10,16 @@ use crate::error::Error;
 ///
 /// `Unstorable` and `Complete` carry the value: the work *succeeded*, and the caller must not run it again.
 pub enum ExecuteError<T, E> {
-    /// An argument is invalid, or creating the owner token failed. Nothing was sent, and the work did not run.
+    /// An argument is invalid. Nothing was sent, and the work did not run.
     Refused(Error),
-    /// BEGIN failed or its reply was lost. The work did not run. If BEGIN [may have run](Error::may_have_run), the key
-    /// may stay pending until it expires.
+    /// The operation could not be acquired or resolved. The work did not run. If BEGIN
+    /// [may have run](Error::may_have_run), the executor removes its record in the background.
     Begin(Error),
-    /// The work returned this error. The record stays pending until it expires, unless `abort_on_error` removed it.
+    /// The work returned this error. The record stays pending, unless `abort_on_error` removed it.
     Work(E),
+    /// The executor dropped the work at the end of the hold. The work may have taken effect. The operation is
+    /// abandoned, unless `abort_on_error` removed the record.
+    HoldExpired,
     /// The work succeeded, but the codec rejects its value or the value exceeds 4 MiB. The record stays pending.
     Unstorable {
         /// The return value of the work.
@@ -23,15 +27,15 @@ pub enum ExecuteError<T, E> {
         /// The codec or size error.
         error: CodecError,
     },
-    /// The work succeeded, but COMPLETE failed or its reply was lost. A later call returns `Replayed` if the value was
-    /// stored, and `Pending` otherwise. The executor does not retry or abort.
+    /// The work succeeded, but the server did not accept COMPLETE within `settle_for`. The executor keeps repeating
+    /// COMPLETE, unless the server rejected it permanently or the record has expired.
     Complete {
         /// The return value of the work.
         value: T,
         /// The error of COMPLETE.
         error: Error,
     },
-    /// The work ran earlier, but its stored result is not a valid `T`.
+    /// The work ran earlier, but its stored result or the value from `resolve_abandoned` is not a storable `T`.
     Undecodable {
         /// The codec's error.
         error: CodecError,
@@ -46,6 +50,7 @@ impl<T, E> ExecuteError<T, E> {
             ExecuteError::Refused(_)
             | ExecuteError::Begin(_)
             | ExecuteError::Work(_)
+            | ExecuteError::HoldExpired
             | ExecuteError::Undecodable { .. } => None,
         }
     }
@@ -56,9 +61,10 @@ impl<T, E> ExecuteError<T, E> {
             ExecuteError::Refused(error)
             | ExecuteError::Begin(error)
             | ExecuteError::Complete { error, .. } => Some(error),
-            ExecuteError::Work(_) | ExecuteError::Unstorable { .. } | ExecuteError::Undecodable { .. } => {
-                None
-            }
+            ExecuteError::Work(_)
+            | ExecuteError::HoldExpired
+            | ExecuteError::Unstorable { .. }
+            | ExecuteError::Undecodable { .. } => None,
         }
     }
 }
@@ -70,6 +76,7 @@ impl<T, E: fmt::Debug> fmt::Debug for ExecuteError<T, E> {
             ExecuteError::Refused(error) => f.debug_tuple("Refused").field(error).finish(),
             ExecuteError::Begin(error) => f.debug_tuple("Begin").field(error).finish(),
             ExecuteError::Work(error) => f.debug_tuple("Work").field(error).finish(),
+            ExecuteError::HoldExpired => f.write_str("HoldExpired"),
             ExecuteError::Unstorable { error, .. } => f
                 .debug_struct("Unstorable")
                 .field("error", error)
@@ -91,6 +98,9 @@ impl<T, E: fmt::Display> fmt::Display for ExecuteError<T, E> {
             ExecuteError::Refused(error) => write!(f, "nothing was sent: {error}"),
             ExecuteError::Begin(error) => write!(f, "BEGIN failed, so the work did not run: {error}"),
             ExecuteError::Work(error) => write!(f, "the work failed: {error}"),
+            ExecuteError::HoldExpired => {
+                f.write_str("the work was cancelled at the end of its hold; it may have taken effect")
+            }
             ExecuteError::Unstorable { error, .. } => {
                 write!(f, "the work ran, but its value cannot be stored: {error}")
             }
@@ -100,7 +110,7 @@ impl<T, E: fmt::Display> fmt::Display for ExecuteError<T, E> {
             ExecuteError::Undecodable { error } => {
                 write!(
                     f,
-                    "the work ran earlier, but its stored value cannot be decoded: {error}"
+                    "the work ran earlier, but its value cannot be decoded: {error}"
                 )
             }
         }
@@ -114,7 +124,72 @@ impl<T, E: std::error::Error + 'static> std::error::Error for ExecuteError<T, E>
             | ExecuteError::Begin(error)
             | ExecuteError::Complete { error, .. } => Some(error),
             ExecuteError::Work(error) => Some(error),
+            ExecuteError::HoldExpired => None,
             ExecuteError::Unstorable { error, .. } | ExecuteError::Undecodable { error } => Some(&**error),
+        }
+    }
+}
+
+/// The reason why [`run_once`](super::IdempotentExecutor::run_once) has no value. Do not acknowledge the message.
+pub enum NotCompleted<T, E> {
+    /// Another call is running the work, or a run failed and its hold has not ended. Retry later.
+    Pending,
+    /// An earlier call did not complete within its hold. Its work may have taken effect.
+    Abandoned {
+        /// The owner token of that call.
+        owner: Vec<u8>,
+        /// The end of its hold, by the server's clock.
+        since: SystemTime,
+    },
+    /// The key was used with another fingerprint. A retry does not help.
+    Conflict,
+    /// The work or the store failed.
+    Failed(ExecuteError<T, E>),
+}
+
+impl<T, E> NotCompleted<T, E> {
+    /// The return value of the work, if it succeeded in this call and may not be stored.
+    pub fn into_value(self) -> Option<T> {
+        match self {
+            NotCompleted::Failed(error) => error.into_value(),
+            NotCompleted::Pending | NotCompleted::Abandoned { .. } | NotCompleted::Conflict => None,
+        }
+    }
+}
+
+/// Omits the value and the owner token, because errors are often logged.
+impl<T, E: fmt::Debug> fmt::Debug for NotCompleted<T, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NotCompleted::Pending => f.write_str("Pending"),
+            NotCompleted::Abandoned { since, .. } => f
+                .debug_struct("Abandoned")
+                .field("since", since)
+                .finish_non_exhaustive(),
+            NotCompleted::Conflict => f.write_str("Conflict"),
+            NotCompleted::Failed(error) => f.debug_tuple("Failed").field(error).finish(),
+        }
+    }
+}
+
+impl<T, E: fmt::Display> fmt::Display for NotCompleted<T, E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NotCompleted::Pending => f.write_str("the operation is pending; retry later"),
+            NotCompleted::Abandoned { .. } => {
+                f.write_str("the operation was abandoned; find out whether it took effect, and resolve it")
+            }
+            NotCompleted::Conflict => f.write_str("the key was used with another fingerprint; use a new key"),
+            NotCompleted::Failed(error) => error.fmt(f),
+        }
+    }
+}
+
+impl<T, E: std::error::Error + 'static> std::error::Error for NotCompleted<T, E> {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            NotCompleted::Failed(error) => error.source(),
+            NotCompleted::Pending | NotCompleted::Abandoned { .. } | NotCompleted::Conflict => None,
         }
     }
 }

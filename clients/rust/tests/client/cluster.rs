@@ -13,6 +13,7 @@ use idem_testsuite::wait::{TIMEOUT, wait_until};
 use tokio::task::JoinHandle;
 
 use crate::contract::{check_concurrent, run_cases};
+use crate::restarts::Load;
 use crate::support::{Server, can_start};
 
 fn store_for(nodes: &[SocketAddr]) -> RedisStore {
@@ -73,6 +74,26 @@ async fn the_contract_holds_across_a_switchover_and_a_crash() {
             .await;
         assert_eq!(again.unwrap(), Outcome::Replayed { value });
     }
+}
+
+/// A paused member holds the replies back, so that the crash loses them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_executor_settles_lost_replies_on_the_next_primary() {
+    if !can_start("the_executor_settles_lost_replies_on_the_next_primary") {
+        return;
+    }
+    let mut cluster = Cluster::patient();
+    let old = cluster.primary();
+    let [paused, _] = cluster.others(old);
+    let load = Load::start(|| store_for(&cluster.addresses()));
+    load.wait_for_progress();
+    cluster.pause(paused);
+    // Within this time, each client sends its next command.
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    cluster[old].kill();
+    cluster.resume(paused);
+    cluster.allow_failover(old);
+    load.check(&store_for(&cluster.addresses())).await;
 }
 
 /// A paused member holds the reply back until the primary is dead. A resend would wait for the next primary instead of failing.

@@ -4,7 +4,7 @@
 //! need other commands are left to the server's tests.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use idem_client::{Begin, Error, ErrorKind, Inspection, MemoryStore, OwnerToken, RedisStore, State, Store};
 use idem_protocol::resp::value::Value;
@@ -12,11 +12,12 @@ use idem_testsuite::contract::{Case, Step, files};
 
 use crate::support::Server;
 
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
     "abort.case",
     "begin.case",
     "complete.case",
     "errors.case",
+    "hold.case",
     "inspect.case",
     "results.case",
 ];
@@ -149,39 +150,84 @@ fn is_expected(error: &Error, text: &str) -> bool {
     }
 }
 
+fn int(number: u64) -> Value {
+    Value::Int(i64::try_from(number).unwrap())
+}
+
+fn word(text: &str) -> Value {
+    Value::Bulk(text.as_bytes().to_vec())
+}
+
+fn millis(text: &[u8]) -> Option<Duration> {
+    let millis: u64 = str::from_utf8(text).ok()?.parse().ok()?;
+    // Rust accepts forms such as `+1` and `01`, which Redis rejects.
+    (millis.to_string().as_bytes() == text).then(|| Duration::from_millis(millis))
+}
+
+fn begin_reply(begin: Begin) -> Value {
+    Value::Array(match begin {
+        Begin::Acquired => vec![word("acquired")],
+        Begin::Pending => vec![word("pending")],
+        Begin::Abandoned(abandoned) => {
+            let since_ms = abandoned.since.duration_since(UNIX_EPOCH).unwrap().as_millis();
+            vec![
+                word("abandoned"),
+                Value::Bulk(abandoned.owner),
+                word(&since_ms.to_string()),
+            ]
+        }
+        Begin::Conflict => vec![word("conflict")],
+        Begin::Completed(result) => vec![word("completed"), Value::Bulk(result)],
+    })
+}
+
+fn inspect_reply(found: Inspection) -> Value {
+    let state = match found.state {
+        State::Pending => "pending",
+        State::Completed => "completed",
+    };
+    let mut fields = vec![
+        (word("state"), word(state)),
+        (word("fingerprint"), Value::Bulk(found.fingerprint)),
+        (word("owner"), Value::Bulk(found.owner)),
+        (word("deadline_ms"), int(found.deadline_ms)),
+        (word("ttl_ms"), int(u64::try_from(found.ttl.as_millis()).unwrap())),
+        (word("result_bytes"), int(found.result_bytes)),
+    ];
+    fields.extend(
+        found
+            .hold_until_ms
+            .map(|until_ms| (word("hold_until_ms"), int(until_ms))),
+    );
+    Value::Map(fields)
+}
+
 async fn send(
     store: &impl InspectableStore,
     args: &[Vec<u8>],
     prefixed: &impl Fn(&[u8]) -> Vec<u8>,
 ) -> StepResult {
-    let int = |number: u64| Value::Int(i64::try_from(number).unwrap());
     let name = args[0].to_ascii_uppercase();
     let action = args
         .get(2)
         .map(|action| action.to_ascii_uppercase())
         .unwrap_or_default();
     let key = args.get(1).map(|key| prefixed(key)).unwrap_or_default();
-    let word = |text: &str| Value::Bulk(text.as_bytes().to_vec());
     StepResult::Reply(match (name.as_slice(), action.as_slice(), args.len()) {
         (b"IDEM", b"BEGIN", 6) => {
-            let Ok(ttl_ms) = str::from_utf8(&args[5]).unwrap_or_default().parse::<u64>() else {
+            let Some(ttl) = millis(&args[5]) else {
                 return StepResult::Skipped;
             };
-            // Rust accepts forms such as `+1` and `01`, which Redis rejects.
-            if ttl_ms.to_string().as_bytes() != args[5] {
+            store.begin(&key, &args[3], &args[4], ttl).await.map(begin_reply)
+        }
+        (b"IDEM", b"BEGIN", 8) if args[6].eq_ignore_ascii_case(b"HOLD") => {
+            let (Some(ttl), Some(hold)) = (millis(&args[5]), millis(&args[7])) else {
                 return StepResult::Skipped;
-            }
-            let begun = store
-                .begin(&key, &args[3], &args[4], Duration::from_millis(ttl_ms))
-                .await;
-            begun.map(|begin| {
-                Value::Array(match begin {
-                    Begin::Acquired => vec![word("acquired")],
-                    Begin::Pending => vec![word("pending")],
-                    Begin::Conflict => vec![word("conflict")],
-                    Begin::Completed(result) => vec![word("completed"), Value::Bulk(result)],
-                })
-            })
+            };
+            store
+                .begin_with_hold(&key, &args[3], &args[4], ttl, hold)
+                .await
+                .map(begin_reply)
         }
         (b"IDEM", b"COMPLETE", 6) => {
             let stored = store.complete(&key, &args[3], &args[4], &args[5]).await;
@@ -191,24 +237,10 @@ async fn send(
             let removed = store.abort(&key, &args[3], &args[4]).await;
             removed.map(|removed| int(u64::from(removed)))
         }
-        (b"IDEM", b"INSPECT", 3) => store.lookup(&key).await.map(|found| match found {
-            None => Value::Null,
-            Some(found) => Value::Map(vec![
-                (
-                    word("state"),
-                    word(if found.state == State::Pending {
-                        "pending"
-                    } else {
-                        "completed"
-                    }),
-                ),
-                (word("fingerprint"), Value::Bulk(found.fingerprint)),
-                (word("owner"), Value::Bulk(found.owner)),
-                (word("deadline_ms"), int(found.deadline_ms)),
-                (word("ttl_ms"), int(u64::try_from(found.ttl.as_millis()).unwrap())),
-                (word("result_bytes"), int(found.result_bytes)),
-            ]),
-        }),
+        (b"IDEM", b"INSPECT", 3) => store
+            .lookup(&key)
+            .await
+            .map(|found| found.map_or(Value::Null, inspect_reply)),
         (b"EXISTS", _, 2) => store
             .lookup(&key)
             .await

@@ -6,29 +6,45 @@ use std::time::{Duration, Instant};
 
 use idem_client::{AsyncIdempotencyCommands, Begin, ErrorKind, IdempotencyCommands, State, Store};
 
+use crate::executor::{executor, never_run, succeed};
 use crate::failures::{TTL, store_at};
 use crate::support::Server;
 
-/// A proxy that closes the connection instead of forwarding `acquired`.
+/// A proxy that closes its first connection instead of forwarding `acquired`.
 fn proxy_dropping_reply(server: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
-        let (mut client, _) = listener.accept().unwrap();
-        let mut upstream = TcpStream::connect(server).unwrap();
-        let (mut from_client, mut to_server) = (client.try_clone().unwrap(), upstream.try_clone().unwrap());
-        std::thread::spawn(move || {
-            let _ = std::io::copy(&mut from_client, &mut to_server);
-        });
-        let mut buffer = [0; 4096];
-        while let Ok(count @ 1..) = upstream.read(&mut buffer) {
-            if buffer[..count].windows(8).any(|part| part == b"acquired") {
-                return drop(client.shutdown(std::net::Shutdown::Both));
-            }
-            client.write_all(&buffer[..count]).unwrap();
+        for (index, client) in listener.incoming().enumerate() {
+            std::thread::spawn(move || forward(client.unwrap(), server, index == 0));
         }
     });
     address
+}
+
+fn forward(mut client: TcpStream, server: SocketAddr, drops_acquired: bool) {
+    let mut upstream = TcpStream::connect(server).unwrap();
+    let (mut from_client, mut to_server) = (client.try_clone().unwrap(), upstream.try_clone().unwrap());
+    std::thread::spawn(move || {
+        let _ = std::io::copy(&mut from_client, &mut to_server);
+    });
+    let mut buffer = [0; 4096];
+    while let Ok(count @ 1..) = upstream.read(&mut buffer) {
+        if drops_acquired && buffer[..count].windows(8).any(|part| part == b"acquired") {
+            return drop(client.shutdown(std::net::Shutdown::Both));
+        }
+        client.write_all(&buffer[..count]).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_retry_runs_after_a_disconnect_during_begin() {
+    let Some(server) = Server::start("disconnect_during_begin") else {
+        return;
+    };
+    let once = executor(&store_at(proxy_dropping_reply(server.idemd().address())));
+    once.run_once("k", None, None, never_run).await.unwrap_err();
+    assert_eq!(once.run_once("k", None, None, succeed).await.unwrap(), 42);
 }
 
 #[tokio::test]

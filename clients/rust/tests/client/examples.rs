@@ -1,21 +1,16 @@
 //! Runs the examples as processes.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-use idem_testsuite::clients::Library;
-use idem_testsuite::process::binaries::{self, target_directory};
-use idem_testsuite::require::skip;
+use idem_testsuite::process::binaries;
 use idem_testsuite::testdir::TestDir;
+use sha2::{Digest, Sha256};
 
 use crate::support::Server;
 
 fn example(name: &str) -> PathBuf {
     binaries::example("idem-client", name)
-}
-
-fn source(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("examples").join(name)
 }
 
 fn run(command: &mut Command) -> (Option<i32>, String) {
@@ -99,7 +94,7 @@ fn queue_consumer() {
     let held = redis::cmd("IDEM")
         .arg("example:queue:m5")
         .arg("BEGIN")
-        .arg(empty_order_fingerprint())
+        .arg(&Sha256::digest("")[..])
         .arg("other-consumer")
         .arg(700)
         .query::<Vec<String>>(&mut connection)
@@ -114,80 +109,4 @@ fn queue_consumer() {
         !before.is_empty() && before.iter().all(|line| *line == "m5 pending Retry"),
         "{text}"
     );
-}
-
-/// Must match the example's `fingerprint_of`.
-fn empty_order_fingerprint() -> String {
-    use std::hash::{DefaultHasher, Hash, Hasher};
-    let mut hasher = DefaultHasher::new();
-    "".hash(&mut hasher);
-    format!("{:016x}", hasher.finish())
-}
-
-#[test]
-fn run_once_with_redis_py() {
-    let packages = target_directory().join("clients/python");
-    check_snippet("run_once_with_redis_py", Library::RedisPy, || {
-        let mut command = Command::new("python3");
-        // Keep `__pycache__` out of the source tree.
-        command
-            .env("PYTHONPATH", &packages)
-            .env("PYTHONDONTWRITEBYTECODE", "1");
-        command.arg(source("run_once.py"));
-        command
-    });
-}
-
-/// Binary results must also work with `decode_responses=True`.
-#[test]
-fn run_once_with_redis_py_decode_responses() {
-    let test = "run_once_with_redis_py_decode_responses";
-    if let Some(reason) = Library::RedisPy.missing() {
-        return skip(test, &reason);
-    }
-    let Some(server) = Server::find(test) else {
-        return;
-    };
-    let (host, port) = server.address().rsplit_once(':').unwrap();
-    let program = "import sys, redis, run_once\n\
-                   server = redis.Redis(sys.argv[1], int(sys.argv[2]), decode_responses=True)\n\
-                   print(*run_once.run_once(server, sys.argv[3], 'f', lambda: b'\\xff\\x00'))";
-    let packages = [target_directory().join("clients/python"), source("")];
-    for expected in ["executed", "replayed"] {
-        let mut command = Command::new("python3");
-        command
-            .env("PYTHONPATH", std::env::join_paths(&packages).unwrap())
-            .env("PYTHONDONTWRITEBYTECODE", "1")
-            .args(["-c", program, host, port, &server.key("k")]);
-        assert_eq!(run(&mut command), (Some(0), format!("{expected} b'\\xff\\x00'")));
-    }
-}
-
-#[test]
-fn run_once_with_ioredis() {
-    let packages = target_directory().join("clients/node/node_modules");
-    check_snippet("run_once_with_ioredis", Library::Ioredis, || {
-        let mut command = Command::new("node");
-        command.env("NODE_PATH", &packages).arg(source("run_once.mjs"));
-        command
-    });
-}
-
-fn check_snippet(test: &str, library: Library, start: impl Fn() -> Command) {
-    if let Some(reason) = library.missing() {
-        return skip(test, &reason);
-    }
-    let Some(server) = Server::find(test) else {
-        return;
-    };
-    let (host, port) = server.address().rsplit_once(':').unwrap();
-    for (fingerprint, result, expected) in [
-        ("f", "receipt 1", "executed receipt 1"),
-        ("f", "receipt 2", "replayed receipt 1"),
-        ("g", "receipt 3", "conflict"),
-    ] {
-        let mut command = start();
-        command.args([host, port, &server.key("k"), fingerprint, result]);
-        assert_eq!(run(&mut command), (Some(0), expected.to_owned()));
-    }
 }

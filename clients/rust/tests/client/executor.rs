@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use crate::recording::RecordingStore;
 use crate::support::Server;
 
-const DAY: Duration = Duration::from_secs(86_400);
+pub(crate) const DAY: Duration = Duration::from_secs(86_400);
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("out of stock")]
@@ -291,7 +291,7 @@ async fn a_custom_codec_is_used() {
 }
 
 /// The late COMPLETE must not overwrite the record of the next attempt.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_run_that_outlives_its_retention_stores_nothing() {
     let now = Arc::new(AtomicU64::new(1_000_000));
     let clock = Arc::clone(&now);

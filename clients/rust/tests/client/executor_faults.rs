@@ -1,10 +1,9 @@
 //! The executor with failing work, failing commands, lost replies and cancelled calls.
 
 use std::panic::AssertUnwindSafe;
-use std::time::Duration;
 
 use futures_util::FutureExt;
-use idem_client::{ErrorKind, ExecuteError, Outcome, State, Store};
+use idem_client::{ErrorKind, ExecuteError, Outcome, Store};
 use tokio::sync::oneshot;
 
 use crate::executor::{Call, OutOfStock, aborting, executor, never_run, succeed};
@@ -93,7 +92,16 @@ async fn a_failed_abort_never_hides_the_error_of_the_work() {
             matches!(failed, Err(ExecuteError::Work(OutOfStock))),
             "{failed:?}"
         );
-        assert_eq!(store.take_names(), ["begin", "abort"], "ABORT is not retried");
+        once.idle().await;
+        let is_repeated = !matches!(fault, Fault::Refused(ErrorKind::Unsupported));
+        assert_eq!(
+            store.take_names()[1..],
+            ["abort"].repeat(1 + usize::from(is_repeated))
+        );
+        assert_eq!(
+            store.memory.inspect(format!("test:{key}").as_bytes()).is_none(),
+            is_repeated
+        );
     }
 }
 
@@ -146,13 +154,7 @@ async fn cancelled_work_aborts_if_configured() {
             _ = has_started => {}
         }
         // A background task sends the ABORT.
-        tokio::time::timeout(Duration::from_secs(10), async {
-            while is_aborting && store.memory.inspect(b"test:k").is_some() {
-                tokio::task::yield_now().await;
-            }
-        })
-        .await
-        .expect("ABORT removes the record");
+        once.idle().await;
         let names = if is_aborting {
             vec!["begin", "abort"]
         } else {
@@ -163,43 +165,7 @@ async fn cancelled_work_aborts_if_configured() {
     }
 }
 
-/// The work has taken effect, so ABORT could allow a second run.
-#[tokio::test]
-async fn cancelling_during_complete_does_not_abort() {
-    let store = RecordingStore::new();
-    store.fail_next("complete", Fault::Hangs);
-    let once = aborting(&store);
-    let call = once.execute_once("k", None, None, succeed);
-    assert!(
-        tokio::time::timeout(Duration::from_millis(20), call)
-            .await
-            .is_err()
-    );
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
-    assert_eq!(store.take_names(), ["begin", "complete"]);
-    assert_eq!(store.memory.inspect(b"test:k").unwrap().state, State::Pending);
-}
-
-#[tokio::test]
-async fn cancelling_during_begin_does_not_abort() {
-    let store = RecordingStore::new();
-    store.fail_next("begin", Fault::Hangs);
-    let once = aborting(&store);
-    let call = once.execute_once("k", None, None, never_run);
-    assert!(
-        tokio::time::timeout(Duration::from_millis(20), call)
-            .await
-            .is_err()
-    );
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
-    assert_eq!(store.take_names(), ["begin"]);
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_failed_begin_skips_the_work_and_is_not_retried() {
     let kinds = [
         ErrorKind::WrongType,
@@ -219,7 +185,8 @@ async fn a_failed_begin_skips_the_work_and_is_not_retried() {
     for (fault, kind, may_have_run) in faults {
         let store = RecordingStore::new();
         store.fail_next("begin", fault);
-        let failed: Call<u32> = aborting(&store).execute_once("k", None, None, never_run).await;
+        let once = aborting(&store);
+        let failed: Call<u32> = once.execute_once("k", None, None, never_run).await;
         let Err(ExecuteError::Begin(error)) = failed else {
             panic!("{fault:?}: {failed:?}");
         };
@@ -228,34 +195,14 @@ async fn a_failed_begin_skips_the_work_and_is_not_retried() {
             (kind, may_have_run),
             "{fault:?}"
         );
-        assert_eq!(store.take_names(), ["begin"]);
-    }
-}
-
-/// A later BEGIN shows whether the value was stored.
-#[tokio::test]
-async fn a_failed_complete_returns_the_value_without_retry_or_abort() {
-    for (fault, later) in [
-        (Fault::ReplyLost, Outcome::Replayed { value: 42 }),
-        (Fault::CommandLost, Outcome::Pending),
-        (Fault::Refused(ErrorKind::NoSpace), Outcome::Pending),
-        (Fault::Refused(ErrorKind::NotWritable), Outcome::Pending),
-    ] {
-        let store = RecordingStore::new();
-        store.fail_next("complete", fault);
-        let once = aborting(&store);
-        let failed: Call<u32> = once.execute_once("k", None, None, succeed).await;
-        let Err(ExecuteError::Complete { value: 42, error }) = &failed else {
-            panic!("{fault:?}: {failed:?}");
+        once.idle().await;
+        let aborts = match fault {
+            Fault::ReplyLost => 1,
+            Fault::CommandLost => 4,
+            _ => 0,
         };
-        assert_eq!(
-            error.may_have_run(),
-            matches!(fault, Fault::ReplyLost | Fault::CommandLost)
-        );
-        assert_eq!(failed.unwrap_err().into_value(), Some(42));
-        assert_eq!(store.take_names(), ["begin", "complete"]);
-        let again: Call<u32> = once.execute_once("k", None, None, never_run).await;
-        assert_eq!(again.unwrap(), later, "{fault:?}");
+        assert_eq!(store.take_names()[1..], ["abort"].repeat(aborts));
+        assert_eq!(store.memory.inspect(b"test:k"), None);
     }
 }
 
@@ -271,6 +218,7 @@ async fn an_oversized_value_is_returned_in_the_error() {
         panic!("{failed:?}");
     };
     assert!(value == large && error.to_string().contains("4194304"), "{error}");
+    once.idle().await;
     assert_eq!(store.take_names(), ["begin"], "no COMPLETE, no ABORT");
     let again: Call<String> = once.execute_once("k", None, None, run).await;
     assert_eq!(again.unwrap(), Outcome::Pending);

@@ -4,40 +4,17 @@ use std::future::Future;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use idem_client::{
-    Begin, ErrorKind, ExecuteError, IdempotencyCommands, IdempotencyPipeline, IdempotentExecutor, Outcome,
-    RedisStore, Store,
-};
+use idem_client::{Begin, ErrorKind, IdempotencyCommands, IdempotencyPipeline, RedisStore, Store};
 use idem_testsuite::contract::RedisTarget;
-use idem_testsuite::process::Idemd;
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
-use rustix::process::{Pid, Signal, kill_process};
 
-use crate::executor::{Call, never_run};
 use crate::support::{Server, can_start, closed_address, options, start_idemd};
 
 pub(crate) const TTL: Duration = Duration::from_secs(60);
 
 pub(crate) fn store_at(address: impl std::fmt::Display) -> RedisStore {
     RedisStore::open(format!("redis://{address}/")).unwrap()
-}
-
-/// Suspends a server with SIGSTOP, and resumes it on drop.
-struct Stopped(Pid);
-
-impl Stopped {
-    fn new(idemd: &Idemd) -> Stopped {
-        let pid = Pid::from_raw(i32::try_from(idemd.pid()).unwrap()).unwrap();
-        kill_process(pid, Signal::STOP).unwrap();
-        Stopped(pid)
-    }
-}
-
-impl Drop for Stopped {
-    fn drop(&mut self) {
-        let _ = kill_process(self.0, Signal::CONT);
-    }
 }
 
 #[tokio::test]
@@ -169,7 +146,7 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
     assert_eq!(store.begin(b"k", b"f", b"o", TTL).await.unwrap(), Begin::Acquired);
     assert!(long_timeout.inspect(b"k").await.unwrap().is_some());
 
-    let stopped = Stopped::new(server.idemd());
+    server.freeze();
     let error = store.begin(b"slow", b"f", b"o", TTL).await.unwrap_err();
     assert_eq!(
         (error.kind(), error.may_have_run()),
@@ -179,7 +156,6 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
     // The server is killed while this call waits.
     let waiting = tokio::spawn(async move { long_timeout.begin(b"killed", b"f", b"o", TTL).await });
     tokio::time::sleep(Duration::from_millis(50)).await;
-    std::mem::forget(stopped);
     server.restart();
     let error = waiting.await.unwrap().unwrap_err();
     assert_eq!(
@@ -188,28 +164,6 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
         "{error}"
     );
     assert_eq!(store.begin(b"k", b"f", b"o", TTL).await.unwrap(), Begin::Pending);
-}
-
-#[tokio::test]
-async fn a_crash_before_complete_leaves_the_record_pending() {
-    let Some(mut server) = Server::start("dies_before_complete") else {
-        return;
-    };
-    let builder = IdempotentExecutor::builder(server.store(), "test:");
-    let once = builder.abort_on_error(true).build().unwrap();
-    let died: Call<u32> = once
-        .execute_once("k", None, None, async || {
-            server.idemd().sigkill();
-            Ok(42)
-        })
-        .await;
-    assert!(
-        matches!(died, Err(ExecuteError::Complete { value: 42, .. })),
-        "{died:?}"
-    );
-    server.restart();
-    let again: Call<u32> = once.execute_once("k", None, None, never_run).await;
-    assert_eq!(again.unwrap(), Outcome::Pending);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Subscriber};
 
 use crate::executor::OutOfStock;
+use crate::hold::abandon;
 use crate::recording::{Fault, RecordingStore};
 
 /// Counters by name and labels.
@@ -93,20 +94,25 @@ impl Subscriber for CapturedLogs {
 fn outcomes_are_counted_without_leaking_keys_or_values() {
     let counters = Counters::default();
     let logs = CapturedLogs::default();
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build()
+        .unwrap();
     metrics::with_local_recorder(&counters, || {
         tracing::subscriber::with_default(logs.clone(), || runtime.block_on(calls()));
     });
     let counted: Vec<(String, u64)> = counters.0.lock().unwrap().clone().into_iter().collect();
     let expected = [
-        ("aborted", 1),
+        ("abandoned", 1),
+        ("aborted", 3),
         ("conflict", 1),
         ("executed", 2),
         ("pending", 1),
         ("replayed", 1),
     ]
     .map(|(outcome, count)| (format!("idem_outcomes_total{{outcome={outcome}}}"), count));
-    assert_eq!(counted, expected);
+    let settled = ("idem_settled_total{command=abort,result=applied}".to_owned(), 2);
+    assert_eq!(counted, [&expected[..], &[settled]].concat());
     let (text, warnings) = logs.0.lock().unwrap().clone();
     assert!(
         text.contains("idem_execute_once") && text.contains("replayed"),
@@ -137,6 +143,8 @@ async fn calls() {
     };
     let _ = once.execute_once("secret-2", None, None, nested).await.unwrap();
     once.execute_once("secret-3", None, None, fail).await.unwrap_err();
+    abandon(&store, "secret-prefix:secret-4").await;
+    once.run_once("secret-4", None, None, succeed).await.unwrap_err();
     for number in 0..3 {
         store.fail_next("abort", Fault::Refused(ErrorKind::Unsupported));
         once.execute_once(format!("secret-u{number}"), None, None, fail)
@@ -148,5 +156,6 @@ async fn calls() {
         once.execute_once(format!("secret-l{number}"), None, None, fail)
             .await
             .unwrap_err();
+        once.idle().await;
     }
 }

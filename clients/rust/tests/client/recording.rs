@@ -1,5 +1,6 @@
 //! A store that records commands and injects faults.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ pub(crate) enum Fault {
     CommandLost,
     /// The command never gets a reply.
     Hangs,
+    /// The command runs, and its reply takes this long.
+    Slow(Duration),
 }
 
 #[derive(Clone, Debug)]
@@ -31,6 +34,7 @@ pub(crate) struct RecordingStore {
     pub(crate) memory: MemoryStore,
     commands: Arc<Mutex<Vec<Command>>>,
     faults: Arc<Mutex<Vec<(&'static str, Fault)>>>,
+    lasting_faults: Arc<Mutex<HashMap<&'static str, Fault>>>,
 }
 
 impl RecordingStore {
@@ -43,12 +47,22 @@ impl RecordingStore {
             memory,
             commands: Arc::default(),
             faults: Arc::default(),
+            lasting_faults: Arc::default(),
         }
     }
 
     /// Injects `fault` into the next command with this name.
     pub(crate) fn fail_next(&self, name: &'static str, fault: Fault) {
         self.faults.lock().unwrap().push((name, fault));
+    }
+
+    /// Injects `fault` into every command with this name, until `recover`.
+    pub(crate) fn fail_all(&self, name: &'static str, fault: Fault) {
+        self.lasting_faults.lock().unwrap().insert(name, fault);
+    }
+
+    pub(crate) fn recover(&self) {
+        self.lasting_faults.lock().unwrap().clear();
     }
 
     pub(crate) fn commands(&self) -> Vec<Command> {
@@ -70,6 +84,9 @@ impl RecordingStore {
             fingerprint: fingerprint.to_vec(),
             owner: owner.to_vec(),
         });
+        if let Some(fault) = self.lasting_faults.lock().unwrap().get(name) {
+            return Some(*fault);
+        }
         let mut faults = self.faults.lock().unwrap();
         let at = faults.iter().position(|(of, _)| *of == name)?;
         Some(faults.remove(at).1)
@@ -86,6 +103,11 @@ async fn reply<T>(fault: Option<Fault>, run: impl Future<Output = Result<T, Erro
             Err(lost())
         }
         Some(Fault::CommandLost) => Err(lost()),
+        Some(Fault::Slow(delay)) => {
+            let reply = run.await;
+            tokio::time::sleep(delay).await;
+            reply
+        }
         Some(Fault::Hangs) => std::future::pending().await,
     }
 }
@@ -100,6 +122,22 @@ impl Store for RecordingStore {
     ) -> Result<Begin, Error> {
         let fault = self.record("begin", key, fingerprint, owner);
         reply(fault, self.memory.begin(key, fingerprint, owner, ttl)).await
+    }
+
+    async fn begin_with_hold(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        ttl: Duration,
+        hold: Duration,
+    ) -> Result<Begin, Error> {
+        let fault = self.record("begin", key, fingerprint, owner);
+        reply(
+            fault,
+            self.memory.begin_with_hold(key, fingerprint, owner, ttl, hold),
+        )
+        .await
     }
 
     async fn complete(

@@ -1,14 +1,18 @@
 //! Servers to test against.
 
 use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
 use std::panic::catch_unwind;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use idem_client::{OwnerToken, RedisStore};
+use idem_testsuite::nodes::reserve_port;
 use idem_testsuite::process::{Idemd, IdemdOptions, Policy, binaries};
 use idem_testsuite::require::{REQUIRE_VARIABLE, skip};
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+use rustix::process::Signal;
 
 /// Names an external server as `host:port`.
 const ADDRESS_VARIABLE: &str = "IDEM_TEST_ADDR";
@@ -19,6 +23,8 @@ pub(crate) struct Server {
     prefix: String,
     /// `None` for an external server. The process is dropped before its directory.
     process: Option<(Idemd, TestDir)>,
+    /// Keeps other tests from taking the port during a restart.
+    reservation: Option<OwnedFd>,
 }
 
 impl Server {
@@ -39,8 +45,11 @@ impl Server {
         if !can_start(test) {
             return None;
         }
-        let (idemd, dir) = start_idemd(test, options());
-        Some(Server::at(idemd.address().to_string(), Some((idemd, dir))))
+        let (reservation, address) = reserve_port();
+        let process = start_idemd(test, options().port(address.port()));
+        let mut server = Server::at(address.to_string(), Some(process));
+        server.reservation = Some(reservation.into());
+        Some(server)
     }
 
     fn at(address: String, process: Option<(Idemd, TestDir)>) -> Server {
@@ -50,6 +59,7 @@ impl Server {
             address,
             prefix,
             process,
+            reservation: None,
         }
     }
 
@@ -81,9 +91,27 @@ impl Server {
 
     /// Sends SIGKILL, and restarts with the same address and data directory.
     pub(crate) fn restart(&mut self) {
+        self.stop(Signal::KILL);
+        self.start_again();
+    }
+
+    pub(crate) fn stop(&self, signal: Signal) {
+        self.idemd().signal(signal);
+        self.idemd().wait_exit(TIMEOUT);
+    }
+
+    /// Sends SIGSTOP and waits until it has taken effect.
+    pub(crate) fn freeze(&self) {
+        self.idemd().signal(Signal::STOP);
+        let status = format!("/proc/{}/status", self.idemd().pid());
+        wait_until("the server is stopped", || {
+            std::fs::read_to_string(&status).unwrap().contains("(stopped)")
+        });
+    }
+
+    pub(crate) fn start_again(&mut self) {
         let (idemd, dir) = self.process.take().unwrap();
         let port = idemd.address().port();
-        idemd.sigkill();
         drop(idemd);
         let idemd = Idemd::start(&dir.data(), &options().port(port));
         self.process = Some((idemd, dir));

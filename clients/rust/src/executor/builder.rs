@@ -1,0 +1,213 @@
+//! The settings of the executor.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+
+use super::IdempotentExecutor;
+use crate::codec::{Codec, CodecError, Json};
+use crate::error::Error;
+use crate::settler::{Resolution, Settler};
+use crate::store::Store;
+use crate::validate;
+
+const DEFAULT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+const DEFAULT_HOLD: Duration = Duration::from_secs(60);
+const DEFAULT_SETTLE_FOR: Duration = Duration::from_secs(30);
+
+/// The argument of the [`resolve_abandoned`](ExecutorBuilder::resolve_abandoned) callback.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct AbandonedOperation {
+    /// The key of the call, without the executor's prefix.
+    pub key: Vec<u8>,
+    /// The fingerprint of the call and of the record.
+    pub fingerprint: Vec<u8>,
+    /// The owner token of the attempt that did not finish.
+    pub owner: Vec<u8>,
+    /// The end of that attempt's hold, by the server's clock.
+    pub since: SystemTime,
+}
+
+/// Omits the key and the tokens.
+impl fmt::Debug for AbandonedOperation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AbandonedOperation")
+            .field("since", &self.since)
+            .finish_non_exhaustive()
+    }
+}
+
+type Callback<V> = dyn Fn(AbandonedOperation) -> BoxFuture<'static, Resolution<V>> + Send + Sync;
+
+#[derive(Clone)]
+pub(super) struct Resolver<V>(pub(super) Arc<Callback<V>>);
+
+impl<V> fmt::Debug for Resolver<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Resolver")
+    }
+}
+
+impl<V: Serialize + 'static> Resolver<V> {
+    /// Erases the value type, so that the type of the executor does not depend on the callback.
+    fn encoded(self, codec: impl Codec) -> Resolver<Result<Vec<u8>, CodecError>> {
+        Resolver(Arc::new(move |operation| {
+            let codec = codec.clone();
+            let encode = move |resolution| match resolution {
+                Resolution::Completed(value) => Resolution::Completed(codec.encode(&value)),
+                Resolution::RunAgain => Resolution::RunAgain,
+                Resolution::Unknown => Resolution::Unknown,
+            };
+            (self.0)(operation).map(encode).boxed()
+        }))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Options {
+    pub(super) key_prefix: Vec<u8>,
+    pub(super) retention: Duration,
+    pub(super) hold: Option<Duration>,
+    pub(super) abort_on_error: bool,
+    is_hold_default: bool,
+    settle_for: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Settings<C> {
+    pub(super) options: Options,
+    pub(super) codec: C,
+    pub(super) resolver: Option<Resolver<Result<Vec<u8>, CodecError>>>,
+}
+
+/// Configures an [`IdempotentExecutor`]. `V` is the value type of the `resolve_abandoned` callback.
+#[derive(Clone, Debug)]
+#[must_use = "call `build` to create the executor"]
+pub struct ExecutorBuilder<S, C = Json, V = ()> {
+    store: S,
+    codec: C,
+    resolver: Option<Resolver<V>>,
+    options: Options,
+}
+
+impl<S: Store> IdempotentExecutor<S> {
+    /// Starts configuring an executor that prepends the non-empty `key_prefix` to every key.
+    ///
+    /// No executor's prefix may start with another's: `order:` + `line:5` and `order:line:` + `5` are the same key.
+    pub fn builder(store: S, key_prefix: impl Into<Vec<u8>>) -> ExecutorBuilder<S> {
+        ExecutorBuilder {
+            store,
+            codec: Json,
+            resolver: None,
+            options: Options {
+                key_prefix: key_prefix.into(),
+                retention: DEFAULT_RETENTION,
+                hold: Some(DEFAULT_HOLD),
+                abort_on_error: false,
+                is_hold_default: true,
+                settle_for: DEFAULT_SETTLE_FOR,
+            },
+        }
+    }
+}
+
+impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
+    /// Sets how long results are kept, unless a call overrides it: 1 ms to 7 days in whole milliseconds. Default: one
+    /// day.
+    pub fn retention(mut self, retention: Duration) -> Self {
+        self.options.retention = retention;
+        self
+    }
+
+    /// Sets how long the work may take: 1 ms to the retention in whole milliseconds. Default: 60 s. A call with a
+    /// shorter retention uses that retention as its hold.
+    ///
+    /// The executor drops the work when the hold ends. Later calls then find the operation abandoned. With `None`, the
+    /// work has no time limit, and the key of a dead worker stays pending until it expires.
+    pub fn hold(mut self, hold: impl Into<Option<Duration>>) -> Self {
+        self.options.hold = hold.into();
+        self.options.is_hold_default = false;
+        self
+    }
+
+    /// Sets how long a call waits for the server to accept COMPLETE: more than zero. Default: 30 s. The executor keeps
+    /// repeating COMPLETE in the background after that time.
+    pub fn settle_for(mut self, settle_for: Duration) -> Self {
+        self.options.settle_for = settle_for;
+        self
+    }
+
+    /// Releases the key when the work fails, panics, is dropped or exceeds its hold, so that a retry can run
+    /// immediately. Default: off.
+    ///
+    /// Enable this only if failed work has no effect. An error can occur after the card was charged.
+    pub fn abort_on_error(mut self, abort_on_error: bool) -> Self {
+        self.options.abort_on_error = abort_on_error;
+        self
+    }
+
+    /// Sets a callback that finds out whether abandoned work took effect, for example by asking the payment provider.
+    ///
+    /// Each call runs the callback at most once, without a time limit. Several calls may run it for the same operation.
+    /// A completed value must decode as the value type of the call. Read the warning at [`Resolution::RunAgain`].
+    pub fn resolve_abandoned<U, F>(
+        self,
+        callback: impl Fn(AbandonedOperation) -> F + Send + Sync + 'static,
+    ) -> ExecutorBuilder<S, C, U>
+    where
+        F: Future<Output = Resolution<U>> + Send + 'static,
+    {
+        ExecutorBuilder {
+            store: self.store,
+            codec: self.codec,
+            resolver: Some(Resolver(Arc::new(move |operation| callback(operation).boxed()))),
+            options: self.options,
+        }
+    }
+
+    /// Sets the format of stored values. Default: [`Json`].
+    pub fn codec<D: Codec>(self, codec: D) -> ExecutorBuilder<S, D, V> {
+        ExecutorBuilder {
+            store: self.store,
+            codec,
+            resolver: self.resolver,
+            options: self.options,
+        }
+    }
+
+    /// Validates the settings and creates the executor. Opens no connection.
+    ///
+    /// # Errors
+    /// The key prefix is empty, a duration is out of range, or `resolve_abandoned` is set without a hold.
+    pub fn build(self) -> Result<IdempotentExecutor<S, C>, Error> {
+        let options = self.options;
+        if options.key_prefix.is_empty() {
+            return Err(Error::invalid(
+                "the key prefix is empty; pass a prefix that only this executor uses",
+            ));
+        }
+        validate::ttl_ms(options.retention)?;
+        if let Some(hold) = options.hold.filter(|_| !options.is_hold_default) {
+            validate::hold_ms(hold, options.retention)?;
+        }
+        if options.hold.is_none() && self.resolver.is_some() {
+            return Err(Error::invalid("resolve_abandoned needs a hold"));
+        }
+        if options.settle_for.is_zero() {
+            return Err(Error::invalid("settle_for must be greater than zero"));
+        }
+        Ok(IdempotentExecutor {
+            settler: Settler::new(self.store, options.settle_for, true),
+            settings: Arc::new(Settings {
+                options,
+                resolver: self.resolver.map(|resolver| resolver.encoded(self.codec.clone())),
+                codec: self.codec,
+            }),
+        })
+    }
+}

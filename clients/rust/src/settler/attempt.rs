@@ -1,0 +1,171 @@
+//! The commands of one owner. The caller sends each command once; a background task takes over from there.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
+
+use super::command::{Action, Command, Record};
+use super::repeat::{BeginInFlight, Repeater};
+use crate::error::{Error, ErrorKind};
+use crate::outcome::Begin;
+use crate::store::Store;
+
+/// An acquired operation. Dropping it leaves the record pending, because the work may have taken effect.
+#[must_use = "the record stays pending without `complete` or `abort`"]
+pub struct Attempt<S: Store> {
+    repeater: Arc<Repeater<S>>,
+    /// A future may be dropped outside of its runtime.
+    runtime: Handle,
+    record: Arc<Record>,
+    /// Counted from the reply to BEGIN, so the record expires first.
+    deadline: Instant,
+    hold_until: Option<Instant>,
+    on_drop: Option<Action>,
+}
+
+impl<S: Store> fmt::Debug for Attempt<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Attempt")
+            .field("hold_until", &self.hold_until)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<S: Store> Attempt<S> {
+    /// The time at which the caller must stop the work, or `None` without a hold.
+    ///
+    /// It is counted from before BEGIN was sent, so it precedes the first `abandoned` reply.
+    pub fn hold_until(&self) -> Option<Instant> {
+        self.hold_until
+    }
+
+    /// Stores `result` (at most 4 MiB). Returns false if the record has expired, was lost, or was resolved differently.
+    ///
+    /// COMPLETE is repeated until the server replies, even if the future is dropped.
+    ///
+    /// # Errors
+    /// The server rejects COMPLETE permanently, or does not accept it within `settle_for`. In the second case, the
+    /// repeats continue in the background.
+    pub fn complete(mut self, result: Bytes) -> impl Future<Output = Result<bool, Error>> + Send {
+        let action = Action::Complete(result);
+        self.on_drop = Some(action.clone());
+        async move {
+            let started = Instant::now();
+            let first_error = match self.send(&action).await {
+                Err(error) if error.is_unanswered() => error,
+                reply => return reply,
+            };
+            self.on_drop = None;
+            let time_left = self.repeater.settle_for.saturating_sub(started.elapsed());
+            let reply = match timeout(time_left, self.spawn(action, None)).await {
+                Ok(Ok(Some(reply))) => reply,
+                _ => Err(first_error),
+            };
+            reply.map_err(Error::after_repeats)
+        }
+    }
+
+    /// Removes the record. Use it only for work that had no effect. Returns false if the record was already gone.
+    ///
+    /// # Errors
+    /// The first ABORT fails. It is repeated in the background, unless the server rejected it permanently.
+    pub fn abort(mut self) -> impl Future<Output = Result<bool, Error>> + Send {
+        let action = self.on_drop.get_or_insert(Action::Abort).clone();
+        async move { self.send(&action).await }
+    }
+
+    pub(crate) fn set_abort_on_drop(&mut self, abort_on_drop: bool) {
+        self.on_drop = abort_on_drop.then_some(Action::AbortFailedWork);
+    }
+
+    pub(super) fn new(repeater: Arc<Repeater<S>>, record: Record) -> Result<Attempt<S>, Error> {
+        Ok(Attempt {
+            repeater,
+            runtime: Handle::try_current().map_err(|_| Error::invalid("the call needs a tokio runtime"))?,
+            deadline: Instant::now() + record.retention,
+            record: Arc::new(record),
+            hold_until: None,
+            on_drop: None,
+        })
+    }
+
+    pub(super) fn has_hold_ended(&self) -> bool {
+        self.hold_until.is_some_and(|end| Instant::now() >= end)
+    }
+
+    pub(super) async fn begin(&mut self, hold: Option<Duration>) -> Result<Begin, Error> {
+        self.hold_until = hold.map(|hold| Instant::now() + hold);
+        let (repeater, record) = (Arc::clone(&self.repeater), Arc::clone(&self.record));
+        let begin = Box::pin(async move {
+            let (key, fingerprint, owner) = (&record.key, &record.fingerprint, &record.owner);
+            let (store, ttl) = (&repeater.store, record.retention);
+            match hold {
+                Some(hold) => store.begin_with_hold(key, fingerprint, owner, ttl, hold).await,
+                None => store.begin(key, fingerprint, owner, ttl).await,
+            }
+        });
+        let mut guard = BeginGuard {
+            attempt: self,
+            begin: None,
+        };
+        let reply = guard.begin.insert(begin).await;
+        guard.begin = None;
+        drop(guard);
+        if reply.as_ref().is_err_and(Error::may_have_run) {
+            self.spawn(Action::UndoBegin, None);
+        }
+        reply
+    }
+
+    /// Sends the command once. A final reply leaves nothing to do on drop.
+    async fn send(&mut self, action: &Action) -> Result<bool, Error> {
+        let reply = timeout(self.repeater.settle_for, self.repeater.send(&self.record, action))
+            .await
+            .map_err(|_| Error::new(ErrorKind::Timeout, "the server did not reply in time", true))?;
+        if !reply.as_ref().is_err_and(Error::is_unanswered) {
+            self.on_drop = None;
+        }
+        reply
+    }
+
+    fn spawn(&self, action: Action, begin: Option<BeginInFlight>) -> JoinHandle<Option<Result<bool, Error>>> {
+        let slot = self.repeater.backlog.insert(Arc::new(Command {
+            record: Arc::clone(&self.record),
+            action,
+            applied: Notify::new(),
+        }));
+        let repeater = Arc::clone(&self.repeater);
+        self.runtime.spawn(repeater.settle(slot, begin, self.deadline))
+    }
+}
+
+impl<S: Store> Drop for Attempt<S> {
+    fn drop(&mut self) {
+        if let Some(action) = self.on_drop.take() {
+            self.spawn(action, None);
+        }
+    }
+}
+
+/// Moves the BEGIN of a dropped caller to a task. Only its reply shows whether there is a record to remove.
+struct BeginGuard<'a, S: Store> {
+    attempt: &'a mut Attempt<S>,
+    begin: Option<BeginInFlight>,
+}
+
+impl<S: Store> Drop for BeginGuard<'_, S> {
+    fn drop(&mut self) {
+        self.attempt.deadline = Instant::now() + self.attempt.record.retention;
+        if let Some(begin) = self.begin.take() {
+            // A future that has panicked must not be polled again, so its reply counts as lost.
+            let begin = (!std::thread::panicking()).then_some(begin);
+            self.attempt.spawn(Action::UndoBegin, begin);
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! A command that is safe to repeat.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+/// An estimate of the memory that a waiting command uses for its task and its tokens.
+const OVERHEAD_BYTES: usize = 1024;
+
+/// Identifies the record of one attempt.
+pub(super) struct Record {
+    pub(super) key: Arc<[u8]>,
+    pub(super) fingerprint: Vec<u8>,
+    pub(super) owner: Vec<u8>,
+    pub(super) retention: Duration,
+}
+
+#[derive(Clone)]
+pub(super) enum Action {
+    Complete(Bytes),
+    /// ABORT of a record that is known to have existed, so `0` is final.
+    Abort,
+    /// Like `Abort`, and counted as the executor's outcome `aborted`.
+    AbortFailedWork,
+    /// ABORT after an unanswered BEGIN. After a `0`, the BEGIN may still arrive.
+    UndoBegin,
+}
+
+impl Action {
+    /// The command whose reply is missing.
+    pub(super) fn label(&self) -> &'static str {
+        match self {
+            Action::Complete(_) => "complete",
+            Action::Abort | Action::AbortFailedWork => "abort",
+            Action::UndoBegin => "begin",
+        }
+    }
+}
+
+pub(super) struct Command {
+    pub(super) record: Arc<Record>,
+    pub(super) action: Action,
+    /// Stops the background task when a later call has sent this command and received `1`.
+    pub(super) applied: Notify,
+}
+
+impl Command {
+    pub(super) fn bytes(&self) -> usize {
+        let result_bytes = match &self.action {
+            Action::Complete(result) => result.len(),
+            Action::Abort | Action::AbortFailedWork | Action::UndoBegin => 0,
+        };
+        OVERHEAD_BYTES + self.record.key.len() + result_bytes
+    }
+}

@@ -1,0 +1,85 @@
+//! Metrics and log lines. They carry only error kinds, because the message of a custom store could contain a key.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::command::Action;
+use crate::error::{Error, ErrorKind};
+
+pub(crate) fn count_outcome(outcome: &'static str) {
+    metrics::counter!("idem_outcomes_total", "outcome" => outcome).increment(1);
+}
+
+/// Logs each warning once. Otherwise an outage would flood the log.
+#[derive(Default)]
+pub(super) struct Reporter {
+    is_enabled: bool,
+    has_warned_unsupported: AtomicBool,
+    has_warned_unanswered: AtomicBool,
+    has_warned_rejected: AtomicBool,
+}
+
+impl Reporter {
+    pub(super) fn new(is_enabled: bool) -> Reporter {
+        Reporter {
+            is_enabled,
+            ..Reporter::default()
+        }
+    }
+
+    /// `sign` is 1 or -1. The change is relative, because all settlers of a process share the gauges.
+    pub(super) fn backlog_changed(&self, sign: f64, bytes: usize) {
+        if self.is_enabled {
+            metrics::gauge!("idem_unsettled_operations").increment(sign);
+            metrics::gauge!("idem_unsettled_bytes").increment(sign * bytes as f64);
+        }
+    }
+
+    /// `reply` is `None` if the record's deadline came first.
+    pub(super) fn settled(&self, action: &Action, reply: Option<&Result<bool, Error>>) {
+        let result = match reply {
+            Some(Ok(true)) => "applied",
+            Some(Ok(false)) => "no_effect",
+            Some(Err(_)) => "failed",
+            None => "expired",
+        };
+        if self.is_enabled {
+            metrics::counter!("idem_settled_total", "command" => action.label(), "result" => result)
+                .increment(1);
+        }
+    }
+
+    pub(super) fn failed(&self, action: &Action, error: &Error) {
+        if !self.is_enabled {
+            return;
+        }
+        let command = match action {
+            Action::Complete(_) => "COMPLETE",
+            Action::Abort | Action::AbortFailedWork | Action::UndoBegin => "ABORT",
+        };
+        let kind = error.kind();
+        let (has_warned, text) = if error.is_unanswered() {
+            (
+                &self.has_warned_unanswered,
+                "failed; the client repeats it in the background",
+            )
+        } else if kind == ErrorKind::Unsupported {
+            (
+                &self.has_warned_unsupported,
+                "is not supported by the server; the key stays pending",
+            )
+        } else {
+            (
+                &self.has_warned_rejected,
+                "was rejected; the key may stay pending",
+            )
+        };
+        if has_warned.swap(true, Ordering::Relaxed) {
+            tracing::debug!(?kind, "{command} {text}");
+        } else {
+            tracing::warn!(
+                ?kind,
+                "{command} {text}. Further such failures are logged at debug level"
+            );
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! The executor leaves no key pending when a real server stops, crashes or freezes.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use idem_client::{ExecuteError, IdempotentExecutor, NotCompleted, RedisStore, State};
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+use rustix::process::Signal;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::executor::{OutOfStock, executor, never_run, succeed};
+use crate::support::Server;
+
+const CLIENTS: usize = 40;
+const PAUSE: Duration = Duration::from_millis(50);
+
+#[tokio::test]
+async fn a_retry_runs_immediately_after_a_frozen_server_resumes() {
+    let Some(server) = Server::start("frozen_during_begin") else {
+        return;
+    };
+    let once = executor(
+        &server
+            .store()
+            .with_response_timeout(Duration::from_secs(2))
+            .unwrap(),
+    );
+    once.run_once("warm", None, None, succeed).await.unwrap();
+    server.freeze();
+    let lost = once.execute_once("k", None, None, never_run).await;
+    assert!(matches!(lost, Err(ExecuteError::Begin(error)) if error.may_have_run()));
+    server.idemd().signal(Signal::CONT);
+    assert_eq!(once.run_once("k", None, None, succeed).await.unwrap(), 42);
+}
+
+#[tokio::test]
+async fn a_result_is_stored_after_a_restart_during_the_work() {
+    let Some(mut server) = Server::start("restart_during_work") else {
+        return;
+    };
+    let builder = IdempotentExecutor::builder(server.store(), "test:");
+    let once = builder.abort_on_error(true).settle_for(PAUSE).build().unwrap();
+    for (key, signal) in [("term", Signal::TERM), ("kill", Signal::KILL)] {
+        let work = || {
+            server.stop(signal);
+            succeed()
+        };
+        let error = once.run_once(key, None, None, work).await.unwrap_err();
+        assert_eq!(error.into_value(), Some(42));
+        server.start_again();
+        timeout(TIMEOUT, once.idle()).await.unwrap();
+        let other = executor(&server.store());
+        assert_eq!(other.run_once(key, None, None, never_run).await.unwrap(), 42);
+    }
+}
+
+/// Two restarts of each kind. With `IDEM_LONG=1`: ten, with the default timeouts and freezes of 7 s.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn forty_clients_leave_no_key_pending_across_restarts() {
+    let Some(mut server) = Server::start("forty_clients") else {
+        return;
+    };
+    let is_long = std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1");
+    let (restarts, response_ms, freeze_ms) = if is_long {
+        (10, 6_000, 7_000)
+    } else {
+        (2, 500, 700)
+    };
+    let load = Load::start(|| {
+        server
+            .store()
+            .with_response_timeout(Duration::from_millis(response_ms))
+            .unwrap()
+    });
+    for signal in [Signal::TERM, Signal::KILL, Signal::STOP].repeat(restarts) {
+        load.wait_for_progress();
+        if signal == Signal::STOP {
+            server.freeze();
+            sleep(Duration::from_millis(freeze_ms)).await;
+            server.idemd().signal(Signal::CONT);
+        } else {
+            server.stop(signal);
+            server.start_again();
+        }
+    }
+    load.check(&server.store()).await;
+}
+
+/// Clients that run one operation after another. They need a worker thread, because the test's thread blocks.
+pub(crate) struct Load {
+    ledger: Arc<Ledger>,
+    clients: JoinSet<()>,
+}
+
+#[derive(Default)]
+struct Ledger {
+    runs_by_key: Mutex<HashMap<String, u32>>,
+    completed: AtomicUsize,
+    is_stopping: AtomicBool,
+}
+
+impl Load {
+    pub(crate) fn start(store: impl Fn() -> RedisStore) -> Load {
+        let ledger = Arc::new(Ledger::default());
+        let executors = [executor(&store()), executor(&store())];
+        let clients = (0..CLIENTS)
+            .map(|id| run_client(id, executors.clone(), Arc::clone(&ledger)))
+            .collect();
+        Load { ledger, clients }
+    }
+
+    pub(crate) fn wait_for_progress(&self) {
+        let goal = self.ledger.completed.load(SeqCst) + 2 * CLIENTS;
+        wait_until("the clients complete operations", || {
+            self.ledger.completed.load(SeqCst) >= goal
+        });
+    }
+
+    /// Each operation ran once and is completed, or never ran and has no record.
+    pub(crate) async fn check(self, store: &RedisStore) {
+        self.wait_for_progress();
+        self.ledger.is_stopping.store(true, SeqCst);
+        timeout(TIMEOUT, self.clients.join_all())
+            .await
+            .expect("no client is stuck on a key");
+        let runs_by_key = self.ledger.runs_by_key.lock().unwrap().clone();
+        for (key, runs) in runs_by_key {
+            assert!(runs <= 1, "{key} ran {runs} times");
+            let (key, expected) = (format!("test:{key}"), (runs == 1).then_some(State::Completed));
+            let settled = timeout(TIMEOUT, async {
+                while store
+                    .inspect(key.as_bytes())
+                    .await
+                    .unwrap()
+                    .map(|record| record.state)
+                    != expected
+                {
+                    sleep(PAUSE).await;
+                }
+            });
+            assert!(settled.await.is_ok(), "{key} is stuck after {runs} runs");
+        }
+    }
+}
+
+/// A retry uses the second executor, which cannot settle the commands of the first. Every fourth key gets no retry.
+async fn run_client(id: usize, executors: [IdempotentExecutor<RedisStore>; 2], ledger: Arc<Ledger>) {
+    for number in (id..).take_while(|_| !ledger.is_stopping.load(SeqCst)) {
+        let key = format!("{id}:{number}");
+        ledger.runs_by_key.lock().unwrap().insert(key.clone(), 0);
+        let work = || async {
+            *ledger.runs_by_key.lock().unwrap().get_mut(&key).unwrap() += 1;
+            sleep(Duration::from_millis(number as u64 % 20)).await;
+            Ok::<_, OutOfStock>(number)
+        };
+        for retry in 0..if number % 4 == 0 { 1 } else { usize::MAX } {
+            match executors[retry.min(1)].run_once(&key, None, None, work).await {
+                Ok(value) => {
+                    assert_eq!(value, number);
+                    ledger.completed.fetch_add(1, SeqCst);
+                    break;
+                }
+                Err(NotCompleted::Pending | NotCompleted::Failed(_)) => sleep(PAUSE).await,
+                Err(error) => panic!("{key}: {error}"),
+            }
+        }
+        // A fault must also find clients that are about to send BEGIN.
+        sleep(Duration::from_millis(id as u64)).await;
+    }
+}
