@@ -55,3 +55,13 @@ pub fn end_at_once(reason: &str) -> ! {
     );
     std::process::exit(i32::from(Exit::Failure.code()))
 }
+
+/// Makes every panic end the process before it unwinds. After a panic of the wal thread, the server would serve reads
+/// but never sync again. After a panic of a task, it would serve a half-changed keyspace.
+pub fn exit_on_panic() {
+    let print = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        print(info);
+        end_at_once("a thread panicked");
+    }));
+}

@@ -45,6 +45,7 @@ pub mod pause;
 pub mod procfs;
 pub mod pubsub;
 pub mod query_buffer;
+pub mod reload;
 pub mod replication;
 pub mod shutdown;
 pub mod snapshotter;

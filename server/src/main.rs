@@ -4,8 +4,9 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use idem_server::config::{self, Flags, cli};
-use idem_server::exit::Exit;
+use idem_server::exit::{Exit, exit_on_panic};
 use idem_server::logging::{self, Levels};
+use idem_server::reload;
 use idem_server::startup::{self, Ready, Settings};
 use tokio::runtime::LocalOptions;
 
@@ -18,6 +19,10 @@ fn main() -> ExitCode {
 }
 
 fn run() -> Exit {
+    exit_on_panic();
+    if let Err(error) = reload::on_sighup() {
+        return fail(Exit::Failure, &format!("cannot handle SIGHUP: {error}"));
+    }
     let flags = match Flags::parse(std::env::args_os()) {
         Ok(flags) => flags,
         Err(error) => {
@@ -43,7 +48,6 @@ fn run() -> Exit {
         Err(error) => return fail(Exit::Usage, &error.to_string()),
     };
     let levels = logging::install(options.log_level, options.log_format);
-    exit_on_panic();
     for warning in config::warnings(&options) {
         tracing::warn!("{warning}");
     }
@@ -89,16 +93,6 @@ fn fail(exit: Exit, message: &str) -> Exit {
 fn announce(ready: &Ready) {
     let mut out = std::io::stdout();
     let _ = writeln!(out, "{ready}").and_then(|()| out.flush());
-}
-
-/// Makes every panic end the process. After a panic of the wal thread, the server would serve reads but never sync
-/// again.
-fn exit_on_panic() {
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        print(info);
-        idem_server::exit::end_at_once("a thread panicked");
-    }));
 }
 
 #[cfg(not(feature = "sabotage"))]

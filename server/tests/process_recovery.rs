@@ -132,6 +132,8 @@ fn a_signal_during_recovery_stops_the_server_cleanly() {
         let name = text(dir.path());
         let mut server = Server::spawn(&arguments(&name, &[]));
         server.logged("reading the log in");
+        server.signal(Signal::HUP);
+        server.logged("received SIGHUP");
         server.signal(signal);
         let ended = server.wait();
         ended.check(0, &["stopped while the log was being read"]);

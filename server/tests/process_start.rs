@@ -322,3 +322,50 @@ fn commands_received_before_shutdown_are_answered() {
     assert_eq!(client.rest().len(), COMMANDS * b"+OK\r\n".len());
     server.terminate().check(0, &["the log is clean"]);
 }
+
+#[test]
+fn sighup_is_logged_and_ends_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.connect();
+    server.signal(Signal::HUP);
+    server.logged("received SIGHUP");
+    client.check("SET k v", "+OK\r\n");
+    let ended = server.terminate();
+    ended.check(0, &["the log is clean"]);
+    assert_eq!(ended.stderr.matches("SIGHUP").count(), 1);
+}
+
+/// No input makes the server panic, so the test runs itself as a child process with the server's hook.
+#[test]
+fn a_panic_in_a_thread_or_task_ends_the_process() {
+    const PLACE: &str = "IDEM_TEST_PANIC_IN";
+    if let Ok(place) = std::env::var(PLACE) {
+        idem_server::exit::exit_on_panic();
+        if place == "thread" {
+            let _ = std::thread::spawn(|| panic!("deliberate")).join();
+        } else {
+            let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+            let _ = runtime.block_on(runtime.spawn(async { panic!("deliberate") }));
+        }
+        return;
+    }
+    for place in ["thread", "task"] {
+        let child = std::process::Command::new(std::env::current_exe().unwrap())
+            .args(["--nocapture", "a_panic_in_a_thread_or_task_ends_the_process"])
+            .env(PLACE, place)
+            .output()
+            .unwrap();
+        assert_eq!(child.status.code(), Some(1), "{child:?}");
+        assert!(String::from_utf8_lossy(&child.stderr).contains("FATAL a thread panicked"));
+    }
+}
+
+/// Cargo ignores the setting for tests, so no other test would notice that release builds cannot catch a panic.
+#[test]
+fn no_profile_aborts_on_panic() {
+    let manifest: toml_edit::DocumentMut = include_str!("../../Cargo.toml").parse().unwrap();
+    for (name, profile) in manifest["profile"].as_table().unwrap() {
+        assert!(profile.get("panic").is_none(), "profile {name} sets `panic`");
+    }
+}
