@@ -18,14 +18,19 @@ use crate::pubsub::queue::PubSubQueue;
 /// A client that reads none of its pending output for this long is dropped.
 pub const STUCK_AFTER: Duration = Duration::from_secs(60);
 
+/// A client above `client-output-buffer-limit` that reads nothing for this long is dropped.
+pub const FULL_AFTER: Duration = Duration::from_secs(10);
+
 /// A client whose command stays incomplete for this long is dropped.
 pub const PARTIAL_AFTER: Duration = Duration::from_secs(60);
 
 /// The reason why the server closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
-    /// More unsent replies than `client-output-buffer-limit`.
+    /// More queued Pub/Sub messages than `client-output-buffer-limit`.
     OutputLimit,
+    /// The client read nothing for [`FULL_AFTER`] while its replies exceeded `client-output-buffer-limit`.
+    OutputFull,
     /// `client-buffers-total` was exceeded, and this client used the most memory.
     BuffersTotal,
     /// The client read nothing for [`STUCK_AFTER`].
@@ -51,7 +56,11 @@ pub enum DropReason {
 impl fmt::Display for DropReason {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            DropReason::OutputLimit => "unsent replies exceed client-output-buffer-limit",
+            DropReason::OutputLimit => "unsent messages exceed client-output-buffer-limit",
+            DropReason::OutputFull => {
+                "unsent replies exceed client-output-buffer-limit, and the client read nothing for 10 seconds; \
+                 shorten its pipeline or raise the limit"
+            }
             DropReason::BuffersTotal => "client-buffers-total exceeded; this client used the most memory",
             DropReason::Stuck => "no replies were read for 60 seconds",
             DropReason::Partial => "a command stayed unfinished for 60 seconds",

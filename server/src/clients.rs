@@ -1,6 +1,6 @@
 //! All clients of a shard: their buffer memory and their wait lists.
 //!
-//! [`Clients::sweep`] checks all timeouts once a second, so connections need no timers.
+//! [`Clients::sweep`] checks the timeouts once a second, so idle connections need no timers.
 //!
 //! Clients are indexed by buffer size. At `client-buffers-total`, every read needs the largest client, and a linear
 //! search over ten thousand clients would be too slow.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   sent │ released │ waiting for the barrier │ being written by the node
-//!        └ front    └ released                └ marked
+//!        └ sent     └ released                └ marked
 //! ```
 //!
 //! A reply is sent only after the barrier has reached its lsn **and** all earlier replies are sent. Each mark therefore
@@ -15,30 +15,34 @@ use idem_protocol::lsn::Lsn;
 /// An emptied buffer keeps at most this much memory for the next replies.
 const KEPT_BYTES_MAX: usize = 16 << 10;
 
-/// Sent bytes are not compacted away below this size, because moving the rest costs time.
-const DEAD_BYTES_MAX: usize = 64 << 10;
+/// The next reply starts a new chunk above this size. Growing or compacting one large buffer would block all clients.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// End of the replies that depend on `lsn` and nothing later.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
-    /// Index into the buffer.
-    end: usize,
+    end: u64,
     lsn: Lsn,
 }
 
-/// The unsent replies of one connection. Its indices satisfy `front ≤ released ≤ marked ≤ buffer.len()`.
+/// The unsent replies of one connection. Positions count from its first reply, and `sent ≤ released ≤ marked`.
 #[derive(Debug, Default)]
 pub struct OutputBuffer {
-    buffer: Vec<u8>,
+    /// The chunks before `tail`, oldest first. They have no spare capacity.
+    chunks: VecDeque<Box<[u8]>>,
+    /// The total length of `chunks`.
+    chunks_bytes: usize,
+    /// The chunk that receives new replies.
+    tail: Vec<u8>,
+    /// The sent bytes of the oldest chunk.
     front: usize,
-    released: usize,
-    marked: usize,
+    sent: u64,
+    released: u64,
+    marked: u64,
     /// Sorted by `end` and by `lsn`; all ends lie above `released`.
     marks: VecDeque<Mark>,
     /// Largest lsn that any reply so far depends on.
     highest: Lsn,
-    /// The number of bytes sent on this connection.
-    sent_total: u64,
     /// See [`OutputBuffer::hold_from`].
     held_from: Option<u64>,
 }
@@ -46,21 +50,26 @@ pub struct OutputBuffer {
 impl OutputBuffer {
     /// The buffer for the next reply. The caller may only append, and must call [`OutputBuffer::mark`] afterwards.
     pub fn buffer(&mut self) -> &mut Vec<u8> {
-        &mut self.buffer
+        if self.tail.len() > CHUNK_BYTES {
+            self.chunks_bytes += self.tail.len();
+            self.chunks.push_back(std::mem::take(&mut self.tail).into());
+        }
+        &mut self.tail
     }
 
     /// Marks the bytes appended since the last mark as depending on `lsn`.
     pub fn mark(&mut self, lsn: Lsn) {
+        let end = self.position();
         assert!(
-            self.marked <= self.buffer.len(),
+            self.marked <= end,
             "replies already marked were removed"
         );
         // A suppressed reply (CLIENT REPLY OFF) counts too, because a later reply may imply its result.
         self.highest = self.highest.max(lsn);
-        if self.marked == self.buffer.len() {
+        if self.marked == end {
             return;
         }
-        self.marked = self.buffer.len();
+        self.marked = end;
         match self.marks.back_mut() {
             Some(last) if last.lsn == self.highest => last.end = self.marked,
             _ => self.marks.push_back(Mark {
@@ -86,24 +95,22 @@ impl OutputBuffer {
         }
     }
 
-    /// The released bytes that are not sent yet.
+    /// The next released bytes to send, up to the end of their chunk.
     pub fn sendable(&self) -> &[u8] {
-        let released = &self.buffer[self.front..self.released];
-        let allowed = self
-            .held_from
-            .and_then(|position| usize::try_from(position - self.sent_total).ok());
-        &released[..released.len().min(allowed.unwrap_or(usize::MAX))]
+        let unsent = &self.chunks.front().map_or(&self.tail[..], |chunk| chunk)[self.front..];
+        let allowed = self.released.min(self.held_from.unwrap_or(u64::MAX)) - self.sent;
+        &unsent[..unsent.len().min(usize::try_from(allowed).unwrap_or(usize::MAX))]
     }
 
     /// The position of the next reply in the connection's output.
     pub fn position(&self) -> u64 {
-        self.sent_total + self.unsent_bytes() as u64
+        self.sent + self.unsent_bytes() as u64
     }
 
     /// Holds all bytes from an unsent `position` on, even if the barrier has released them. `None` lifts the hold.
     pub fn hold_from(&mut self, position: Option<u64>) {
         assert!(
-            position.is_none_or(|position| position >= self.sent_total),
+            position.is_none_or(|position| position >= self.sent),
             "a held reply was sent"
         );
         self.held_from = position;
@@ -112,19 +119,16 @@ impl OutputBuffer {
     /// Removes the first `bytes` of [`OutputBuffer::sendable`].
     pub fn sent(&mut self, bytes: usize) {
         self.front += bytes;
-        self.sent_total += bytes as u64;
-        assert!(self.front <= self.released, "only released bytes can be sent");
-        if self.front == self.buffer.len() {
-            self.buffer.clear();
-            self.buffer.shrink_to(KEPT_BYTES_MAX);
-            (self.front, self.released, self.marked) = (0, 0, 0);
-        } else if self.front >= DEAD_BYTES_MAX && self.front >= self.buffer.len() / 2 {
-            let dead = self.front;
-            self.buffer.drain(..dead);
-            (self.front, self.released, self.marked) = (0, self.released - dead, self.marked - dead);
-            for mark in &mut self.marks {
-                mark.end -= dead;
-            }
+        self.sent += bytes as u64;
+        assert!(self.sent <= self.released, "only released bytes can be sent");
+        if let Some(chunk) = self.chunks.pop_front_if(|chunk| chunk.len() == self.front) {
+            self.chunks_bytes -= chunk.len();
+            self.front = 0;
+        }
+        if self.is_empty() {
+            self.tail.clear();
+            self.tail.shrink_to(KEPT_BYTES_MAX);
+            self.front = 0;
         }
     }
 
@@ -135,12 +139,12 @@ impl OutputBuffer {
 
     /// Bytes not sent yet, released or not.
     pub fn unsent_bytes(&self) -> usize {
-        self.buffer.len() - self.front
+        self.chunks_bytes + self.tail.len() - self.front
     }
 
     /// Allocated bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.buffer.capacity() + self.marks.capacity() * size_of::<Mark>()
+        self.chunks_bytes + self.tail.capacity() + self.marks.capacity() * size_of::<Mark>()
     }
 
     /// Whether all replies are sent.

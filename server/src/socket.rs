@@ -1,6 +1,6 @@
 //! Writes to client sockets and closes them.
 //!
-//! Only [`send`] writes to a socket. It takes an [`OutputBuffer`], so no byte can bypass the barrier.
+//! Only [`send`] and [`probe`] write to a socket. They take an [`OutputBuffer`], so no byte can bypass the barrier.
 
 use std::io;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use idem_protocol::lsn::Lsn;
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
+use socket2::SockRef;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -23,9 +24,19 @@ const LINGER_BYTES_MAX: usize = 4 << 20;
 
 /// Writes as many released bytes as the socket accepts, and returns their count.
 pub fn send(stream: &TcpStream, output: &mut OutputBuffer) -> io::Result<usize> {
+    send_with(output, |bytes| stream.try_write(bytes))
+}
+
+/// Like [`send`], even if the socket is not reported as writable. Linux reports that only when a third of the send
+/// buffer is free, which can take a slow reader minutes.
+pub fn probe(stream: &TcpStream, output: &mut OutputBuffer) -> io::Result<usize> {
+    send_with(output, |bytes| SockRef::from(stream).send(bytes))
+}
+
+fn send_with(output: &mut OutputBuffer, write: impl Fn(&[u8]) -> io::Result<usize>) -> io::Result<usize> {
     let mut sent = 0;
     while !output.sendable().is_empty() {
-        match stream.try_write(output.sendable()) {
+        match write(output.sendable()) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(count) => {
                 output.sent(count);

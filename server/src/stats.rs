@@ -118,7 +118,7 @@ impl Stats {
 
     /// Counts a dropped client.
     pub fn count_drop(&mut self, reason: DropReason) {
-        if reason == DropReason::OutputLimit {
+        if matches!(reason, DropReason::OutputLimit | DropReason::OutputFull) {
             self.output_limit_drops += 1;
         }
     }

@@ -6,7 +6,7 @@
 
 mod support;
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
@@ -81,19 +81,49 @@ fn a_command_over_the_query_limit_closes_the_connection() {
     assert_eq!(client.info("client_query_buffer_limit_disconnections"), "1");
 }
 
+/// Three clients share one wait: a silent one above the limit, a slow one above it, and a silent one below it.
 #[test]
-fn a_reply_over_the_output_limit_closes_the_connection() {
-    let (_dir, server) = server(&["--client-output-buffer-limit", "64kb"]);
-    let mut client = server.connect();
-    // Larger than the limit plus the kernel's socket buffers.
-    client.command(&[b"SET", b"big", &vec![b'x'; 16 << 20]]);
+fn only_a_client_that_reads_nothing_at_the_output_limit_is_dropped() {
+    const VALUE_BYTES: usize = 8 << 20;
+    let (_dir, server) = server(&["--client-output-buffer-limit", "9mb"]);
+    let [mut client, mut silent, mut slow, mut below] = [(); 4].map(|()| server.connect());
+    client.command(&[b"SET", b"big", &vec![b'x'; VALUE_BYTES]]);
     client.expect(b"+OK\r\n");
-    let mut slow = server.connect();
-    slow.command(&[b"GET", b"big"]);
-    server.logged("client-output-buffer-limit");
-    assert!(slow.rest().len() < 16 << 20);
-    assert_eq!(client.info("client_output_buffer_limit_disconnections"), "1");
-    client.check("STRLEN big", ":16777216\r\n");
+    // A fixed receive buffer keeps the steps of the TCP window small.
+    socket2::SockRef::from(&slow.0).set_recv_buffer_size(64 << 10).unwrap();
+    slow.send(b"MGET big big\r\nQUIT\r\n");
+    below.send(b"GET big\r\nSET below 1\r\n");
+    let began = Instant::now();
+    silent.send(b"GET big\r\nGET big\r\nGET big\r\nSET above 1\r\n");
+    while client.info("client_output_buffer_limit_disconnections") == "0" {
+        assert!(began.elapsed() < 2 * TIMEOUT, "the silent client was not dropped");
+        // At this pace, the kernel does not report the server's socket as writable.
+        slow.0.read_exact(&mut [0; 16 << 10]).unwrap();
+        std::thread::sleep(Duration::from_millis(250));
+    }
+    assert!(began.elapsed() >= Duration::from_secs(10));
+    let line = server.logged("client-output-buffer-limit, and the client read nothing for 10 seconds");
+    assert!(line.contains(&silent.0.local_addr().unwrap().to_string()), "{line}");
+    assert!(silent.rest().len() < 3 * VALUE_BYTES);
+    client.check("MGET below above", "*2\r\n$1\r\n1\r\n$-1\r\n");
+    assert_eq!(below.bulk().len(), VALUE_BYTES);
+    assert!(slow.rest().ends_with(b"x\r\n+OK\r\n"));
+}
+
+#[test]
+fn a_client_that_reads_while_it_writes_may_exceed_all_limits() {
+    const COMMANDS: usize = 300;
+    let (_dir, server) = server(&[
+        "--client-output-buffer-limit", "16kb", "--client-query-buffer-limit", "128kb", "--proto-max-bulk-len", "128kb",
+        "--client-buffers-total", "2mb",
+    ]);
+    let mut reader = server.connect();
+    let mut writer = Client(reader.0.try_clone().unwrap());
+    let value = |index: usize| format!("{index:010}").repeat(10_000);
+    std::thread::scope(|scope| {
+        scope.spawn(|| (0..COMMANDS).for_each(|index| writer.command(&[b"ECHO", value(index).as_bytes()])));
+        assert!((0..COMMANDS).all(|index| reader.bulk() == value(index)));
+    });
 }
 
 #[test]
@@ -119,7 +149,7 @@ fn a_slow_reader_does_not_delay_other_clients() {
         );
     }
     let grown = server.resident().saturating_sub(before);
-    assert!(grown < 64 << 20, "{grown} bytes for a client that does not read");
+    assert!(grown < 96 << 20, "{grown} bytes for a client that does not read");
     // The replies resume once the client reads.
     slow.0.set_nonblocking(false).unwrap();
     let mut slow = slow;
@@ -281,7 +311,7 @@ fn a_pipeline_of_slow_commands_yields_to_other_clients() {
     let reply_bytes: usize = reply.iter().map(|line| line.len() + 2).sum();
     slow.0.set_nonblocking(true).unwrap();
     let mut answered = vec![0; COMMANDS * reply_bytes];
-    let count = std::io::Read::read(&mut slow.0, &mut answered).unwrap_or(0);
+    let count = slow.0.read(&mut answered).unwrap_or(0);
     assert!(
         count < (COMMANDS - 1) * reply_bytes,
         "the other client waited for the whole pipeline"
@@ -291,9 +321,12 @@ fn a_pipeline_of_slow_commands_yields_to_other_clients() {
 /// redis-py sends pipelines this way.
 #[test]
 fn a_client_may_write_a_whole_pipeline_before_it_reads() {
-    let (_dir, server) = server(&[]);
+    // The requests do not fit into the query buffer, so the server must buffer the replies.
+    let (_dir, server) = server(&["--client-query-buffer-limit", "2mb", "--proto-max-bulk-len", "1mb"]);
     let mut client = server.connect();
     let value = vec![b'v'; 10_000];
+    client.send(&encode(&[b"ECHO", &value]).repeat(6000));
+    assert!((0..6000).all(|_| client.bulk().as_bytes() == value));
     let (set, get) = (encode(&[b"SET", b"key", &value]), encode(&[b"GET", b"key"]));
     let replies = [b"+OK\r\n$10000\r\n", value.as_slice(), b"\r\n"].concat();
     const PAIRS: usize = 1200;

@@ -110,6 +110,28 @@ def check_pipeline():
     client.close()
 
 
+def check_long_writes():
+    """The library writes 30 MB of requests before it reads 30 MB of replies."""
+    pipe = connect(retry=None, socket_timeout=TIMEOUT).pipeline(transaction=False)
+    for old, new in [(None, b"a" * 10_000), (b"a" * 10_000, b"b" * 10_000)]:
+        for index in range(3_000):
+            pipe.set(f"long:{index}", new, get=True)
+        equal(pipe.execute().count(old), 3_000)
+
+
+def check_long_replays():
+    """The replies are six times the output limit, so most requests wait in the query buffer."""
+    client = connect(retry=None, socket_timeout=TIMEOUT)
+    fingerprint, owner, result = b"f" * 64, b"o" * 32, b"r" * 2048
+    begin = ("IDEM", "long:replayed", "BEGIN", fingerprint, owner, 3_600_000)
+    client.execute_command(*begin)
+    client.execute_command("IDEM", "long:replayed", "COMPLETE", fingerprint, owner, result)
+    pipe = client.pipeline(transaction=False)
+    for _ in range(200_000):
+        pipe.execute_command(*begin)
+    equal(pipe.execute().count([b"completed", result]), 200_000)
+
+
 def check_multi():
     client = connect()
     client.delete("a", "b")

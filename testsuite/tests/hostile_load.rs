@@ -162,15 +162,16 @@ fn a_client_that_never_reads_replays_of_four_mib() {
     });
     let grown = grown(&scenario, before);
     println!("unread: {} MiB peak growth", grown / MIB);
-    assert!(grown < 64 * MIB, "{grown} bytes");
+    // A client that stalls long enough fills its output limit.
+    assert!(grown < 4 * 80 * MIB, "{grown} bytes");
     scenario.wait_for_disconnects(descriptors);
     scenario.finish();
 }
 
-/// With the default limits, a few such clients fit. Each buffers one reply and is dropped after a minute.
+/// With the default limits, a few such clients fit. Each fills its output limit and is dropped ten seconds later.
 #[test]
-fn a_client_that_never_reads_buffers_one_reply_and_is_dropped() {
-    const CLIENTS: usize = 8;
+fn a_client_that_never_reads_fills_its_limit_and_is_dropped() {
+    const CLIENTS: usize = 2;
     let _exclusive = exclusive();
     let scenario = Scenario::new("stuck", &IdemdOptions::default());
     let request = big_replay(&scenario);
@@ -178,17 +179,17 @@ fn a_client_that_never_reads_buffers_one_reply_and_is_dropped() {
     scenario.probe().reset_peak();
     let held = attack::never_read(scenario.server().address(), CLIENTS, &request);
     assert_eq!(held.len(), CLIENTS);
-    scenario.wait_until("all replies are buffered", || {
-        scenario.info("client_buffers_bytes") > u64::try_from(CLIENTS).unwrap() * 4 * MIB
+    scenario.wait_until("the buffers are full", || {
+        scenario.info("client_buffers_bytes") > u64::try_from(CLIENTS).unwrap() * 64 * MIB
     });
     let grown = grown(&scenario, before);
-    // Each client buffers one reply of 4 MiB, plus at most 1 MiB of earlier unsent output.
-    assert!(grown < 8 * 6 * MIB, "{grown} bytes");
+    // Each client buffers 64 MiB, plus a partly sent reply and the reply that exceeds the limit.
+    assert!(grown < 2 * 80 * MIB, "{grown} bytes");
     if is_long() {
         let timeout = Duration::from_secs(90);
         scenario.wait_with_timeout(timeout, "the clients are dropped", || {
             let log = scenario.server().stderr();
-            let reason = "client dropped: no replies were read for 60 seconds";
+            let reason = "the client read nothing for 10 seconds";
             log.matches(reason).count() == CLIENTS
         });
         scenario.wait_until("their buffers are freed", || {
@@ -251,7 +252,8 @@ fn clients_that_stall_in_the_middle_of_a_command() {
 #[test]
 fn slow_readers_beside_fast_ones() {
     let _exclusive = exclusive();
-    let mut scenario = Scenario::new("slow", &IdemdOptions::default());
+    let options = IdemdOptions::default().option("client-output-buffer-limit", "2mb");
+    let mut scenario = Scenario::new("slow", &options);
     let mut client = scenario.client();
     client.call(&[b"SET", b"value", &vec![b'v'; 256 << 10]]).unwrap();
     let before = scenario.probe().resident_bytes();
@@ -261,7 +263,7 @@ fn slow_readers_beside_fast_ones() {
     scenario.attack(|| attack::read_slowly(address, 4, &request, ATTACK));
     let grown = grown(&scenario, before);
     println!("slow: {} MiB peak growth", grown / MIB);
-    // Each client buffers 1 MiB plus one reply. Buffers grow by doubling, and the allocator retains some memory.
+    // Each client buffers at most 2 MiB plus one reply. Buffers grow by doubling, and the allocator retains some memory.
     assert!(grown < 32 * MIB, "{grown} bytes");
     scenario.finish();
 }

@@ -1,7 +1,7 @@
 //! Limits the total size of a transaction's replies.
 //!
-//! A reply above `client-output-buffer-limit` would disconnect the client without telling it that its transaction ran. A
-//! command whose reply does not fit therefore fails and is not applied.
+//! EXEC cannot wait for its client to read, so backpressure does not bound its reply. A command whose reply does not fit
+//! therefore fails and is not applied.
 
 use idem_protocol::resp::encode::Reply;
 

@@ -76,14 +76,6 @@ pub fn check_cluster_node(options: &Options) -> Result<(), ConfigError> {
 /// Log messages for settings that are valid but probably unintended.
 pub fn warnings(options: &Options) -> Vec<String> {
     let mut warnings = Vec::new();
-    if options.proto_max_bulk_len > options.client_output_buffer_limit {
-        warnings.push(format!(
-            "client-output-buffer-limit ({}) is below proto-max-bulk-len ({}): a client that reads a larger value is \
-             disconnected",
-            format_bytes(options.client_output_buffer_limit),
-            format_bytes(options.proto_max_bulk_len),
-        ));
-    }
     let longest = options
         .client_output_buffer_limit
         .max(options.client_query_buffer_limit);

@@ -11,7 +11,7 @@ use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs, command};
 
 use super::Connection;
-use super::limits::{BACKPRESSURE_BYTES, MESSAGES_UNSENT_BYTES_MAX};
+use super::limits::MESSAGES_UNSENT_BYTES_MAX;
 use crate::client::DropReason;
 use crate::clock::boot_time;
 use crate::commands::{self, Blocked};
@@ -98,7 +98,7 @@ impl Connection {
             // The previous command may have published to this client, or changed its limits.
             self.drain_messages()?;
             self.limits.refresh(&self.shard.options, self.input_needed <= 1);
-            if self.output.unsent_bytes() > BACKPRESSURE_BYTES {
+            if !self.has_room() {
                 return Err(Stopped::Backpressure);
             }
             if self

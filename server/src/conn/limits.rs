@@ -6,9 +6,6 @@ use idem_protocol::resp::decode::Limits;
 
 use crate::config::{Options, SharedOptions};
 
-/// Execution stops while a client has more unsent bytes. This bounds its output buffer to this size plus one reply.
-pub(super) const BACKPRESSURE_BYTES: usize = 1 << 20;
-
 /// Above this many unsent bytes, messages stay in the Pub/Sub queue, where subscribers share their memory.
 pub(super) const MESSAGES_UNSENT_BYTES_MAX: usize = 256 << 10;
 
@@ -17,9 +14,9 @@ pub(super) struct ClientLimits {
     /// The options that the limits were computed from.
     options: Rc<Options>,
     pub(super) decoder: Limits,
-    /// Maximum bytes of an incomplete command.
+    /// Maximum bytes of an incomplete command, or of commands that wait under backpressure.
     pub(super) query_bytes: usize,
-    /// Maximum unsent bytes.
+    /// Execution stops above this many unsent bytes.
     pub(super) output_bytes: usize,
 }
 

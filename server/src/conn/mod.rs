@@ -8,12 +8,13 @@
 //!
 //! # Invariants
 //!
-//! * Only [`socket::send`] writes to a socket, and only bytes that the [`OutputBuffer`] has released.
+//! * Only [`socket`] writes to a socket, and only bytes that the [`OutputBuffer`] has released.
 //! * The core is never borrowed across an await.
-//! * A connection never waits for another client's socket. A slow reader is dropped by its timeout or output limit.
+//! * A connection never waits for another client's socket. A slow reader only delays its own commands.
 //! * A blocked command stays in the query buffer and is retried. Later commands wait behind it.
 
 mod actions;
+mod backpressure;
 mod execute;
 mod limits;
 mod link;
@@ -32,8 +33,9 @@ use idem_replica::cluster::Progress;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout_at;
 
+use self::backpressure::Backpressure;
 use self::execute::Stopped;
-use self::limits::{BACKPRESSURE_BYTES, ClientLimits, MESSAGES_UNSENT_BYTES_MAX};
+use self::limits::{ClientLimits, MESSAGES_UNSENT_BYTES_MAX};
 pub(crate) use self::overflow::Overflow;
 use self::replicas::ReplicaWaits;
 use crate::client::{Client, DropReason};
@@ -43,10 +45,6 @@ use crate::output_buffer::OutputBuffer;
 use crate::query_buffer::QueryBuffer;
 use crate::socket;
 use crate::time_slice::TimeSlice;
-
-/// Maximum input read ahead under backpressure. Without read-ahead, a client that writes its whole pipeline before
-/// reading would deadlock with the server.
-const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum decoder memory kept between commands. A command with a million arguments needs much more.
 const DECODER_BYTES_KEPT: usize = 16 << 10;
@@ -68,6 +66,7 @@ struct Connection {
     /// Decoding resumes when the query buffer has this many bytes.
     input_needed: usize,
     output: OutputBuffer,
+    backpressure: Backpressure,
     stopped: Stopped,
     slice: TimeSlice,
     replica_waits: ReplicaWaits,
@@ -99,6 +98,7 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         input: QueryBuffer::default(),
         input_needed: 1,
         output: OutputBuffer::default(),
+        backpressure: Backpressure::default(),
         stopped: Stopped::NeedsInput,
         slice: TimeSlice::default(),
         replica_waits: ReplicaWaits::default(),
@@ -199,7 +199,8 @@ impl Connection {
             if self.slice.has_read_enough() {
                 self.yield_now().await;
             }
-            let ready = match self.replica_waits.deadline() {
+            let deadlines = [self.replica_waits.deadline(), self.backpressure.deadline()];
+            let ready = match deadlines.into_iter().flatten().min() {
                 None => self.ready().await,
                 // The box keeps the timer out of the memory of every other connection.
                 Some(at) => Box::pin(timeout_at(at.into(), self.ready()))
@@ -220,12 +221,12 @@ impl Connection {
 
     /// Whether the output buffer has room for the next message or reply.
     fn has_room(&self) -> bool {
-        self.output.unsent_bytes()
-            <= if self.client.messages.is_empty() {
-                BACKPRESSURE_BYTES
-            } else {
-                MESSAGES_UNSENT_BYTES_MAX
-            }
+        let (unsent, query) = (self.output.unsent_bytes(), self.input.bytes().len());
+        if self.client.messages.is_empty() {
+            self.backpressure.has_room(unsent, query, &self.limits)
+        } else {
+            unsent <= MESSAGES_UNSENT_BYTES_MAX
+        }
     }
 
     /// Yields to the other ready tasks and starts a new time slice.
@@ -267,7 +268,7 @@ impl Connection {
                 core.state.replication.waiters.insert(self.client.id);
             }
         }
-        let sent = socket::send(&self.socket.stream, &mut self.output)?;
+        let sent = self.backpressure.send(&self.socket.stream, &mut self.output, &self.limits)?;
         if sent > 0 {
             self.client.note_stuck(false);
             add(&self.shard.traffic.output, sent);
@@ -291,8 +292,10 @@ impl Connection {
             .note_sizes(self.input.bytes().len(), self.output.unsent_bytes() + waiting);
         let input_bytes = self.input.memory_bytes() + self.decoder.held_bytes() + kept;
         self.record_buffers(input_bytes, self.output.memory_bytes() + waiting);
-        let over = self.output.unsent_bytes() + waiting > self.limits.output_bytes;
-        over.then_some(DropReason::OutputLimit)
+        if waiting > self.limits.output_bytes {
+            return Some(DropReason::OutputLimit);
+        }
+        self.backpressure.has_timed_out().then_some(DropReason::OutputFull)
     }
 
     fn record_buffers(&self, input_bytes: usize, output_bytes: usize) {
@@ -310,12 +313,14 @@ impl Connection {
     async fn ready(&mut self) -> io::Result<Ready> {
         // When the server stops reading, TCP flow control slows the client down.
         let may_read = !self.eof && !self.shard.is_stopping();
+        let reads_ahead = may_read && self.input.bytes().len() < self.limits.query_bytes;
         let reads = match self.stopped {
             Stopped::NeedsInput => may_read,
-            Stopped::Backpressure => may_read && self.input.bytes().len() < self.read_ahead_bytes_max(),
+            // The client may be unable to read before it has written its whole pipeline.
+            Stopped::Backpressure => reads_ahead,
             // Keep reading during a pause or a wait for replicas to notice disconnects. Dead clients must not fill `maxclients`.
             Stopped::Blocked | Stopped::Closing if self.paused || !self.replica_waits.is_empty() => {
-                may_read && self.input.bytes().len() < self.read_ahead_bytes_max()
+                reads_ahead
             }
             Stopped::Blocked | Stopped::Yield | Stopped::Closing => false,
         };
@@ -335,10 +340,6 @@ impl Connection {
             Poll::Pending
         })
         .await
-    }
-
-    fn read_ahead_bytes_max(&self) -> usize {
-        READ_AHEAD_BYTES_MAX.min(self.limits.query_bytes)
     }
 
     /// Reads the input that had arrived when shutdown began. Those commands are answered; later ones are not.

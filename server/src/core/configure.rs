@@ -5,7 +5,8 @@
 //! | `maxmemory`, `-policy`, `-samples`, `idem-evictable` | with the next write |
 //! | `appendfsync` | for all unsent replies, and from the next commit group |
 //! | `proto-max-bulk-len`, `client-query-buffer-limit` | with each client's next command |
-//! | `client-output-buffer-limit`, `client-buffers-total` | immediately; clients over the limit are dropped |
+//! | `client-output-buffer-limit` | immediately |
+//! | `client-buffers-total` | immediately; clients over the limit are dropped |
 //! | `maxclients` | for new connections |
 //! | `timeout` | with the next sweep, within a second |
 //! | `wal-segment-bytes` | for new spare segments; existing spares are still used |

@@ -39,6 +39,21 @@ fn redis_py() {
 }
 
 #[test]
+fn redis_py_long_pipelines() {
+    let test = "redis_py_long_pipelines";
+    if let Some(reason) = Library::RedisPy.missing() {
+        return skip(test, &reason);
+    }
+    let server = Server::start(test);
+    let steps = ["long_writes", "long_replays"];
+    Library::RedisPy
+        .run(Protocol::Default, ServerKind::Idemd, server.address(), &steps, || {})
+        .unwrap_or_else(|error| panic!("{error}\nserver log:\n{}", server.idemd().stderr()));
+    // The library's retries could hide a dropped connection.
+    assert!(!server.idemd().stderr().contains("client dropped"));
+}
+
+#[test]
 fn ioredis() {
     check("ioredis", Library::Ioredis);
 }

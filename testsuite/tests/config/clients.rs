@@ -76,20 +76,14 @@ fn output_limits_apply_to_existing_connections() {
             client.send(&[b"GET", b"k"]).expect("the server reads");
         }
     };
+    must_set(&mut other, &[("client-output-buffer-limit", "1mb")]);
     ask(&mut slow);
-    wait_until("the replies are buffered", || {
+    wait_until("one reply is buffered", || {
         other.info("client_buffers_bytes") > 8 << 20
     });
-    assert_eq!(other.info("connected_clients"), 2);
-    must_set(&mut other, &[("client-output-buffer-limit", "1mb")]);
-    wait_until("the slow client is dropped", || {
-        other.info("connected_clients") == 1
-    });
-    assert_eq!(other.info("client_output_buffer_limit_disconnections"), 1);
-    // With a higher limit, the same requests succeed.
+    assert_eq!(other.info("keyspace_hits"), 1);
     must_set(&mut other, &[("client-output-buffer-limit", "64mb")]);
-    let mut slow = server.client();
-    ask(&mut slow);
+    wait_until("the waiting commands have run", || other.info("keyspace_hits") == 3);
     for _ in 0..3 {
         assert_eq!(
             slow.receive().expect("the server replies"),

@@ -51,7 +51,7 @@ pub(super) const CLIENT_OUTPUT_BUFFER_LIMIT: OptionRow = OptionRow {
     name: "client-output-buffer-limit",
     value: "SIZE",
     default: "64mb",
-    help: "Maximum size of unsent replies per client; a client that exceeds it is disconnected",
+    help: "Size of unsent replies at which a client's commands wait; 10 s without reading then disconnect it",
     kind: Kind::Size,
     at_run_time: true,
     set: |options, text| {
