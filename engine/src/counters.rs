@@ -9,6 +9,10 @@ pub struct Counters {
     pub commands: u64,
     /// Error replies by code.
     pub errors: ErrorCounts,
+    /// Keys that reading commands found.
+    pub keyspace_hits: u64,
+    /// Keys that reading commands did not find.
+    pub keyspace_misses: u64,
     /// Expired entries removed from memory.
     pub expired_keys: u64,
     /// Keys deleted to make room.
@@ -29,6 +33,13 @@ pub struct Counters {
     pub idem_aborted: u64,
     /// COMPLETE replied `0`.
     pub idem_refused_complete: u64,
+}
+
+/// The key lookups of one command.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Lookups {
+    pub(crate) hits: u32,
+    pub(crate) misses: u32,
 }
 
 /// The error codes in INFO order. Unknown codes count as `ERR`, so clients cannot grow the set.
@@ -54,6 +65,11 @@ impl ErrorCode {
             Reply::Error(text) => Some(ErrorCode::of(text)),
             _ => None,
         }
+    }
+
+    /// Whether the server had no room to run the command.
+    pub(crate) fn is_refusal(self) -> bool {
+        matches!(ERROR_CODES[self.0], "MISCONF" | "OOM")
     }
 
     /// Extracts the code from an error message.
@@ -119,6 +135,11 @@ impl Counters {
         if let Some(code) = error {
             self.errors.count(code);
         }
+    }
+
+    pub(crate) fn count_lookups(&mut self, lookups: Lookups) {
+        self.keyspace_hits += u64::from(lookups.hits);
+        self.keyspace_misses += u64::from(lookups.misses);
     }
 
     /// Increments the counter for `metric`.

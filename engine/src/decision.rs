@@ -12,7 +12,7 @@ use idem_protocol::resp::encode::{Reply, encode};
 use idem_protocol::wal::{Record, SubRecords};
 use smallvec::SmallVec;
 
-use crate::counters::{ErrorCode, IdemMetric};
+use crate::counters::{ErrorCode, IdemMetric, Lookups};
 use crate::session::SessionChange;
 
 /// A command's reply and effects. The reply borrows from the keyspace (`'k`). The effects borrow only from the command
@@ -31,6 +31,7 @@ pub(crate) struct Effects<'c> {
     pub(crate) record: Option<(u8, Record<'c>)>,
     pub(crate) session: Option<SessionChange>,
     pub(crate) metric: IdemMetric,
+    pub(crate) lookups: Lookups,
 }
 
 impl<'c, 'k> Decision<'c, 'k> {

@@ -32,6 +32,7 @@
 //! * Locks and globals. Each shard owns one [`Node`].
 
 pub mod barrier;
+mod command_stats;
 pub mod counters;
 mod decide;
 mod decision;
@@ -50,6 +51,7 @@ mod transaction;
 mod view;
 pub mod watermark;
 
+pub use command_stats::{CommandStat, CommandStats};
 pub use counters::Counters;
 pub use decide::limits;
 pub use eviction::{EvictionPolicy, MemoryLimit};

@@ -8,6 +8,7 @@ use idem_protocol::idem::IdemRecord;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use crate::barrier::Barrier;
+use crate::counters::Lookups;
 use crate::eviction::ACCESS_CLOCK_SHIFT;
 use crate::keyspace::{EntryRef, HashValue, Keyspace, ValueRef};
 use crate::random::Random;
@@ -53,6 +54,8 @@ pub(crate) struct View<'k> {
     state: State<'k>,
     now: UnixMs,
     dependency: Dependency,
+    /// `None` while lookups are not counted.
+    lookups: Option<Lookups>,
 }
 
 impl<'k> View<'k> {
@@ -61,6 +64,7 @@ impl<'k> View<'k> {
             state,
             now,
             dependency: Dependency::NONE,
+            lookups: None,
         }
     }
 
@@ -87,6 +91,16 @@ impl<'k> View<'k> {
         self.dependency
     }
 
+    /// Counts the following lookups as keyspace hits and misses.
+    pub(crate) fn count_lookups(&mut self) {
+        self.lookups = Some(Lookups::default());
+    }
+
+    /// Stops counting and returns the counts.
+    pub(crate) fn take_lookups(&mut self) -> Lookups {
+        self.lookups.take().unwrap_or_default()
+    }
+
     /// The key's entry, unless it is missing or expired.
     pub(crate) fn live(&mut self, db: u8, key: &[u8]) -> Option<EntryRef<'k>> {
         self.live_hashed(db, key).0
@@ -98,7 +112,12 @@ impl<'k> View<'k> {
         let hash = keyspace.key_hash(key);
         self.depend_on(self.state.barrier.of_key(db, hash));
         let entry = keyspace.get(db, key);
-        (entry.filter(|entry| !self.is_expired(entry.deadline())), hash)
+        let entry = entry.filter(|entry| !self.is_expired(entry.deadline()));
+        if let Some(lookups) = &mut self.lookups {
+            lookups.hits += u32::from(entry.is_some());
+            lookups.misses += u32::from(entry.is_none());
+        }
+        (entry, hash)
     }
 
     /// Captures a key's state for WATCH. This adds no dependency, because the reply does not reveal the state.

@@ -228,7 +228,7 @@ pub fn run_id(random: &[u8; 20]) -> String {
 
 /// For averages and rates: exact up to 2^53, close enough beyond.
 #[allow(clippy::cast_precision_loss)]
-fn approximate(number: u64) -> f64 {
+pub(crate) fn approximate(number: u64) -> f64 {
     number as f64
 }
 

@@ -62,7 +62,9 @@ proptest! {
                     sent += bytes;
                 }
             }
-            prop_assert_eq!(output.sendable().len(), allowed - sent);
+            // The end of a chunk may shorten the slice, but never to nothing.
+            prop_assert!(output.sendable().len() <= allowed - sent);
+            prop_assert_eq!(output.sendable().is_empty(), allowed == sent);
             prop_assert_eq!(output.unsent_bytes(), written.len() - sent);
             prop_assert_eq!(output.waits_for().map(Lsn::get), written.get(allowed).map(|(_, lsn)| *lsn));
             prop_assert_eq!(output.is_empty(), written.len() == sent);
@@ -79,4 +81,24 @@ fn an_empty_buffer_releases_its_memory() {
     let bytes = output.sendable().len();
     output.sent(bytes);
     assert!(output.memory_bytes() < 64 << 10);
+}
+
+#[test]
+fn the_memory_of_a_long_pipeline_follows_its_unsent_bytes() {
+    let replies: Vec<u8> = (0..=u8::MAX).map(|byte| [byte; 20_000]).collect::<Vec<_>>().concat();
+    let (mut output, mut received) = (OutputBuffer::default(), Vec::new());
+    for reply in replies.chunks(20_000) {
+        output.buffer().extend_from_slice(reply);
+        output.mark(Lsn::ZERO);
+    }
+    output.release(Lsn::ZERO);
+    for (hold, end) in [(Some(3_000_000), 3_000_000), (None, replies.len())] {
+        output.hold_from(hold);
+        while let Some(part) = output.sendable().chunks(70_001).next() {
+            received.extend_from_slice(part);
+            output.sent(part.len());
+            assert!((0..1 << 20).contains(&(output.memory_bytes() - output.unsent_bytes())));
+        }
+        assert!(received == replies[..end]);
+    }
 }

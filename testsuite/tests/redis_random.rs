@@ -11,7 +11,8 @@
 //! * the order of unordered lists, and hashes above the small-hash limits of Redis.
 
 use idem_protocol::resp::value::Value;
-use idem_testsuite::contract::{Connection, NodeTarget, RedisTarget, Target};
+use idem_testsuite::contract::{Connection, NodeTarget, RedisTarget, ServerTarget, Target};
+use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::require::skip;
 use idem_testsuite::rng::{Rng, seed};
 use idem_testsuite::testdir::TestDir;
@@ -204,4 +205,48 @@ fn random_commands_are_answered_as_redis_answers_them() {
         "seed {seed}: {} differences, the first of them:\n{shown}",
         differences.len()
     );
+}
+
+/// The hits, misses and call counts in INFO, without times.
+fn statistics(connection: &mut impl Connection) -> Vec<String> {
+    let reply = call(connection, &["INFO", "stats", "commandstats"]);
+    let mut lines: Vec<String> = String::from_utf8_lossy(reply.as_bytes().expect("INFO is one string"))
+        .lines()
+        .filter(|line| line.starts_with("keyspace_") || line.starts_with("cmdstat_"))
+        .map(|line| line.split_inclusive(',').filter(|field| !field.starts_with("usec")).collect())
+        .collect();
+    lines.sort();
+    lines
+}
+
+#[test]
+fn random_commands_are_counted_as_redis_counts_them() {
+    let dirs = ["redis-counts", "idemd-counts"].map(|name| TestDir::new(name, 1));
+    let mut redis = match RedisTarget::start(&dirs[0].data()) {
+        Ok(redis) => redis,
+        Err(reason) => return skip("random_commands_are_counted_as_redis_counts_them", &reason),
+    };
+    let options = IdemdOptions::default().option("appendfsync", "no").option("wal-segment-bytes", "1mb");
+    let mut server = ServerTarget::start(&dirs[1].data(), options);
+    let (mut ours, mut theirs) = (server.connect(), redis.connect());
+    let seed = seed(20_261_225);
+    let mut rng = Rng::new(seed);
+    // Redis refuses a disabled DEBUG before it runs or queues the command. SCAN looks up keys in some versions.
+    let lines: Vec<&str> = COMMAND_LINES
+        .split(", ")
+        .filter(|line| !line.starts_with("debug") && !line.starts_with("scan"))
+        .collect();
+    for round in 0..600 {
+        let mut commands = vec![vec!["config", "resetstat"]];
+        commands.extend((0..4).map(|_| random_command(&mut rng, &lines)));
+        if round % 4 == 0 {
+            commands.insert(2, vec!["multi"]);
+            commands.push(vec!["exec"]);
+        }
+        for words in &commands {
+            call(&mut ours, words);
+            call(&mut theirs, words);
+        }
+        assert_eq!(statistics(&mut ours), statistics(&mut theirs), "seed {seed}: {commands:?}");
+    }
 }

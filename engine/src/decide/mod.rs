@@ -23,7 +23,7 @@ mod string;
 mod time;
 mod transaction;
 
-use idem_protocol::command::{CommandId, SubcommandId};
+use idem_protocol::command::{CommandId, Flags, SubcommandId};
 
 use self::call::Call;
 use self::time::{Base, Unit};
@@ -32,6 +32,9 @@ use crate::view::View;
 
 /// Decides one command without changing anything. Returns `None` for a command of the [`Host`](crate::Host).
 pub(crate) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Option<Decision<'c, 'k>> {
+    if is_read(call) {
+        view.count_lookups();
+    }
     let decided = match call.route.spec.id {
         CommandId::Idem => idem::decide(call, view),
         CommandId::Limit => limit::decide(call, view),
@@ -96,5 +99,14 @@ pub(crate) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Option<
         CommandId::Unwatch => transaction::unwatch(),
         _ => return None,
     };
-    Some(decided.unwrap_or_else(Decision::error))
+    let mut decision = decided.unwrap_or_else(Decision::error);
+    decision.effects.lookups = view.take_lookups();
+    Some(decision)
+}
+
+/// As in Redis, a write counts as a hit or miss only if it returns the stored value. For SET, that depends on an option.
+fn is_read(call: Call<'_>) -> bool {
+    call.route.flags().contains(Flags::READONLY)
+        || matches!(call.route.spec.id, CommandId::Getdel | CommandId::Getex)
+        || call.subcommand() == Some(SubcommandId::IdemBegin)
 }

@@ -106,6 +106,7 @@ fn store<'c: 'k, 'k>(
 
     let found = view.live(call.db, key).map(|entry| entry.deadline());
     let previous = if options.get {
+        view.count_lookups();
         Some(view.string(call.db, key)?)
     } else {
         None

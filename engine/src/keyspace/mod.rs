@@ -147,6 +147,12 @@ impl Keyspace {
         self.database(db).map_or(0, Database::len)
     }
 
+    /// The milliseconds from `now` to the average deadline of a database, or 0. Expired entries lower it until they are freed.
+    pub fn ttl_ms_avg(&self, db: u8, now: UnixMs) -> u64 {
+        let deadline = self.database(db).map_or(0, Database::deadline_ms_avg);
+        deadline.saturating_sub(now.get())
+    }
+
     /// Entries of a database that have a deadline.
     pub fn expires(&self, db: u8) -> u64 {
         self.database(db).map_or(0, Database::expires)

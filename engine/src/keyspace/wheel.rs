@@ -86,6 +86,7 @@ pub(super) struct Wheel {
     past_kept: u64,
     position: u64,
     len: u64,
+    deadline_ms_sum: u128,
     heap_bytes: usize,
 }
 
@@ -133,6 +134,11 @@ impl Wheel {
         self.len
     }
 
+    /// The average deadline, or 0 if the wheel is empty.
+    pub(super) fn deadline_ms_avg(&self) -> u64 {
+        u64::try_from(self.deadline_ms_sum / u128::from(self.len.max(1))).expect("each deadline fits 64 bits")
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         self.heap_bytes
     }
@@ -154,6 +160,7 @@ impl Wheel {
         let slot = SlotId::of(deadline, level);
         let index = self.change(slot, |handles| handles.push(handle));
         self.len += 1;
+        self.deadline_ms_sum += u128::from(deadline);
         slot.location(index)
     }
 
@@ -162,6 +169,7 @@ impl Wheel {
         let slot = SlotId::of(deadline, location.level);
         let moved = self.change(slot, |handles| handles.swap_remove(location.index));
         self.len -= 1;
+        self.deadline_ms_sum -= u128::from(deadline);
         moved.map(|(handle, _)| Moved {
             handle,
             slot,

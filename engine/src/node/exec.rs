@@ -111,11 +111,11 @@ impl Node {
         // An abort reveals the state that caused it, so its reply waits like a read.
         let dependency = view.dependency();
         reserve(log, 0, dependency.needs_clock, false)?;
-        self.abort(session, abort, out);
+        self.abort(session, request, abort, out);
         Ok(self.commit_read(log, attempt.now, dependency))
     }
 
-    fn abort(&mut self, session: &mut Session, abort: Abort, out: &mut Vec<u8>) {
+    fn abort(&mut self, session: &mut Session, exec: Request<'_>, abort: Abort, out: &mut Vec<u8>) {
         let reply = match abort {
             Abort::QueueingFailed => {
                 Reply::error("EXECABORT Transaction discarded because of previous errors.")
@@ -127,6 +127,11 @@ impl Node {
                 Reply::Error(aborted(reason))
             }
         };
+        if matches!(abort, Abort::Refused(_)) {
+            self.command_stats.count_rejected(exec.args);
+        } else {
+            self.command_stats.count(exec.route, ErrorCode::of_reply(&reply));
+        }
         self.discard_transaction(session);
         self.reply(session, &reply, out);
     }
@@ -150,6 +155,7 @@ impl Node {
         out.extend_from_slice(format!("*{}\r\n", transaction.queue().len()).as_bytes());
         for request in transaction.requests(exec.now) {
             if !budget.start_command(out) {
+                self.command_stats.count_rejected(request.args);
                 self.reply(session, &Reply::error(REPLIES_TOO_LARGE), out);
                 continue;
             }
@@ -174,6 +180,7 @@ impl Node {
             self.finish(session, call, effects, error, now);
         }
         self.counters.count_command(None);
+        self.command_stats.count(exec.route, None);
         if records.is_empty() {
             return self.commit_read(log, now, dependency);
         }

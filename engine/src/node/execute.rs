@@ -110,6 +110,7 @@ impl Node {
         } else if let Some(transaction) = &mut session.transaction {
             transaction.fail();
         }
+        self.command_stats.count_rejected(args);
         self.reply(session, &Reply::Error(error), out);
     }
 
@@ -182,6 +183,7 @@ impl Node {
         if budget.is_some_and(|budget| !budget.admits(&reply, out)) {
             reply = Reply::error(REPLIES_TOO_LARGE);
         }
+        self.command_stats.count(request.route, ErrorCode::of_reply(&reply));
         self.reply(session, &reply, out);
         depends_on
     }
@@ -220,6 +222,8 @@ impl Node {
         error: Option<ErrorCode>,
         now: UnixMs,
     ) {
+        self.command_stats.count(call.route, error);
+        self.counters.count_lookups(effects.lookups);
         self.counters.count_command(error);
         self.counters.count(effects.metric);
         self.touch(session, call, now);

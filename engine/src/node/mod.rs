@@ -33,6 +33,7 @@ pub use sabotage::Sabotage;
 pub use tick::Tick;
 
 use crate::barrier::{Barrier, RecentChanges};
+use crate::command_stats::CommandStats;
 use crate::counters::Counters;
 use crate::eviction::MemoryLimit;
 use crate::keyspace::Keyspace;
@@ -75,6 +76,7 @@ pub struct Node {
     keyspace: Keyspace,
     barrier: Barrier,
     counters: Counters,
+    command_stats: CommandStats,
     epoch: Epoch,
     is_replica: bool,
     has_replicas: bool,
@@ -108,6 +110,7 @@ impl Node {
             keyspace: Keyspace::new(config.databases, config.hash_seed),
             barrier: Barrier::new(config.policy, Lsn::ZERO, UnixMs::ZERO),
             counters: Counters::default(),
+            command_stats: CommandStats::default(),
             epoch: Epoch::default(),
             is_replica: false,
             has_replicas: false,
@@ -207,9 +210,20 @@ impl Node {
         &self.counters
     }
 
+    /// The counters per command.
+    pub fn command_stats(&self) -> &CommandStats {
+        &self.command_stats
+    }
+
+    /// The counters per command, for the host to add execution times.
+    pub fn command_stats_mut(&mut self) -> &mut CommandStats {
+        &mut self.command_stats
+    }
+
     /// Resets all counters to zero.
     pub fn reset_counters(&mut self) {
         self.counters = Counters::default();
+        self.command_stats = CommandStats::default();
     }
 
     /// Changes `appendfsync`; see [`Barrier::set_policy`].

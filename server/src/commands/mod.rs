@@ -25,6 +25,7 @@ mod reply;
 mod save;
 mod sentinel;
 mod slowlog;
+mod timing;
 mod wait;
 
 use idem_engine::{Host, Log, Node, Request, Retry, Session};
@@ -37,6 +38,7 @@ pub use self::action::ServerAction;
 use self::context::ExecUsage;
 pub use self::context::{Context, ServerState};
 use self::reply::{CommandResult, int, shorten};
+use self::timing::Sample;
 pub use self::wait::Wait;
 use crate::pubsub::Topic;
 use crate::replication::cluster::Admission;
@@ -80,9 +82,13 @@ pub fn execute<L: Log>(
             } else {
                 context.state.exec_usage =
                     (request.route.spec.id == CommandId::Exec).then(ExecUsage::default);
+                let sample = Sample::begin(node.command_stats_mut().row(request.route));
                 depends_on = node
                     .execute(session, request, log, context, out)
                     .map_err(|Retry| Blocked::Retry)?;
+                if let Some(sample) = sample {
+ sample.end(node.command_stats_mut().row(request.route));
+}
             }
             Some(request.route.full_name())
         }

@@ -20,6 +20,7 @@
 use std::time::Instant;
 
 use idem_engine::{EvictionPolicy, Node};
+use idem_protocol::command::{self, CommandId, Route};
 use idem_wal::housekeeping::Task;
 
 use super::Core;
@@ -90,6 +91,10 @@ impl Core {
     pub fn reset_statistics(&mut self) {
         self.node.reset_counters();
         self.stats.reset_totals();
+        // As in Redis, the reset is the first call of the new period.
+        let spec = command::spec(CommandId::Config);
+        let subcommand = spec.subcommand(b"resetstat");
+        self.node.command_stats_mut().row(Route { spec, subcommand }).calls = 1;
     }
 }
 

@@ -47,7 +47,8 @@ fn info() {
         "connected_slaves:0",
         "idem_acquired:1",
         "idem_records:1",
-        "db0:keys=2,expires=2,avg_ttl=0",
+        "keyspace_hits:0",
+        "keyspace_misses:1",
         "wal_epoch:1",
     ] {
         assert!(all.contains(&format!("{line}\r\n")), "{line} in\n{all}");
@@ -56,8 +57,9 @@ fn info() {
         all.contains("# Replication\r\nrole:master\r\n"),
         "the role comes first in its section"
     );
-    for same in ["INFO default", "INFO ALL", "INFO everything", "INFO all wal"] {
-        assert_eq!(text(&mut world, same).matches("\r\n# ").count(), 11, "{same}");
+    assert_eq!(text(&mut world, "INFO default").matches("\r\n# ").count(), 11);
+    for same in ["INFO default commandstats", "INFO ALL", "INFO everything", "INFO all wal"] {
+        assert_eq!(text(&mut world, same).matches("\r\n# ").count(), 12, "{same}");
     }
     assert!(text(&mut world, "INFO keyspace").starts_with("# Keyspace\r\ndb0:"));
     assert_eq!(text(&mut world, "INFO wal IDEMPOTENCY").matches("# ").count(), 2);
@@ -108,6 +110,47 @@ fn errors_are_counted_by_their_codes() {
     ];
     assert_eq!(section(&mut world, "errorstats"), expected);
     assert!(section(&mut world, "stats").contains(&"total_error_replies:7".to_owned()));
+}
+
+#[test]
+fn commandstats_separates_calls_rejections_and_failures() {
+    let mut world = World::new();
+    for line in ["IDEM k BEGIN f o 1000", "IDEM k BEGIN f o x", "IDEM k BEGIN", "IDEM k NOSUCH"] {
+        world.line(line);
+    }
+    world.log.is_full = true;
+    check_in(&mut world, "SET t v => -MISCONF");
+    let lines = section(&mut world, "commandstats");
+    let usec: u32 = lines[0].split([',', '=']).nth(3).unwrap().parse().unwrap();
+    assert!(usec > 0);
+    let time = format!("usec={usec},usec_per_call={:.2}", f64::from(usec) / 2.0);
+    let begin = format!("cmdstat_idem|begin:calls=2,{time},rejected_calls=1,failed_calls=1");
+    let set = "cmdstat_set:calls=0,usec=0,usec_per_call=0.00,rejected_calls=1,failed_calls=0";
+    assert_eq!(lines, [&begin, set]);
+}
+
+#[test]
+fn avg_ttl_covers_only_keys_with_a_deadline() {
+    let mut world = World::new();
+    for (line, minutes) in [("SET a v", 0), ("SET b v EX 600", 10), ("SET c v EX 1800", 20), ("PERSIST b", 30), ("DEL c", 0)] {
+        world.line(line);
+        let lines = section(&mut world, "keyspace");
+        let ttl_ms: u64 = lines[0].split_once(",avg_ttl=").unwrap().1.parse().unwrap();
+        assert_eq!(ttl_ms.div_ceil(60_000), minutes, "after {line}");
+    }
+}
+
+#[test]
+fn the_fragmentation_ratio_is_resident_over_used_memory() {
+    let mut world = World::new();
+    world.line("SET k v");
+    let lines = section(&mut world, "memory");
+    let number = |name: &str| -> f64 {
+        let value = lines.iter().find_map(|line| line.strip_prefix(name));
+        value.unwrap().parse().unwrap()
+    };
+    let expected = number("used_memory_rss:") / number("used_memory:");
+    assert!((number("mem_fragmentation_ratio:") - expected).abs() < 0.01);
 }
 
 /// Both ticks and INFO sample the peak.

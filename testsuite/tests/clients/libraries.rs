@@ -1,6 +1,7 @@
 //! Python and Node libraries. Each script runs with the library's default protocol and with RESP2.
 
 use idem_testsuite::clients::{Library, Protocol, ServerKind};
+use idem_testsuite::env::is_long;
 use idem_testsuite::require::skip;
 
 use super::support::{Server, redis};
@@ -45,9 +46,9 @@ fn redis_py_long_pipelines() {
         return skip(test, &reason);
     }
     let server = Server::start(test);
-    let steps = ["long_writes", "long_replays"];
+    let steps = &["long_writes", "long_replays"][..if is_long() { 2 } else { 1 }];
     Library::RedisPy
-        .run(Protocol::Default, ServerKind::Idemd, server.address(), &steps, || {})
+        .run(Protocol::Default, ServerKind::Idemd, server.address(), steps, || {})
         .unwrap_or_else(|error| panic!("{error}\nserver log:\n{}", server.idemd().stderr()));
     // The library's retries could hide a dropped connection.
     assert!(!server.idemd().stderr().contains("client dropped"));

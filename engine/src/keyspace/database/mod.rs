@@ -24,6 +24,10 @@ impl Database {
         count(self.table.len())
     }
 
+    pub(super) fn deadline_ms_avg(&self) -> u64 {
+        self.wheel.deadline_ms_avg()
+    }
+
     pub(super) fn expires(&self) -> u64 {
         self.wheel.len()
     }
@@ -217,6 +221,8 @@ impl Database {
         let with_deadline = self.iter().filter(|entry| entry.deadline_ms() != 0).count();
         assert_eq!(locations.len(), with_deadline);
         assert_eq!(self.wheel.len(), count(with_deadline));
+        let sum: u128 = self.iter().map(|entry| u128::from(entry.deadline_ms())).sum();
+        assert_eq!(u128::from(self.deadline_ms_avg()), sum / u128::from(self.expires().max(1)));
         self.entries.check(&handles);
         assert_eq!(
             self.idem_records,

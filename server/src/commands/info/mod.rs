@@ -17,7 +17,7 @@ use super::reply::CommandResult;
 
 type Section = (&'static str, fn(&mut Page, &Context<'_>, &Node));
 
-const SECTIONS: [Section; 12] = [
+const SECTIONS: [Section; 13] = [
     ("Server", sections::server),
     ("Clients", sections::clients),
     ("Memory", sections::memory),
@@ -25,6 +25,7 @@ const SECTIONS: [Section; 12] = [
     ("Stats", sections::stats),
     ("Replication", sections::replication),
     ("CPU", sections::cpu),
+    ("Commandstats", sections::commandstats),
     ("Errorstats", sections::errorstats),
     ("Cluster", sections::cluster),
     ("Keyspace", sections::keyspace),
@@ -32,14 +33,16 @@ const SECTIONS: [Section; 12] = [
     ("Wal", sections::wal),
 ];
 
-/// `INFO [section …]`. Unknown names are ignored. No name, `default`, `all` and `everything` select all sections.
+/// `INFO [section …]`. Unknown names are ignored. `all` and `everything` select all sections. As in Redis, no name and
+/// `default` omit Commandstats.
 pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &Node) -> CommandResult<'a> {
     let names = limits::names(request.args.tail(1))?;
     let is_named = |section: &str| names.iter().any(|name| is(name, section));
-    let all = names.is_empty() || ["default", "all", "everything"].into_iter().any(is_named);
+    let all = is_named("all") || is_named("everything");
+    let default = names.is_empty() || is_named("default");
     let mut page = Page::default();
     for (section, fill) in SECTIONS {
-        if all || is_named(section) {
+        if all || (default && section != "Commandstats") || is_named(section) {
             page.begin(section);
             fill(&mut page, context, node);
         }

@@ -10,6 +10,7 @@ use crate::commands::context::Context;
 use crate::procfs;
 use crate::replication::LinkState;
 use crate::replication::cluster::{NodeState, Overview};
+use crate::stats::approximate;
 
 /// The server name in HELLO and INFO.
 pub(crate) const SERVER_NAME: &str = "idemd";
@@ -51,7 +52,7 @@ pub(super) fn clients(page: &mut Page, context: &Context<'_>, _: &Node) {
     page.line("pubsub_clients", context.state.pubsub.client_count());
 }
 
-pub(super) fn memory(page: &mut Page, _: &Context<'_>, node: &Node) {
+pub(super) fn memory(page: &mut Page, context: &Context<'_>, node: &Node) {
     let process = procfs::memory();
     page.bytes("used_memory", node.used_bytes());
     page.bytes("used_memory_rss", process.resident);
@@ -68,6 +69,13 @@ pub(super) fn memory(page: &mut Page, _: &Context<'_>, node: &Node) {
         "allocator_frag_bytes",
         keyspace.held_bytes().saturating_sub(keyspace.memory_bytes()),
     );
+    let ratio = match node.used_bytes() {
+        0 => 1.0,
+        used => approximate(process.resident) / approximate(used),
+    };
+    page.line("mem_fragmentation_ratio", format_args!("{ratio:.2}"));
+    page.line("mem_fragmentation_bytes", i128::from(process.resident) - i128::from(node.used_bytes()));
+    page.line("mem_clients_normal", context.clients.buffers_bytes());
     page.line("mem_not_counted_for_evict", node.uncounted_bytes());
     page.line("idem_evictable", u8::from(limit.idem_evictable));
 }
@@ -116,6 +124,8 @@ pub(super) fn stats(page: &mut Page, context: &Context<'_>, node: &Node) {
     page.line("sync_partial_err", stats.sync_partial_err);
     page.line("expired_keys", node.counters().expired_keys);
     page.line("evicted_keys", node.counters().evicted_keys);
+    page.line("keyspace_hits", node.counters().keyspace_hits);
+    page.line("keyspace_misses", node.counters().keyspace_misses);
     page.line("pubsub_channels", context.state.pubsub.channel_count());
     page.line("pubsub_patterns", context.state.pubsub.pattern_count());
     page.line("total_error_replies", node.counters().errors.total());
@@ -251,6 +261,20 @@ pub(super) fn cpu(page: &mut Page, _: &Context<'_>, _: &Node) {
     page.line("used_cpu_user", format_args!("{user:.6}"));
 }
 
+pub(super) fn commandstats(page: &mut Page, _: &Context<'_>, node: &Node) {
+    for (name, row) in node.command_stats().iter() {
+        let usec = row.nanos.div_ceil(1000);
+        let per_call = approximate(usec) / approximate(row.calls.max(1));
+        page.line(
+            format_args!("cmdstat_{name}"),
+            format_args!(
+                "calls={},usec={usec},usec_per_call={per_call:.2},rejected_calls={},failed_calls={}",
+                row.calls, row.rejected_calls, row.failed_calls
+            ),
+        );
+    }
+}
+
 /// Error counts by code. Their sum is `total_error_replies`.
 pub(super) fn errorstats(page: &mut Page, _: &Context<'_>, node: &Node) {
     for (code, count) in node.counters().errors.iter() {
@@ -262,13 +286,14 @@ pub(super) fn cluster(page: &mut Page, _: &Context<'_>, _: &Node) {
     page.line("cluster_enabled", 0);
 }
 
-pub(super) fn keyspace(page: &mut Page, _: &Context<'_>, node: &Node) {
+pub(super) fn keyspace(page: &mut Page, context: &Context<'_>, node: &Node) {
     let keyspace = node.keyspace();
     for db in (0..=u8::MAX).filter(|db| keyspace.len(*db) > 0) {
         let (keys, expires) = (keyspace.len(db), keyspace.expires(db));
+        let ttl_ms = keyspace.ttl_ms_avg(db, context.clock.now());
         page.line(
             format_args!("db{db}"),
-            format_args!("keys={keys},expires={expires},avg_ttl=0"),
+            format_args!("keys={keys},expires={expires},avg_ttl={ttl_ms}"),
         );
     }
 }
