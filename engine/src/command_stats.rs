@@ -37,7 +37,9 @@ impl CommandStats {
     #[inline]
     pub fn row(&mut self, route: Route) -> &mut CommandStat {
         let mut subcommands = route.spec.subcommands.iter();
-        let position = route.subcommand.and_then(|sub| subcommands.position(|other| std::ptr::eq(sub, other)));
+        let position = route
+            .subcommand
+            .and_then(|sub| subcommands.position(|other| std::ptr::eq(sub, other)));
         &mut self.0[route.spec.id as usize][position.map_or(0, |position| position + 1)]
     }
 
@@ -45,7 +47,9 @@ impl CommandStats {
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, &CommandStat)> {
         command::all()
             .iter()
-            .flat_map(|spec| std::iter::once(spec.name).chain(spec.subcommands.iter().map(|sub| sub.full_name)))
+            .flat_map(|spec| {
+                std::iter::once(spec.name).chain(spec.subcommands.iter().map(|sub| sub.full_name))
+            })
             .zip(self.0.iter().flatten())
             .filter(|(_, row)| row.calls > 0 || row.rejected_calls > 0)
     }

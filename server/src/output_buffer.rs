@@ -60,10 +60,7 @@ impl OutputBuffer {
     /// Marks the bytes appended since the last mark as depending on `lsn`.
     pub fn mark(&mut self, lsn: Lsn) {
         let end = self.position();
-        assert!(
-            self.marked <= end,
-            "replies already marked were removed"
-        );
+        assert!(self.marked <= end, "replies already marked were removed");
         // A suppressed reply (CLIENT REPLY OFF) counts too, because a later reply may imply its result.
         self.highest = self.highest.max(lsn);
         if self.marked == end {

@@ -85,7 +85,10 @@ fn an_empty_buffer_releases_its_memory() {
 
 #[test]
 fn the_memory_of_a_long_pipeline_follows_its_unsent_bytes() {
-    let replies: Vec<u8> = (0..=u8::MAX).map(|byte| [byte; 20_000]).collect::<Vec<_>>().concat();
+    let replies: Vec<u8> = (0..=u8::MAX)
+        .map(|byte| [byte; 20_000])
+        .collect::<Vec<_>>()
+        .concat();
     let (mut output, mut received) = (OutputBuffer::default(), Vec::new());
     for reply in replies.chunks(20_000) {
         output.buffer().extend_from_slice(reply);

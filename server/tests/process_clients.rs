@@ -90,7 +90,9 @@ fn only_a_client_that_reads_nothing_at_the_output_limit_is_dropped() {
     client.command(&[b"SET", b"big", &vec![b'x'; VALUE_BYTES]]);
     client.expect(b"+OK\r\n");
     // A fixed receive buffer keeps the steps of the TCP window small.
-    socket2::SockRef::from(&slow.0).set_recv_buffer_size(64 << 10).unwrap();
+    socket2::SockRef::from(&slow.0)
+        .set_recv_buffer_size(64 << 10)
+        .unwrap();
     slow.send(b"MGET big big\r\nQUIT\r\n");
     below.send(b"GET big\r\nSET below 1\r\n");
     let began = Instant::now();
@@ -103,7 +105,10 @@ fn only_a_client_that_reads_nothing_at_the_output_limit_is_dropped() {
     }
     assert!(began.elapsed() >= Duration::from_secs(10));
     let line = server.logged("client-output-buffer-limit, and the client read nothing for 10 seconds");
-    assert!(line.contains(&silent.0.local_addr().unwrap().to_string()), "{line}");
+    assert!(
+        line.contains(&silent.0.local_addr().unwrap().to_string()),
+        "{line}"
+    );
     assert!(silent.rest().len() < 3 * VALUE_BYTES);
     client.check("MGET below above", "*2\r\n$1\r\n1\r\n$-1\r\n");
     assert_eq!(below.bulk().len(), VALUE_BYTES);
@@ -114,8 +119,14 @@ fn only_a_client_that_reads_nothing_at_the_output_limit_is_dropped() {
 fn a_client_that_reads_while_it_writes_may_exceed_all_limits() {
     const COMMANDS: usize = 300;
     let (_dir, server) = server(&[
-        "--client-output-buffer-limit", "16kb", "--client-query-buffer-limit", "128kb", "--proto-max-bulk-len", "128kb",
-        "--client-buffers-total", "2mb",
+        "--client-output-buffer-limit",
+        "16kb",
+        "--client-query-buffer-limit",
+        "128kb",
+        "--proto-max-bulk-len",
+        "128kb",
+        "--client-buffers-total",
+        "2mb",
     ]);
     let mut reader = server.connect();
     let mut writer = Client(reader.0.try_clone().unwrap());
@@ -322,7 +333,12 @@ fn a_pipeline_of_slow_commands_yields_to_other_clients() {
 #[test]
 fn a_client_may_write_a_whole_pipeline_before_it_reads() {
     // The requests do not fit into the query buffer, so the server must buffer the replies.
-    let (_dir, server) = server(&["--client-query-buffer-limit", "2mb", "--proto-max-bulk-len", "1mb"]);
+    let (_dir, server) = server(&[
+        "--client-query-buffer-limit",
+        "2mb",
+        "--proto-max-bulk-len",
+        "1mb",
+    ]);
     let mut client = server.connect();
     let value = vec![b'v'; 10_000];
     client.send(&encode(&[b"ECHO", &value]).repeat(6000));

@@ -213,7 +213,11 @@ fn statistics(connection: &mut impl Connection) -> Vec<String> {
     let mut lines: Vec<String> = String::from_utf8_lossy(reply.as_bytes().expect("INFO is one string"))
         .lines()
         .filter(|line| line.starts_with("keyspace_") || line.starts_with("cmdstat_"))
-        .map(|line| line.split_inclusive(',').filter(|field| !field.starts_with("usec")).collect())
+        .map(|line| {
+            line.split_inclusive(',')
+                .filter(|field| !field.starts_with("usec"))
+                .collect()
+        })
         .collect();
     lines.sort();
     lines
@@ -226,7 +230,9 @@ fn random_commands_are_counted_as_redis_counts_them() {
         Ok(redis) => redis,
         Err(reason) => return skip("random_commands_are_counted_as_redis_counts_them", &reason),
     };
-    let options = IdemdOptions::default().option("appendfsync", "no").option("wal-segment-bytes", "1mb");
+    let options = IdemdOptions::default()
+        .option("appendfsync", "no")
+        .option("wal-segment-bytes", "1mb");
     let mut server = ServerTarget::start(&dirs[1].data(), options);
     let (mut ours, mut theirs) = (server.connect(), redis.connect());
     let seed = seed(20_261_225);
@@ -247,6 +253,10 @@ fn random_commands_are_counted_as_redis_counts_them() {
             call(&mut ours, words);
             call(&mut theirs, words);
         }
-        assert_eq!(statistics(&mut ours), statistics(&mut theirs), "seed {seed}: {commands:?}");
+        assert_eq!(
+            statistics(&mut ours),
+            statistics(&mut theirs),
+            "seed {seed}: {commands:?}"
+        );
     }
 }

@@ -183,7 +183,8 @@ impl Node {
         if budget.is_some_and(|budget| !budget.admits(&reply, out)) {
             reply = Reply::error(REPLIES_TOO_LARGE);
         }
-        self.command_stats.count(request.route, ErrorCode::of_reply(&reply));
+        self.command_stats
+            .count(request.route, ErrorCode::of_reply(&reply));
         self.reply(session, &reply, out);
         depends_on
     }

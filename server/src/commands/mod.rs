@@ -87,8 +87,8 @@ pub fn execute<L: Log>(
                     .execute(session, request, log, context, out)
                     .map_err(|Retry| Blocked::Retry)?;
                 if let Some(sample) = sample {
- sample.end(node.command_stats_mut().row(request.route));
-}
+                    sample.end(node.command_stats_mut().row(request.route));
+                }
             }
             Some(request.route.full_name())
         }

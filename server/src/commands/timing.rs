@@ -21,7 +21,10 @@ impl Sample {
     /// Starts timing if the next call of the command belongs to the sample.
     pub(super) fn begin(row: &CommandStat) -> Option<Sample> {
         let call = row.calls + 1;
-        (weight(call) > 0).then(|| Sample { began: boot_time(), call })
+        (weight(call) > 0).then(|| Sample {
+            began: boot_time(),
+            call,
+        })
     }
 
     /// Adds the time, unless the command was rejected or only queued.

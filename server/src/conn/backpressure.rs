@@ -39,11 +39,18 @@ impl Backpressure {
     /// Whether the next command may run. `query_bytes` is the input that is not executed yet.
     pub(super) fn has_room(&self, unsent_bytes: usize, query_bytes: usize, limits: &ClientLimits) -> bool {
         unsent_bytes <= limits.output_bytes
-            && (unsent_bytes <= AHEAD_BYTES || self.is_stalled || query_bytes >= AHEAD_BYTES.min(limits.query_bytes))
+            && (unsent_bytes <= AHEAD_BYTES
+                || self.is_stalled
+                || query_bytes >= AHEAD_BYTES.min(limits.query_bytes))
     }
 
     /// Sends released replies and returns their size. Reads the clock only if the socket is full.
-    pub(super) fn send(&mut self, stream: &TcpStream, output: &mut OutputBuffer, limits: &ClientLimits) -> io::Result<usize> {
+    pub(super) fn send(
+        &mut self,
+        stream: &TcpStream,
+        output: &mut OutputBuffer,
+        limits: &ClientLimits,
+    ) -> io::Result<usize> {
         let mut sent = socket::send(stream, output)?;
         // A reply that waits for the log or for replicas is not the client's fault.
         let is_refused = !output.sendable().is_empty();

@@ -268,7 +268,9 @@ impl Connection {
                 core.state.replication.waiters.insert(self.client.id);
             }
         }
-        let sent = self.backpressure.send(&self.socket.stream, &mut self.output, &self.limits)?;
+        let sent = self
+            .backpressure
+            .send(&self.socket.stream, &mut self.output, &self.limits)?;
         if sent > 0 {
             self.client.note_stuck(false);
             add(&self.shard.traffic.output, sent);
@@ -295,7 +297,9 @@ impl Connection {
         if waiting > self.limits.output_bytes {
             return Some(DropReason::OutputLimit);
         }
-        self.backpressure.has_timed_out().then_some(DropReason::OutputFull)
+        self.backpressure
+            .has_timed_out()
+            .then_some(DropReason::OutputFull)
     }
 
     fn record_buffers(&self, input_bytes: usize, output_bytes: usize) {

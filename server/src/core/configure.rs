@@ -94,7 +94,10 @@ impl Core {
         // As in Redis, the reset is the first call of the new period.
         let spec = command::spec(CommandId::Config);
         let subcommand = spec.subcommand(b"resetstat");
-        self.node.command_stats_mut().row(Route { spec, subcommand }).calls = 1;
+        self.node
+            .command_stats_mut()
+            .row(Route { spec, subcommand })
+            .calls = 1;
     }
 }
 

@@ -58,7 +58,12 @@ fn info() {
         "the role comes first in its section"
     );
     assert_eq!(text(&mut world, "INFO default").matches("\r\n# ").count(), 11);
-    for same in ["INFO default commandstats", "INFO ALL", "INFO everything", "INFO all wal"] {
+    for same in [
+        "INFO default commandstats",
+        "INFO ALL",
+        "INFO everything",
+        "INFO all wal",
+    ] {
         assert_eq!(text(&mut world, same).matches("\r\n# ").count(), 12, "{same}");
     }
     assert!(text(&mut world, "INFO keyspace").starts_with("# Keyspace\r\ndb0:"));
@@ -115,7 +120,12 @@ fn errors_are_counted_by_their_codes() {
 #[test]
 fn commandstats_separates_calls_rejections_and_failures() {
     let mut world = World::new();
-    for line in ["IDEM k BEGIN f o 1000", "IDEM k BEGIN f o x", "IDEM k BEGIN", "IDEM k NOSUCH"] {
+    for line in [
+        "IDEM k BEGIN f o 1000",
+        "IDEM k BEGIN f o x",
+        "IDEM k BEGIN",
+        "IDEM k NOSUCH",
+    ] {
         world.line(line);
     }
     world.log.is_full = true;
@@ -132,7 +142,13 @@ fn commandstats_separates_calls_rejections_and_failures() {
 #[test]
 fn avg_ttl_covers_only_keys_with_a_deadline() {
     let mut world = World::new();
-    for (line, minutes) in [("SET a v", 0), ("SET b v EX 600", 10), ("SET c v EX 1800", 20), ("PERSIST b", 30), ("DEL c", 0)] {
+    for (line, minutes) in [
+        ("SET a v", 0),
+        ("SET b v EX 600", 10),
+        ("SET c v EX 1800", 20),
+        ("PERSIST b", 30),
+        ("DEL c", 0),
+    ] {
         world.line(line);
         let lines = section(&mut world, "keyspace");
         let ttl_ms: u64 = lines[0].split_once(",avg_ttl=").unwrap().1.parse().unwrap();

@@ -1,7 +1,7 @@
 //! Python and Node libraries. Each script runs with the library's default protocol and with RESP2.
 
 use idem_testsuite::clients::{Library, Protocol, ServerKind};
-use idem_testsuite::env::is_long;
+use idem_testsuite::hostile::is_long;
 use idem_testsuite::require::skip;
 
 use super::support::{Server, redis};
@@ -48,7 +48,13 @@ fn redis_py_long_pipelines() {
     let server = Server::start(test);
     let steps = &["long_writes", "long_replays"][..if is_long() { 2 } else { 1 }];
     Library::RedisPy
-        .run(Protocol::Default, ServerKind::Idemd, server.address(), steps, || {})
+        .run(
+            Protocol::Default,
+            ServerKind::Idemd,
+            server.address(),
+            steps,
+            || {},
+        )
         .unwrap_or_else(|error| panic!("{error}\nserver log:\n{}", server.idemd().stderr()));
     // The library's retries could hide a dropped connection.
     assert!(!server.idemd().stderr().contains("client dropped"));

@@ -83,7 +83,9 @@ fn output_limits_apply_to_existing_connections() {
     });
     assert_eq!(other.info("keyspace_hits"), 1);
     must_set(&mut other, &[("client-output-buffer-limit", "64mb")]);
-    wait_until("the waiting commands have run", || other.info("keyspace_hits") == 3);
+    wait_until("the waiting commands have run", || {
+        other.info("keyspace_hits") == 3
+    });
     for _ in 0..3 {
         assert_eq!(
             slow.receive().expect("the server replies"),

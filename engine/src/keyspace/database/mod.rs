@@ -222,7 +222,10 @@ impl Database {
         assert_eq!(locations.len(), with_deadline);
         assert_eq!(self.wheel.len(), count(with_deadline));
         let sum: u128 = self.iter().map(|entry| u128::from(entry.deadline_ms())).sum();
-        assert_eq!(u128::from(self.deadline_ms_avg()), sum / u128::from(self.expires().max(1)));
+        assert_eq!(
+            u128::from(self.deadline_ms_avg()),
+            sum / u128::from(self.expires().max(1))
+        );
         self.entries.check(&handles);
         assert_eq!(
             self.idem_records,
