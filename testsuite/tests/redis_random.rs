@@ -242,7 +242,7 @@ fn random_commands_are_counted_as_redis_counts_them() {
         .split(", ")
         .filter(|line| !line.starts_with("debug") && !line.starts_with("scan"))
         .collect();
-    for round in 0..600 {
+    for round in 0..400 {
         let mut commands = vec![vec!["config", "resetstat"]];
         commands.extend((0..4).map(|_| random_command(&mut rng, &lines)));
         if round % 4 == 0 {

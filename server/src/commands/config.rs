@@ -77,8 +77,14 @@ fn get<'a>(patterns: Args<'a>, config: &'a Configuration) -> Reply<'a> {
                 Some(glob) => glob.matches(name.as_bytes()),
             };
             if matches {
+                // redis_exporter sends `CONFIG GET *`, and crashes unless this value has Redis's four words.
+                let value = if !exact && *name == "client-output-buffer-limit" {
+                    Reply::Owned(format!("normal {value} 0 0").into_bytes())
+                } else {
+                    Reply::text(value)
+                };
                 let name = if exact { pattern } else { name.as_bytes() };
-                found.push((Reply::Bulk(name), Reply::text(value)));
+                found.push((Reply::Bulk(name), value));
             }
             !matches
         });

@@ -162,6 +162,7 @@ fn config_set_accepts_the_same_values_as_a_start() {
     let server = Idemd::start(&dir.data(), &small_segments());
     let mut client = server.client();
     let initial = get(&mut client, "*");
+    assert_eq!(initial["client-output-buffer-limit"], "normal 67108864 0 0");
     let named: Vec<&str> = TABLE.iter().map(|row| row.0).collect();
     for row in OPTIONS {
         assert_eq!(named.contains(&row.name), row.at_run_time, "{}", row.name);

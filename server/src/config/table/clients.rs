@@ -55,9 +55,13 @@ pub(super) const CLIENT_OUTPUT_BUFFER_LIMIT: OptionRow = OptionRow {
     kind: Kind::Size,
     at_run_time: true,
     set: |options, text| {
+        // `CONFIG GET *` shows the size in Redis's notation, and scripts set what they have read.
+        let size = text
+            .strip_prefix("normal ")
+            .and_then(|rest| rest.strip_suffix(" 0 0"));
         set_size(
             &mut options.client_output_buffer_limit,
-            text,
+            size.unwrap_or(text),
             16 << 10,
             BUFFER_BYTES_MAX,
         )
