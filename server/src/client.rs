@@ -27,7 +27,7 @@ pub const PARTIAL_AFTER: Duration = Duration::from_secs(60);
 /// The reason why the server closes a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DropReason {
-    /// More queued Pub/Sub messages than `client-output-buffer-limit`.
+    /// A subscriber's messages and unsent replies exceed `client-output-buffer-limit`.
     OutputLimit,
     /// The client read nothing for [`FULL_AFTER`] while its replies exceeded `client-output-buffer-limit`.
     OutputFull,

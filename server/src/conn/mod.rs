@@ -294,7 +294,8 @@ impl Connection {
             .note_sizes(self.input.bytes().len(), self.output.unsent_bytes() + waiting);
         let input_bytes = self.input.memory_bytes() + self.decoder.held_bytes() + kept;
         self.record_buffers(input_bytes, self.output.memory_bytes() + waiting);
-        if waiting > self.limits.output_bytes {
+        // Backpressure cannot limit messages, because publishers never wait.
+        if waiting > 0 && self.output.unsent_bytes() + waiting > self.limits.output_bytes {
             return Some(DropReason::OutputLimit);
         }
         self.backpressure
