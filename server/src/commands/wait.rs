@@ -13,6 +13,11 @@ use idem_replica::members::Members;
 
 use crate::client_state::Quorum;
 
+// An error starts with the text of Redis, which clients may compare, and ends with one of these ranges.
+const LOCAL_RANGE: &str = "numlocal must be 0 or 1";
+const REPLICAS_RANGE: &str = "numreplicas must be 0 or more";
+const TIMEOUT_RANGE: &str = "use 0 (no limit) or more milliseconds";
+
 /// A WAIT or WAITAOF command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wait {
@@ -24,15 +29,19 @@ pub struct Wait {
 
 impl Wait {
     pub(super) fn parse(request: Request<'_>) -> Result<Wait, Text> {
-        let number = |index| parse_i64(request.arg(index)).ok_or_else(errors::not_an_integer);
+        let number = |index, range| {
+            parse_i64(request.arg(index)).ok_or_else(|| format!("{}: {range}", errors::not_an_integer()))
+        };
         let is_aof = request.route.spec.id == CommandId::Waitaof;
-        let local = match is_aof.then(|| number(1)).transpose()? {
+        let local = match is_aof.then(|| number(1, LOCAL_RANGE)).transpose()? {
             local @ (None | Some(0 | 1)) => local.map(|local| local == 1),
-            Some(_) => return Err("ERR value is out of range: numlocal must be 0 or 1".into()),
+            Some(_) => return Err(format!("ERR value is out of range: {LOCAL_RANGE}").into()),
         };
         let at = 1 + usize::from(is_aof);
-        let replicas = match usize::try_from(number(at)?) {
-            Err(_) if is_aof => return Err("ERR value is out of range, must be positive".into()),
+        let replicas = match usize::try_from(number(at, REPLICAS_RANGE)?) {
+            Err(_) if is_aof => {
+                return Err(format!("ERR value is out of range, must be positive: {REPLICAS_RANGE}").into());
+            }
             replicas => replicas.unwrap_or(0),
         };
         Ok(Wait {
@@ -74,7 +83,8 @@ pub(super) fn parse_durability(request: Request<'_>) -> Result<Option<Quorum>, T
 }
 
 fn parse_timeout(text: &[u8]) -> Result<Option<Duration>, Text> {
-    let ms = parse_i64(text).ok_or("ERR timeout is not an integer or out of range")?;
-    let ms = u64::try_from(ms).map_err(|_| "ERR timeout is negative")?;
+    let ms = parse_i64(text)
+        .ok_or_else(|| format!("ERR timeout is not an integer or out of range: {TIMEOUT_RANGE}"))?;
+    let ms = u64::try_from(ms).map_err(|_| format!("ERR timeout is negative: {TIMEOUT_RANGE}"))?;
     Ok((ms > 0).then(|| Duration::from_millis(ms)))
 }

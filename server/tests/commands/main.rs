@@ -7,5 +7,6 @@ mod config;
 mod info;
 mod monitoring;
 mod pubsub;
+mod ranges;
 mod session;
 mod support;
