@@ -169,7 +169,8 @@ impl Library {
         command
     }
 
-    fn interpreter(self) -> Command {
+    /// The interpreter, with the installed library on its search path.
+    pub fn interpreter(self) -> Command {
         let (directory, _, program) = self.installation();
         let directory = packages().join(directory);
         let mut command = Command::new(program);

@@ -5,6 +5,7 @@
 //! * Absolute paths are mapped into a temporary directory.
 //! * `<!-- log: torn, clean at /backup/idemd -->` installs fixtures for the next block. Without such a comment, a block
 //!   continues with the files of the previous one.
+//! * The `sh` block needs a server. `testsuite/tests/clients/runbook.rs` runs it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -52,7 +53,8 @@ fn parse(text: &str) -> Result<Vec<Block>, String> {
     let mut blocks = Vec::new();
     let mut logs = None;
     let mut open: Option<Block> = None;
-    for (index, line) in text.lines().enumerate() {
+    let mut lines = text.lines().enumerate();
+    while let Some((index, line)) = lines.next() {
         let number = index + 1;
         let Some(block) = &mut open else {
             if let Some(comment) = line.strip_prefix("<!-- log: ") {
@@ -65,6 +67,10 @@ fn parse(text: &str) -> Result<Vec<Block>, String> {
                     logs: logs.take(),
                     commands: Vec::new(),
                 });
+            } else if line == "```sh" {
+                lines
+                    .find(|(_, line)| *line == "```")
+                    .ok_or("a block is not closed")?;
             } else if line.starts_with("```") {
                 return Err(format!("line {number}: a block that nothing tests"));
             }

@@ -14,4 +14,5 @@ mod program;
 mod redis_benchmark;
 mod redis_cli;
 mod redis_rs;
+mod runbook;
 mod support;

@@ -1,0 +1,95 @@
+#!/usr/bin/env python3
+"""Resolves abandoned operations. Reads the output of `walctl pending --json` on stdin. Requires redis-py.
+
+PROVIDER is your program. It runs once per abandoned operation, with the key's exact bytes on stdin and the database
+number in IDEM_DB. It exits with 0 within 30 seconds and prints one of these lines first:
+
+  done      The work took effect. All bytes after this line are stored as the result.
+  not-done  The work did not take effect.
+
+After any other output or exit code, the operation stays pending, and this script exits with 1.
+"""
+
+import argparse
+import json
+import os
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import redis
+
+PARALLEL_CALLS = 8
+TIMEOUT_SECONDS = 30
+
+
+def unescape(text):
+    """Reverses walctl's notation for backslashes and binary bytes."""
+    return text.encode().decode("unicode_escape").encode("latin-1")
+
+
+def resolve(operation, server, options):
+    key, fingerprint, owner = (unescape(operation[name]) for name in ("key", "fingerprint", "owner"))
+    try:
+        # Clients choose the keys, so a key must never reach a shell or a command line.
+        answer = subprocess.run(
+            options.provider,
+            input=key,
+            env={**os.environ, "IDEM_DB": str(operation["db"])},
+            stdout=subprocess.PIPE,
+            timeout=TIMEOUT_SECONDS,
+            check=True,
+        )
+        verdict, _, result = answer.stdout.partition(b"\n")
+        # The owner token protects a newer attempt: the server replies 0 if the record has changed.
+        if verdict == b"done":
+            stored = server.execute_command("IDEM", key, "COMPLETE", fingerprint, owner, result)
+            return "completed" if stored else "changed"
+        if verdict != b"not-done":
+            return "unknown"
+        if not options.abort:
+            return "not-done"
+        return "aborted" if server.execute_command("IDEM", key, "ABORT", fingerprint, owner) else "changed"
+    except (OSError, subprocess.SubprocessError, redis.RedisError) as error:
+        print(f"{json.dumps(operation['key'])}: {error}", file=sys.stderr)
+        return "unknown"
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--host", default="127.0.0.1", help="the primary's host (default: %(default)s)")
+    parser.add_argument("--port", type=int, default=6379, help="the primary's port (default: %(default)s)")
+    parser.add_argument(
+        "--abort",
+        action="store_true",
+        help="let work that is not done run again. ABORT does not stop the old worker: it must be unable to act, "
+        "or the provider must deduplicate by key",
+    )
+    parser.add_argument("provider", metavar="PROVIDER", nargs="+", help="a program and its arguments")
+    options = parser.parse_args()
+
+    def connect(db):
+        return redis.Redis(options.host, options.port, db, socket_timeout=TIMEOUT_SECONDS)
+
+    pending = [json.loads(line) for line in sys.stdin.buffer]
+    # A hold ends by the server's clock. BEGIN is not used as the check, because it could acquire an expired key.
+    try:
+        seconds, microseconds = connect(0).time()
+    except redis.RedisError as error:
+        sys.exit(f"cannot read the server's time: {error}")
+    now_ms = seconds * 1000 + microseconds // 1000
+    abandoned = [op for op in pending if op["hold_until_ms"] is not None and op["hold_until_ms"] <= now_ms]
+    servers = {db: connect(db) for db in {op["db"] for op in abandoned}}
+
+    unresolved = 0
+    with ThreadPoolExecutor(PARALLEL_CALLS) as pool:
+        outcomes = pool.map(lambda op: resolve(op, servers[op["db"]], options), abandoned)
+        for operation, outcome in zip(abandoned, outcomes):
+            print(outcome, operation["db"], json.dumps(operation["key"]), flush=True)
+            unresolved += outcome in ("unknown", "not-done")
+    print(f"{len(pending)} pending, {len(abandoned)} abandoned, {unresolved} unresolved")
+    return 1 if unresolved else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
