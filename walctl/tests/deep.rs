@@ -45,7 +45,14 @@ fn put(key: &[u8], state: IdemState, deadline_ms: u64) -> Record<'_> {
 #[test]
 fn invalid_transitions_are_reported_with_location_and_key() {
     use IdemState::{Aborted, Completed, Pending};
+    let held = |ms| IdemState::Held {
+        until_ms: START_MS + ms,
+    };
     for (kind, state, deadline, known) in [
+        ("hold_out_of_bounds", held(2), 9_000, None),
+        ("hold_out_of_bounds", held(9_001), 9_000, None),
+        ("begun_while_live", held(3), 9_000, Some(Pending)),
+        ("deadline_out_of_bounds", held(3), 604_800_003, None),
         ("begun_while_live", Pending, 9_000, Some(Pending)),
         ("begun_while_live", Pending, 9_000, Some(Completed)),
         ("completed_without_pending", Completed, 9_000, None),

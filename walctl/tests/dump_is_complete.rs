@@ -97,7 +97,10 @@ impl Generator {
                 key,
                 fields: Strings::from(&FIELDS[..]),
             },
-            4 => idem(key, deadline_ms, IdemState::Pending, b"fp", b"owner", b""),
+            4 => {
+                let state = IdemState::pending((rng.below(2) == 0).then_some(START_MS + deadline_ms));
+                idem(key, deadline_ms, state, b"fp", b"owner", b"")
+            }
             5 => idem(
                 key,
                 deadline_ms,

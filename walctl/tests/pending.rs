@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use idem_protocol::idem::IdemState::{Aborted, Completed};
+use idem_protocol::idem::IdemState::{Aborted, Completed, Held};
 use idem_protocol::wal::{Record, SubRecords};
 use serde_json::{Value, json};
 
@@ -74,4 +74,41 @@ fn keys_and_tokens_are_quoted_for_redis_cli() {
     let text = stdout(&Sandbox::copy_of(&log).run("pending data", 0));
     assert_contains(&text, r#" "a b" "#);
     assert_contains(&text, r#"fingerprint "\xff\"\\"  owner "it's""#);
+}
+
+#[test]
+fn a_hold_is_shown_by_every_command_and_survives_a_restore() {
+    let held = |key, until_ms| idem(key, 9_000, Held { until_ms }, b"fp", b"owner", b"");
+    let until_ms = START_MS + 2;
+    let mut log = TestLog::new(0);
+    log.group(&[
+        (1, 0, held(b"k", until_ms)),
+        (1, 0, held(b"done", until_ms)),
+        (1, 0, held(b"freed", START_MS + 9_000)),
+        (5, 0, idem(b"done", 9_000, Completed, b"fp", b"owner", b"")),
+        (5, 0, idem(b"freed", 9_000, Aborted, b"fp", b"owner", b"")),
+    ]);
+    let sandbox = Sandbox::copy_of(&log);
+    sandbox.run("verify data --deep", 0);
+    sandbox.run("restore data --into new", 0);
+    for command in [
+        "pending data",
+        "pending new",
+        "dump data --key k",
+        "history data k",
+        "replay new --key k",
+    ] {
+        assert_eq!(
+            sandbox.column(command, 0, "hold_until_ms"),
+            [until_ms],
+            "{command}"
+        );
+        assert_contains(&stdout(&sandbox.run(command, 0)), "held until 20");
+    }
+    assert_eq!(sandbox.column("pending data", 0, "since_ms"), [START_MS + 1]);
+    let begun = sandbox.json("history data k", 0);
+    assert_eq!(
+        json!([begun["event"], begun["state"], begun["result_bytes"]]),
+        json!(["acquired", "pending", 0])
+    );
 }

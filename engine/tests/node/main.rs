@@ -7,6 +7,7 @@ mod contract;
 mod eviction;
 mod group;
 mod hashes;
+mod hold;
 mod keys;
 mod limits;
 mod log_bound;

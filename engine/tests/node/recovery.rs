@@ -29,6 +29,7 @@ fn command() -> impl Strategy<Value = String> {
         1 => key().prop_map(|k| format!("PERSIST {k}")),
         1 => key().prop_map(|k| format!("DEL {k}")),
         2 => (key(), ttl()).prop_map(|(k, t)| format!("IDEM {k} BEGIN f o {t}")),
+        1 => (key(), ttl()).prop_map(|(k, t)| format!("IDEM {k} BEGIN f o {t} HOLD 1")),
         1 => key().prop_map(|k| format!("HSET {k} f v")),
         2 => (0..3_u8).prop_map(|db| format!("SELECT {db}")),
         1 => Just("FLUSHDB".to_owned()),
