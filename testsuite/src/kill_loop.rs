@@ -38,6 +38,8 @@ pub struct Summary {
     pub unknown: u64,
     /// Reads that returned a value.
     pub observed: u64,
+    /// BEGINs that replied `abandoned`.
+    pub abandoned: u64,
     /// Starts that were killed before they were ready, or shortly after.
     pub killed_starts: u64,
 }
@@ -163,6 +165,7 @@ pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Summary, Str
     summary.acknowledged = clients.writers.iter().map(|writer| writer.acknowledged).sum();
     summary.unknown = clients.writers.iter().map(|writer| writer.unknown).sum();
     summary.observed = clients.reader.observed;
+    summary.abandoned = clients.oracle.shared.abandoned();
     Ok(summary)
 }
 

@@ -16,6 +16,11 @@ fn check(policy: Policy, seed: u64) {
                 summary.acknowledged > 100 * summary.cycles,
                 "too few writes were acknowledged: {summary:?}"
             );
+            // A short run on a busy machine may see no abandoned operation.
+            assert!(
+                summary.abandoned > 0 || summary.acknowledged < 6000,
+                "no hold has ended: {summary:?}"
+            );
         }
         Err(violation) => panic!("{violation}"),
     }

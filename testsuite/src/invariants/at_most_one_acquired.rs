@@ -2,7 +2,7 @@
 //!
 //! The per-writer oracle cannot check this, because it covers only keys with a single writer. All writers send BEGIN
 //! for the keys tracked here. These keys are never aborted and outlive the test, so they only move *absent → pending →
-//! completed*. No reply may show an earlier stage than a previous reply did, even across crashes.
+//! abandoned → completed*. No reply may show an earlier stage than a previous reply did, even across crashes.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -14,6 +14,10 @@ pub enum Observation {
     Acquired(String),
     /// `pending`
     Pending,
+    /// `pending` to a BEGIN with HOLD: the hold has not ended.
+    Held,
+    /// `abandoned`, with the owner and the end of the hold in Unix ms.
+    Abandoned(String, u64),
     /// `completed` with this result, or COMPLETE answered 1.
     Completed(Vec<u8>),
 }
@@ -32,6 +36,8 @@ pub struct Stage {
     pub owner: Option<String>,
     /// Whether any reply showed that the key exists.
     pub begun: bool,
+    /// The owner and the end of the hold, if a reply was `abandoned`.
+    pub abandoned: Option<(String, u64)>,
     /// The result, if a reply showed one.
     pub result: Option<Vec<u8>>,
 }
@@ -61,9 +67,20 @@ impl History {
                 }
                 stage.owner = Some(owner);
             }
-            Observation::Pending => {
-                if before.result.is_some() {
-                    return Err(format!("{key} was completed, and then pending"));
+            Observation::Pending | Observation::Held | Observation::Abandoned(..)
+                if before.result.is_some() =>
+            {
+                return Err(format!("{key} was completed, and then pending"));
+            }
+            Observation::Held if before.abandoned.is_some() => {
+                return Err(format!("{key} was abandoned, and then held"));
+            }
+            Observation::Pending | Observation::Held => {}
+            Observation::Abandoned(owner, since_ms) => {
+                let hold = (owner, since_ms);
+                let first = stage.abandoned.get_or_insert_with(|| hold.clone());
+                if *first != hold {
+                    return Err(format!("{key} has two holds: {first:?} and {hold:?}"));
                 }
             }
             Observation::Completed(result) => {
@@ -72,6 +89,11 @@ impl History {
                 }
                 stage.result = Some(result);
             }
+        }
+        if let (Some(owner), Some((other, _))) = (&stage.owner, &stage.abandoned)
+            && owner != other
+        {
+            return Err(format!("{key} was acquired by {owner}, and abandoned by {other}"));
         }
         stage.begun = true;
         Ok(())
@@ -98,6 +120,23 @@ mod tests {
             (Err(found), Some(expected)) => assert!(found.contains(expected), "{found}"),
             (found, expected) => panic!("{found:?} instead of {expected:?} for {observed:?}"),
         }
+    }
+
+    #[test]
+    fn an_abandoned_reply_is_final_until_the_completion() {
+        let abandoned = |since_ms| (true, Observation::Abandoned("a".into(), since_ms));
+        let completed = (true, Observation::Completed(Vec::new()));
+        check(
+            &[abandoned(5), (false, Observation::Held), completed.clone()],
+            None,
+        );
+        check(&[abandoned(5), (true, Observation::Held)], Some("then held"));
+        check(&[abandoned(5), abandoned(6)], Some("two holds"));
+        check(&[completed, abandoned(5)], Some("was completed"));
+        check(
+            &[(true, Observation::Acquired("b".into())), abandoned(5)],
+            Some("abandoned by a"),
+        );
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use idem_protocol::idem::IdemRecord;
 use idem_protocol::resp::value::Value;
 
 use super::error::{WorkError, is_misconf};
@@ -14,6 +15,8 @@ use crate::rng::Rng;
 const CONTENDED_KEYS: u64 = 2;
 const FINGERPRINT: &[u8] = b"shared";
 const TTL_MS: &[u8] = b"604800000";
+/// Short enough that holds end between two kills.
+const HOLD_MS_MAX: u64 = 3;
 
 /// The shared keys of one run. They are never aborted and outlive it.
 #[derive(Debug, Default)]
@@ -22,10 +25,16 @@ pub struct SharedKeys {
     /// The number of the first contended key. No key beyond the contended ones has been begun.
     newest: AtomicU64,
     attempts: AtomicU64,
+    abandoned: AtomicU64,
 }
 
 impl SharedKeys {
-    /// Sends BEGIN, and usually COMPLETE after `acquired`. Some keys stay pending on purpose.
+    /// The number of `abandoned` replies so far.
+    pub fn abandoned(&self) -> u64 {
+        self.abandoned.load(Ordering::SeqCst)
+    }
+
+    /// Sends BEGIN with HOLD, and usually COMPLETE after `acquired` or `abandoned`. Some keys stay pending on purpose.
     pub(super) fn work(&self, client: &mut Client, rng: &mut Rng, writer: usize) -> Result<(), WorkError> {
         let newest = self.newest.load(Ordering::SeqCst);
         let number = if rng.below(4) == 0 {
@@ -33,6 +42,16 @@ impl SharedKeys {
         } else {
             newest + rng.below(CONTENDED_KEYS)
         };
+        self.attempt(client, rng, writer, number)
+    }
+
+    fn attempt(
+        &self,
+        client: &mut Client,
+        rng: &mut Rng,
+        writer: usize,
+        number: u64,
+    ) -> Result<(), WorkError> {
         let key = name(number);
         let owner = format!("s{writer}-{}", self.attempts.fetch_add(1, Ordering::SeqCst));
         let before = self.history.before(&key);
@@ -43,25 +62,37 @@ impl SharedKeys {
             FINGERPRINT,
             owner.as_bytes(),
             TTL_MS,
+            b"HOLD",
+            rng.between(1, HOLD_MS_MAX).to_string().as_bytes(),
         ])?;
         if is_misconf(&reply) {
             return Err(WorkError::Refused);
         }
         let observed = parse_begin_reply(&reply, &owner)
             .ok_or_else(|| WorkError::Violation(format!("BEGIN {key}: {}", truncated(&reply))))?;
-        let acquired = matches!(observed, Observation::Acquired(_));
         self.history
-            .record(&key, &before, observed)
+            .record(&key, &before, observed.clone())
             .map_err(WorkError::Violation)?;
-        if !acquired {
+        if !matches!(observed, Observation::Acquired(_)) {
             self.newest.fetch_max(number + 1, Ordering::SeqCst);
-            return Ok(());
         }
-        if rng.below(3) == 0 {
-            return Ok(());
+        if matches!(observed, Observation::Abandoned(..)) {
+            self.abandoned.fetch_add(1, Ordering::SeqCst);
         }
+        match observed {
+            Observation::Acquired(owner) | Observation::Abandoned(owner, _) if rng.below(3) > 0 => {
+                self.complete(client, &key, &owner)
+            }
+            // This retry arrives close to the end of the hold.
+            Observation::Acquired(_) => self.attempt(client, rng, writer, number),
+            _ => Ok(()),
+        }
+    }
+
+    /// The result depends only on the owner, so every writer that completes in its name must get `1`.
+    fn complete(&self, client: &mut Client, key: &str, owner: &str) -> Result<(), WorkError> {
         let result = format!("result of {owner}").into_bytes();
-        let before = self.history.before(&key);
+        let before = self.history.before(key);
         let reply = client.call(&[
             b"IDEM",
             key.as_bytes(),
@@ -80,7 +111,7 @@ impl SharedKeys {
             )));
         }
         self.history
-            .record(&key, &before, Observation::Completed(result))
+            .record(key, &before, Observation::Completed(result))
             .map_err(WorkError::Violation)
     }
 
@@ -112,6 +143,10 @@ impl SharedKeys {
                     }
                     let observed = if completed {
                         Observation::Completed(result)
+                    } else if before.abandoned.is_some() {
+                        let until_ms =
+                            hold_until_ms(&get).ok_or_else(|| format!("{key} has lost its hold"))?;
+                        Observation::Abandoned(owner, until_ms)
                     } else {
                         Observation::Pending
                     };
@@ -127,11 +162,23 @@ fn name(number: u64) -> String {
     format!("shared:{number}")
 }
 
+fn hold_until_ms(stored: &Value) -> Option<u64> {
+    IdemRecord::decode_stored(stored.as_bytes()?)
+        .ok()?
+        .state
+        .hold_until_ms()
+}
+
 fn parse_begin_reply(reply: &Value, owner: &str) -> Option<Observation> {
     let items = reply.as_items()?;
+    let text = |index: usize| str::from_utf8(items[index].as_bytes()?).ok();
     match (items.first()?.as_bytes()?, items.len()) {
         (b"acquired", 1) => Some(Observation::Acquired(owner.to_owned())),
-        (b"pending", 1) => Some(Observation::Pending),
+        (b"pending", 1) => Some(Observation::Held),
+        (b"abandoned", 3) => Some(Observation::Abandoned(
+            text(1)?.to_owned(),
+            text(2)?.parse().ok()?,
+        )),
         (b"completed", 2) => Some(Observation::Completed(items[1].as_bytes()?.to_vec())),
         _ => None,
     }
