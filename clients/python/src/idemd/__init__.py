@@ -1,0 +1,60 @@
+"""Runs an operation once, with the idemd server. README.md is the manual.
+
+    Executor, AsyncExecutor ─┐                ┌─▶ Store: one command, never resent
+                             ├─▶ Operations ──┤      ▲
+    asgi.Policy ─────────────┘                └─▶ Settler: repeats COMPLETE and ABORT in a thread
+
+The rules are coroutines and exist once. `_runtime` runs them with or without an event loop.
+"""
+
+from ._codec import Codec, digest
+from ._errors import (
+    AbandonedError,
+    ConflictError,
+    HoldExpiredError,
+    NotCompleted,
+    NotStoredError,
+    PendingError,
+    StoreError,
+    UnsettledError,
+)
+from ._executor import AsyncExecutor, Executor
+from ._outcomes import (
+    Abandoned,
+    Acquired,
+    Completed,
+    Conflict,
+    Executed,
+    Outcome,
+    Pending,
+    Replayed,
+    Resolution,
+    RunAgain,
+)
+from ._store import Store
+
+__all__ = [
+    "Abandoned",
+    "AbandonedError",
+    "Acquired",
+    "AsyncExecutor",
+    "Codec",
+    "Completed",
+    "Conflict",
+    "ConflictError",
+    "Executed",
+    "Executor",
+    "HoldExpiredError",
+    "NotCompleted",
+    "NotStoredError",
+    "Outcome",
+    "Pending",
+    "PendingError",
+    "Replayed",
+    "Resolution",
+    "RunAgain",
+    "Store",
+    "StoreError",
+    "UnsettledError",
+    "digest",
+]

@@ -1,0 +1,53 @@
+"""The exceptions. Each can be built from its message alone, because pickle and Celery rebuild exceptions that way."""
+
+from typing import Any
+
+from ._outcomes import Abandoned
+
+
+class NotCompleted(Exception):
+    """The call has no confirmed result. A consumer must not acknowledge its message."""
+
+
+class PendingError(NotCompleted):
+    """Another call is running the work, or a run failed and its hold has not ended."""
+
+
+class ConflictError(NotCompleted):
+    """The key was used with another fingerprint. A retry cannot succeed."""
+
+
+class AbandonedError(NotCompleted):
+    """An earlier call's hold ended without a result. Its work may have taken effect."""
+
+    def __init__(self, message: str, abandoned: Abandoned | None = None) -> None:
+        super().__init__(message)
+        self.abandoned = abandoned
+
+
+class HoldExpiredError(NotCompleted):
+    """This call's hold ended, so its work was cancelled or not started."""
+
+
+class StoreError(NotCompleted):
+    """A command failed. When an executor raises this error, the work did not run in this call.
+
+    `reply_lost`: the server may have executed the command. `transient`: a repeat may succeed.
+    """
+
+    def __init__(self, message: str, *, reply_lost: bool = False, transient: bool = True) -> None:
+        super().__init__(message)
+        self.reply_lost = reply_lost
+        self.transient = transient
+
+
+class NotStoredError(NotCompleted):
+    """The work ran and returned `value`, but the server has not confirmed the result."""
+
+    def __init__(self, message: str, value: Any = None) -> None:
+        super().__init__(message)
+        self.value = value
+
+
+class UnsettledError(NotStoredError):
+    """COMPLETE got no reply in time. The executor repeats it in the background until the record expires."""

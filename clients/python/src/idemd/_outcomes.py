@@ -1,0 +1,63 @@
+"""The replies to BEGIN, the outcomes of a call, and the decisions about an abandoned operation."""
+
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Generic, TypeAlias, TypeVar
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Executed(Generic[T]):
+    """The work ran now. `stored` is false if the record had expired or was removed before COMPLETE."""
+
+    value: T
+    stored: bool
+
+
+@dataclass(frozen=True)
+class Replayed(Generic[T]):
+    """The work ran before."""
+
+    value: T
+
+
+@dataclass(frozen=True)
+class Pending:
+    """Another call is running the work, or a run failed and its hold has not ended."""
+
+
+@dataclass(frozen=True)
+class Abandoned:
+    """The hold of `owner` ended at `since` without a result. The work may have taken effect."""
+
+    owner: bytes
+    since: datetime
+
+
+@dataclass(frozen=True)
+class Conflict:
+    """The key was used with another fingerprint."""
+
+
+@dataclass(frozen=True)
+class Acquired:
+    """The sender of BEGIN owns the record and may run the work."""
+
+
+@dataclass(frozen=True)
+class Completed(Generic[T]):
+    """The work took effect and gave `value`."""
+
+    value: T
+
+
+@dataclass(frozen=True)
+class RunAgain:
+    """The abandoned work took no effect, and its worker can no longer act. ABORT does not stop that worker."""
+
+
+Begin: TypeAlias = Acquired | Completed[bytes] | Pending | Abandoned | Conflict
+Outcome: TypeAlias = Executed[T] | Replayed[T] | Pending | Abandoned | Conflict
+Resolution: TypeAlias = Completed[T] | RunAgain | None
+"""The result of a `resolve_abandoned` callback. `None` means unknown."""

@@ -1,0 +1,104 @@
+"""Everything that differs between blocking code and asyncio."""
+
+import asyncio
+import inspect
+import os
+from collections.abc import Callable, Coroutine
+from concurrent import futures
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from time import monotonic
+from typing import Any, Protocol, TypeVar, cast
+
+from ._errors import HoldExpiredError
+
+T = TypeVar("T")
+
+THREADS_MAX = 64
+
+
+class Runtime(Protocol):
+    def start(self, command: Callable[[], T]) -> Future[T]:
+        """Starts a blocking command."""
+
+    async def wait(self, future: Future[Any], timeout: float | None = None) -> None:
+        """Waits until the future is done or the timeout ends. Never cancels the future."""
+
+    async def call(self, function: Callable[[], Any], hold_until: float | None = None) -> Any:
+        """Calls a function of the application."""
+
+
+class Blocking:
+    """Does everything in the calling thread. Its coroutines never suspend, so `run` needs no event loop."""
+
+    @staticmethod
+    def run(coroutine: Coroutine[Any, Any, T]) -> T:
+        try:
+            coroutine.send(None)
+        except StopIteration as stop:
+            return cast(T, stop.value)
+        raise AssertionError("a blocking coroutine was suspended")
+
+    def start(self, command: Callable[[], T]) -> Future[T]:
+        future: Future[T] = Future()
+        try:
+            future.set_result(command())
+        except BaseException as error:
+            future.set_exception(error)
+        return future
+
+    async def wait(self, future: Future[Any], timeout: float | None = None) -> None:
+        futures.wait([future], timeout)
+
+    async def call(self, function: Callable[[], Any], hold_until: float | None = None) -> Any:
+        value = function()
+        if inspect.isawaitable(value):
+            if inspect.iscoroutine(value):
+                value.close()
+            raise TypeError("the function returned an awaitable, which Executor cannot run; use AsyncExecutor")
+        return value
+
+
+class Asyncio:
+    """Sends commands from a thread pool.
+
+    Cancellation therefore never loses a reply, and no connection belongs to one event loop. The loop's default pool
+    is not used, because a frozen server would block the application's other jobs in it.
+    """
+
+    def __init__(self) -> None:
+        self._pools: dict[int, ThreadPoolExecutor] = {}
+
+    def start(self, command: Callable[[], T]) -> Future[T]:
+        # A forked child inherits the pool without its threads.
+        pid = os.getpid()
+        if pid not in self._pools:
+            self._pools = {pid: ThreadPoolExecutor(THREADS_MAX, "idemd")}
+        return self._pools[pid].submit(command)
+
+    async def wait(self, future: Future[Any], timeout: float | None = None) -> None:
+        if future.done():
+            return
+        loop, done = asyncio.get_running_loop(), asyncio.Event()
+
+        def wake(_: object) -> None:
+            with suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(done.set)
+
+        future.add_done_callback(wake)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                await done.wait()
+
+    async def call(self, function: Callable[[], Any], hold_until: float | None = None) -> Any:
+        hold = asyncio.timeout(None if hold_until is None else hold_until - monotonic())
+        try:
+            async with hold:
+                value = function()
+                return await value if inspect.isawaitable(value) else value
+        except TimeoutError as error:
+            if hold.expired():
+                raise HoldExpiredError(
+                    "the work was cancelled when its hold ended; it may have taken effect"
+                ) from error
+            raise

@@ -1,0 +1,168 @@
+"""Repeats COMPLETE and ABORT until the server replies or the record expires.
+
+The repeats run in one thread, so they survive a cancelled task and a closed event loop. The thread exists only while
+commands wait. Both commands name their owner, so a repeat is harmless, even from two threads at once.
+"""
+
+import atexit
+import logging
+import os
+import threading
+import weakref
+from collections.abc import Callable
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from time import monotonic
+
+from ._errors import StoreError
+
+WAITING_MAX = 1024
+WAITING_BYTES_MAX = 64 * 1024 * 1024
+OVERHEAD_BYTES = 1024
+BACKOFF_MIN = 0.025
+BACKOFF_MAX = 0.5
+
+log = logging.getLogger("idemd")
+
+
+@dataclass(eq=False)
+class Settlement:
+    """A COMPLETE or ABORT that needs a reply. Times are seconds of the monotonic clock."""
+
+    key: bytes
+    command: Callable[[], bool]
+    size_bytes: int
+    deadline: float
+    rechecks: list[float] = field(default_factory=list)
+    """The pauses before further repeats after a reply of 0."""
+    answered: bool = False
+    backoff: float = BACKOFF_MIN
+    reply: Future[bool] = field(default_factory=Future)
+
+
+class Settler:
+    """A settlement is open from `open` to `finish`. It is also waiting once the thread has to send it."""
+
+    def __init__(self, exit_timeout: float) -> None:
+        self.exit_timeout = exit_timeout
+        self._warned = False
+        self.reset()
+        _settlers.add(self)
+
+    def reset(self) -> None:
+        self._changed = threading.Condition()
+        self._open: set[Settlement] = set()
+        self._due: dict[Settlement, float] = {}
+        self._running = False
+
+    def waiting(self) -> list[Settlement]:
+        with self._changed:
+            return list(self._due)
+
+    def check_capacity(self) -> None:
+        waiting = self.waiting()
+        # Counting the rechecks would refuse calls for ten more seconds after the server has returned.
+        count = sum(not each.answered for each in waiting)
+        if count >= WAITING_MAX or sum(OVERHEAD_BYTES + each.size_bytes for each in waiting) >= WAITING_BYTES_MAX:
+            raise StoreError(f"BEGIN was not sent: {len(waiting)} operations still wait for the server; retry later")
+
+    def idle(self, timeout: float | None, key: bytes | None = None) -> bool:
+        """Waits for all open settlements, or for those of `key`. Returns false after the timeout."""
+        with self._changed:
+            return self._changed.wait_for(lambda: not any(key in (None, each.key) for each in self._open), timeout)
+
+    def open(self, settlement: Settlement) -> None:
+        with self._changed:
+            self._open.add(settlement)
+
+    def schedule(self, settlement: Settlement, pause: float) -> None:
+        with self._changed:
+            if settlement not in self._open:
+                return
+            self._due[settlement] = min(monotonic() + pause, settlement.deadline)
+            self._changed.notify_all()
+            if not self._running:
+                threading.Thread(target=self._run, name="idemd-settler", daemon=True).start()
+                self._running = True
+
+    def finish(self, settlement: Settlement, reply: bool | StoreError) -> None:
+        with self._changed:
+            if settlement not in self._open:
+                return
+            self._open.remove(settlement)
+            self._due.pop(settlement, None)
+            self._changed.notify_all()
+        if isinstance(reply, StoreError):
+            if not self._warned:
+                self._warned = True
+                log.warning("A record may stay pending, because %s. This warning is not repeated.", reply)
+            settlement.reply.set_exception(reply)
+        else:
+            settlement.reply.set_result(reply)
+
+    def send(self, settlement: Settlement) -> None:
+        """Sends the command once in the calling thread, and schedules a repeat if one is needed."""
+        try:
+            reply = settlement.command()
+        except StoreError as error:
+            if error.transient:
+                self._back_off(settlement)
+            else:
+                self.finish(settlement, error)
+        except BaseException:
+            # A signal handler can raise anything here, such as KeyboardInterrupt or a task queue's time limit.
+            self._back_off(settlement)
+            raise
+        else:
+            if not reply and settlement.rechecks:
+                settlement.answered = True
+                self.schedule(settlement, settlement.rechecks.pop(0))
+            else:
+                self.finish(settlement, reply)
+
+    def _back_off(self, settlement: Settlement) -> None:
+        settlement.answered = False
+        self.schedule(settlement, settlement.backoff)
+        settlement.backoff = min(2 * settlement.backoff, BACKOFF_MAX)
+
+    def _run(self) -> None:
+        while settlement := self._next_due():
+            if monotonic() >= settlement.deadline:
+                self.finish(settlement, False)
+                continue
+            try:
+                self.send(settlement)
+            except Exception:
+                log.exception("A command failed unexpectedly and will be repeated.")
+
+    def _next_due(self) -> Settlement | None:
+        with self._changed:
+            while self._due:
+                settlement = min(self._due, key=self._due.__getitem__)
+                pause = self._due[settlement] - monotonic()
+                if pause <= 0:
+                    return settlement
+                self._changed.wait(pause)
+            self._running = False
+            return None
+
+
+_settlers: weakref.WeakSet[Settler] = weakref.WeakSet()
+
+
+@atexit.register
+def _wait_at_exit() -> None:
+    started = monotonic()
+    for settler in list(_settlers):
+        if not settler.idle(started + settler.exit_timeout - monotonic()):
+            log.warning("Exiting with %d unsettled operations, which may become abandoned.", len(settler.waiting()))
+
+
+def _reset_after_fork() -> None:
+    # The parent settles its own commands. The child has no settler thread, and may have inherited a held lock.
+    for settler in _settlers:
+        settler.reset()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_reset_after_fork)

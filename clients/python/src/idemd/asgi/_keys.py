@@ -1,0 +1,51 @@
+"""Storage keys and fingerprints. The golden vectors in http/testdata pin their bytes."""
+
+import hashlib
+from dataclasses import dataclass, field
+from typing import NamedTuple, cast
+
+from starlette.requests import HTTPConnection
+
+FIELD_BYTES_MAX = 8192
+OPERATION = "idemd.operation"
+
+
+class Principal(NamedTuple):
+    """The authenticated caller. Build it only from verified credentials. Each field has at most 8192 bytes."""
+
+    authentication_type: str
+    issuer: str
+    subject: str
+
+
+@dataclass(frozen=True)
+class OperationKey:
+    """Identifies a request. All attempts of that request have the same value."""
+
+    storage_key: str
+    fingerprint: str = field(repr=False)
+
+    def derive(self, purpose: str) -> str:
+        """Returns an idempotency key for one downstream call, as 64 hexadecimal digits."""
+        return hash_fields(self.storage_key, self.fingerprint, purpose)
+
+
+def operation_key(request: HTTPConnection) -> OperationKey:
+    """Returns the request's operation. Raises `LookupError` on a route that the middleware does not cover."""
+    if OPERATION not in request.scope:
+        raise LookupError("IdempotencyMiddleware does not cover this route; add the route to `routes`")
+    return cast(OperationKey, request.scope[OPERATION])
+
+
+def storage_key(namespace: str, principal: Principal, scope: str, key: str) -> str:
+    """Returns the key of a request's record, for `IDEM key INSPECT`. `key` is the unquoted Idempotency-Key."""
+    return f"idem:http:v1:{{{hash_fields(namespace, *principal, scope, key)}}}"
+
+
+def hash_fields(*fields: str | bytes | None) -> str:
+    """SHA-256 over length-prefixed fields. An absent field differs from an empty field."""
+    digest = hashlib.sha256()
+    for value in fields:
+        data = value.encode() if isinstance(value, str) else value
+        digest.update(b"\xff" * 8 if data is None else len(data).to_bytes(8, "big") + data)
+    return digest.hexdigest()

@@ -1,0 +1,108 @@
+"""The middleware's error responses, as problem documents (RFC 9457). No document quotes the request."""
+
+import json
+from enum import Enum
+
+# Python's reason phrases differ between its versions.
+_TITLES = {
+    400: "Bad Request",
+    401: "Unauthorized",
+    405: "Method Not Allowed",
+    413: "Payload Too Large",
+    500: "Internal Server Error",
+    503: "Service Unavailable",
+    "missing-or-invalid": "Idempotency-Key is missing or invalid",
+    "reused": "Idempotency-Key was used for another request",
+    "in-progress": "A request with this Idempotency-Key is in progress",
+    "abandoned": "A request with this Idempotency-Key was abandoned",
+}
+
+
+class Problem(Enum):
+    METHOD = 405, "This resource accepts only POST, PUT, PATCH and DELETE."
+    NESTED = 500, "The service is misconfigured: this route has two idempotency layers."
+    UNAUTHENTICATED = 401, "The request has no authenticated subject."
+    SCOPE = 500, "The service is misconfigured: the scope is empty or too long."
+    PRINCIPAL = 500, "The service is misconfigured: the principal is too long."
+    KEY_MISSING = 400, "Send one Idempotency-Key header.", "missing-or-invalid"
+    KEY_REPEATED = 400, "There is more than one Idempotency-Key header.", "missing-or-invalid"
+    KEY_EMPTY = 400, "The Idempotency-Key is empty.", "missing-or-invalid"
+    KEY_INVALID = (
+        400,
+        "The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted.",
+        "missing-or-invalid",
+    )
+    PATH = 400, "The path is longer than 8192 bytes."
+    QUERY = 400, "The query is longer than 8192 bytes."
+    CONTENT_TYPE = 400, "The Content-Type is longer than 8192 bytes."
+    CONTENT_TYPE_REPEATED = 400, "There is more than one Content-Type header."
+    REQUEST_TOO_LARGE = 413, "The request body is over the limit. The handler did not run."
+    REQUEST_LENGTH = 400, "The Content-Length is invalid or does not match the body. The handler did not run."
+    REQUEST_BROKEN = 400, "The request body ended early. The handler did not run."
+    TOO_MANY_IN_FLIGHT = 503, "Too many requests are in flight. The handler did not run."
+    STORE_UNAVAILABLE = 503, "The idempotency store is unavailable. The handler did not run."
+    PENDING = (
+        409,
+        "The first request is still running or has failed. Retry later with the same key and request.",
+        "in-progress",
+    )
+    ABANDONED = (
+        409,
+        "The first request did not finish and may have taken effect. Check its effect before you use a new key.",
+        "abandoned",
+    )
+    REUSED = (
+        409,
+        "The method, URI, content type or body differs from the first request with this key. "
+        "Use a new key for a new request.",
+        "reused",
+    )
+    ENVELOPE_VERSION = 500, "The stored response was written by another version. The handler did not run."
+    ENVELOPE_MALFORMED = 500, "The stored response cannot be read. The handler did not run."
+    INFORMATIONAL = 500, "The handler switched protocols or returned a 1xx status, which cannot be replayed."
+    EVENT_STREAM = 500, "The handler returned text/event-stream, which cannot be replayed."
+    ENCODED = 500, "The handler returned Content-Encoding or Content-Range, which cannot be replayed."
+    TRAILERS = 500, "The handler returned trailers, which cannot be replayed."
+    RESPONSE_TOO_LARGE = 500, "The handler ran, but its response body is over the limit."
+    HEADER_BYTES = 500, "The handler ran, but the headers to store exceed 8192 bytes."
+    HEADER_VALUES = 500, "The handler ran, but the headers to store have more than 255 values."
+    RESPONSE_BROKEN = 500, "The handler ran, but its response body ended in an error."
+    TIMEOUT = 500, "The handler did not finish within the response timeout."
+    HOLD_ENDED = 500, "The handler did not finish before the hold ended."
+    RAISED = 500, "The handler panicked."
+    COMPLETION_UNKNOWN = (
+        503,
+        "The handler ran, but it is unclear whether its response was stored. Retry with the same key.",
+    )
+    COMPLETION_REFUSED = (
+        500,
+        "The handler ran, but its response was not stored: the record has expired, or was deleted or resolved.",
+    )
+
+    def __init__(self, status: int, detail: str, type_suffix: str | None = None) -> None:
+        self.status = status
+        self.detail = detail
+        self.type_suffix = type_suffix
+
+    @property
+    def outcome(self) -> str:
+        """The metric label for a request that passed validation."""
+        outcomes = {Problem.PENDING: "pending", Problem.ABANDONED: "abandoned", Problem.REUSED: "conflict"}
+        return outcomes.get(self, "unavailable" if self.status == 503 else "failed")
+
+    def document(self, status: int, base: str) -> bytes:
+        fields = {
+            "type": base + self.type_suffix if self.type_suffix else "about:blank",
+            "title": _TITLES[self.type_suffix or status],
+            "status": status,
+            "detail": self.detail,
+        }
+        return json.dumps(fields, separators=(",", ":")).encode()
+
+
+class ProblemError(Exception):
+    """Ends a request with a problem document. This exception never passes through the application."""
+
+    def __init__(self, problem: Problem) -> None:
+        super().__init__(problem.detail)
+        self.problem = problem

@@ -1,0 +1,79 @@
+import os
+import shutil
+import signal
+import subprocess
+from contextlib import suppress
+
+import pytest
+import redis
+from support import Awaited, Proxy, Server, free_port, until
+
+from idemd import Executor, _settler
+
+
+@pytest.fixture(scope="session")
+def shared_server(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("idemd")
+    server = Server(directory)
+    yield server
+    server.stop()
+    shutil.rmtree(directory)
+
+
+@pytest.fixture
+def server(shared_server):
+    shared_server.redis.flushall()
+    yield shared_server
+    shared_server.process.send_signal(signal.SIGCONT)
+    if shared_server.process.poll() is not None:
+        shared_server.start()
+    shared_server.redis.config_set("maxmemory", 0)
+
+
+@pytest.fixture(autouse=True)
+def drop_settlements():
+    """Leftover repeats would reach the next test, and delay the exit."""
+    yield
+    for settler in list(_settler._settlers):
+        for settlement in settler.waiting():
+            settler.finish(settlement, False)
+
+
+@pytest.fixture
+def proxy(server):
+    proxy = Proxy(server)
+    yield proxy
+    proxy.close()
+
+
+@pytest.fixture(params=[Executor, Awaited], ids=["blocking", "asyncio"])
+def executor(request):
+    return lambda store, prefix="t:", **options: request.param(store, prefix=prefix, **options)
+
+
+@pytest.fixture
+def spawn(tmp_path):
+    """Starts a process in the test's directory. The process and its children end with the test."""
+    processes = []
+
+    def start(*command):
+        processes.append(subprocess.Popen(map(str, command), cwd=tmp_path, start_new_session=True))
+        return processes[-1]
+
+    yield start
+    for process in reversed(processes):
+        if process.poll() is None:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+
+
+@pytest.fixture
+def redis_url(spawn):
+    if not shutil.which("redis-server"):
+        (pytest.fail if os.environ.get("IDEM_REQUIRE_ALL") == "1" else pytest.skip)("redis-server is missing")
+    port = free_port()
+    spawn("redis-server", "--bind", "127.0.0.1", "--port", port, "--save", "")
+    url = f"redis://127.0.0.1:{port}"
+    until(redis.from_url(url).ping, redis.ConnectionError)
+    return url

@@ -1,0 +1,173 @@
+"""Real servers, a proxy that injects faults, and the examples of the manual."""
+
+import asyncio
+import os
+import re
+import socket
+import subprocess
+import threading
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+from idemd import AsyncExecutor
+
+ROOT = Path(__file__).parents[3]
+LONG = os.environ.get("IDEM_LONG") == "1"
+PATIENCE = 60
+
+
+def until(condition, *tolerated):
+    """Polls until `condition` returns a true value, and returns that value."""
+    deadline = time.monotonic() + PATIENCE
+    pause = 0.005
+    while True:
+        with suppress(*tolerated):
+            if value := condition():
+                return value
+        assert time.monotonic() < deadline, "the condition stayed false"
+        time.sleep(pause)
+        pause = min(2 * pause, 0.1)
+
+
+def never(*_):
+    raise AssertionError("this function must not run")
+
+
+def fail(error):
+    raise error
+
+
+_reserved = []
+
+
+def free_port():
+    """The socket stays bound without listening, so that no other test gets the port during a restart."""
+    holder = socket.socket()
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    _reserved.append(holder)
+    return holder.getsockname()[1]
+
+
+def example(name, url, broker_url=""):
+    """Returns the README's code block that starts with `# name`."""
+    readme = (ROOT / "clients/python/README.md").read_text()
+    code = re.search(rf"```python\n# {name}\n(.*?)```", readme, re.DOTALL)[1]
+    return re.sub(r"redis://127.0.0.1:(\d+)", lambda found: url if found[1] == "6379" else broker_url, code)
+
+
+class Server:
+    def __init__(self, directory, *options, port=None):
+        self.port = port or free_port()
+        self.url = f"redis://127.0.0.1:{self.port}"
+        self.redis = redis.Redis(
+            "127.0.0.1", self.port, protocol=2, socket_timeout=PATIENCE, retry=Retry(NoBackoff(), 0)
+        )
+        self._command = [os.environ["IDEMD"], "--dir", directory, "--port", str(self.port), *options]
+        self._command += ["--wal-segment-bytes", "8mb", "--log-level", "error"]
+        self.start()
+
+    def start(self):
+        self.process = subprocess.Popen(self._command, stdout=subprocess.PIPE)
+        assert self.process.stdout.readline().startswith(b"ready")
+
+    def stop(self, signal=9):
+        self.process.send_signal(signal)
+        self.process.wait(PATIENCE)
+        self.process.stdout.close()
+
+    def inspect(self, key):
+        fields = self.redis.execute_command("IDEM", key, "INSPECT") or []
+        return {name.decode(): value for name, value in zip(fields[::2], fields[1::2], strict=True)}
+
+    def state(self, key):
+        return self.inspect(key).get("state", b"missing").decode()
+
+    def abandon(self, key, fingerprint="-"):
+        begin = ("IDEM", key, "BEGIN", fingerprint, "dead", 600_000, "HOLD", 1)
+        until(lambda: self.redis.execute_command(*begin)[0] == b"abandoned")
+
+
+class Proxy:
+    """Forwards small commands. `faults[action]` gets a function that forwards, and returns a reply or cuts the link."""
+
+    def __init__(self, server):
+        self.faults = {}
+        self.actions = []
+        self._address = ("127.0.0.1", server.port)
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        self.url = f"redis://127.0.0.1:{self._listener.getsockname()[1]}"
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def once(self, action, fault):
+        def apply(forward):
+            del self.faults[action]
+            return fault(forward)
+
+        self.faults[action] = apply
+
+    def close(self):
+        self._listener.shutdown(socket.SHUT_RDWR)
+        self._listener.close()
+
+    def _accept(self):
+        with suppress(OSError):
+            while True:
+                threading.Thread(target=self._serve, args=[self._listener.accept()[0]], daemon=True).start()
+
+    def _serve(self, client):
+        with client, client.makefile("rb") as stream, suppress(OSError):
+            while command := stream.readline():
+                for _ in range(int(command[1:])):
+                    length = stream.readline()
+                    command += length + stream.read(int(length[1:]) + 2)
+                fault = None
+                if action := re.search("BEGIN|COMPLETE|ABORT", command.decode("latin-1")):
+                    self.actions.append(action[0])
+                    fault = self.faults.get(action[0])
+                reply = fault(lambda: self._forward(command)) if fault else self._forward(command)  # noqa: B023
+                if not reply:
+                    return
+                client.sendall(reply)
+
+    def _forward(self, command):
+        with socket.create_connection(self._address) as server:
+            server.sendall(command)
+            return server.recv(1 << 20)
+
+
+def lose_command(forward):
+    pass
+
+
+def lose_reply(forward):
+    forward()
+
+
+class Awaited:
+    """Gives `AsyncExecutor` the blocking interface. Each call has its own event loop."""
+
+    def __init__(self, *args, **options):
+        self._once = AsyncExecutor(*args, **options)
+
+    @property
+    def unsettled(self):
+        return self._once.unsettled
+
+    def idle(self, timeout):
+        return asyncio.run(self._once.idle(timeout))
+
+    def __getattr__(self, method):
+        def call(key, work, *args, **options):
+            async def async_work():
+                await asyncio.sleep(0)
+                return work()
+
+            return asyncio.run(getattr(self._once, method)(key, async_work, *args, **options))
+
+        return call

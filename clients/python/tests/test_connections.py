@@ -1,0 +1,77 @@
+"""URLs, socket options and clusters."""
+
+import shutil
+import signal
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+import redis
+from support import LONG, PATIENCE, Server, example, free_port, never, until
+
+from idemd import Executed, Executor, Store, StoreError
+
+
+def test_construction_checks_the_options_without_connecting():
+    exec(example("connections.py", ""), {})
+    for store in [redis.Redis(), [], "localhost:6379", "redis://a?no_such_option=1"]:
+        with pytest.raises((TypeError, ValueError)):
+            Executor(store, prefix="t:")
+
+
+def test_the_first_call_after_a_restart_works(executor, server):
+    once = executor(server.url)
+    once.run_once("k", lambda: 1)
+    server.stop()
+    server.start()
+    assert once.run_once("k", never) == 1
+
+
+def test_sockets_have_timeouts(server):
+    connection = Store(server.url)._connection()
+    assert connection._sock.gettimeout() == 6
+    assert connection._sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 6000
+
+
+def test_credentials_pass_through_and_stay_out_of_errors(redis_url):
+    redis.from_url(redis_url).execute_command("ACL", "SETUSER", "ada", "on", ">s@cret", "+@all")
+    for password, expected in [("s%40cret", "unknown command"), ("secret", "not sent: .*password")]:
+        with pytest.raises(StoreError, match=expected) as raised:
+            Executor(redis_url.replace("//", f"//ada:{password}@"), prefix="t:").run_once("k", never)
+        assert "cret" not in str(raised.value)
+
+
+def test_rediss_starts_a_tls_handshake():
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
+        listener.settimeout(PATIENCE)
+        once = Executor(f"rediss://127.0.0.1:{listener.getsockname()[1]}", prefix="t:")
+        call = pool.submit(once.run_once, "k", never)
+        with listener.accept()[0] as client:
+            assert client.recv(2) == b"\x16\x03"
+        assert isinstance(call.exception(), StoreError)
+
+
+@pytest.mark.parametrize("how", ["SIGKILL", "SIGSTOP", "FAILOVER"] if LONG else ["SIGKILL"])
+def test_the_result_survives_a_failover_during_the_work(tmp_path, how):
+    addresses = {port: f"127.0.0.1:{port}" for port in (free_port(), free_port(), free_port())}
+    options = ["--cluster-nodes", ",".join(addresses.values())]
+    nodes = []
+
+    def work():
+        until(lambda: all(node.redis.info()["cluster_state"] == "ok" for node in nodes))
+        primary = until(lambda: [node for node in nodes if node.redis.info()["role"] == "master"])[0]
+        if how == "FAILOVER":
+            primary.redis.execute_command(how)
+        else:
+            primary.process.send_signal(signal.Signals[how])
+        return 1
+
+    with ExitStack() as cleanup:
+        cleanup.callback(shutil.rmtree, tmp_path)
+        for port, address in addresses.items():
+            nodes.append(Server(tmp_path / str(port), *options, "--announce", address, port=port))
+            cleanup.callback(nodes[-1].stop)
+        once = Executor([node.url for node in nodes], prefix="t:")
+        assert until(lambda: once.execute_once("k", work), StoreError) == Executed(1, stored=True)
+        assert until(lambda: once.run_once("k", never), StoreError) == 1

@@ -1,0 +1,199 @@
+"""Outcomes, values and arguments. The `executor` fixture runs a test with both executors."""
+
+import asyncio
+import hashlib
+import pickle
+import time
+from datetime import timedelta
+from decimal import Decimal
+
+import pytest
+from support import fail, never, until
+
+import idemd
+from idemd import AsyncExecutor, Completed, Conflict, Executed, Executor, Pending, Replayed, RunAgain
+
+
+def test_a_run_takes_two_commands_and_a_repeat_one(executor, proxy, server):
+    outcomes = []
+    once = executor(proxy.url, on_outcome=outcomes.append)
+    assert once.execute_once("k", lambda: 7) == Executed(7, stored=True)
+    assert once.execute_once("k", never) == Replayed(7)
+    assert once.execute_once("k", never, "other") == Conflict()
+    assert proxy.actions == ["BEGIN", "COMPLETE", "BEGIN", "BEGIN"]
+    assert outcomes == ["executed", "replayed", "conflict"]
+    assert server.inspect("t:k")["fingerprint"] == b"-"
+
+
+def test_run_once_raises_unless_the_work_is_done(executor, server):  # own-11
+    once = executor(server.url)
+    with pytest.raises(ZeroDivisionError):
+        once.run_once("failed", lambda: 1 / 0)
+    server.abandon("t:dead")
+    server.redis.set("t:plain", "text")
+    for key, fingerprint, expected in [
+        ("failed", None, idemd.PendingError),
+        ("failed", "other", idemd.ConflictError),
+        ("dead", None, idemd.AbandonedError),
+        ("plain", None, idemd.StoreError),
+    ]:
+        with pytest.raises(expected) as raised:
+            once.run_once(key, never, fingerprint)
+        assert vars(pickle.loads(pickle.dumps(raised.value))) == vars(raised.value)
+    assert once.idle(0)
+
+
+def test_prefixes_separate_applications_and_each_call_has_an_owner(executor, server):  # own-3
+    first, second = executor(server.url, "a:"), executor(server.url, "b:")
+    assert [first.run_once("1", lambda: 1), first.run_once("2", lambda: 2), second.run_once("1", lambda: 3)] == [
+        1,
+        2,
+        3,
+    ]
+    assert len({server.inspect(key)["owner"] for key in ["a:1", "a:2", "b:1"]}) == 3
+
+
+def test_the_first_value_equals_the_replay(executor, server):  # idem-29
+    once = executor(server.url + "?decode_responses=True")
+    unchanged = [(value, value) for value in [None, 0, False, "", [], "None", "\0\r\né\ud800", 2**70]]
+    for value, expected in [*unchanged, ((1, 2), [1, 2]), ({1: 2}, {"1": 2})]:
+        for work in (lambda value=value: value, never):
+            assert repr(once.run_once(ascii(value), work)) == repr(expected)
+
+
+def test_an_unstorable_value_is_in_the_error_and_is_never_aborted(executor, server):
+    once = executor(server.url, abort_on_error=True)
+    for key, value in {"large": "x" * (4 * 2**20 - 1), "nan": float("nan"), "decimal": Decimal(1)}.items():
+        with pytest.raises(idemd.NotStoredError) as raised:
+            once.run_once(key, lambda value=value: value)
+        assert raised.value.value is value
+        assert once.execute_once(key, never) == Pending()
+
+
+def test_another_codec(executor, server):
+    assert executor(server.url, codec=pickle).run_once("k", lambda: Decimal("0.1")) == Decimal("0.1")
+    with pytest.raises(idemd.StoreError, match="codec"):
+        executor(server.url).run_once("k", never)
+
+
+def test_a_removed_record_and_a_failing_hook_do_not_hide_the_value(executor, server):
+    once = executor(server.url, on_outcome=never)
+    assert once.execute_once("k", lambda: server.redis.delete("t:k")) == Executed(1, stored=False)
+
+
+@pytest.mark.parametrize("error", [TimeoutError, KeyboardInterrupt])
+def test_abort_on_error_lets_the_retry_run(executor, server, error):  # idem-56
+    outcomes = []
+    once = executor(server.url, abort_on_error=True, on_outcome=outcomes.append)
+    with pytest.raises(error):
+        once.run_once("k", lambda: fail(error))
+    assert once.run_once("k", lambda: 1) == 1
+    assert outcomes == ["aborted", "executed"]
+
+
+@pytest.mark.parametrize(
+    ("options", "difference_ms"),
+    [({}, 86_340_000), ({"retention": 50}, 0), ({"hold": 30.001, "retention": timedelta(minutes=1)}, 29_999)],
+)
+def test_hold_and_retention_reach_the_server(executor, server, options, difference_ms):
+    def difference(key):
+        record = server.inspect(key)
+        return record["deadline_ms"] - record["hold_until_ms"]
+
+    assert executor(server.url, **options).run_once("a", lambda: difference("t:a")) == difference_ms
+    assert executor(server.url).run_once("b", lambda: difference("t:b"), **options) == difference_ms
+
+
+def test_invalid_arguments_send_nothing(executor, proxy):
+    durations = [{"retention": value} for value in (0, -1, 0.0015, 604_801, float("nan"), float("inf"))]
+    durations += [{"hold": 0}, {"hold": 2, "retention": 1}]
+    for options in [*durations, {"prefix": ""}, {"settle_for": 0}]:
+        with pytest.raises(ValueError, match=next(iter(options))):
+            executor(proxy.url, **options)
+    for options in [*durations, {"key": ""}, {"key": None}, {"fingerprint": ""}, {"fingerprint": "é" * 65}]:
+        with pytest.raises((TypeError, ValueError), match=next(iter(options))):
+            executor(proxy.url).run_once(**{"key": "k", "work": never, **options})
+    assert proxy.actions == []
+
+
+def test_the_blocking_executor_rejects_async_work(server):
+    once = Executor(server.url, prefix="t:")
+    for call in [
+        lambda: once.run_once("k", asyncio.sleep),
+        lambda: once.task("{delay}")(asyncio.sleep),
+        lambda: once.run_once("wrapped", lambda: asyncio.sleep(0)),
+    ]:
+        with pytest.raises(TypeError, match="AsyncExecutor"):
+            call()
+    assert (server.state("t:k"), server.state("t:wrapped")) == ("missing", "pending")
+
+
+def test_the_resolver_decides(executor, server):
+    decisions = {"done": Completed(1), "undone": RunAgain(), "unknown": None, "wrong": "receipt"}
+    once = executor(server.url, resolve_abandoned=lambda key, _: decisions[key])
+    for key in decisions:
+        server.abandon(f"t:{key}")
+    assert once.execute_once("done", never) == Replayed(1)
+    assert (server.state("t:done"), server.inspect("t:done")["owner"]) == ("completed", b"dead")
+    assert once.execute_once("undone", lambda: 2) == Executed(2, stored=True)
+    assert once.execute_once("unknown", never).owner == b"dead"
+    with pytest.raises(TypeError, match="resolve_abandoned"):
+        once.run_once("wrong", never)
+
+
+@pytest.mark.parametrize("decision", [Completed(2), RunAgain()])
+def test_a_late_resolver_gets_the_first_result(executor, server, decision):
+    def resolve(*_):
+        server.redis.execute_command("IDEM", "t:k", "COMPLETE", "-", "dead", "1")
+        return decision
+
+    server.abandon("t:k")
+    assert executor(server.url, resolve_abandoned=resolve).run_once("k", never) == 1
+
+
+def test_one_of_many_concurrent_calls_runs(server):  # idem-1
+    async def main():
+        once = AsyncExecutor(server.url, prefix="t:", resolve_abandoned=lambda *_: asyncio.sleep(0, RunAgain()))
+        return await asyncio.gather(*(once.execute_once("k", lambda: asyncio.sleep(0)) for _ in range(100)))
+
+    server.abandon("t:k")
+    assert sum(isinstance(outcome, Executed) for outcome in asyncio.run(main())) == 1
+
+
+def test_async_work_is_cancelled_when_the_hold_ends(server):
+    once = AsyncExecutor(server.url, prefix="t:", hold=0.2)
+
+    def cancelled():
+        # On a slow machine, the hold can end before the work starts.
+        with pytest.raises(idemd.HoldExpiredError) as raised:
+            asyncio.run(once.run_once("k", asyncio.Event().wait))
+        return "cancelled" in str(raised.value)
+
+    until(cancelled)
+    assert server.state("t:k") == "pending"
+
+
+def test_work_does_not_start_after_the_hold(executor, proxy, server):
+    proxy.once("BEGIN", lambda forward: time.sleep(0.01) or forward())
+    with pytest.raises(idemd.HoldExpiredError):
+        executor(proxy.url).run_once("k", never, hold=0.001)
+    until(lambda: server.state("t:k") == "missing")
+
+
+def test_task_keys_do_not_depend_on_the_calling_style(server):
+    once = Executor(server.url, prefix="t:")
+
+    @once.task("charge:{order}", fingerprint=lambda *arguments: idemd.digest(arguments))
+    def charge(order, cents=5):
+        return time.monotonic_ns()
+
+    assert charge(1) == charge(cents=5, order=1) != charge(2)
+    with pytest.raises(idemd.ConflictError):
+        charge(1, 6)
+    with pytest.raises(ValueError, match="share the key"):
+        once.task("order")
+
+
+def test_the_digest_is_stable():
+    text = '{"a":[1],"b":"é"}'
+    assert idemd.digest({"b": "é", "a": [1]}) == idemd.digest(text) == hashlib.sha256(text.encode()).hexdigest()

@@ -1,0 +1,234 @@
+"""Lost replies, cancellation and restarts must leave no key pending."""
+
+import asyncio
+import itertools
+import os
+import signal
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from support import LONG, PATIENCE, Awaited, fail, lose_command, lose_reply, never, until
+
+from idemd import (
+    AsyncExecutor,
+    Executed,
+    Executor,
+    NotCompleted,
+    NotStoredError,
+    Pending,
+    Store,
+    StoreError,
+    UnsettledError,
+    _settler,
+)
+
+
+def test_a_lost_begin_is_given_back_and_never_resent(executor, proxy):  # own-1
+    once = executor(proxy.url + "?retry_on_timeout=true")
+    proxy.once("BEGIN", lose_reply)
+    proxy.once("ABORT", lose_command)
+    with pytest.raises(StoreError):
+        once.run_once("k", never)
+    assert once.idle(PATIENCE)
+    assert proxy.actions == ["BEGIN", "ABORT", "ABORT"]
+    assert once.run_once("k", lambda: 1) == 1
+
+
+@pytest.mark.parametrize("retry", [False, True])
+def test_a_begin_that_arrives_after_its_abort_is_given_back(proxy, server, retry):
+    once, delayed, replies = Executor(proxy.url, prefix="t:"), [], []
+
+    def overtake(forward):
+        replies.extend([forward(), delayed[0]()])
+        return replies[0]
+
+    proxy.once("BEGIN", delayed.append)
+    proxy.once("ABORT", overtake)
+    with pytest.raises(StoreError):
+        once.run_once("k", never)
+    assert until(lambda: replies) == [b":0\r\n", b"*1\r\n$8\r\nacquired\r\n"]
+    if retry:
+        assert once.run_once("k", lambda: 1) == 1
+    else:
+        until(lambda: server.state("t:k") == "missing")
+
+
+def test_a_call_to_a_frozen_server_times_out_and_its_retry_runs(executor, server):  # own-1
+    once = executor(Store(server.url, timeout=0.3))
+    until(lambda: once.run_once("warm", lambda: 1), NotCompleted)
+    server.process.send_signal(signal.SIGSTOP)
+    os.waitpid(server.process.pid, os.WUNTRACED)
+    with pytest.raises(StoreError):
+        once.run_once("k", never)
+    server.process.send_signal(signal.SIGCONT)
+    until(lambda: once.run_once("k", lambda: 1), StoreError)
+
+
+@pytest.mark.parametrize(
+    "fault", [lose_command, lose_reply, b"READONLY", b"OOM", b"MISCONF", b"NOREPLICAS", b"LOADING"]
+)
+def test_complete_is_repeated(executor, proxy, fault):  # idem-35
+    proxy.once("COMPLETE", fault if callable(fault) else lambda _: b"-%s refused\r\n" % fault)
+    assert executor(proxy.url, abort_on_error=True).execute_once("k", lambda: 1) == Executed(1, stored=True)
+    assert proxy.actions == ["BEGIN", "COMPLETE", "COMPLETE"]
+
+
+def test_a_permanent_error_ends_settling(executor, server):
+    once = executor(server.url)
+    with pytest.raises(NotStoredError, match="WRONGTYPE"):
+        once.run_once("k", lambda: server.redis.set("t:k", "text"))
+    assert once.idle(0)
+
+
+def test_a_refused_or_unsent_begin_needs_no_abort(executor, server):
+    once = executor(server.url)
+    server.redis.set("ballast", "x")
+    server.redis.config_set("maxmemory", 1)
+    with pytest.raises(StoreError, match="refused BEGIN"):
+        once.run_once("k", never)
+    server.stop()
+    with pytest.raises(StoreError, match="not sent"):
+        once.run_once("k", never)
+    assert once.idle(0)
+
+
+def test_a_failed_abort_warns_once_and_does_not_hide_the_error(executor, proxy, caplog):
+    once = executor(proxy.url, abort_on_error=True)
+    proxy.faults["ABORT"] = lambda _: b"-ERR unknown action\r\n"
+    for key in "ab":
+        with pytest.raises(KeyError):
+            once.run_once(key, lambda: fail(KeyError))
+    assert caplog.text.count("may stay pending") == 1
+
+
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
+def test_the_result_survives_a_restart_during_the_work(executor, server, how):  # own-2
+    once = executor(server.url, settle_for=0.01)
+    with pytest.raises(UnsettledError) as raised:
+        once.run_once("k", lambda: server.stop(how) or 7)
+    assert raised.value.value == 7
+    assert not once.idle(0.01)
+    server.start()
+    assert once.idle(PATIENCE)
+    assert executor(server.url).run_once("k", never) == 7
+
+
+def test_settling_ends_at_the_deadline(proxy):
+    proxy.faults.update(BEGIN=lose_command, ABORT=lose_command)
+    once = Executor(proxy.url, prefix="t:", retention=0.1)
+    with pytest.raises(StoreError):
+        once.run_once("k", never)
+    assert once.idle(PATIENCE)
+
+
+def test_the_resolver_does_not_overrule_an_unsent_result(proxy, server):
+    proxy.faults["COMPLETE"] = lose_command
+    once = Executor(proxy.url, prefix="t:", settle_for=0.001, resolve_abandoned=never)
+    with pytest.raises(UnsettledError):
+        once.run_once("k", lambda: server.redis.delete("t:k") and server.abandon("t:k"))
+    assert once.execute_once("k", never) == Pending()
+
+
+@pytest.mark.parametrize(("bound", "value"), [("WAITING_MAX", 2), ("WAITING_BYTES_MAX", 20_000)])
+def test_calls_fail_before_begin_at_a_bound(proxy, monkeypatch, bound, value):
+    monkeypatch.setattr(_settler, bound, value)
+    proxy.faults["COMPLETE"] = lose_command
+    once = Executor(proxy.url, prefix="t:", settle_for=0.001)
+    for key, error in [("a", UnsettledError), ("b", UnsettledError), ("c", StoreError)]:
+        with pytest.raises(error):
+            once.run_once(key, lambda: "x" * 10_000)
+    assert proxy.actions.count("BEGIN") == once.unsettled == 2
+    proxy.faults.clear()
+    assert once.idle(PATIENCE)
+    assert once.run_once("c", lambda: 1) == 1
+
+
+@pytest.mark.parametrize(
+    ("step", "abort_on_error", "state"),
+    [
+        ("BEGIN", False, "missing"),
+        ("work", False, "pending"),
+        ("work", True, "missing"),
+        ("COMPLETE", True, "completed"),
+    ],
+)
+def test_cancellation(proxy, server, step, abort_on_error, state):
+    once = AsyncExecutor(proxy.url, prefix="t:", abort_on_error=abort_on_error)
+    reached, cancelled = threading.Event(), threading.Event()
+    proxy.once(step, lambda forward: reached.set() or (cancelled.wait(PATIENCE) and forward()))
+
+    async def work():
+        if step == "work":
+            reached.set()
+            await asyncio.Event().wait()
+
+    async def main():
+        call = asyncio.create_task(once.run_once("k", work))
+        assert await asyncio.to_thread(reached.wait, PATIENCE)
+        call.cancel()
+        await call
+
+    with pytest.raises(asyncio.CancelledError):
+        asyncio.run(main())
+    cancelled.set()
+    assert asyncio.run(once.idle(PATIENCE))
+    assert server.state("t:k") == state
+
+
+@pytest.mark.parametrize(("step", "state"), [("BEGIN", "missing"), ("COMPLETE", "completed")])
+def test_ctrl_c_while_waiting_for_a_reply(proxy, server, step, state):
+    once, interrupted = Executor(proxy.url, prefix="t:"), threading.Event()
+
+    def interrupt(forward):
+        if step == "BEGIN":
+            forward()
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        interrupted.wait(PATIENCE)
+
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # A background job ignores SIGINT.
+    proxy.once(step, interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        once.run_once("k", lambda: 1)
+    interrupted.set()
+    assert once.idle(PATIENCE)
+    assert server.state("t:k") == state
+
+
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL, signal.SIGSTOP], ids=lambda how: how.name)
+def test_forty_clients_survive_restarts(server, how):
+    """Each client retries a key until it has the value. A stuck key therefore fails its client."""
+    timeout, freeze, restarts = (6, 7, 10) if LONG else (0.5, 0.7, 1)
+    runs, stop = [], threading.Event()
+
+    def client(number):
+        once = (Executor, Awaited)[number % 2](Store(server.url, timeout=timeout), prefix="t:")
+        for index in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
+            key = f"{number}:{index}"
+
+            def work(key=key):
+                runs.append(key)
+                time.sleep(number / 1000)
+                return key
+
+            assert until(lambda key=key, work=work: once.run_once(key, work), NotCompleted) == key
+
+    with ThreadPoolExecutor(40) as pool:
+        clients = pool.map(client, range(40))
+        try:
+            for _ in range(restarts):
+                target = len(runs) + 120
+                until(lambda target=target: len(runs) >= target)
+                if how == signal.SIGSTOP:
+                    server.process.send_signal(how)
+                    time.sleep(freeze)
+                    server.process.send_signal(signal.SIGCONT)
+                else:
+                    server.stop(how)
+                    server.start()
+        finally:
+            stop.set()
+        list(clients)
+    assert len(runs) == len(set(runs)) == server.redis.dbsize()
+    assert server.redis.info()["idem_pending_records"] == 0

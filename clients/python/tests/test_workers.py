@@ -1,0 +1,175 @@
+"""The manual's examples, with real Celery, RQ and uvicorn processes."""
+
+import asyncio
+import http.client
+import runpy
+import signal
+import sys
+import time
+from types import SimpleNamespace
+
+import pytest
+import redis
+import rq
+from support import PATIENCE, example, free_port, lose_command, lose_reply, never, until
+
+from idemd import PendingError
+
+SHOP = """
+def charge(order, cents):
+    with open("charges", "a") as file:
+        print(order, file=file)
+    return {"cents": cents}
+
+async def verify_token(header):
+    return header
+"""
+
+
+@pytest.fixture
+def charges(tmp_path, monkeypatch):
+    """Provides the examples' `shop` module, and returns a function that lists the charged orders."""
+    (tmp_path / "shop.py").write_text(SHOP)
+    (tmp_path / "charges").touch()
+    monkeypatch.syspath_prepend(tmp_path)
+    return lambda: sorted((tmp_path / "charges").read_text().split())
+
+
+def slowly_lose_command(forward):
+    """A process that does not wait for its settler exits during this pause."""
+    time.sleep(0.3)
+
+
+def test_worker(server):
+    class Queue(list):
+        def ack(self, order):
+            acknowledged.append(order.id)
+
+    charged, acknowledged = [], []
+    queue = Queue(SimpleNamespace(id=name) for name in "aab")
+    exec(example("worker.py", server.url), {"queue": queue, "charge": lambda order: charged.append(order.id)})
+    assert (charged, acknowledged) == (["a", "b"], ["a", "a", "b"])
+
+
+def test_async_worker(server):
+    module = {}
+    exec(example("async_worker.py", server.url), module)
+    for module["charge"] in (lambda _: asyncio.sleep(0, "receipt"), never):
+        assert asyncio.run(module["handle"]({"id": "a"})) == "receipt"
+
+
+def test_a_worker_is_killed_after_the_charge(server, spawn, charges):  # idem-7
+    code = example("resolving_worker.py", server.url)
+    die = """
+import contextlib, idemd, os, shop
+while True:
+    with contextlib.suppress(idemd.HoldExpiredError):
+        once.run_once("a", lambda: shop.charge("a", 5) and os.kill(os.getpid(), 9), hold=0.2)
+"""
+    assert spawn(sys.executable, "-c", code + die).wait(PATIENCE) == -9
+    owner = server.inspect("shop:charge:a")["owner"]
+    module = {"provider": SimpleNamespace(find_charge=lambda key: key in charges() and "receipt")}
+    exec(code, module)
+    assert until(lambda: module["once"].run_once("a", never), PendingError) == "receipt"
+    assert (server.state("shop:charge:a"), server.inspect("shop:charge:a")["owner"]) == ("completed", owner)
+    assert charges() == ["a"]
+
+
+def test_parent_and_forked_child_each_settle_before_they_exit(server, proxy, spawn):
+    code = f"""
+import asyncio, contextlib, idemd, os, time
+once = idemd.AsyncExecutor("{proxy.url}", prefix="t:", settle_for=60)
+
+async def leave_unsettled(key):
+    call = asyncio.create_task(once.run_once(key, lambda: asyncio.sleep(0)))
+    while not once.unsettled:
+        await asyncio.sleep(0.01)
+
+asyncio.run(leave_unsettled("parent"))
+if os.fork() == 0:
+    asyncio.run(leave_unsettled("child"))
+"""
+    proxy.faults["COMPLETE"] = lose_command
+    parent = spawn(sys.executable, "-c", code)
+    until(lambda: server.state("t:child") == "pending")
+    tries = len(proxy.actions)
+    until(lambda: len(proxy.actions) > tries + 4)
+    proxy.faults.clear()
+    assert parent.wait(PATIENCE) == 0
+    until(lambda: server.state("t:parent") == server.state("t:child") == "completed")
+
+
+def test_a_forked_child_does_not_share_a_connection(server, spawn):
+    code = f"""
+import idemd, os
+once = idemd.Executor("{server.url}", prefix="t:")
+once.run_once("k", int)
+if os.fork() == 0:
+    os._exit(once.run_once("k", int))
+assert os.wait()[1] == once.run_once("k", int) == 0
+"""
+    before = server.redis.info()["total_connections_received"]
+    assert spawn(sys.executable, "-c", code).wait(PATIENCE) == 0
+    assert server.redis.info()["total_connections_received"] == before + 2
+
+
+def test_celery(server, proxy, redis_url, spawn, charges, tmp_path):
+    (tmp_path / "tasks.py").write_text(example("tasks.py", proxy.url, redis_url))
+    replayed = server.redis.info()["idem_replayed"]
+    proxy.once("BEGIN", lose_reply)
+    spawn(sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c", 2, "--without-mingle", "--without-gossip")
+    module = runpy.run_path(str(tmp_path / "tasks.py"), run_name="tasks")
+    for order in "abab":
+        module["charge_order"].delay(order, cents=5)
+    until(lambda: server.redis.info()["idem_replayed"] == replayed + 2)
+    assert charges() == ["a", "b"]
+
+
+def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
+    (tmp_path / "jobs.py").write_text(example("jobs.py", proxy.url))
+    module = runpy.run_path(str(tmp_path / "jobs.py"), run_name="jobs")
+    queue = rq.Queue(connection=redis.from_url(redis_url))
+    jobs = [module["enqueue"](queue, "a", 5) for _ in range(3)]
+    proxy.once("BEGIN", lose_reply)
+    proxy.once("ABORT", slowly_lose_command)
+    assert spawn(sys.executable, "-m", "rq.cli", "worker", "--burst", "--url", redis_url).wait(PATIENCE) == 0
+    assert [job.return_value() for job in jobs] == [None, {"cents": 5}, {"cents": 5}]
+    assert charges() == ["a"]
+
+
+def test_uvicorn(server, proxy, spawn, charges, tmp_path):
+    def post(key, cents=5, body=b""):
+        client = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
+        client.request("POST", f"/payments?cents={cents}", body, {"Authorization": "ada", "Idempotency-Key": key})
+        return client
+
+    (tmp_path / "api.py").write_text(example("api.py", proxy.url))
+    port = free_port()
+    uvicorn = spawn(sys.executable, "-m", "uvicorn", "api:app", "--port", port)
+    proxy.once("BEGIN", lose_reply)  # own-1
+    assert until(lambda: post("a"), ConnectionRefusedError).getresponse().status == 503
+    for marker in (None, "true"):
+        response = post("a").getresponse()
+        assert (response.status, response.read()) == (201, b'{"cents":5}')
+        assert response.getheader("Idempotent-Replayed") == marker
+    assert post("a", cents=6).getresponse().status == 409
+    assert post("large", body=bytes(4 << 20)).getresponse().status == 413
+
+    proxy.faults["COMPLETE"] = lose_command  # own-2, idem-34
+    client = post("b")
+    until(lambda: len(charges()) == 2)
+    client.close()
+    server.stop()
+    server.start()
+    proxy.faults.clear()
+    until(lambda: post("b").getresponse().status == 201)
+    assert len(charges()) == 2
+
+    # SIGTERM must wait for this ABORT.
+    proxy.faults.update(BEGIN=lose_reply, ABORT=slowly_lose_command)
+    assert post("c").getresponse().status == 503
+    uvicorn.send_signal(signal.SIGTERM)
+    tries = len(proxy.actions)
+    until(lambda: len(proxy.actions) > tries + 1)
+    proxy.faults.clear()
+    until(lambda: server.redis.info()["idem_pending_records"] == 0)
