@@ -1,0 +1,91 @@
+// This file imports no Express types, because a symlinked package cannot resolve them.
+import type { Abandoned, Client, Settling } from "./index.js";
+
+type Awaitable<T> = T | PromiseLike<T>;
+type Next = (error?: any) => void;
+
+/** The authenticated caller. A string is the subject. Each field has at most 8192 bytes and is empty by default. */
+export type Principal = string | { subject: string; issuer?: string; authenticationType?: string };
+
+export interface Operation {
+  /** The key of the record, for `IDEM key INSPECT`. */
+  storageKey: string;
+  /** Derives an idempotency key for one downstream call. All attempts of a request get the same 64 hexadecimal digits. */
+  derive(purpose: string): string;
+  /** Aborts at the response timeout or when the hold ends. A client disconnect does not abort it. */
+  signal: AbortSignal;
+}
+
+export type IdempotentRequest<Req> = Req & { idempotency: Operation };
+
+/** `runAgain` is safe only when the old handler can no longer act, or when the provider deduplicates by key. */
+export type Resolution<Res> =
+  | { action: "complete"; respond: (res: Res) => unknown }
+  | { action: "runAgain" }
+  | { action: "unknown" };
+
+export type Outcome =
+  | "executed" | "not_stored" | "replayed" | "pending" | "conflict" | "abandoned" | "refused" | "unavailable" | "failed";
+
+export interface Options<Req, Res> {
+  /** A stable name for the service: 1 to 8192 bytes. */
+  namespace: string;
+  /** Returns the authenticated caller. A missing or empty subject gives 401. */
+  principal: (req: Req, res: Res) => Awaitable<Principal | null | undefined>;
+  /** Returns the tenant: 1 to 8192 bytes. Another length gives 500. */
+  scope: (req: Req, res: Res) => Awaitable<string>;
+  /** A parser such as `express.json()`. It runs before BEGIN. Without a parser, `req.body` is a Buffer. */
+  bodyParser?: (req: any, res: any, next: Next) => unknown;
+  /** When an unfinished request counts as abandoned. Default: 2 × `responseTimeoutMs` + 60 s, at most the retention. */
+  holdMs?: number;
+  /** How long the server keeps a response: 1 ms to 7 days. Default: one day. */
+  retentionMs?: number;
+  /** Finds out whether an abandoned request took effect. After `responseTimeoutMs`, the answer is `unknown`. */
+  resolveAbandoned?: (abandoned: Abandoned & { req: IdempotentRequest<Req> }) => Awaitable<Resolution<Res>>;
+  /** Selects the statuses to store. Any other status releases the key, so the handler runs again. Default: all. */
+  storeStatus?: (status: number) => boolean;
+  /** 1 byte to 1 MiB. Default: 64 KiB. */
+  maxRequestBytes?: number;
+  /** 1 byte to 1 MiB. Default: 64 KiB. */
+  maxResponseBytes?: number;
+  /** How long a client waits for the handler, and then for COMPLETE. Default: 30 s. */
+  responseTimeoutMs?: number;
+  /** The time limit for connecting to the store, and for each reply. Default: 6 s. */
+  commandTimeoutMs?: number;
+  /** The limit for requests in flight, including those whose client has disconnected. Default: 1024. */
+  maxDetached?: number;
+  /** With `ietf`, a reused key gives 422 instead of 409. */
+  profile?: "standard" | "ietf";
+  /** The header that marks a replay. Default: `Idempotent-Replayed`. */
+  replayHeader?: string | false;
+  /** Default: 1. */
+  retryAfterSeconds?: number;
+  /** The `WWW-Authenticate` value of a 401. */
+  challenge?: string;
+  /** The prefix of problem types. Default: `urn:idem:http:problem:`. */
+  problemBase?: string;
+  /** A hook for metrics and logs, called once per request. `error` is a failure of the store or of the application. */
+  onOutcome?: (outcome: Outcome, error?: unknown) => void;
+}
+
+export interface Idempotent<Req, Res> {
+  /** Wraps a handler. The handler must respond or fail; it cannot pass the request on with `next()`. */
+  (handler: (req: IdempotentRequest<Req>, res: Res, next: Next) => unknown): (req: Req, res: Res, next: Next) => void;
+  /** Waits until all requests have ended and all lost replies are settled, then closes the connection. */
+  idle(): Promise<void>;
+  readonly settling: Settling;
+}
+
+/**
+ * Opens no connection. Throws a TypeError or RangeError for an invalid or unknown option.
+ * Write `idempotency<Request, Response>(…)` with the types of Express to get typed handlers.
+ */
+export function idempotency<Req = any, Res = any>(client: Client, options: Options<Req, Res>): Idempotent<Req, Res>;
+
+/** Keeps the body for the fingerprint when a parser runs first: `express.json({ verify: keepBody })`. */
+export function keepBody(req: object, res: unknown, body: Uint8Array): void;
+
+/** Computes the key of a request's record. `key` is the unquoted `Idempotency-Key`. */
+export function storageKey(parts: { namespace: string; principal: Principal; scope: string; key: string }): string;
+
+export {};

@@ -1,0 +1,108 @@
+/**
+ * `new Redis()` of ioredis, or `createClient()` or `createSentinel()` of node-redis. The package opens its own
+ * connection with the client's options, so the client need not be connected.
+ */
+export interface Client {
+  duplicate(): unknown;
+}
+
+export type Bytes = string | Uint8Array;
+
+/** The type of a value after `JSON.stringify` and `JSON.parse`. For example, a Date becomes a string. */
+export type Json<T> = unknown extends T ? T : T extends undefined | void ? null : JsonProperty<T>;
+type JsonProperty<T> = unknown extends T ? T
+  : T extends { toJSON(): infer R } ? R
+  : T extends string | number | boolean | null | undefined ? T
+  : T extends bigint | symbol | Function ? never
+  : T extends ReadonlyMap<unknown, unknown> | ReadonlySet<unknown> ? {}
+  : T extends readonly unknown[] ? { [K in keyof T]: Json<T[K]> }
+  : { [K in keyof T]: JsonProperty<T[K]> };
+
+/** Converts values to at most 4 MiB and back. The codec must preserve the values. */
+export interface Codec {
+  encode(value: unknown): Bytes;
+  decode(bytes: Uint8Array): unknown;
+}
+
+/** `signal` aborts when the hold ends. The work must then stop. */
+export type Work<T> = (context: { signal: AbortSignal }) => T | PromiseLike<T>;
+
+export interface Abandoned {
+  /** The owner token of the worker that died or hangs. */
+  owner: Uint8Array;
+  /** The end of its hold, by the server's clock. */
+  since: Date;
+}
+
+/** `runAgain` is safe only when the old worker can no longer act, or when the provider deduplicates by key. */
+export type Resolution<T> = { action: "complete"; value: T } | { action: "runAgain" } | { action: "unknown" };
+
+export type Outcome<T> =
+  /** `stored` is false if the record expired or was lost before COMPLETE. The work can then run again. */
+  | { outcome: "executed"; value: T; stored: boolean }
+  | { outcome: "replayed"; value: T }
+  | { outcome: "pending" }
+  | { outcome: "conflict" }
+  | ({ outcome: "abandoned" } & Abandoned);
+
+/** The operations whose COMPLETE or ABORT waits for a repeat. At 1,024 operations or 64 MiB, new calls fail. */
+export interface Settling {
+  operations: number;
+  bytes: number;
+}
+
+export interface CallOptions<T = unknown> {
+  /** A digest of the request: 1 to 128 bytes. By default, the key alone identifies the work. */
+  fingerprint?: Bytes;
+  /** How long the work may take: 1 ms up to the retention. Default: 60 s, or the retention if that is shorter. */
+  holdMs?: number;
+  /** How long the server keeps the record: 1 ms to 7 days. Default: one day. */
+  retentionMs?: number;
+  /** Releases the key when the work throws. Enable it only if failed work has no effect. Default: false. */
+  abortOnError?: boolean;
+  /** Finds out whether abandoned work took effect. `key` has no prefix. An exception goes to the caller. */
+  resolveAbandoned?: (abandoned: Abandoned & { key: Bytes }) => Resolution<T> | PromiseLike<Resolution<T>>;
+}
+
+export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<CallOptions, "fingerprint"> {
+  /** Starts every key. No executor's prefix may start with another's. The client's `keyPrefix` is not applied. */
+  prefix: Bytes;
+  /** How long a call waits for COMPLETE. Settling continues after that. Default: 30 s. */
+  settleForMs?: number;
+  /** The time limit for connecting, and for each reply. Default: 6 s. */
+  commandTimeoutMs?: number;
+  /** Default: JSON. */
+  codec?: C;
+  /** A hook for metrics. `aborted` means that `abortOnError` released a key. */
+  onOutcome?: (outcome: Outcome<unknown>["outcome"] | "aborted") => void;
+}
+
+type Stored<T, C> = C extends Codec ? T : Json<T>;
+
+/** Runs work once per key. Create one executor per prefix and reuse it. */
+export class Executor<C extends Codec | undefined = undefined> {
+  /** Opens no connection. Throws a TypeError or RangeError for an invalid or unknown option. */
+  constructor(client: Client, options: ExecutorOptions<C>);
+  /** Returns the value if the work ran now or before. Otherwise rejects with NotCompleted or the error of `work`. */
+  runOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Stored<T, C>>;
+  /** Like `runOnce`, but `pending`, `abandoned` and `conflict` are outcomes. In these cases, the work did not run. */
+  executeOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Outcome<Stored<T, C>>>;
+  /** Waits until all calls have ended and all lost replies are settled, then closes the connection. */
+  idle(): Promise<void>;
+  readonly settling: Settling;
+}
+
+/** A call ended without a completed operation. README.md explains the codes. */
+export class NotCompleted extends Error {
+  private constructor();
+  readonly code:
+    | "pending" | "abandoned" | "conflict" | "unavailable" | "hold_ended" | "unsettled" | "unstorable" | "undecodable";
+  /** The value of the work, for `unsettled` and `unstorable`. */
+  readonly value?: unknown;
+  /** Set for `abandoned`. */
+  readonly owner?: Uint8Array;
+  /** Set for `abandoned`. */
+  readonly since?: Date;
+}
+
+export {};

@@ -1,0 +1,165 @@
+// Runs work once per key. index.d.ts documents the API.
+"use strict";
+
+const { Settler } = require("./settler.js");
+const { TIMED_OUT, within } = require("./timeout.js");
+const validate = require("./validate.js");
+
+const KEY_BYTES_MAX = 16 * 1024 * 1024;
+const RESULT_BYTES_MAX = 4 * 1024 * 1024;
+const HOLD_MS = 60_000;
+
+const DEFAULTS = {
+  prefix: undefined,
+  holdMs: undefined,
+  retentionMs: validate.DAY_MS,
+  abortOnError: false,
+  resolveAbandoned: () => ({ action: "unknown" }),
+  settleForMs: 30_000,
+  commandTimeoutMs: 6000,
+  codec: { encode: (value) => JSON.stringify(value) ?? "null", decode: (bytes) => JSON.parse(bytes.toString()) },
+  onOutcome: () => {},
+};
+
+const MESSAGES = {
+  pending: "another call is running the work, or a run has failed; retry later",
+  abandoned: "the worker of this operation died or hangs; check whether its work took effect, then resolve it",
+  conflict: "the key was used with another fingerprint; use a new key for new work",
+  unavailable: "the store failed, and the work did not run; retry later",
+  hold_ended: "the work did not finish within the hold and may still take effect",
+  unsettled: "the work ran, but the store has not confirmed its value; retry later",
+  unstorable: "the work ran, but its value cannot be stored; the record stays pending",
+  undecodable: "the stored value cannot be decoded, and the work did not run; check the codec and the prefix",
+};
+
+class NotCompleted extends Error {
+  name = "NotCompleted";
+
+  constructor(code, { cause, value, ...details } = {}) {
+    super(MESSAGES[code] + (cause ? ` (${cause.message})` : ""), cause ? { cause } : {});
+    Object.assign(this, { code }, details);
+    // Loggers print enumerable properties, and the value can be large or secret.
+    Object.defineProperty(this, "value", { value });
+  }
+}
+
+function unavailable(cause) {
+  throw new NotCompleted("unavailable", { cause });
+}
+
+class Executor {
+  #settings;
+  #settler;
+
+  constructor(client, options) {
+    const settings = validate.withDefaults(options, DEFAULTS);
+    validate.duration("settleForMs", settings.settleForMs);
+    validate.duration("commandTimeoutMs", settings.commandTimeoutMs);
+    validate.type("codec.encode", settings.codec?.encode, "function");
+    validate.type("codec.decode", settings.codec?.decode, "function");
+    this.#settings = {
+      ...settings,
+      prefix: validate.bytes("prefix", settings.prefix, KEY_BYTES_MAX, "pass a prefix that only this executor uses"),
+      onOutcome: validate.hook("onOutcome", settings.onOutcome),
+    };
+    this.#callOptions({ holdMs: settings.holdMs });
+    this.#settler = new Settler(client, settings);
+  }
+
+  get settling() {
+    return this.#settler.waiting;
+  }
+
+  idle() {
+    return this.#settler.idle();
+  }
+
+  async runOnce(key, work, options) {
+    const { outcome, ...details } = await this.executeOnce(key, work, options);
+    if (outcome === "executed" || outcome === "replayed") return details.value;
+    throw new NotCompleted(outcome, details);
+  }
+
+  async executeOnce(key, work, options = {}) {
+    const result = await this.#settler.track(this.#execute(key, work, this.#callOptions(options)));
+    this.#settings.onOutcome(result.outcome);
+    return result;
+  }
+
+  #callOptions(options) {
+    const { holdMs, retentionMs, abortOnError, resolveAbandoned } = this.#settings;
+    const defaults = { fingerprint: "-", holdMs: undefined, retentionMs, abortOnError, resolveAbandoned };
+    const call = validate.withDefaults(options, defaults);
+    validate.type("abortOnError", call.abortOnError, "boolean");
+    validate.type("resolveAbandoned", call.resolveAbandoned, "function");
+    const fingerprint = validate.bytes("fingerprint", call.fingerprint, 128, "pass a digest, such as SHA-256");
+    return { ...call, fingerprint, ...validate.times(call, holdMs ?? HOLD_MS) };
+  }
+
+  async #execute(key, work, { abortOnError, resolveAbandoned, ...call }) {
+    const { prefix } = this.#settings;
+    validate.type("work", work, "function");
+    const suffix = validate.bytes("key", key, KEY_BYTES_MAX - prefix.length, "pass the id of the operation");
+    const operation = { ...call, key: Buffer.concat([prefix, suffix]) };
+
+    let reply = await this.#settler.begin(operation).catch(unavailable);
+    if (reply.state === "abandoned") {
+      const resolution = await resolveAbandoned({ key, owner: reply.owner, since: reply.since });
+      if (validate.action(resolution) !== "unknown") {
+        const result = resolution.action === "complete" ? this.#encode(resolution.value).result : undefined;
+        reply = await this.#settler.resolve(operation, reply.owner, result).catch(unavailable);
+      }
+    }
+    const { state, ...details } = reply;
+    if (state === "acquired") return this.#run(reply.attempt, work, abortOnError);
+    if (state === "completed") return { outcome: "replayed", value: this.#decode(reply.result) };
+    return { outcome: state, ...details };
+  }
+
+  async #run(attempt, work, abortOnError) {
+    const hold = new AbortController();
+    const working = (async () => work({ signal: hold.signal }))();
+    // JavaScript cannot stop the work. Its value is therefore stored even after the hold, and ABORT waits for its end.
+    const finishing = working.then(
+      (value) => this.#complete(attempt, value),
+      async (error) => {
+        if (abortOnError && (await this.#settler.abort(attempt))) this.#settings.onOutcome("aborted");
+        throw error;
+      },
+    );
+    finishing.catch(() => {});
+    if ((await within(attempt.holdEnd - performance.now(), Promise.allSettled([working]))) !== TIMED_OUT) return finishing;
+    hold.abort(new NotCompleted("hold_ended"));
+    throw hold.signal.reason;
+  }
+
+  async #complete(attempt, original) {
+    const { result, value } = this.#encode(original);
+    const stored = await this.#settler.complete(attempt, result).catch((cause) => {
+      throw new NotCompleted("unsettled", { cause, value });
+    });
+    return { outcome: "executed", value, stored };
+  }
+
+  /** Also decodes the result, so that the first call returns the same value as a replay. */
+  #encode(value) {
+    const { codec } = this.#settings;
+    try {
+      const result = Buffer.from(codec.encode(value));
+      validate.integer("the size in bytes", result.length, 0, RESULT_BYTES_MAX);
+      return { result, value: codec.decode(Buffer.from(result)) };
+    } catch (cause) {
+      throw new NotCompleted("unstorable", { cause, value });
+    }
+  }
+
+  #decode(result) {
+    try {
+      return this.#settings.codec.decode(result);
+    } catch (cause) {
+      throw new NotCompleted("undecodable", { cause });
+    }
+  }
+}
+
+module.exports = { Executor, NotCompleted };

@@ -1,0 +1,34 @@
+// Storage keys, fingerprints and derived keys. The golden vectors of the Rust layer pin these bytes.
+"use strict";
+
+const { createHash } = require("node:crypto");
+
+/** SHA-256 over fields with an 8-byte big-endian length prefix. An absent field is eight `ff` bytes. */
+function hashFields(...fields) {
+  const hash = createHash("sha256");
+  for (const field of fields) {
+    const length = Buffer.alloc(8, 0xff);
+    if (field !== undefined) length.writeBigUInt64BE(BigInt(Buffer.byteLength(field)));
+    hash.update(length).update(field ?? "");
+  }
+  return hash.digest("hex");
+}
+
+function principalFields(principal) {
+  if (typeof principal !== "object") return ["", "", principal];
+  return [principal.authenticationType ?? "", principal.issuer ?? "", principal.subject];
+}
+
+function storageKey({ namespace, principal, scope, key }) {
+  return `idem:http:v1:{${hashFields(namespace, ...principalFields(principal), scope, key)}}`;
+}
+
+function fingerprint({ method, path, query, contentType, body, namespace, principal, scope }) {
+  return hashFields(method, path, query, contentType, body, namespace, ...principalFields(principal), scope);
+}
+
+function operationKey(storageKey, fingerprint) {
+  return { storageKey, derive: (purpose) => hashFields(storageKey, fingerprint, purpose) };
+}
+
+module.exports = { fingerprint, operationKey, principalFields, storageKey };

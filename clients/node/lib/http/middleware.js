@@ -1,0 +1,137 @@
+// The Express middleware: BEGIN, the handler, COMPLETE, and only then the response.
+//
+// It wraps the handler. Middleware in front of a handler cannot see an exception, and would store the error page.
+"use strict";
+
+const { Settler } = require("../settler.js");
+const { TIMED_OUT, within } = require("../timeout.js");
+const validate = require("../validate.js");
+const { capture } = require("./capture.js");
+const envelope = require("./envelope.js");
+const { operationKey } = require("./keys.js");
+const { Problem } = require("./problem.js");
+const { accept } = require("./request.js");
+const { checkSettings } = require("./settings.js");
+
+function idempotency(client, options) {
+  const settings = checkSettings(options);
+  const settler = new Settler(client, { ...settings, settleForMs: settings.responseTimeoutMs });
+  const layer = new Layer(settings, settler);
+  const idempotent = (handler, ...rest) => {
+    if (typeof handler !== "function" || rest.length > 0) {
+      throw new TypeError("idemd: wrap exactly one handler, as in app.post(path, idempotent(handler))");
+    }
+    return (req, res, next) => void settler.track(layer.serve(handler, req, res)).catch(next);
+  };
+  idempotent.idle = () => settler.idle();
+  return Object.defineProperty(idempotent, "settling", { get: () => settler.waiting });
+}
+
+const rethrowAs = (code) => (cause) => {
+  throw new Problem(code, { cause });
+};
+
+class Layer {
+  #settings;
+  #settler;
+  #inFlight = 0;
+
+  constructor(settings, settler) {
+    this.#settings = settings;
+    this.#settler = settler;
+  }
+
+  async serve(handler, req, res) {
+    const settings = this.#settings;
+    let response;
+    try {
+      const { key, fingerprint } = await accept(req, res, settings);
+      // BEGIN would find the record of the outer middleware, which would then store the 409.
+      if (req.idempotency?.storageKey === key) throw new Problem("nested");
+      if (this.#inFlight >= settings.maxDetached) throw new Problem("tooManyInFlight");
+      req.idempotency = operationKey(key, fingerprint);
+      const operation = { key: Buffer.from(key), fingerprint, retentionMs: settings.retentionMs, holdMs: settings.holdMs };
+      response = await this.#counted(this.#attempt(operation, handler, req, res));
+      settings.onOutcome(response.outcome);
+    } catch (error) {
+      if (!(error instanceof Problem)) {
+        settings.onOutcome(req.idempotency ? "failed" : "refused", error);
+        throw error;
+      }
+      response = error.response(settings);
+      settings.onOutcome(response.outcome, error.cause);
+    }
+    send(res, response, settings.replayHeader);
+  }
+
+  #counted(task) {
+    this.#inFlight++;
+    return task.finally(() => this.#inFlight--);
+  }
+
+  async #attempt(operation, handler, req, res) {
+    const cancel = new AbortController();
+    req.idempotency.signal = cancel.signal;
+    let reply = await this.#settler.begin(operation).catch(rethrowAs("storeUnavailable"));
+    if (reply.state === "abandoned") reply = await this.#resolve(operation, reply, req, res, cancel);
+    if (reply.state === "completed") return { outcome: "replayed", ...envelope.decode(reply.result) };
+    if (reply.state !== "acquired") throw new Problem(reply.state);
+
+    const { attempt } = reply;
+    const holdLeftMs = () => attempt.holdEnd - performance.now();
+    const { holdMs, retentionMs, responseTimeoutMs, maxResponseBytes } = this.#settings;
+    // A record that is held for its whole retention expires without being abandoned.
+    const holdEndsFirst = holdMs < retentionMs && holdLeftMs() < responseTimeoutMs;
+    const capturing = capture(handler, req, res, maxResponseBytes);
+    const response = await within(holdEndsFirst ? holdLeftMs() : responseTimeoutMs, capturing);
+    if (response !== TIMED_OUT) return this.#store(attempt, response);
+    // JavaScript cannot stop the handler, so its late response is stored for the retry.
+    const storing = capturing.then((late) => this.#store(attempt, late)).catch(() => {});
+    this.#settler.track(this.#counted(within(holdLeftMs(), storing)));
+    cancel.abort();
+    throw new Problem(holdEndsFirst ? "holdEnded" : "timeout");
+  }
+
+  async #resolve(operation, reply, req, res, cancel) {
+    const { resolveAbandoned, maxResponseBytes, responseTimeoutMs } = this.#settings;
+    const decide = async () => {
+      const resolution = await resolveAbandoned({ req, owner: reply.owner, since: reply.since });
+      const action = validate.action(resolution);
+      if (action !== "complete") return { action };
+      const response = await capture((_, buffered) => resolution.respond(buffered), req, res, maxResponseBytes);
+      return { action, result: envelope.encode(response) };
+    };
+    const decision = await within(responseTimeoutMs, decide());
+    if (decision === TIMED_OUT) cancel.abort();
+    if (decision === TIMED_OUT || decision.action === "unknown") return reply;
+    return this.#settler.resolve(operation, reply.owner, decision.result).catch(rethrowAs("storeUnavailable"));
+  }
+
+  async #store(attempt, response) {
+    if (!this.#settings.storeStatus(response.status)) {
+      await this.#settler.abort(attempt);
+      return { outcome: "not_stored", ...response };
+    }
+    const stored = await this.#settler.complete(attempt, envelope.encode(response)).catch(rethrowAs("completionUnknown"));
+    if (!stored) throw new Problem("completionRefused");
+    return { outcome: "executed", ...response };
+  }
+}
+
+function send(res, { outcome, status, headers, body }, replayHeader) {
+  // Earlier middleware, such as a request timeout, may have responded.
+  if (res.headersSent) return;
+  // A first response started with a copy of all headers, and its handler may have removed some.
+  const isFirst = outcome === "executed" || outcome === "not_stored";
+  for (const name of isFirst ? res.getHeaderNames() : envelope.STORED_HEADERS) res.removeHeader(name);
+  const omitted = ["content-length", "transfer-encoding", "trailer", replayHeader && replayHeader.toLowerCase()];
+  for (const [name, value] of Object.entries(headers)) {
+    if (!omitted.includes(name)) res.setHeader(name, value);
+  }
+  if (replayHeader && outcome === "replayed") res.setHeader(replayHeader, "true");
+  if (!envelope.hasNoBody(status)) res.setHeader("content-length", body.length);
+  res.statusCode = status;
+  res.end(body);
+}
+
+module.exports = { idempotency };

@@ -1,0 +1,93 @@
+// The middleware's error responses, as problem documents (RFC 9457). The bytes equal those of the Rust layer.
+"use strict";
+
+const { STATUS_CODES } = require("node:http");
+
+const METHODS = ["POST", "PUT", "PATCH", "DELETE"];
+
+const TITLES = {
+  "missing-or-invalid": "Idempotency-Key is missing or invalid",
+  reused: "Idempotency-Key was used for another request",
+  "in-progress": "A request with this Idempotency-Key is in progress",
+  abandoned: "A request with this Idempotency-Key was abandoned",
+};
+
+const refused = (status, detail) => ({ outcome: "refused", status, detail });
+const badKey = (detail) => ({ ...refused(400, detail), type: "missing-or-invalid" });
+const taken = (outcome, type, detail) => ({ outcome, status: 409, type, detail });
+const unavailable = (detail) => ({ outcome: "unavailable", status: 503, detail });
+const failed = (detail) => ({ outcome: "failed", status: 500, detail });
+
+const PROBLEMS = {
+  method: refused(405, "This resource accepts only POST, PUT, PATCH and DELETE."),
+  unauthenticated: refused(401, "The request has no authenticated subject."),
+  nested: refused(500, "The service is misconfigured: this route has two idempotency layers."),
+  scope: refused(500, "The service is misconfigured: the scope is empty or too long."),
+  principal: refused(500, "The service is misconfigured: the principal is too long."),
+  keyMissing: badKey("Send one Idempotency-Key header."),
+  keyRepeated: badKey("There is more than one Idempotency-Key header."),
+  keyEmpty: badKey("The Idempotency-Key is empty."),
+  keyInvalid: badKey("The Idempotency-Key must be 1 to 128 printable ASCII characters without spaces, optionally quoted."),
+  pathTooLong: refused(400, "The path is longer than 8192 bytes."),
+  queryTooLong: refused(400, "The query is longer than 8192 bytes."),
+  contentTypeTooLong: refused(400, "The Content-Type is longer than 8192 bytes."),
+  contentTypeRepeated: refused(400, "There is more than one Content-Type header."),
+  requestTooLarge: refused(413, "The request body is over the limit. The handler did not run."),
+  requestBroken: refused(400, "The request body ended early. The handler did not run."),
+  tooManyInFlight: unavailable("Too many requests are in flight. The handler did not run."),
+  storeUnavailable: unavailable("The idempotency store is unavailable. The handler did not run."),
+  completionUnknown: unavailable(
+    "The handler ran, but it is unclear whether its response was stored. Retry with the same key.",
+  ),
+  pending: taken(
+    "pending",
+    "in-progress",
+    "The first request is still running or has failed. Retry later with the same key and request.",
+  ),
+  abandoned: taken(
+    "abandoned",
+    "abandoned",
+    "The first request did not finish and may have taken effect. Check its effect before you use a new key.",
+  ),
+  conflict: taken(
+    "conflict",
+    "reused",
+    "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request.",
+  ),
+  envelopeVersion: failed("The stored response was written by another version. The handler did not run."),
+  malformedEnvelope: failed("The stored response cannot be read. The handler did not run."),
+  timeout: failed("The handler did not finish within the response timeout."),
+  holdEnded: failed("The handler did not finish before the hold ended."),
+  completionRefused: failed(
+    "The handler ran, but its response was not stored: the record has expired, or was deleted or resolved.",
+  ),
+  informational: failed("The handler switched protocols or returned a 1xx status, which cannot be replayed."),
+  eventStream: failed("The handler returned text/event-stream, which cannot be replayed."),
+  encoded: failed("The handler returned Content-Encoding or Content-Range, which cannot be replayed."),
+  trailers: failed("The handler returned trailers, which cannot be replayed."),
+  responseTooLarge: failed("The handler ran, but its response body is over the limit."),
+  headerBytes: failed("The handler ran, but the headers to store exceed 8192 bytes."),
+  headerValues: failed("The handler ran, but the headers to store have more than 255 values."),
+  responseBroken: failed("The handler ran, but its response body ended in an error."),
+};
+
+class Problem extends Error {
+  constructor(code, options) {
+    super(PROBLEMS[code].detail, options);
+    this.code = code;
+  }
+
+  response({ profile, problemBase, challenge, retryAfterSeconds }) {
+    const { outcome, type, detail } = PROBLEMS[this.code];
+    const status = outcome === "conflict" && profile === "ietf" ? 422 : PROBLEMS[this.code].status;
+    const title = TITLES[type] ?? STATUS_CODES[status];
+    const body = Buffer.from(JSON.stringify({ type: type ? problemBase + type : "about:blank", title, status, detail }));
+    const headers = { "content-type": "application/problem+json" };
+    if (status === 405) headers.allow = METHODS.join(", ");
+    if (status === 401 && challenge) headers["www-authenticate"] = challenge;
+    if (status === 503 || outcome === "pending") headers["retry-after"] = retryAfterSeconds;
+    return { outcome, status, headers, body };
+  }
+}
+
+module.exports = { METHODS, PROBLEMS, Problem };

@@ -1,0 +1,55 @@
+// The options of the middleware. express.d.ts documents each one.
+"use strict";
+
+const { validateHeaderName, validateHeaderValue } = require("node:http");
+const validate = require("../validate.js");
+const { BODY_BYTES_MAX, FIELD_BYTES_MAX } = require("./limits.js");
+
+const DEFAULTS = {
+  namespace: undefined,
+  principal: undefined,
+  scope: undefined,
+  bodyParser: undefined,
+  holdMs: undefined,
+  retentionMs: validate.DAY_MS,
+  resolveAbandoned: () => ({ action: "unknown" }),
+  storeStatus: () => true,
+  maxRequestBytes: 64 * 1024,
+  maxResponseBytes: 64 * 1024,
+  responseTimeoutMs: 30_000,
+  commandTimeoutMs: 6000,
+  maxDetached: 1024,
+  profile: "standard",
+  replayHeader: "Idempotent-Replayed",
+  retryAfterSeconds: 1,
+  challenge: undefined,
+  problemBase: "urn:idem:http:problem:",
+  onOutcome: () => {},
+};
+
+/** The value `true` in one of these headers would corrupt a replay. */
+const RESERVED_HEADERS = /^(content-.*|etag|last-modified|connection|transfer-encoding|trailer|location|set-cookie)$/i;
+
+function checkSettings(options) {
+  const settings = validate.withDefaults(options, DEFAULTS);
+  const { bodyParser, challenge, replayHeader } = settings;
+  validate.bytes("namespace", settings.namespace, FIELD_BYTES_MAX, "pass a stable name for the service");
+  for (const name of ["principal", "scope", "resolveAbandoned", "storeStatus"]) validate.type(name, settings[name], "function");
+  for (const name of ["maxRequestBytes", "maxResponseBytes"]) validate.integer(name, settings[name], 1, BODY_BYTES_MAX);
+  for (const name of ["responseTimeoutMs", "commandTimeoutMs"]) validate.duration(name, settings[name]);
+  validate.integer("maxDetached", settings.maxDetached, 1, 2 ** 32 - 1);
+  validate.integer("retryAfterSeconds", settings.retryAfterSeconds, 0, 2 ** 32 - 1);
+  validate.type("problemBase", settings.problemBase, "string");
+  if (!["standard", "ietf"].includes(settings.profile)) throw new RangeError('profile must be "standard" or "ietf"');
+  if (bodyParser !== undefined) validate.type("bodyParser", bodyParser, "function");
+  if (challenge !== undefined) validateHeaderValue("WWW-Authenticate", challenge);
+  if (replayHeader !== false) validateHeaderName(replayHeader, "replayHeader");
+  if (RESERVED_HEADERS.test(replayHeader)) throw new RangeError(`replayHeader ${replayHeader} is reserved; choose another name`);
+  return {
+    ...settings,
+    ...validate.times(settings, 2 * settings.responseTimeoutMs + 60_000),
+    onOutcome: validate.hook("onOutcome", settings.onOutcome),
+  };
+}
+
+module.exports = { checkSettings };

@@ -1,0 +1,178 @@
+// Sends the commands of an attempt and settles lost replies. The executor and the middleware both use it.
+//
+// * It never repeats an unanswered BEGIN. It sends ABORT with the same owner instead.
+// * It repeats COMPLETE and ABORT until the server replies or the record expires.
+// * It never sends ABORT after COMPLETE.
+"use strict";
+
+const { randomBytes } = require("node:crypto");
+const { Store } = require("./store.js");
+const { TIMED_OUT, within } = require("./timeout.js");
+
+const WAITING_OPERATIONS_MAX = 1024;
+const WAITING_BYTES_MAX = 64 * 1024 * 1024;
+const JOB_OVERHEAD_BYTES = 1024;
+/** These error replies count as no reply. */
+const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTERDOWN"];
+/** ABORT is repeated 1, 3 and 10 s after it found no record, because the BEGIN may still be on its way. */
+const LATE_BEGIN_PAUSES_MS = [1000, 2000, 7000];
+const RETRY_MS_MIN = 25;
+const RETRY_MS_MAX = 500;
+
+class Settler {
+  #store;
+  #settleForMs;
+  /** The commands that wait for a repeat. */
+  #waiting = new Set();
+  #waitingBytes = 0;
+  #tasks = new Set();
+
+  constructor(client, { commandTimeoutMs, settleForMs }) {
+    this.#store = new Store(client, commandTimeoutMs);
+    this.#settleForMs = settleForMs;
+  }
+
+  get waiting() {
+    return { operations: this.#waiting.size, bytes: this.#waitingBytes };
+  }
+
+  /** Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs }`. The state `acquired` comes with an `attempt`. */
+  async begin(operation) {
+    const jobs = [...this.#waiting];
+    // An ABORT that only waits for a late BEGIN does not count. Otherwise calls would fail for 10 s after an outage.
+    if (jobs.filter((job) => !job.answered).length >= WAITING_OPERATIONS_MAX || this.#waitingBytes >= WAITING_BYTES_MAX) {
+      throw new Error("too many operations wait for the store");
+    }
+    const own = jobs.filter((job) => job.key.equals(operation.key));
+    const reply = await this.#beginOnce(operation);
+    if (own.length === 0 || reply.state === "acquired" || reply.state === "completed") return reply;
+    // The record may belong to an unsettled attempt of this process. Settling it now lets this retry succeed.
+    return Promise.all(own.map((job) => job.send())).then(
+      () => this.#beginOnce(operation),
+      () => (reply.state === "conflict" ? reply : { state: "pending" }),
+    );
+  }
+
+  async #beginOnce(operation) {
+    // The local hold starts before the server's hold, and the local deadline ends after the server's deadline.
+    const attempt = { ...operation, owner: randomBytes(16).toString("hex"), holdEnd: performance.now() + operation.holdMs };
+    const reply = await this.#store.begin(attempt).catch((error) => ({ error }));
+    attempt.deadline = performance.now() + operation.retentionMs;
+    if (reply.error?.mayHaveRun) this.abort(attempt, LATE_BEGIN_PAUSES_MS);
+    if (reply.error) throw reply.error;
+    if (reply.state !== "acquired") return reply;
+    if (performance.now() < attempt.holdEnd) return { ...reply, attempt };
+    // Another worker may already have resolved the operation and begun anew.
+    this.abort(attempt);
+    throw new Error("the reply to BEGIN arrived after the hold had ended");
+  }
+
+  /** Completes an abandoned operation with `result`, or aborts it without one. Returns a reply like `begin`. */
+  async resolve(operation, owner, result) {
+    const attempt = { ...operation, owner, deadline: performance.now() + operation.retentionMs };
+    if (result === undefined) await this.abort(attempt);
+    else if (await this.complete(attempt, result)) return { state: "completed", result };
+    return this.begin(operation);
+  }
+
+  /** Resolves to whether the result is stored. After `settleForMs` it rejects, and the repeats continue. */
+  async complete(attempt, result) {
+    const repeating = this.#repeat(attempt, () => this.#store.complete(attempt, result), result.length, []);
+    const stored = await within(this.#settleForMs, this.track(repeating));
+    if (stored === TIMED_OUT) throw new Error(`no reply to COMPLETE within ${this.#settleForMs} ms`);
+    return stored;
+  }
+
+  /** Resolves after the first try, to whether it removed the record. Repeats continue in the background. Never rejects. */
+  abort(attempt, pausesAfterZeroMs = []) {
+    return new Promise((resolve) => {
+      const command = () => {
+        const reply = this.#store.abort(attempt);
+        resolve(reply.catch(() => false));
+        return reply;
+      };
+      this.track(this.#repeat(attempt, command, 0, [...pausesAfterZeroMs])).catch((error) => this.#warnOnce(error));
+    });
+  }
+
+  /** Makes `idle` wait for `task`. Returns a new promise, so that a rejection that the caller ignores is still reported. */
+  track(task) {
+    this.#tasks.add(task);
+    return task.finally(() => this.#tasks.delete(task));
+  }
+
+  async idle() {
+    // The pauses do not keep the process alive, but a caller that waits for them must.
+    const keepAlive = setInterval(() => {}, 60_000);
+    while (this.#tasks.size > 0) await Promise.allSettled(this.#tasks);
+    clearInterval(keepAlive);
+    this.#store.disconnect();
+  }
+
+  async #repeat({ key, deadline }, command, resultBytes, pausesAfterZeroMs) {
+    const job = new Job(key, command, JOB_OVERHEAD_BYTES + key.length + resultBytes);
+    if (pausesAfterZeroMs.length > 0) this.#enlist(job);
+    try {
+      for (let retryMs = RETRY_MS_MIN; ; retryMs = Math.min(2 * retryMs, RETRY_MS_MAX)) {
+        const reply = await job.send().catch((error) => error);
+        const failed = reply instanceof Error;
+        job.answered = !failed;
+        const pauseMs = failed ? retryMs : pausesAfterZeroMs.shift();
+        const leftMs = deadline - performance.now();
+        if (failed && (leftMs <= 0 || (reply.reply && !TRANSIENT.includes(reply.reply)))) throw reply;
+        if (reply === true || pauseMs === undefined || leftMs <= 0) return reply;
+        this.#enlist(job);
+        await job.pause(Math.min(pauseMs, leftMs));
+      }
+    } finally {
+      if (this.#waiting.delete(job)) this.#waitingBytes -= job.bytes;
+    }
+  }
+
+  #enlist(job) {
+    if (!this.#waiting.has(job)) this.#waitingBytes += job.bytes;
+    this.#waiting.add(job);
+  }
+
+  #warnOnce = (error) => {
+    process.emitWarning(`idemd: ABORT failed, so its record stays pending until the deadline: ${error.message}`);
+    this.#warnOnce = () => {};
+  };
+}
+
+/** A repeatable command. Concurrent senders share one try. The reply `true` is final and ends a pause. */
+class Job {
+  answered = false;
+  #command;
+  #reply;
+  #wake;
+
+  constructor(key, command, bytes) {
+    this.key = key;
+    this.bytes = bytes;
+    this.#command = command;
+  }
+
+  send() {
+    return (this.#reply ??= this.#try());
+  }
+
+  async #try() {
+    let done = false;
+    try {
+      return (done = await this.#command());
+    } finally {
+      if (done) this.#wake?.();
+      else this.#reply = undefined;
+    }
+  }
+
+  pause(ms) {
+    return new Promise((resolve) => {
+      this.#wake = resolve;
+      setTimeout(resolve, ms).unref();
+    });
+  }
+}
+
+module.exports = { Settler };

@@ -1,0 +1,71 @@
+"use strict";
+
+const DAY_MS = 86_400_000;
+
+/** Fills in the defaults. Rejects unknown names, because a misspelled `fingerprint` would turn off conflict detection. */
+function withDefaults(options, defaults) {
+  const names = Object.keys(defaults);
+  if (typeof options !== "object" || options === null) {
+    throw new TypeError(`the options must be an object: { ${names.join(", ")} }`);
+  }
+  const merged = { ...defaults };
+  for (const [name, value] of Object.entries(options)) {
+    if (!names.includes(name)) throw new TypeError(`unknown option ${name}; expected one of ${names.join(", ")}`);
+    if (value !== undefined) merged[name] = value;
+  }
+  return merged;
+}
+
+function integer(name, value, min, max) {
+  if (Number.isInteger(value) && value >= min && value <= max) return value;
+  throw new RangeError(`${name} is ${value}, expected an integer from ${min} to ${max}`);
+}
+
+function duration(name, value) {
+  return integer(name, value, 1, 7 * DAY_MS);
+}
+
+function type(name, value, expected) {
+  if (typeof value !== expected) throw new TypeError(`${name} must be a ${expected}`);
+}
+
+/** UTF-8 encodes all lone surrogates alike, so two different strings with them could name one operation. */
+function isText(value) {
+  return typeof value === "string" && value.isWellFormed();
+}
+
+/** Returns a copy of a string or byte array of 1 to `max` bytes. */
+function bytes(name, value, max, advice) {
+  if (!isText(value) && !(value instanceof Uint8Array)) {
+    throw new TypeError(`${name} must be a well-formed string or a Uint8Array; ${advice}`);
+  }
+  const buffer = Buffer.from(value);
+  if (buffer.length >= 1 && buffer.length <= max) return buffer;
+  throw new RangeError(`${name} has ${buffer.length} bytes, expected 1 to ${max}; ${advice}`);
+}
+
+/** Checks a retention and a hold. A hold that is longer than the retention is an error only when it is explicit. */
+function times({ retentionMs, holdMs }, defaultHoldMs) {
+  duration("retentionMs", retentionMs);
+  return { retentionMs, holdMs: integer("holdMs", holdMs ?? Math.min(defaultHoldMs, retentionMs), 1, retentionMs) };
+}
+
+/** Returns the action of a result of `resolveAbandoned`. */
+function action(resolution) {
+  if (["complete", "runAgain", "unknown"].includes(resolution?.action)) return resolution.action;
+  throw new TypeError('resolveAbandoned must return an object whose action is "complete", "runAgain" or "unknown"');
+}
+
+/** Wraps a metrics hook, whose failure must not change the outcome of an operation. */
+function hook(name, callback) {
+  type(name, callback, "function");
+  return async (...args) => {
+    try {
+      await callback(...args);
+    } catch (error) {
+      process.emitWarning(`idemd: ${name} failed: ${error}`);
+    }
+  };
+}
+
+module.exports = { DAY_MS, action, bytes, duration, hook, integer, isText, times, type, withDefaults };

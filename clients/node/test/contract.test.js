@@ -1,0 +1,131 @@
+// The contract cases and golden vectors that the Rust crates also pass.
+import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { test } from "node:test";
+import { storageKey } from "idemd/express";
+import { LIBRARIES, Server, internal, readTree, treePath, until } from "./support.js";
+
+const { Store } = internal("store.js");
+const envelope = internal("http/envelope.js");
+const { fingerprint, operationKey } = internal("http/keys.js");
+
+const QUOTED = String.raw`"[^"]*"(?:\*\d+)?`;
+
+function toBytes(word) {
+  const [, text, count = 1] = /^"(.*)"(?:\*(\d+))?$/.exec(word) ?? [, word];
+  const unescaped = text.replace(/\\\\|\\x(..)/g, (_, hex) => (hex ? String.fromCharCode(parseInt(hex, 16)) : "\\"));
+  return Buffer.from(unescaped.repeat(count), "latin1");
+}
+
+/** Uses the store's typed methods where they can express the command. */
+async function execute(store, words) {
+  const [name, key, action, fingerprint, owner, last, option, holdMs] = words;
+  const shape = `${name} ${action} ${words.length} ${option ?? ""}`.trim();
+  const attempt = { key, fingerprint, owner };
+  if (shape === "IDEM COMPLETE 6") return Number(await store.complete(attempt, last));
+  if (shape === "IDEM ABORT 5") return Number(await store.abort(attempt));
+  if (shape !== "IDEM BEGIN 6" && shape !== "IDEM BEGIN 8 HOLD") return store.send([String(name), ...words.slice(1)]);
+  const reply = await store.begin({ ...attempt, retentionMs: last, holdMs });
+  return Object.values(reply).map((part) => (part instanceof Date ? String(part.getTime()) : part));
+}
+
+function matches(pattern, reply) {
+  const rest = pattern.slice(1);
+  if (pattern === "any") return true;
+  if (pattern === "nil") return reply === null;
+  if ("-!".includes(pattern[0])) return reply.mayHaveRun === false && rest.split("…").every((part) => reply.message.includes(part));
+  if (reply === null || reply instanceof Error) return false;
+  if (pattern[0] === "+") return String(reply) === rest;
+  if (pattern[0] === ":") return reply >= Number(rest.split("..")[0]) && reply <= Number(rest.split("..").at(-1));
+  if (pattern[0] === '"') return toBytes(pattern).equals(Buffer.from(reply));
+  const items = Array.isArray(reply) ? reply : Object.entries(reply).flat();
+  const patterns = rest.match(new RegExp(`${QUOTED}|:[-\\d.]+|any|nil`, "g")) ?? [];
+  return items.length === patterns.length && patterns.every((item, index) => matches(item, items[index]));
+}
+
+async function runCase(server, store, [title, ...lines]) {
+  const replies = [];
+  await store.send(["FLUSHALL"]);
+  for (const line of lines.filter((line) => line && !/^(#|ours-only|redis>=)/.test(line))) {
+    const [, verb, rest] = /^(\S+) ?(.*)$/.exec(line);
+    if (verb.endsWith(">")) {
+      replies.push(await execute(store, rest.match(new RegExp(`${QUOTED}|\\S+`, "g")).map(toBytes)).catch((error) => error));
+    } else if (verb.endsWith("<")) {
+      const reply = replies.shift();
+      if (!matches(rest, reply)) assert.fail(`${title}: expected ${rest}, got ${String(reply).slice(0, 200)}`);
+    } else if (verb === "until-expired") {
+      await until(async () => (await store.send(["EXISTS", rest])) === 0);
+    } else {
+      assert.equal(verb, "restart");
+      store.disconnect();
+      await server.stop();
+      await server.start();
+    }
+  }
+}
+
+// The package uses no command that changes the state of a connection.
+const cases = readdirSync(treePath("protocol/testdata/contract"))
+  .filter((file) => /^(abort|begin|complete|errors|hold|inspect|restart|results)\.case$/.test(file))
+  .flatMap((file) => readTree(`protocol/testdata/contract/${file}`).split(/^== /m).slice(1))
+  .filter((text) => !/> (MULTI|SELECT|HELLO|CLIENT)/.test(text));
+
+for (const [library, client] of Object.entries(LIBRARIES)) {
+  test(`${library}: ${cases.length} contract cases`, async () => {
+    assert.ok(cases.length > 50);
+    const server = await new Server().start();
+    const store = new Store(client(server), 30_000);
+    for (const text of cases) await runCase(server, store, text.split("\n"));
+  });
+}
+
+const golden = (name) => readTree(`http/testdata/${name}`).trim();
+const BINARY = Buffer.from([0, 255, 13, 10]);
+
+test("keys and fingerprints equal the golden vectors", () => {
+  const principal = { authenticationType: "Bearer", issuer: "https://issuer.example", subject: "ada" };
+  const ada = { namespace: "shop", principal, scope: "acme", method: "POST", path: "/payments" };
+  const minimal = { namespace: "n", principal: "x", scope: "é", method: "DELETE", path: "/a%2Fb/" };
+  const vectors = {
+    "storage-key-full.txt": storageKey({ ...ada, key: "8e03978e" }),
+    "storage-key-bytes.txt": storageKey({ ...minimal, key: '"\\' }),
+    "fingerprint-full.hex": fingerprint({ ...ada, query: "dry=1", contentType: "application/json", body: '{"amount":5}' }),
+    "fingerprint-bare.hex": fingerprint({ ...ada, body: "" }),
+    "fingerprint-bytes.hex": fingerprint({ ...minimal, query: "", contentType: "", body: BINARY }),
+    "derived-key.txt": operationKey("idem:http:v1:{00}", "ff").derive("bank: charge"),
+  };
+  for (const [name, value] of Object.entries(vectors)) assert.equal(value, golden(name), name);
+});
+
+test("envelopes equal the golden vectors, and damaged envelopes are rejected", () => {
+  const headers = {
+    "last-modified": "Wed, 21 Oct 2015 07:28:00 GMT",
+    "content-type": "application/json",
+    "content-language": ["en", "de"],
+    etag: '"1"',
+  };
+  const vectors = {
+    full: { status: 201, headers, body: Buffer.from('{"a":1}') },
+    empty: { status: 204, headers: {}, body: Buffer.alloc(0) },
+    bytes: { status: 599, headers: { "content-type": "text/csv; charset=iso-8859-1" }, body: BINARY },
+  };
+  const rejects = (hex) => assert.throws(() => envelope.decode(Buffer.from(hex, "hex")), { code: "malformedEnvelope" });
+  for (const [name, response] of Object.entries(vectors)) {
+    const hex = golden(`envelope-${name}.hex`);
+    assert.equal(envelope.encode(response).toString("hex"), hex);
+    assert.deepEqual(envelope.decode(Buffer.from(hex, "hex")), response);
+    for (let length = 0; length < hex.length; length += 2) rejects(hex.slice(0, length));
+    rejects(`${hex}00`);
+  }
+  // Status 101, status 204 with a body, header number 5, and a line feed in a header.
+  ["0100650000000000", "0100cc000000000161", "0100c80105000000000000", "0100c8010100010a00000000"].forEach(rejects);
+});
+
+test("problem documents have the texts of the Rust layer", () => {
+  const { PROBLEMS, Problem } = internal("http/problem.js");
+  const source = readTree("http/src/problem.rs");
+  for (const code of Object.keys(PROBLEMS)) {
+    const { type, title, detail } = JSON.parse(new Problem(code).response({ problemBase: "" }).body);
+    for (const text of type === "about:blank" ? [detail] : [type, title, detail]) assert.ok(source.includes(`"${text}"`), text);
+  }
+});

@@ -1,0 +1,224 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import v8 from "node:v8";
+import { Executor, NotCompleted } from "idemd";
+import { LIBRARIES, Server, gate, mustNotRun, startProxy, until } from "./support.js";
+
+const shared = await new Server().start();
+const failure = new Error("declined");
+const fail = () => {
+  throw failure;
+};
+const cases = [];
+/** Defines a test for both libraries. Each run has its own prefix and proxy, and with `ownServer` its own server. */
+const both = (name, body, { ownServer } = {}) => cases.push({ name, body, ownServer });
+
+async function setUp(prefix, client, server) {
+  const proxy = await startProxy(server);
+  const outcomes = [];
+  const executor = (options) => new Executor(client(proxy), { prefix, onOutcome: (name) => outcomes.push(name), ...options });
+  const abandon = async (key) => {
+    const begin = () => server.send("IDEM", prefix + key, "BEGIN", "-", Buffer.from([255, 0]), "600000", "HOLD", "1");
+    await until(async () => String((await begin())[0]) === "abandoned");
+  };
+  const state = (key) => server.state(prefix + key);
+  return { prefix, client, server, proxy, outcomes, executor, once: executor(), abandon, state };
+}
+
+both("a run takes two commands and a repeat takes one", async ({ once, proxy, outcomes }) => {
+  assert.deepEqual(await once.executeOnce("k", () => 7), { outcome: "executed", value: 7, stored: true });
+  assert.deepEqual(await once.executeOnce("k", mustNotRun, { fingerprint: "-" }), { outcome: "replayed", value: 7 });
+  assert.deepEqual(proxy.actions, ["BEGIN", "COMPLETE", "BEGIN"]);
+  assert.deepEqual(outcomes, ["executed", "replayed"]);
+});
+
+both("runOnce throws unless the work has run (own-11, idem-4, idem-58)", async ({ once, abandon }) => {
+  await once.runOnce("k", async () => {
+    await assert.rejects(once.runOnce("k", mustNotRun), { code: "pending" });
+    await assert.rejects(once.runOnce("k", mustNotRun, { fingerprint: "other" }), { code: "conflict" });
+  });
+  await abandon("dead");
+  const error = await once.runOnce("dead", mustNotRun).catch((error) => error);
+  assert.ok(error instanceof NotCompleted && Math.abs(Date.now() - error.since) < 600_000);
+  assert.deepEqual([error.code, error.owner], ["abandoned", Buffer.from([255, 0])]);
+});
+
+both("the first call and the replay return the same value (idem-29)", async ({ once, executor }) => {
+  const check = async (executor, key, value, expected = value) => {
+    for (const work of [() => value, mustNotRun]) assert.deepEqual(await executor.runOnce(key, work), expected);
+  };
+  for (const value of [0, false, "", null, [], "é\0\r\n\ud800"]) await check(once, JSON.stringify(value), value);
+  await check(once, "void", undefined, null);
+  await check(once, "date", new Date(0), "1970-01-01T00:00:00.000Z");
+  const codec = { encode: v8.serialize, decode: v8.deserialize };
+  await check(executor({ codec }), "v8", [1n, new Date(0), undefined, Buffer.from([255, 0])]);
+  await assert.rejects(once.runOnce("v8", mustNotRun), { code: "undecodable" });
+});
+
+both("an unstorable value is returned in the error and never aborted", async ({ once, state }) => {
+  for (const value of [1n, "x".repeat(4 * 1024 * 1024 - 1)]) {
+    await assert.rejects(once.runOnce(typeof value, () => value, { abortOnError: true }), { code: "unstorable", value });
+    assert.equal(await state(typeof value), "pending");
+  }
+});
+
+both("failed work stays pending, unless abortOnError is set (idem-56)", async ({ once, state, outcomes, proxy }) => {
+  await assert.rejects(once.runOnce("kept", fail), failure);
+  await assert.rejects(once.runOnce("freed", fail, { abortOnError: true }), failure);
+  assert.deepEqual([await state("kept"), await state("freed"), outcomes], ["pending", "missing", ["aborted"]]);
+  proxy.faults.ABORT = "request";
+  await assert.rejects(once.runOnce("lost", fail, { abortOnError: true }), failure);
+  await once.idle();
+  assert.equal(await state("lost"), "missing");
+});
+
+both("a lost record gives stored: false, and a permanent error ends the repeats", async ({ once, server, prefix, proxy }) => {
+  const deleted = await once.executeOnce("k", () => server.send("DEL", `${prefix}k`));
+  assert.deepEqual(deleted, { outcome: "executed", value: 1, stored: false });
+  await assert.rejects(once.runOnce("k", () => server.send("SET", `${prefix}k`, "x")), { code: "unsettled" });
+  await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable", message: /WRONGTYPE/ });
+  await once.idle();
+  assert.deepEqual(proxy.actions, ["BEGIN", "COMPLETE", "BEGIN", "COMPLETE", "BEGIN"]);
+});
+
+both("the prefix separates applications, whatever the client's options (own-3)", async ({ client, server, prefix, state }) => {
+  for (const app of ["a:", "b:"]) {
+    const options = { keyPrefix: "ignored:", RESP: 2, protocol: 2, stringNumbers: true, enableAutoPipelining: true };
+    assert.equal(await new Executor(client(server, options), { prefix: prefix + app }).runOnce("k", () => app), app);
+    assert.equal(await state(`${app}k`), "completed");
+  }
+  const badDatabase = new Executor(client(server, { db: 99, database: 99 }), { prefix });
+  await assert.rejects(badDatabase.runOnce("k", mustNotRun), { code: "unavailable" });
+});
+
+both("invalid arguments fail before BEGIN", async ({ once, executor, proxy }) => {
+  const invalid = [{ prefix: undefined }, { prefix: "" }, { retentionMs: 1.5 }, { retentionMs: 604_800_001 }, { hold: 1 }];
+  for (const options of [...invalid, { holdMs: 2, retentionMs: 1 }, { abortOnError: "no" }]) {
+    assert.throws(() => executor(options), new RegExp(Object.keys(options)[0]));
+  }
+  assert.throws(() => new Executor("redis://localhost", { prefix: "p" }), /unsupported client/);
+  for (const key of ["", undefined, {}, "\ud800"]) await assert.rejects(once.runOnce(key, mustNotRun), /id of the operation/);
+  for (const fingerprint of ["", "é".repeat(65)]) await assert.rejects(once.runOnce("k", mustNotRun, { fingerprint }), /digest/);
+  await assert.rejects(once.runOnce("k", mustNotRun, "fingerprint"), /options must be an object/);
+  await assert.rejects(once.runOnce("k", Promise.resolve()), /work must be a function/);
+  assert.deepEqual(proxy.actions, []);
+});
+
+both("work that outlives its hold is signalled, and settled only when it ends", async ({ once, state }) => {
+  const check = async (key, finish, expected) => {
+    const resume = gate();
+    let signal;
+    const work = (context) => (({ signal } = context), resume.then(finish));
+    // On a slow machine, the hold can end before the work starts.
+    const code = () => once.runOnce(key, work, { holdMs: 500, abortOnError: true }).catch((error) => error.code);
+    await until(async () => (await code()) === "hold_ended");
+    await once.idle();
+    assert.deepEqual([signal.aborted, await state(key)], [true, "pending"]);
+    resume.open();
+    await until(async () => (await state(key)) === expected);
+  };
+  await Promise.all([check("returns", () => 1, "completed"), check("throws", fail, "missing")]);
+});
+
+both("the work does not start when BEGIN takes longer than the hold", async ({ once, state }) => {
+  const call = once.runOnce("k", mustNotRun, { holdMs: 1 });
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2);
+  await assert.rejects(call, { code: "unavailable" });
+  await once.idle();
+  assert.equal(await state("k"), "missing");
+});
+
+both("of several resolvers, one succeeds", async ({ once, abandon }) => {
+  await Promise.all([abandon("done"), abandon("undone")]);
+  await assert.rejects(once.runOnce("done", mustNotRun, { resolveAbandoned: fail }), failure);
+  await assert.rejects(once.runOnce("done", mustNotRun, { resolveAbandoned: () => "receipt" }), TypeError);
+  const complete = (value) => once.runOnce("done", mustNotRun, { resolveAbandoned: () => ({ action: "complete", value }) });
+  assert.deepEqual(await Promise.all([1, 2, 3].map(complete)), [1, 1, 1]);
+  let runs = 0;
+  const runAgain = () => once.executeOnce("undone", () => ++runs, { resolveAbandoned: () => ({ action: "runAgain" }) });
+  await Promise.all([1, 2, 3].map(runAgain));
+  assert.equal(runs, 1);
+});
+
+both("an unanswered BEGIN is aborted and never resent (own-1)", async ({ once, proxy, state }) => {
+  proxy.faults.BEGIN = "reply";
+  await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable" });
+  await once.idle();
+  assert.deepEqual([await state("k"), proxy.actions], ["missing", ["BEGIN", "ABORT"]]);
+});
+
+for (const retry of [false, true]) {
+  both(`a BEGIN that arrives after its ABORT is aborted ${retry ? "by a retry" : "later"}`, async ({ once, proxy, state }) => {
+    proxy.faults.BEGIN = "request";
+    await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable" });
+    await once.runOnce("behind the first abort", () => 1);
+    assert.match(String(await proxy.deliver()), /acquired/);
+    if (retry) assert.equal(await once.runOnce("k", () => 1), 1);
+    await once.idle();
+    assert.equal(await state("k"), retry ? "completed" : "missing");
+  });
+}
+
+both("an unanswered COMPLETE is repeated and never aborted (idem-35)", async ({ once, proxy }) => {
+  for (const fault of ["request", "reply"]) {
+    proxy.faults.COMPLETE = fault;
+    assert.equal((await once.executeOnce(fault, () => 1, { abortOnError: true })).stored, true);
+    assert.deepEqual(proxy.actions.splice(0), ["BEGIN", "COMPLETE", "COMPLETE"]);
+  }
+});
+
+both("COMPLETE outlives its caller, and an offline BEGIN is not queued (own-2)", async ({ executor, server, state }) => {
+  const once = executor({ settleForMs: 50 });
+  await assert.rejects(once.runOnce("k", () => server.stop().then(() => 7)), { code: "unsettled", value: 7 });
+  await until(() => once.settling.operations === 1);
+  await assert.rejects(once.runOnce("offline", mustNotRun), { code: "unavailable" });
+  await server.start();
+  assert.equal(await once.runOnce("k", mustNotRun), 7);
+  await once.idle();
+  assert.deepEqual([await state("offline"), once.settling], ["missing", { operations: 0, bytes: 0 }]);
+}, { ownServer: true });
+
+both("a frozen server causes a timeout, and the retry runs (own-1)", async ({ executor, server }) => {
+  const once = executor({ commandTimeoutMs: 1000 });
+  const run = (key) => until(() => once.runOnce(key, () => 1).catch((error) => assert.match(error.code, /unavailable|pending/)));
+  await run("warm");
+  server.process.kill("SIGSTOP");
+  await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable", message: /within 1000 ms/ });
+  server.process.kill("SIGCONT");
+  await run("k");
+}, { ownServer: true });
+
+describe("the executor", { concurrency: 4 }, () => {
+  for (const [library, client] of Object.entries(LIBRARIES)) {
+    for (const [index, { name, body, ownServer }] of cases.entries()) {
+      test(`${library}: ${name}`, async () => {
+        await body(await setUp(`${library}:${index}:`, client, ownServer ? await new Server().start() : shared));
+      });
+    }
+  }
+});
+
+test("a failing hook does not change the outcome", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  assert.equal(await new Executor(LIBRARIES.ioredis(shared), { prefix: "hook:", onOutcome: fail }).runOnce("k", () => 1), 1);
+  assert.equal(warn.mock.callCount(), 1);
+});
+
+for (const [count, bytes] of [[1024, 1], [16, 4 * 1024 * 1024]]) {
+  test(`${count} waiting results of ${bytes} bytes make calls fail until the deadline`, async (t) => {
+    const server = await new Server().start();
+    const codec = { encode: () => Buffer.alloc(bytes), decode: () => 0 };
+    const once = new Executor(LIBRARIES.ioredis(server), { prefix: "p", codec, settleForMs: 1, commandTimeoutMs: 60_000 });
+    const stopped = gate();
+    let started = 0;
+    const work = () => (++started === count && stopped.open(server.stop()), stopped);
+    await Promise.allSettled(Array.from({ length: count }, (_, index) => once.runOnce(String(index), work)));
+    await until(() => once.settling.operations === count);
+    await assert.rejects(once.runOnce("next", mustNotRun), /too many operations/);
+    const tomorrow = performance.now() + 86_400_000;
+    performance.now = () => tomorrow;
+    t.after(() => delete performance.now);
+    await once.idle();
+    await assert.rejects(once.runOnce("next", mustNotRun), /ECONNREFUSED/);
+  });
+}

@@ -1,0 +1,251 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import { describe, test } from "node:test";
+import { gunzipSync } from "node:zlib";
+import { idempotency, keepBody, storageKey } from "idemd/express";
+import { LIBRARIES, Server, gate, mustNotRun, readTree, require, serve, startProxy, until } from "./support.js";
+
+const shared = await new Server().start();
+const FILE = require.resolve("./package.json");
+const echo = (req, res) => res.status(201).json(req.body);
+const cases = [];
+/** Defines a test for Express 4 with ioredis and for Express 5 with node-redis. */
+const both = (name, body) => cases.push({ name, body });
+let apps = 0;
+
+async function startApp(t, express, client, handler, { before = [], mount = "/", server = shared, ...options } = {}) {
+  const namespace = `app ${apps++}`;
+  const app = { runs: 0, outcomes: [], proxy: await startProxy(server) };
+  app.idempotent = idempotency(client(app.proxy), {
+    namespace,
+    principal: (req) => req.get("user"),
+    scope: (req) => req.get("tenant") ?? "acme",
+    bodyParser: express.json(),
+    onOutcome: (outcome) => app.outcomes.push(outcome),
+    ...options,
+  });
+  const route = app.idempotent((...args) => (app.runs++, handler(...args)));
+  const onError = (error, _req, res, _next) => res.status(500).send(`error handler: ${error.message}`);
+  app.post = await serve(t, express().use(mount, ...before, route, onError));
+  app.record = (key = "k") => storageKey({ namespace, principal: "ada", scope: "acme", key });
+  app.state = (key) => server.state(app.record(key));
+  return app;
+}
+
+function check(response, status, text) {
+  assert.equal(response.status, status, response.text);
+  if (text instanceof RegExp) assert.match(response.text, text);
+  else if (text !== undefined) assert.equal(response.text, text);
+  return response.headers;
+}
+
+both("a replay has the stored headers and the outer headers only (idem-38)", async (start) => {
+  const outer = (_req, res, next) => ((res.set("x-outer", "1").locals.id = 7), next());
+  const headers = { "content-language": "en", location: "/7", "set-cookie": ["a=1", "b=2"], "idempotent-replayed": "true" };
+  const app = await start((req, res) => res.set(headers).json([req.body, res.locals.id]), { before: [outer] });
+  const first = check(await app.post({ body: "[1]" }), 200, "[[1],7]");
+  const replay = check(await app.post({ body: "[1]", key: '"k"' }), 200, "[[1],7]");
+  for (const name of ["content-type", "content-language", "content-length", "etag", "x-outer"]) {
+    assert.equal(replay[name], first[name] ?? assert.fail(name));
+  }
+  assert.deepEqual([first.location, first["set-cookie"], first["idempotent-replayed"]], ["/7", ["a=1", "b=2"], undefined]);
+  assert.deepEqual([replay.location, replay["set-cookie"], replay["idempotent-replayed"]], [undefined, undefined, "true"]);
+  assert.deepEqual([app.runs, app.outcomes], [1, ["executed", "replayed"]]);
+});
+
+both("a mounted route replays a record of the Rust layer, and rejects a newer envelope", async (start) => {
+  const golden = (name) => readTree(`http/testdata/${name}`).trim();
+  const principal = () => ({ authenticationType: "Bearer", issuer: "https://issuer.example", subject: "ada" });
+  const server = await new Server().start();
+  const app = await start(mustNotRun, { namespace: "shop", principal, mount: "/payments", server });
+  const send = (action, last) => server.send("IDEM", golden("storage-key-full.txt"), action, golden("fingerprint-full.hex"), "o", last);
+  for (const [hex, status, text] of [[golden("envelope-full.hex"), 201, '{"a":1}'], ["02", 500, /another version/]]) {
+    await Promise.all([server.send("FLUSHALL"), send("BEGIN", "600000"), send("COMPLETE", Buffer.from(hex, "hex"))]);
+    for (const host of ["", "http://shop.example"]) {
+      check(await app.post({ key: "8e03978e", path: `${host}/payments?dry=1`, body: '{"amount":5}' }), status, text);
+    }
+  }
+});
+
+both("another request conflicts, and another caller has its own keys (idem-46, idem-47, idem-50)", async (start) => {
+  for (const [profile, status] of [["standard", 409], ["ietf", 422]]) {
+    const app = await start(echo, { profile });
+    check(await app.post(), 201);
+    check(await app.post({ headers: { "transfer-encoding": "chunked" } }), 201);
+    for (const change of [{ body: "{ }" }, { method: "PUT" }, { path: "/x" }, { path: "/?" }, { headers: { "content-type": null } }]) {
+      assert.equal(check(await app.post(change), status, /"urn:idem:http:problem:reused"/)["retry-after"], undefined);
+    }
+    for (const headers of [{ user: "bob" }, { tenant: "other" }]) check(await app.post({ headers }), 201);
+    assert.equal(app.runs, 3);
+  }
+});
+
+both("requests are checked before BEGIN, in the order method, login, key, body", async (start) => {
+  const app = await start(echo, { maxRequestBytes: 4, challenge: "Bearer" });
+  const bad = { key: null, body: "[123]", headers: { user: null, "content-length": 5 } };
+  assert.equal(check(await app.post({ ...bad, method: "GET" }), 405).allow, "POST, PUT, PATCH, DELETE");
+  const document = '{"type":"about:blank","title":"Unauthorized","status":401,"detail":"The request has no authenticated subject."}';
+  assert.equal(check(await app.post(bad), 401, document)["www-authenticate"], "Bearer");
+  check(await app.post({ headers: { tenant: "" } }), 500, /scope/);
+  check(await app.post({ headers: { user: "u".repeat(8193) } }), 500, /principal/);
+  for (const key of [null, "", '""', ["a", "a"], "a b", "é", '"a', '"a"b"', '"\\a"', "k".repeat(129)]) {
+    check(await app.post({ key, body: bad.body }), 400, /missing-or-invalid/);
+  }
+  check(await app.post({ path: `/?${"q".repeat(8193)}` }), 400, /query/);
+  check(await app.post({ headers: { "content-type": ["a/b", "a/c"] } }), 400, /more than one/);
+  check(await app.post({ body: bad.body, headers: { "transfer-encoding": "chunked" } }), 413);
+  check(await app.post({ body: Buffer.alloc(2_000_000) }), 413);
+  check(await app.post({ headers: { "content-length": 1000 } }), 413);
+  check(await app.post({ body: "{" }), 500, /error handler: .*JSON/);
+  assert.deepEqual(app.proxy.actions, []);
+  check(await app.post({ key: "k".repeat(128), body: "[12]" }), 201, "[12]");
+});
+
+both("an earlier parser needs keepBody", async (start, express) => {
+  const wrong = await start(echo, { before: [express.json()] });
+  check(await wrong.post(), 500, /error handler: .*keepBody/);
+  assert.deepEqual(wrong.proxy.actions, []);
+  check(await wrong.post({ body: "" }), 201);
+  const app = await start(echo, { before: [express.json({ verify: keepBody })], bodyParser: undefined, maxRequestBytes: 4 });
+  check(await app.post({ body: "[1]" }), 201, "[1]");
+  check(await app.post({ body: "[2]" }), 409);
+  check(await app.post({ body: "[123]" }), 413);
+  check(await app.post({ key: "raw", body: "a", headers: { "content-type": "text/plain" } }), 201, /Buffer.*97/);
+});
+
+both("a wrong configuration fails loudly", async (start, express, t) => {
+  for (const name of ["namespace", "principal", "scope"]) await assert.rejects(start(echo, { [name]: undefined }), new RegExp(name));
+  await assert.rejects(start(echo, { replayHeader: "Content-Length" }), /reserved/);
+  check(await (await start(mustNotRun, { scope: () => ({}) })).post(), 500, /well-formed strings/);
+  const app = await start((...args) => app.idempotent(mustNotRun)(...args));
+  check(await app.post(), 500, /two idempotency layers/);
+  check(await (await serve(t, express().set("env", "test").post("/", app.idempotent, echo)))(), 500, /wrap exactly one/);
+});
+
+const RESPONSES = {
+  write: [(res) => (res.writeHead(202, { "Transfer-Encoding": "chunked" }).write("ff", "hex", () => res.end("b"))), 202, "\xffb"],
+  pipe: [(res) => Readable.from(["a", "b"]).pipe(res), 200, "ab"],
+  pipeline: [(res) => pipeline(Readable.from(["a".repeat(65_535), "b"]), res), 200, /^a{65535}b$/],
+  sendFile: [(res) => res.sendFile(FILE, { dotfiles: "allow" }), 200, readFileSync(FILE, "latin1")],
+  redirect: [(res) => res.redirect(303, "/next"), 303, /next/],
+  empty: [(res) => res.status(204).end("dropped"), 204, ""],
+  error: [(res) => res.sendStatus(503), 503, "Service Unavailable"],
+};
+
+both("each way to respond is stored, also after a disconnect (idem-32, idem-34, idem-41, idem-44)", async (start) => {
+  for (const [respond, status, text] of Object.values(RESPONSES)) {
+    const client = new AbortController();
+    const returned = gate();
+    const app = await start(async (req, res) => {
+      if (!client.signal.aborted) await new Promise((resolve) => (req.socket.on("close", resolve), client.abort()));
+      returned.open(await respond(res));
+    });
+    await assert.rejects(app.post({ signal: client.signal }), { name: "AbortError" });
+    await Promise.all([returned, app.idempotent.idle()]);
+    for (const key of ["k", "connected"]) check(await app.post({ key }), status, text);
+    assert.deepEqual(app.outcomes, ["executed", "replayed", "executed"]);
+  }
+});
+
+const FAILURES = [
+  [() => assert.fail("sync"), /error handler: sync/],
+  [async (res) => (res.write("half"), assert.fail("async")), /^error handler: async$/],
+  [() => Promise.reject(), /without a response/],
+  [(_res, next) => next(new Error("passed")), /error handler: passed/],
+  [(_res, next) => next(), /without a response/],
+  [(res) => res.sendFile("/no/such/file"), /error handler: ENOENT/],
+  [(res) => pipeline(new Readable({ read() { this.destroy(new Error("disk")); } }), res), /ended in an error|disk/],
+  [(res) => pipeline(new Readable({ read() { this.push("x".repeat(1000)); } }), res), /over the limit/],
+  [(res) => res.end("x".repeat(65_537)), /over the limit/],
+  [(res) => res.writeHead(200, { "Content-Type": "text/event-stream" }), /event-stream/],
+  [(res) => res.status(101).end(), /switched protocols/],
+  [(res) => (res.addTrailers({ a: "b" }), res.end()), /trailers/],
+  [(res) => res.set("content-encoding", "gzip").end(), /Content-Encoding/],
+  [(res) => res.set("etag", "e".repeat(8193)).end(), /exceed 8192/],
+];
+
+both("a failed handler or an unstorable response leaves the record pending (idem-31, idem-43, idem-55)", async (start) => {
+  const app = await start((req, res, next) => FAILURES[req.get("idempotency-key")][0](res.cookie("a", "1"), next));
+  for (const [key, [, text]] of FAILURES.entries()) {
+    assert.equal(check(await app.post({ key }), 500, text)["set-cookie"], undefined);
+    assert.equal(check(await app.post({ key }), 409, /in-progress/)["retry-after"], "1");
+  }
+});
+
+both("a slow handler keeps its permit, and its late response is stored", async (start) => {
+  const resume = gate();
+  const handler = (req, res) => resume.then(() => res.json(req.idempotency.signal.aborted));
+  const app = await start(handler, { responseTimeoutMs: 20, maxDetached: 1 });
+  check(await app.post(), 500, /response timeout/);
+  check(await app.post({ key: "second" }), 503, /Too many/);
+  resume.open();
+  await app.idempotent.idle();
+  check(await app.post(), 200, "true");
+});
+
+both("storeStatus releases the key, and a deleted record withholds the response", async (start) => {
+  const released = await start(echo, { storeStatus: (status) => status !== 201 });
+  check(await released.post(), 201);
+  assert.deepEqual([await released.state(), released.outcomes], ["missing", ["not_stored"]]);
+  const deleted = await start(async (req, res) => res.json(await shared.send("DEL", req.idempotency.storageKey)));
+  check(await deleted.post(), 500, /was not stored/);
+});
+
+both("an abandoned request is a 409 until the callback resolves it", async (start) => {
+  for (const [action, text, runs] of [["complete", "found", 0], ["runAgain", "{}", 1]]) {
+    const namespace = `abandoned ${apps++}`;
+    const dying = await start(() => {}, { namespace, holdMs: 300 });
+    await until(async () => /before the hold ended/.test((await dying.post()).text));
+    await until(async () => /problem:abandoned.*409/.test((await dying.post()).text));
+    const resolveAbandoned = () => ({ action, respond: (res) => res.status(201).send("found") });
+    const app = await start(echo, { namespace, resolveAbandoned });
+    for (const { post } of [app, dying]) check(await post(), 201, text);
+    assert.equal(app.runs, runs);
+  }
+});
+
+both("authorization runs on replays, and compression works on both sides (idem-49)", async (start, express) => {
+  const compress = require("compression")({ threshold: 0 });
+  const authorize = (req, res, next) => (req.get("revoked") ? res.sendStatus(403) : next());
+  const gzip = { headers: { "accept-encoding": "gzip" } };
+  const outside = await start(echo, { before: [compress, authorize] });
+  for (const _ of ["first", "replay"]) assert.equal(String(gunzipSync(Buffer.from((await outside.post(gzip)).text, "latin1"))), "{}");
+  check(await outside.post(), 201, "{}");
+  check(await outside.post({ headers: { revoked: "yes" } }), 403);
+  const inside = await start(express.Router().use(compress, echo));
+  for (const request of [gzip, {}]) check(await inside.post(request), 201, "{}");
+});
+
+both("the request after a lost BEGIN runs (own-1)", async (start) => {
+  const app = await start(echo);
+  app.proxy.faults = { BEGIN: "reply", COMPLETE: "request" };
+  check(await app.post(), 503, /did not run/);
+  check(await app.post(), 201);
+  assert.deepEqual([app.runs, await app.state()], [1, "completed"]);
+});
+
+both("a response is withheld while the store is down, and replayed afterwards (own-2)", async (start) => {
+  const server = await new Server().start();
+  const app = await start(echo, { server, responseTimeoutMs: 50, storeStatus: stopStore });
+  let stopped;
+  function stopStore() {
+    app.proxy.faults.COMPLETE = "request";
+    return (stopped = server.stop());
+  }
+  check(await app.post(), 503, /unclear whether/);
+  await stopped;
+  await server.start();
+  check(await app.post(), 201, "{}");
+  assert.equal(app.runs, 1);
+});
+
+describe("the middleware", { concurrency: 4 }, () => {
+  for (const [module, library] of [["express4", "ioredis"], ["express", "node-redis"]]) {
+    const express = require(module);
+    for (const { name, body } of cases) {
+      test(`${module}, ${library}: ${name}`, (t) => body((...args) => startApp(t, express, LIBRARIES[library], ...args), express, t));
+    }
+  }
+});

@@ -1,0 +1,77 @@
+// Runs the examples of the README in processes of their own, and compiles the types.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { test } from "node:test";
+import { promisify } from "node:util";
+import { LONG, Server, readTree, require, until } from "./support.js";
+
+const server = await new Server().start();
+const node = async (...args) => (await promisify(execFile)(process.execPath, args)).stdout.trim();
+const examples = [...readTree("clients/node/README.md").matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code);
+assert.equal(examples.length, 3, "each example needs a test");
+
+/** The provider records its charges in a file, which survives the worker. */
+const PRELUDE = `
+  import fs from "node:fs";
+  const order = { id: "1001", card: "visa", cents: 500 };
+  const findCharge = async (id) => fs.readFileSync("charges", "utf8").includes(id) && "receipt";
+  async function charge({ id }) {
+    fs.appendFileSync("charges", id + "\\n");
+    if (globalThis.dieAfterCharge) process.kill(process.pid, "SIGKILL");
+    return "receipt";
+  }
+  const authenticate = (req, res, next) => ((req.user = { id: "ada", tenant: "acme" }), next());
+`;
+const run = (code) => node("--input-type=module", "-e", PRELUDE + code.replace("127.0.0.1:7379", server.address));
+
+function chargesOnce(name, body) {
+  test(name, async () => {
+    writeFileSync("charges", "");
+    await body();
+    assert.match(readFileSync("charges", "utf8"), /^\w+\n$/);
+  });
+}
+
+chargesOnce("the worker charges once and exits by itself", async () => {
+  for (const _ of ["first", "replay"]) assert.equal(await run(`${examples[0]} console.log(receipt)`), "receipt");
+});
+
+chargesOnce("the next worker completes the operation of a killed worker (idem-7)", async () => {
+  const dying = `globalThis.dieAfterCharge = true; ${examples[1].replace("prefix:", "holdMs: 1000, prefix:")}`;
+  // On a slow machine, the hold can end before the charge.
+  await until(() => run(dying).catch((error) => error.signal === "SIGKILL"));
+  const [, , , fingerprint, , owner] = await server.send("IDEM", "payments:1001", "INSPECT");
+  const begin = () => server.send("IDEM", "payments:1001", "BEGIN", fingerprint, "probe", "1", "HOLD", "1");
+  await until(async () => String((await begin())[0]) === "abandoned");
+  assert.equal(await run(`${examples[1]} console.log(receipt)`), "receipt");
+  const record = await server.send("IDEM", "payments:1001", "INSPECT");
+  assert.deepEqual([String(record[1]), record[5]], ["completed", owner]);
+});
+
+chargesOnce("the Express example replays its response", async () => {
+  const output = await run(`${examples[2]}
+    import { serve } from "./support.js";
+    const post = await serve({ after() {} }, app);
+    for (const _ of ["first", "replay"]) console.log((await post({ path: "/payments" })).text);
+    process.exit();
+  `);
+  assert.equal(output, '"receipt"\n"receipt"');
+});
+
+test("require and import give the same exports", async () => {
+  for (const module of ["idemd", "idemd/express"]) {
+    for (const [name, value] of Object.entries(require(module))) assert.equal((await import(module))[name], value);
+  }
+});
+
+test("the types pass tsc --strict", () => {
+  const ts = require("typescript");
+  const own = ["types.ts", ...["idemd", "idemd/express"].map((module) => require.resolve(module).replace(/js$/, "d.ts"))];
+  if (LONG) own.push("types-node-redis.ts");
+  const options = { strict: true, module: ts.ModuleKind.Node16, lib: ["lib.es2022.d.ts"], types: ["node"] };
+  const program = ts.createProgram(own, options);
+  // Checking the libraries too would take long, and --skipLibCheck would also skip the package.
+  const errors = own.flatMap((file) => ts.getPreEmitDiagnostics(program, program.getSourceFile(file)));
+  assert.equal(ts.formatDiagnostics(errors, ts.createCompilerHost(options)), "");
+});

@@ -1,0 +1,130 @@
+// Servers, clients and a faulty proxy for the tests.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync } from "node:fs";
+import http from "node:http";
+import { createRequire } from "node:module";
+import net from "node:net";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { buffer } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+
+export const require = createRequire(import.meta.url);
+const PACKAGE = dirname(require.resolve("idemd"));
+export const LONG = process.env.IDEM_LONG === "1";
+export const internal = (path) => require(join(PACKAGE, "lib", path));
+export const treePath = (path) => join(PACKAGE, "../..", path);
+export const readTree = (path) => readFileSync(treePath(path), "utf8");
+
+const Redis = require("ioredis");
+const { Store } = internal("store.js");
+
+/** Duplicating one client takes much less CPU than creating many. */
+let nodeRedis;
+/** The clients keep the libraries' defaults: offline queues, resends and no timeouts. */
+export const LIBRARIES = {
+  ioredis: ({ host, port }, options) => new Redis({ host, port, lazyConnect: true, ...options }),
+  "node-redis": ({ host, port }, options) =>
+    (nodeRedis ??= require("redis").createClient({ maintNotifications: "disabled" }))
+      .duplicate({ url: `redis://${host}:${port}`, ...options }),
+};
+
+/** Each process has its own loopback address, so no other test can take the port of a stopped server. */
+const HOST = `127.${100 + (process.pid >> 16)}.${(process.pid >> 8) & 255}.${process.pid & 255}`;
+let nextPort = 21_000;
+
+const children = [];
+process.on("exit", () => children.forEach((child) => child.kill("SIGKILL")));
+
+export class Server {
+  host = HOST;
+  port = nextPort++;
+  address = `${this.host}:${this.port}`;
+  #dir = mkdtempSync(join(tmpdir(), "idemd-"));
+  #store = new Store(LIBRARIES.ioredis(this), 30_000);
+
+  /** By default the server does not sync. Its replies still survive SIGKILL, and a busy disk causes no timeouts. */
+  async start(options = ["--appendfsync", "no"]) {
+    const args = ["--dir", this.#dir, "--bind", this.host, "--port", this.port, "--wal-segment-bytes", "1mb", ...options];
+    const child = (this.process = spawn(process.env.IDEMD, args, { stdio: ["ignore", "pipe", "pipe"] }));
+    children.push(child);
+    const log = buffer(child.stderr);
+    await Promise.race([once(child.stdout, "data"), log.then((text) => assert.fail(`idemd exited: ${text}`))]);
+    for (const handle of [child, child.stdout, child.stderr]) handle.unref();
+    return this;
+  }
+
+  async stop(signal = "SIGKILL") {
+    this.#store.disconnect();
+    this.process.ref();
+    this.process.kill(signal);
+    await once(this.process, "exit");
+  }
+
+  send(...command) {
+    return this.#store.send(command);
+  }
+
+  async state(key) {
+    return (await this.send("IDEM", key, "INSPECT"))?.[1].toString() ?? "missing";
+  }
+}
+
+/**
+ * Forwards to `server` and lists the IDEM actions in `actions`. `faults[action]` breaks the connection at the next such
+ * command: "reply" drops the reply, and "request" withholds the command until `deliver()`.
+ */
+export async function startProxy(server) {
+  const proxy = { host: HOST, port: nextPort++, actions: [], faults: {} };
+  const connect = () => net.connect(server.port, server.host).on("error", () => {}).unref();
+  const listener = net.createServer((client) => {
+    const upstream = connect().on("close", () => client.destroy());
+    let fault;
+    client.unref().on("error", () => {}).on("close", () => upstream.destroy());
+    upstream.on("data", (data) => (fault ? client.destroy() : client.write(data)));
+    client.on("data", (data) => {
+      for (const [action] of data.toString("latin1").matchAll(/BEGIN|COMPLETE|ABORT/g)) {
+        proxy.actions.push(action);
+        fault ??= proxy.faults[action];
+        delete proxy.faults[action];
+      }
+      if (fault !== "request") return void upstream.write(data);
+      proxy.deliver = () => buffer(connect().ref().end(data));
+      client.destroy();
+    });
+  });
+  await once(listener.listen(proxy.port, HOST).unref(), "listening");
+  return proxy;
+}
+
+/** Polls until `condition` returns a truthy value. */
+export async function until(condition) {
+  for (const end = performance.now() + 60_000; performance.now() < end; await sleep(20)) {
+    const value = await condition();
+    if (value) return value;
+  }
+  assert.fail(`timed out: ${condition}`);
+}
+
+export function gate() {
+  let open;
+  return Object.assign(new Promise((resolve) => (open = resolve)), { open });
+}
+
+export const mustNotRun = () => assert.fail("the work ran");
+
+/** Serves `app` during test `t`. Returns a function that sends a request. A header with the value null is omitted. */
+export async function serve(t, app) {
+  const listener = app.listen(0, "127.0.0.1");
+  await once(listener, "listening");
+  t.after(() => listener.close().closeAllConnections());
+  return async ({ key = "k", body = "{}", headers, ...options } = {}) => {
+    const all = Object.entries({ "idempotency-key": key, "content-type": "application/json", user: "ada", ...headers });
+    const target = { host: "127.0.0.1", port: listener.address().port, method: "POST", agent: false, ...options };
+    const request = http.request({ ...target, headers: Object.fromEntries(all.filter(([, value]) => value !== null)) });
+    const [response] = await once(request.on("error", () => {}).end(body), "response");
+    return { status: response.statusCode, headers: response.headers, text: (await buffer(response)).toString("latin1") };
+  };
+}

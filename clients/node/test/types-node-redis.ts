@@ -1,0 +1,6 @@
+// Only the long run compiles this file, because the types of node-redis take several seconds.
+import { Executor } from "idemd";
+import { createClient, createSentinel } from "redis";
+
+new Executor(createClient(), { prefix: "p:" });
+new Executor(createSentinel({ name: "idem", sentinelRootNodes: [] }), { prefix: "p:" });

@@ -1,0 +1,36 @@
+// This file is only compiled.
+import v8 from "node:v8";
+import express, { type Request, type Response } from "express";
+import { Executor, NotCompleted } from "idemd";
+import { idempotency, keepBody } from "idemd/express";
+import { Redis } from "ioredis";
+
+const once = new Executor(new Redis(), { prefix: "p:" });
+// @ts-expect-error: The prefix is required.
+new Executor(new Redis(), {});
+
+const value = await once.runOnce("k", async ({ signal }) => ({ at: new Date(), flags: [signal.aborted] }));
+value satisfies { at: string; flags: boolean[] };
+// @ts-expect-error: JSON has no dates.
+value.at.getTime();
+(await once.runOnce("k", async () => {})) satisfies null;
+const exact = new Executor(new Redis(), { prefix: "p:", codec: { encode: v8.serialize, decode: v8.deserialize } });
+(await exact.runOnce("k", () => new Date())).getTime();
+
+const result = await once.executeOnce("k", () => 1, { resolveAbandoned: async () => ({ action: "complete", value: 2 }) });
+// @ts-expect-error: A pending operation has no value.
+result.value;
+if (result.outcome === "executed") result.value satisfies number;
+once.runOnce("k", () => 1).catch((error: unknown) => error instanceof NotCompleted && error.code === "pending");
+
+const idempotent = idempotency<Request, Response>(new Redis(), {
+  namespace: "shop",
+  principal: (req) => req.get("user"),
+  scope: () => "acme",
+  bodyParser: express.json(),
+  resolveAbandoned: async ({ req }) => ({ action: "complete", respond: (res) => res.json(req.idempotency.storageKey) }),
+});
+const app = express().use(express.json({ verify: keepBody }));
+app.post("/:id", idempotent(async (req, res) => res.json([req.params.id, req.idempotency.derive("charge")])));
+// @ts-expect-error: The scope is required.
+idempotency(new Redis(), { namespace: "shop", principal: () => "ada" });
