@@ -1,11 +1,8 @@
 //! Starts the nodes of a cluster, finds the primary, and compares the nodes at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::net::SocketAddr;
 use std::ops::{Index, IndexMut};
-
-use rustix::process::Signal;
 
 use super::network::Network;
 use super::timeouts::Timeouts;
@@ -98,20 +95,13 @@ impl Cluster {
 
     /// Sends SIGSTOP and waits for its effect. The methods of the cluster do not query a paused node.
     pub fn pause(&mut self, index: usize) {
-        self[index].server().signal(Signal::STOP);
-        let tasks = format!("/proc/{}/task", self[index].server().pid());
-        wait_until("every thread has stopped", || {
-            let threads = fs::read_dir(&tasks).expect("the process runs").flatten();
-            threads
-                .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
-                .all(|stat| stat.contains(") T "))
-        });
+        self[index].pause();
         self.paused.insert(index);
     }
 
     /// Sends SIGCONT.
     pub fn resume(&mut self, index: usize) {
-        self[index].server().signal(Signal::CONT);
+        self[index].resume();
         self.paused.remove(&index);
     }
 
