@@ -3,28 +3,32 @@
 //! ```text
 //! BEGIN ─┬─ conflict ──▶ 409 or 422
 //!        ├─ pending ───▶ 409 with Retry-After
+//!        ├─ abandoned ─▶ 409, or the resolver decides: replay, BEGIN again, or 409
 //!        ├─ completed ─▶ replay
 //!        ├─ error ─────▶ 503
 //!        └─ acquired ──▶ handler ─┬─ panic, timeout, unstorable response ─▶ 500; the record stays pending
 //!                                 └─ response ─▶ COMPLETE ─┬─ 1 ──────────▶ the response
 //!                                                          ├─ 0 ──────────▶ 500
-//!                                                          └─ error ──────▶ 503
+//!                                                          └─ no reply ───▶ 503
 //! ```
 //!
 //! Invariants
-//! * No step is retried.
-//! * A response is stored before it is sent, unless `store_status` excludes it. Only that case sends ABORT. After a
-//!   failure, the handler may already have taken effect.
+//! * The handler is never retried. The [`Settler`](idem_client::Settler) settles commands whose reply is lost.
+//! * A response is stored before it is sent, unless `store_status` excludes it. Once the handler has started, only that
+//!   case sends ABORT. After a failure, the handler may already have taken effect.
+//! * The handler is cancelled before a resolver can see its operation as abandoned.
 //! * A client disconnect does not cancel the attempt. Otherwise its record would stay pending until the deadline.
 
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response, response};
 use http_body::Body;
 use http_body_util::Full;
-use idem_client::{Begin, Error, OwnerToken, Store};
+use idem_client::{Admission, Attempt, Error, Operation, Resolution, Store};
+use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
 use crate::body::capture;
@@ -32,6 +36,7 @@ use crate::observe::Outcome;
 use crate::operation::OperationKey;
 use crate::policy::{Policy, Settings};
 use crate::problem::Problem;
+use crate::resolver::AbandonedRequest;
 use crate::stored_response::{StoredResponse, first_response};
 
 /// The result of an attempt.
@@ -52,12 +57,12 @@ impl Finished {
 /// Runs one attempt.
 ///
 /// # Errors
-/// An error from the inner service's `poll_ready` or `call` is returned unchanged. The record stays pending.
+/// An error from the inner service's `poll_ready` or `call` is returned unchanged.
 pub(crate) async fn run<S, Inner, B>(
     policy: Arc<Policy<S>>,
     operation: OperationKey,
-    mut inner: Inner,
-    request: Request<Full<Bytes>>,
+    inner: Inner,
+    request: Request<Bytes>,
 ) -> Result<Finished, Inner::Error>
 where
     S: Store,
@@ -66,71 +71,124 @@ where
 {
     let settings = &policy.settings;
     let problem = |outcome, problem| Ok(Finished::problem(outcome, problem, settings));
-    // With a shared token, one attempt could complete the record of another.
-    let owner = match OwnerToken::random() {
-        Ok(owner) => owner,
-        Err(error) => {
-            log_store_error(settings, "BEGIN", &error);
-            return problem(Outcome::Unavailable, Problem::StoreUnavailable);
-        }
-    };
-    let key = operation.storage_key().as_bytes();
-    let fingerprint = operation.fingerprint().as_bytes();
-    let reply = policy
-        .store
-        .begin(key, fingerprint, owner.as_bytes(), settings.retention)
-        .await;
-    match reply {
-        Ok(Begin::Acquired) => {}
-        Ok(Begin::Pending) => return problem(Outcome::Pending, Problem::Pending),
-        Ok(Begin::Conflict) => return problem(Outcome::Conflict, Problem::Reused),
-        Ok(Begin::Completed(stored)) => {
-            return match StoredResponse::decode(stored) {
-                Ok(stored) => Ok(Finished {
-                    outcome: Outcome::Replayed,
-                    response: stored.into_replay(settings.replay_header.as_ref()),
-                }),
-                Err(error) => problem(Outcome::Failed, Problem::Stored(error)),
-            };
-        }
-        Err(error) => {
-            log_store_error(settings, "BEGIN", &error);
-            return problem(Outcome::Unavailable, Problem::StoreUnavailable);
-        }
+    match admit(&policy, &operation, &request).await {
+        Ok(Admission::Acquired(attempt)) => run_handler(settings, attempt, inner, request).await,
+        Ok(Admission::Pending) => problem(Outcome::Pending, Problem::Pending),
+        Ok(Admission::Abandoned(_)) => problem(Outcome::Abandoned, Problem::Abandoned),
+        Ok(Admission::Conflict) => problem(Outcome::Conflict, Problem::Reused),
+        Ok(Admission::Completed(stored)) => match StoredResponse::decode(stored) {
+            Ok(stored) => Ok(Finished {
+                outcome: Outcome::Replayed,
+                response: stored.into_replay(settings.replay_header.as_ref()),
+            }),
+            Err(error) => problem(Outcome::Failed, Problem::Stored(error)),
+        },
+        Err((outcome, reason)) => problem(outcome, reason),
     }
+}
 
-    let handled = tokio::time::timeout(settings.response_timeout, async {
+/// Sends BEGIN. If the operation is abandoned, applies the decision of the resolver.
+async fn admit<S: Store>(
+    policy: &Policy<S>,
+    key: &OperationKey,
+    request: &Request<Bytes>,
+) -> Result<Admission<S>, (Outcome, Problem)> {
+    let settings = &policy.settings;
+    let operation = Operation {
+        key: key.storage_key().as_bytes(),
+        fingerprint: key.fingerprint().as_bytes(),
+        retention: settings.retention,
+        hold: Some(settings.effective_hold()),
+    };
+    let unavailable = |command, error| {
+        log_store_error(settings, command, &error);
+        (Outcome::Unavailable, Problem::StoreUnavailable)
+    };
+    let admission = policy.settler.begin(operation).await;
+    let admission = admission.map_err(|error| unavailable("BEGIN", error))?;
+    let (Admission::Abandoned(abandoned), Some(resolver)) = (&admission, &settings.resolver) else {
+        return Ok(admission);
+    };
+    let found = AbandonedRequest {
+        operation: key.clone(),
+        request: request.clone(),
+        since: abandoned.since,
+    };
+    let resolution = timeout(
+        settings.response_timeout,
+        resolver(found, settings.max_response_bytes),
+    )
+    .await
+    .unwrap_or(Ok(Resolution::Unknown))
+    .map_err(|error| (Outcome::Failed, Problem::Unstorable(error)))?;
+    let admission = policy.settler.resolve(operation, abandoned, resolution).await;
+    admission.map_err(|error| unavailable("resolve", error))
+}
+
+async fn run_handler<S, Inner, B>(
+    settings: &Settings,
+    attempt: Attempt<S>,
+    mut inner: Inner,
+    request: Request<Bytes>,
+) -> Result<Finished, Inner::Error>
+where
+    S: Store,
+    Inner: Service<Request<Full<Bytes>>, Response = Response<B>>,
+    B: Body,
+{
+    let failed = |problem| Ok(Finished::problem(Outcome::Failed, problem, settings));
+    let (limit, too_slow) = time_limit(settings, &attempt);
+    let mut has_started = false;
+    // The timeout cancels the handler. Otherwise a stuck handler would hold its permit forever.
+    let handled = timeout(limit, async {
         poll_fn(|context| inner.poll_ready(context)).await?;
-        let response = inner.call(request).await?;
+        has_started = true;
+        let response = inner.call(request.map(Full::new)).await?;
         Ok(capture(response, settings.max_response_bytes).await)
     });
-    // The timeout cancels the handler. Otherwise a stuck handler would hold its permit forever.
-    match handled.await {
-        Ok(Ok(Ok((parts, body)))) => Ok(store_response(&policy, &operation, owner, parts, body).await),
-        Ok(Ok(Err(error))) => problem(Outcome::Failed, Problem::Unstorable(error)),
+    let failure = match handled.await {
+        Ok(Ok(Ok((parts, body)))) => return Ok(store_response(settings, attempt, parts, body).await),
+        Ok(Ok(Err(error))) => failed(Problem::Unstorable(error)),
         Ok(Err(error)) => Err(error),
-        Err(_) => problem(Outcome::Failed, Problem::Timeout),
+        Err(_) => failed(too_slow),
+    };
+    if !has_started {
+        release(settings, attempt).await;
+    }
+    failure
+}
+
+/// The time that the handler may take, and the problem that reports an overrun.
+fn time_limit<S: Store>(settings: &Settings, attempt: &Attempt<S>) -> (Duration, Problem) {
+    // A record that is held for its whole retention expires without being abandoned.
+    let can_be_abandoned = settings.effective_hold() < settings.retention;
+    match attempt
+        .hold_until()
+        .map(|end| end.saturating_duration_since(Instant::now()))
+    {
+        Some(left) if can_be_abandoned && left < settings.response_timeout => (left, Problem::HoldEnded),
+        _ => (settings.response_timeout, Problem::Timeout),
+    }
+}
+
+/// Sends ABORT. The settler repeats an unanswered ABORT, so a failure does not change the response.
+async fn release<S: Store>(settings: &Settings, attempt: Attempt<S>) {
+    if let Err(error) = attempt.abort().await {
+        log_store_error(settings, "ABORT", &error);
     }
 }
 
 /// Sends COMPLETE with the handler's response, or ABORT if `store_status` excludes its status.
 async fn store_response<S: Store>(
-    policy: &Policy<S>,
-    operation: &OperationKey,
-    owner: OwnerToken,
+    settings: &Settings,
+    attempt: Attempt<S>,
     parts: response::Parts,
     body: Bytes,
 ) -> Finished {
-    let settings = &policy.settings;
     let problem = |outcome, problem| Finished::problem(outcome, problem, settings);
-    let key = operation.storage_key().as_bytes();
-    let fingerprint = operation.fingerprint().as_bytes();
     let marker = settings.replay_header.as_ref();
     if !(settings.store_status)(parts.status) {
-        // A failed ABORT must not hide the response. The record then stays pending until its deadline.
-        if let Err(error) = policy.store.abort(key, fingerprint, owner.as_bytes()).await {
-            log_store_error(settings, "ABORT", &error);
-        }
+        release(settings, attempt).await;
         return Finished {
             outcome: Outcome::NotStored,
             response: first_response(parts, body, marker),
@@ -140,11 +198,7 @@ async fn store_response<S: Store>(
         Ok(stored) => stored.into_envelope(),
         Err(error) => return problem(Outcome::Failed, Problem::Unstorable(error)),
     };
-    let completed = policy
-        .store
-        .complete(key, fingerprint, owner.as_bytes(), &envelope)
-        .await;
-    match completed {
+    match attempt.complete(envelope).await {
         Ok(true) => Finished {
             outcome: Outcome::Executed,
             response: first_response(parts, body, marker),

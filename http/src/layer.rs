@@ -8,11 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::request::Parts;
-use http::{HeaderName, HeaderValue, StatusCode};
-use idem_client::Store;
+use http::{HeaderName, HeaderValue, Response, StatusCode};
+use http_body::Body;
+use idem_client::{Resolution, Store};
 use tower_layer::Layer;
 
 use crate::policy::{ConfigError, Policy, Principal, PrincipalFn, Profile, ScopeFn, Settings};
+use crate::resolver::{self, AbandonedRequest};
 use crate::service::IdempotencyService;
 
 /// Makes a route idempotent. Clones share the store and the [`Builder::max_detached`] limit.
@@ -61,18 +63,18 @@ impl<S: Store> IdempotencyLayer<S> {
 }
 
 impl<S> IdempotencyLayer<S> {
-    /// Waits until this layer and its clones have no attempts in flight.
+    /// Waits until this layer and its clones have no attempts in flight and no unsettled operations.
     ///
     /// The HTTP server's graceful shutdown does not wait for attempts whose clients disconnected. If the runtime drops
-    /// them, their keys stay pending. Call this after the server has stopped, and allow `response_timeout` plus a few
-    /// seconds. While this future waits, new requests can get 503.
+    /// them, their keys stay pending. Call this after the server has stopped, and allow `response_timeout` plus 20 seconds.
+    /// While the store is down, the wait can last as long as the retention. Meanwhile, new requests can get 503.
     ///
     /// ```
     /// # async fn example<S: idem_client::Store>(once: idem_http::IdempotencyLayer<S>) {
     /// # use std::time::Duration;
     /// // The HTTP server has stopped.
-    /// if tokio::time::timeout(Duration::from_secs(40), once.idle()).await.is_err() {
-    ///     eprintln!("some attempts did not finish; their keys stay pending");
+    /// if tokio::time::timeout(Duration::from_secs(50), once.idle()).await.is_err() {
+    ///     eprintln!("some operations are not settled; their keys may stay pending");
     /// }
     /// # }
     /// ```
@@ -123,9 +125,38 @@ impl<S> fmt::Debug for Builder<S> {
 
 impl<S> Builder<S> {
     /// Sets how long a response is kept after the first request: 1 ms to 7 days in whole milliseconds. Default: 24
-    /// hours. A failed attempt blocks its key for the same time.
+    /// hours. A failed attempt blocks its key for the same time, unless it is resolved.
     pub fn retention(mut self, retention: Duration) -> Self {
         self.settings.retention = retention;
+        self
+    }
+
+    /// Sets the time from BEGIN until a pending operation is abandoned: 1 ms to the retention in whole milliseconds.
+    /// Default: twice the response timeout plus 60 seconds, at most the retention.
+    ///
+    /// The layer cancels a handler that still runs when its operation becomes abandoned.
+    pub fn hold(mut self, hold: Duration) -> Self {
+        self.settings.hold = Some(hold);
+        self
+    }
+
+    /// Sets the callback that finds out whether an abandoned request took effect. Default: none, so retries get 409.
+    ///
+    /// * [`Resolution::Completed`]: the layer stores this response in the name of the old attempt and replays it.
+    ///   `store_status` does not apply.
+    /// * [`Resolution::RunAgain`]: the layer sends ABORT and begins again. **ABORT does not stop the old worker.** Choose
+    ///   this only if that worker can no longer act, or if the provider deduplicates by operation key.
+    /// * [`Resolution::Unknown`], or no decision within the response timeout: 409.
+    ///
+    /// Concurrent retries each call `resolve`, and one decision takes effect. A panic or an unstorable response gives
+    /// 500, and the operation stays abandoned.
+    pub fn resolve_abandoned<F, Fut, B>(mut self, resolve: F) -> Self
+    where
+        F: Fn(AbandonedRequest) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Resolution<Response<B>>> + Send + 'static,
+        B: Body<Data: Send, Error: Send> + Send + 'static,
+    {
+        self.settings.resolver = Some(resolver::boxed(resolve));
         self
     }
 
@@ -143,7 +174,9 @@ impl<S> Builder<S> {
     }
 
     /// Limits the time for the inner service to become ready and produce the whole response. Default: 30 seconds. On
-    /// timeout, the layer cancels the handler and the key stays pending.
+    /// timeout, the layer cancels the handler and the key stays pending, unless the handler had not started.
+    ///
+    /// The same limit applies separately to the resolver, and to the time that a client waits for COMPLETE.
     pub fn response_timeout(mut self, timeout: Duration) -> Self {
         self.settings.response_timeout = timeout;
         self
@@ -182,7 +215,7 @@ impl<S> Builder<S> {
         self
     }
 
-    /// Sets the URI prefix of the problem types `missing-or-invalid`, `reused` and `in-progress`. Default:
+    /// Sets the URI prefix of the problem types `missing-or-invalid`, `reused`, `in-progress` and `abandoned`. Default:
     /// `urn:idem:http:problem:`.
     pub fn problem_base(mut self, uri: impl Into<String>) -> Self {
         self.settings.problem_base = uri.into();
@@ -201,8 +234,8 @@ impl<S> Builder<S> {
         self
     }
 
-    /// Enables the span `idempotent_request`, the counter `idem_http_outcomes_total`, and warnings about store errors.
-    /// They contain no request data. Default: off.
+    /// Enables the span `idempotent_request`, the counter `idem_http_outcomes_total`, the metrics of the
+    /// [`Settler`](idem_client::Settler), and warnings about store errors. They contain no request data. Default: off.
     pub fn instrument(mut self, on: bool) -> Self {
         self.settings.instrumented = on;
         self

@@ -26,6 +26,7 @@
 //! * The *storage key* is a hash of these three and the client's key.
 //! * The *fingerprint* is a hash of the request. The same key with a different fingerprint is a conflict.
 //! * An *attempt* is BEGIN, the handler and COMPLETE. A *replay* sends the stored response again.
+//! * The *hold* is the time that an attempt may take. An operation that is still pending after it is *abandoned*.
 //!
 //! # Layer order
 //!
@@ -41,11 +42,12 @@
 //! # Invariants
 //! * The handler runs only after BEGIN replied `acquired`, and only once.
 //! * The layer sends the response only after COMPLETE is acknowledged, unless [`Builder::store_status`] excludes it.
-//! * A failure after BEGIN leaves the record pending.
+//! * A failed handler leaves the record pending, until [`Builder::resolve_abandoned`] or an operator resolves it.
+//! * A lost reply leaves no record pending: the layer repeats COMPLETE, and undoes an unanswered BEGIN with ABORT.
 //! * An attempt continues when its client disconnects. [`IdempotencyLayer::idle`] waits for it at shutdown.
 //!
 //! # Deliberately absent
-//! Spooling to disk, streamed responses, retries, lease renewal, and a default principal.
+//! Spooling to disk, streamed responses, handler retries, lease renewal, and a default principal.
 //!
 //! # Features
 //! With `axum` (on by default), the fingerprint includes the path prefix that a nested axum router strips.
@@ -63,13 +65,15 @@ mod observe;
 mod operation;
 mod policy;
 mod problem;
+mod resolver;
 mod service;
 mod stored_response;
 
-pub use idem_client::RETENTION_MAX;
+pub use idem_client::{RETENTION_MAX, Resolution};
 pub use key::{IDEMPOTENCY_KEY, STORAGE_PREFIX, storage_key};
 pub use layer::{Builder, IdempotencyLayer};
 pub use limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 pub use operation::OperationKey;
 pub use policy::{ConfigError, Principal, Profile};
+pub use resolver::AbandonedRequest;
 pub use service::{IdempotencyService, ResponseFuture};

@@ -13,6 +13,8 @@ pub(crate) enum Outcome {
     NotStored,
     Replayed,
     Pending,
+    /// The operation is abandoned and was not resolved.
+    Abandoned,
     Conflict,
     /// The request was rejected before BEGIN: 400, 401, 405, 413, or 500 for a misconfigured service.
     Refused,
@@ -29,6 +31,7 @@ impl Outcome {
             Outcome::NotStored => "not_stored",
             Outcome::Replayed => "replayed",
             Outcome::Pending => "pending",
+            Outcome::Abandoned => "abandoned",
             Outcome::Conflict => "conflict",
             Outcome::Refused => "refused",
             Outcome::Unavailable => "unavailable",

@@ -1,6 +1,6 @@
 //! Idempotency keys for downstream systems.
 //!
-//! A request can run again after its record has expired or an operator has aborted it. A payment provider can
+//! A request can run again after its record has expired or was aborted. A payment provider can
 //! deduplicate the second run only if it gets the same key. A new UUID per run would not allow that.
 
 use std::fmt;

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
-use idem_client::RETENTION_MAX;
+use idem_client::{RETENTION_MAX, Settler};
 use tokio::sync::Semaphore;
 
 use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
+use crate::resolver::Resolver;
 use crate::stored_response::can_mark_replay;
 
 /// [`Policy::idle`] acquires all permits in one call, which takes a `u32`.
@@ -100,6 +101,9 @@ pub enum ConfigError {
     /// The retention is out of range or has a fraction of a millisecond.
     #[error("retention is {0:?}, expected 1 ms to 7 days in whole milliseconds")]
     Retention(Duration),
+    /// The hold is out of range or has a fraction of a millisecond.
+    #[error("hold is {0:?}, expected 1 ms to the retention in whole milliseconds")]
+    Hold(Duration),
     /// The request body limit is out of range.
     #[error("max_request_bytes is {0}, expected 1 to {BODY_BYTES_MAX}")]
     MaxRequestBytes(usize),
@@ -127,6 +131,8 @@ pub(crate) type StatusFilter = Box<dyn Fn(StatusCode) -> bool + Send + Sync>;
 /// The optional settings. [`Builder`](crate::Builder) documents each one.
 pub(crate) struct Settings {
     pub(crate) retention: Duration,
+    pub(crate) hold: Option<Duration>,
+    pub(crate) resolver: Option<Resolver>,
     pub(crate) max_request_bytes: usize,
     pub(crate) max_response_bytes: usize,
     pub(crate) response_timeout: Duration,
@@ -144,6 +150,8 @@ impl Default for Settings {
     fn default() -> Self {
         Settings {
             retention: Duration::from_secs(24 * 60 * 60),
+            hold: None,
+            resolver: None,
             max_request_bytes: 64 * 1024,
             max_response_bytes: 64 * 1024,
             response_timeout: Duration::from_secs(30),
@@ -160,10 +168,23 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// The default covers the handler and the repeats of COMPLETE, which may each take the response timeout.
+    pub(crate) fn effective_hold(&self) -> Duration {
+        self.hold.unwrap_or_else(|| {
+            let hold_ms = u64::try_from(2 * self.response_timeout.as_millis() + 60_000);
+            Duration::from_millis(hold_ms.unwrap_or(u64::MAX)).min(self.retention)
+        })
+    }
+
     fn check(&self) -> Result<(), ConfigError> {
-        let whole = self.retention.subsec_nanos().is_multiple_of(1_000_000);
-        if self.retention.is_zero() || self.retention > RETENTION_MAX || !whole {
+        let is_valid = |time: Duration, max| {
+            !time.is_zero() && time <= max && time.subsec_nanos().is_multiple_of(1_000_000)
+        };
+        if !is_valid(self.retention, RETENTION_MAX) {
             return Err(ConfigError::Retention(self.retention));
+        }
+        if let Some(hold) = self.hold.filter(|hold| !is_valid(*hold, self.retention)) {
+            return Err(ConfigError::Hold(hold));
         }
         if !(1..=BODY_BYTES_MAX).contains(&self.max_request_bytes) {
             return Err(ConfigError::MaxRequestBytes(self.max_request_bytes));
@@ -190,7 +211,7 @@ impl Settings {
 
 /// A validated configuration, shared by all services of one layer.
 pub(crate) struct Policy<S> {
-    pub(crate) store: S,
+    pub(crate) settler: Settler<S>,
     pub(crate) namespace: String,
     pub(crate) principal: PrincipalFn,
     pub(crate) scope: ScopeFn,
@@ -215,7 +236,7 @@ impl<S> Policy<S> {
         settings.check()?;
         let permits = Arc::new(Semaphore::new(settings.max_detached));
         Ok(Policy {
-            store,
+            settler: Settler::new(store, settings.response_timeout, settings.instrumented),
             namespace,
             principal,
             scope,
@@ -224,10 +245,12 @@ impl<S> Policy<S> {
         })
     }
 
-    /// Waits until no attempt holds a permit.
+    /// Waits until no attempt holds a permit and no operation is unsettled.
     pub(crate) async fn idle(&self) {
         let all = u32::try_from(self.settings.max_detached).expect("validated to be at most PERMITS_MAX");
         // This cannot fail, because the semaphore is never closed.
-        drop(self.permits.acquire_many(all).await);
+        let _permits = self.permits.acquire_many(all).await;
+        // Only attempts add unsettled operations, so this wait comes second.
+        self.settler.idle().await;
     }
 }

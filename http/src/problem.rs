@@ -1,6 +1,6 @@
 //! The layer's error responses, as problem documents (RFC 9457).
 //!
-//! Three problems have a `type`, which tells the client to fix the key, use a new key, or retry later. The rest use
+//! Four problems have a `type`: the key is invalid or reused, or its operation is in progress or abandoned. The rest use
 //! `about:blank`. No document quotes the request.
 
 use bytes::Bytes;
@@ -34,15 +34,18 @@ pub(crate) enum Problem {
     /// BEGIN failed, or its reply was lost.
     StoreUnavailable,
     Pending,
+    /// The hold of the first attempt has ended, and its effect is unknown.
+    Abandoned,
     Reused,
     Stored(EnvelopeError),
     /// The handler ran, but its response cannot be stored.
     Unstorable(ResponseError),
     Timeout,
+    HoldEnded,
     Panicked,
     /// The runtime is shutting down.
     Interrupted,
-    /// COMPLETE failed, or its reply was lost.
+    /// COMPLETE was rejected, or got no reply within the response timeout.
     CompletionUnknown,
     /// The reply to COMPLETE was 0.
     CompletionRefused,
@@ -99,13 +102,14 @@ impl Problem {
             | Problem::StoreUnavailable
             | Problem::CompletionUnknown
             | Problem::Interrupted => StatusCode::SERVICE_UNAVAILABLE,
-            Problem::Pending => StatusCode::CONFLICT,
+            Problem::Pending | Problem::Abandoned => StatusCode::CONFLICT,
             Problem::Reused => settings.profile.reused(),
             Problem::NestedLayer
             | Problem::InvalidCaller(_)
             | Problem::Stored(_)
             | Problem::Unstorable(_)
             | Problem::Timeout
+            | Problem::HoldEnded
             | Problem::Panicked
             | Problem::CompletionRefused => StatusCode::INTERNAL_SERVER_ERROR,
         }
@@ -116,6 +120,7 @@ impl Problem {
             Problem::Key(_) => Some("missing-or-invalid"),
             Problem::Reused => Some("reused"),
             Problem::Pending => Some("in-progress"),
+            Problem::Abandoned => Some("abandoned"),
             _ => None,
         }
     }
@@ -126,6 +131,7 @@ impl Problem {
             Problem::Key(_) => "Idempotency-Key is missing or invalid",
             Problem::Reused => "Idempotency-Key was used for another request",
             Problem::Pending => "A request with this Idempotency-Key is in progress",
+            Problem::Abandoned => "A request with this Idempotency-Key was abandoned",
             _ => status.canonical_reason().unwrap_or("Error"),
         }
     }
@@ -161,6 +167,9 @@ impl Problem {
             Problem::Pending => {
                 "The first request is still running or has failed. Retry later with the same key and request."
             }
+            Problem::Abandoned => {
+                "The first request did not finish and may have taken effect. Check its effect before you use a new key."
+            }
             Problem::Reused => {
                 "The method, URI, content type or body differs from the first request with this key. Use a new key for a new request."
             }
@@ -172,13 +181,14 @@ impl Problem {
             }
             Problem::Unstorable(error) => unstorable_detail(error),
             Problem::Timeout => "The handler did not finish within the response timeout.",
+            Problem::HoldEnded => "The handler did not finish before the hold ended.",
             Problem::Panicked => "The handler panicked.",
             Problem::Interrupted => "The service is shutting down.",
             Problem::CompletionUnknown => {
                 "The handler ran, but it is unclear whether its response was stored. Retry with the same key."
             }
             Problem::CompletionRefused => {
-                "The handler ran, but its response was not stored: the record has expired or was deleted."
+                "The handler ran, but its response was not stored: the record has expired, or was deleted or resolved."
             }
         }
     }

@@ -167,7 +167,7 @@ where
 async fn accept<S, B>(
     policy: &Policy<S>,
     request: Request<B>,
-) -> Result<(OperationKey, Request<Full<Bytes>>), Problem>
+) -> Result<(OperationKey, Request<Bytes>), Problem>
 where
     B: Body,
 {
@@ -209,7 +209,7 @@ where
     // Store the response uncompressed, because a retry may accept other encodings. An outer compression layer has
     // already seen the header.
     parts.headers.remove(ACCEPT_ENCODING);
-    Ok((operation, Request::from_parts(parts, Full::new(body))))
+    Ok((operation, Request::from_parts(parts, body)))
 }
 
 /// Extracts and validates the principal and the scope.

@@ -8,7 +8,7 @@ use idem_testsuite::cluster::Cluster;
 use idem_testsuite::wait::wait_until;
 
 use crate::payments::Payments;
-use crate::server::{can_start, namespace};
+use crate::server::{can_start, namespace, pending_keys};
 use crate::support::TestResponse;
 
 const CUSTOMERS: usize = 4;
@@ -21,18 +21,12 @@ struct Shop {
 }
 
 impl Shop {
-    async fn pay(&self, key: &str) -> TestResponse {
-        self.payments
-            .keyed("POST", "/payments", key, r#"{"amount":5}"#)
-            .await
-    }
-
     /// Sends each key once.
     async fn pay_until_stopped(self: Arc<Shop>, customer: usize) -> Vec<(String, TestResponse)> {
         let mut responses = Vec::new();
         while !self.stop.load(Ordering::SeqCst) {
             let key = format!("{customer}-{}", responses.len());
-            let response = self.pay(&key).await;
+            let response = self.payments.pay(&key).await;
             let count = if response.status == 201 {
                 &self.paid
             } else {
@@ -52,8 +46,8 @@ impl Shop {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn no_payment_runs_twice_across_failovers() {
-    if !can_start("no_payment_runs_twice_across_failovers") {
+async fn no_payment_runs_twice_or_gets_stuck_across_failovers() {
+    if !can_start("no_payment_runs_twice_or_gets_stuck_across_failovers") {
         return;
     }
     let cluster = Cluster::patient();
@@ -80,22 +74,20 @@ async fn no_payment_runs_twice_across_failovers() {
     shop.wait_for_payments();
     shop.stop.store(true, Ordering::SeqCst);
 
-    let (mut completed, mut pending) = (0, 0);
+    let mut responses = Vec::new();
     for customer in customers {
-        for (key, first) in customer.await.unwrap() {
-            let again = shop.pay(&key).await;
-            match (first.status, again.status) {
-                (201, 201) if again.is_replay() && again.body == first.body => completed += 1,
-                (503, 201) => completed += 1,
-                // The crash interrupted BEGIN or COMPLETE, so the handler ran at most once.
-                (503, 409) => pending += 1,
-                _ => panic!("{key}: {first:?}, then {again:?}"),
-            }
+        responses.extend(customer.await.unwrap());
+    }
+    // No client has retried yet, so the layer alone must settle the interrupted commands.
+    let successor = &cluster[cluster.successor_of(primary)];
+    wait_until("no key is pending", || pending_keys(successor) == 0);
+    for (key, first) in &responses {
+        let again = shop.payments.pay(key).await;
+        match (first.status, again.status) {
+            (201, 201) if again.is_replay() && again.body == first.body => {}
+            (503, 201) => {}
+            _ => panic!("{key}: {first:?}, then {again:?}"),
         }
     }
-    let runs = shop.payments.runs("POST /payments").await;
-    assert!(
-        (completed..=completed + pending).contains(&runs),
-        "{runs} runs for {completed} completed and {pending} pending keys"
-    );
+    assert_eq!(shop.payments.runs("POST /payments").await, responses.len() as u64);
 }

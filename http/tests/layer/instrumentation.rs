@@ -15,6 +15,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Subscriber};
 
+use crate::abandoned::abandoned;
 use crate::support::{
     Fault, Gate, TestStore, builder, channel_body, marked, numbered_service, poll_once, post, principal,
     send, tenant,
@@ -67,7 +68,7 @@ impl Visit for CapturedLogs {
 
 impl Subscriber for CapturedLogs {
     fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
-        metadata.target().starts_with("idem_http")
+        metadata.target().starts_with("idem_")
     }
 
     fn new_span(&self, span: &Attributes<'_>) -> Id {
@@ -95,6 +96,7 @@ fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
     let (counters, logs) = (Counters::default(), CapturedLogs::default());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
+        .start_paused(true)
         .build()
         .unwrap();
     let requests = async {
@@ -106,6 +108,8 @@ fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
         send(&service, post("/secret", "", "")).await;
         store.fail_begin(Fault::Unreachable);
         send(&service, post("/secret", "secret-key", "secret")).await;
+        store.fail_begin(Fault::ReplyLost);
+        send(&service, post("/secret", "unanswered", "")).await;
         store.fail_begin(Fault::None);
         store.fail_complete(Fault::Zero);
         send(&service, post("/secret", "lost", "secret")).await;
@@ -113,6 +117,8 @@ fn observe(instrumented: bool) -> (BTreeMap<String, u64>, String) {
         let unstored = builder(store).instrument(instrumented).store_status(|_| false);
         let (service, _) = numbered_service(unstored);
         send(&service, post("/secret", "unstored", "")).await;
+        let (service, _) = numbered_service(builder(abandoned().await).instrument(instrumented));
+        send(&service, post("/", "k", "body")).await;
         let panicking = builder(TestStore::new()).instrument(instrumented);
         let service = marked(panicking, |request| async move {
             assert_eq!(request.method(), "GET", "deliberate panic");
@@ -188,8 +194,13 @@ fn off_by_default() {
 
 #[test]
 fn only_outcomes_are_recorded() {
-    let (counted, recorded) = observe(true);
+    let (mut counted, recorded) = observe(true);
+    assert_eq!(
+        counted.remove("idem_settled_total command=begin result=applied"),
+        Some(1)
+    );
     let expected = [
+        ("abandoned", 1),
         ("conflict", 1),
         ("executed", 1),
         ("failed", 2),
@@ -197,7 +208,7 @@ fn only_outcomes_are_recorded() {
         ("pending", 1),
         ("refused", 1),
         ("replayed", 1),
-        ("unavailable", 1),
+        ("unavailable", 2),
     ];
     let named =
         expected.map(|(outcome, count)| (format!("idem_http_outcomes_total outcome={outcome}"), count));

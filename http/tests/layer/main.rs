@@ -5,9 +5,11 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod abandoned;
 mod concurrent;
 mod failover;
 mod instrumentation;
+mod killed_worker;
 mod outcomes;
 mod payments;
 mod protocols;
@@ -16,8 +18,10 @@ mod replays;
 mod requests;
 mod resets;
 mod responses;
+mod restarts;
 mod routers;
 mod server;
+mod settling;
 mod shutdown;
 mod sockets;
 mod support;

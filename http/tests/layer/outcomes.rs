@@ -5,13 +5,14 @@ use std::time::Duration;
 use http::HeaderValue;
 use idem_client::{Begin, State, Store};
 use idem_http::{Principal, Profile, storage_key};
+use idem_testsuite::wait::wait_until;
 
 use crate::support::{
     Fault, TestStore, builder, builder_in, numbered_service, post, request, send, with_timeout,
 };
 
 /// The storage key of a request built by `post`.
-fn stored_under(key: &str) -> Vec<u8> {
+pub(crate) fn stored_under(key: &str) -> Vec<u8> {
     storage_key("tests", &Principal::new("test", "", "ada"), "acme", key).into_bytes()
 }
 
@@ -71,11 +72,15 @@ async fn a_pending_request_gets_409_with_retry_after() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_ietf_profile_changes_only_the_conflict_status() {
     for (profile, expected) in [(Profile::Standard, 409), (Profile::Ietf, 422)] {
         let store = TestStore::new();
-        let (service, runs) = numbered_service(builder(store.clone()).profile(profile));
+        let (service, runs) = numbered_service(
+            builder(store.clone())
+                .profile(profile)
+                .response_timeout(Duration::from_secs(1)),
+        );
         send(&service, post("/", "k", "a")).await;
         let conflict = send(&service, post("/", "k", "b")).await;
         assert_eq!((conflict.status, runs.count()), (expected, 1));
@@ -170,25 +175,26 @@ async fn a_store_outage_gives_503_until_the_store_returns() {
                 (503, "about:blank".to_owned())
             );
         }
-        assert_eq!(store.commands(), ["BEGIN"; 3], "BEGIN is not retried");
-        assert_eq!(runs.count(), 0);
+        let (begins, aborts): (Vec<_>, Vec<_>) =
+            store.commands().into_iter().partition(|name| *name == "BEGIN");
+        assert_eq!((begins.len(), runs.count()), (3, 0), "BEGIN is not retried");
+        assert_eq!(aborts.is_empty(), fault == Fault::Unreachable);
         store.fail_begin(Fault::None);
-        // A BEGIN with a lost reply blocks only its own key.
-        let expected = if fault == Fault::ReplyLost { 409 } else { 201 };
-        assert_eq!(send(&service, post("/", "k", "")).await.status, expected);
+        assert_eq!(send(&service, post("/", "k", "")).await.status, 201);
         assert_eq!(send(&service, post("/", "k2", "")).await.status, 201);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_failed_complete_never_aborts_or_reruns() {
     for (fault, status, later, replay) in [
-        (Fault::Unreachable, 503, 409, false),
+        (Fault::Unreachable, 503, 201, true),
         (Fault::ReplyLost, 503, 201, true),
         (Fault::Zero, 500, 409, false),
     ] {
         let store = TestStore::new();
-        let (service, runs) = numbered_service(builder(store.clone()));
+        let (service, runs) =
+            numbered_service(builder(store.clone()).response_timeout(Duration::from_secs(1)));
         store.fail_complete(fault);
         let response = send(&service, post("/", "k", "")).await;
         assert_eq!(
@@ -199,7 +205,14 @@ async fn a_failed_complete_never_aborts_or_reruns() {
             !response.body.windows(5).any(|text| text == b"run 1"),
             "an unacknowledged response must not be sent"
         );
-        assert_eq!(store.commands(), ["BEGIN", "COMPLETE"]);
+        let mut commands = store.commands();
+        assert_eq!(
+            commands.len() == 2,
+            fault == Fault::Zero,
+            "only a reply ends the repeats"
+        );
+        commands.dedup();
+        assert_eq!(commands, ["BEGIN", "COMPLETE"]);
         store.fail_complete(Fault::None);
         let response = send(&service, post("/", "k", "")).await;
         assert_eq!(
@@ -211,7 +224,7 @@ async fn a_failed_complete_never_aborts_or_reruns() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_response_is_withheld_if_the_record_expired() {
     let store = TestStore::new();
     let (service, runs) = numbered_service(builder(store.clone()).retention(Duration::from_millis(1)));
@@ -221,12 +234,7 @@ async fn the_response_is_withheld_if_the_record_expired() {
         async move { send(&service, post("/", "k", "")).await }
     });
     gate.wait_reached().await;
-    with_timeout(async {
-        while store.memory.inspect(&stored_under("k")).is_some() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await;
+    wait_until("the record expires", || state(&store, "k").is_none());
     gate.let_one_through();
     let response = with_timeout(running).await.unwrap();
     assert_eq!((response.status, runs.count()), (500, 1));

@@ -17,6 +17,8 @@ use tokio::net::TcpStream;
 use crate::server::{Server, namespace};
 use crate::support::{TestResponse, collect, with_timeout};
 
+pub(crate) const PAYMENT: &str = r#"{"amount":5}"#;
+
 fn executable() -> PathBuf {
     binaries::example("idem-http", "payments")
 }
@@ -29,11 +31,11 @@ pub(crate) struct Payments {
 }
 
 impl Payments {
-    fn start(store: &str, flags: &[&str]) -> Payments {
+    pub(crate) fn start(store: &str, flags: &[&str]) -> Payments {
         Payments::start_as(namespace(), store, flags)
     }
 
-    fn start_as(namespace: String, store: &str, flags: &[&str]) -> Payments {
+    pub(crate) fn start_as(namespace: String, store: &str, flags: &[&str]) -> Payments {
         Payments::spawn(namespace, &[&["--store", store], flags].concat())
     }
 
@@ -93,24 +95,38 @@ impl Payments {
         runs.get(route).map_or(0, |count| count.as_u64().unwrap())
     }
 
+    pub(crate) async fn wait_for_runs(&self, route: &str, count: u64) {
+        with_timeout(async {
+            while self.runs(route).await < count {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        })
+        .await;
+    }
+
+    pub(crate) async fn pay(&self, key: &str) -> TestResponse {
+        self.keyed("POST", "/payments", key, PAYMENT).await
+    }
+
     /// Sends a request without reading the response.
-    async fn start_request(&self, path: &str, key: &str) -> TcpStream {
+    pub(crate) async fn start_request(&self, path: &str, key: &str, body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).await.unwrap();
         let request = format!(
             "POST {path} HTTP/1.1\r\nHost: {}\r\nAuthorization: Bearer acme:ada\r\nIdempotency-Key: {key}\r\n\
-             Content-Length: 0\r\n\r\n",
-            self.address
+             Content-Length: {}\r\n\r\n{body}",
+            self.address,
+            body.len()
         );
         stream.write_all(request.as_bytes()).await.unwrap();
         stream
     }
 
-    fn signal(&self, name: &str) {
+    pub(crate) fn signal(&self, name: &str) {
         let kill = format!("kill -{name} {}", self.child.id());
         assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
     }
 
-    async fn wait_exit(&mut self) -> Option<i32> {
+    pub(crate) async fn wait_exit(&mut self) -> Option<i32> {
         with_timeout(async {
             loop {
                 if let Some(status) = self.child.try_wait().unwrap() {
@@ -258,6 +274,8 @@ async fn flags_configure_the_layer() {
 
     for wrong in [
         ["--retention-ms", "0"],
+        ["--hold-ms", "0"],
+        ["--ledger", "/"],
         ["--max-request", "0"],
         ["--max-response", "1048577"],
     ] {
@@ -279,14 +297,9 @@ async fn shutdown_finishes_attempts_in_flight() {
     for signal in ["TERM", "INT"] {
         let mut payments = Payments::start(&address, &[]);
         payments.track_keys(&server, &["left", "waiting"]);
-        let left = payments.start_request("/slow?ms=700", "left").await;
-        let mut waiting = payments.start_request("/slow?ms=300", "waiting").await;
-        with_timeout(async {
-            while payments.runs("POST /slow").await < 2 {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        })
-        .await;
+        let left = payments.start_request("/slow?ms=700", "left", "").await;
+        let mut waiting = payments.start_request("/slow?ms=300", "waiting", "").await;
+        payments.wait_for_runs("POST /slow", 2).await;
         drop(left);
         payments.signal(signal);
         let mut response = String::new();

@@ -101,8 +101,7 @@ async fn the_response_timeout_includes_waiting_for_readiness() {
     let response = send(&service, post("/", "k", "")).await;
     assert_eq!((response.status, runs.count()), (500, 0));
     assert!(response.detail().contains("timeout"), "{}", response.detail());
-    assert_eq!(send(&service, post("/", "k", "")).await.status, 409);
-    assert_eq!(store.commands(), ["BEGIN", "BEGIN"], "no ABORT");
+    assert_eq!(store.commands(), ["BEGIN", "ABORT"], "the handler never ran");
 }
 
 /// tower requires `poll_ready` and `call` on the same clone.
@@ -166,8 +165,8 @@ async fn a_readiness_error_propagates_and_a_panic_gives_500() {
         call(NeverReady::Error, "k").await.unwrap_err(),
         "it will never be ready"
     );
-    assert_eq!(call(NeverReady::Error, "k").await.unwrap().status(), 409);
+    assert_eq!(store.commands(), ["BEGIN", "ABORT"], "the handler never ran");
     assert_eq!(call(NeverReady::Panic, "p").await.unwrap().status(), 500);
     assert_eq!(call(NeverReady::Panic, "p").await.unwrap().status(), 409);
-    assert_eq!(store.commands(), ["BEGIN"; 4]);
+    assert_eq!(store.commands(), ["BEGIN"; 2]);
 }

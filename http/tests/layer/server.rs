@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
 use idem_client::{Begin, Error, OwnerToken, RedisStore, Store};
+use idem_testsuite::nodes::{Node, text};
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
@@ -128,6 +129,16 @@ fn options() -> IdemdOptions {
     IdemdOptions::default().policy(Policy::No).small_files()
 }
 
+/// The number of pending records on the node.
+pub(crate) fn pending_keys(node: &Node) -> usize {
+    let mut client = node.client();
+    let keys = node.ask("KEYS *");
+    keys.trim_matches(['[', ']'])
+        .split_whitespace()
+        .filter(|key| text(&client.ask(&format!("IDEM {key} INSPECT"))).starts_with("[state pending "))
+        .count()
+}
+
 /// A unique namespace.
 pub(crate) fn namespace() -> String {
     let token = OwnerToken::random().unwrap();
@@ -162,15 +173,22 @@ impl RecordingStore {
 }
 
 impl Store for RecordingStore {
-    async fn begin(
+    async fn begin(&self, _: &[u8], _: &[u8], _: &[u8], _: Duration) -> Result<Begin, Error> {
+        unreachable!("the layer always sends HOLD")
+    }
+
+    async fn begin_with_hold(
         &self,
         key: &[u8],
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
+        hold: Duration,
     ) -> Result<Begin, Error> {
         self.track("BEGIN", key);
-        self.store.begin(key, fingerprint, owner, ttl).await
+        self.store
+            .begin_with_hold(key, fingerprint, owner, ttl, hold)
+            .await
     }
 
     async fn complete(
@@ -262,7 +280,7 @@ async fn concurrent_duplicates_run_once() {
 }
 
 #[tokio::test]
-async fn a_crash_before_complete_leaves_the_key_pending() {
+async fn a_response_is_replayed_after_an_outage_longer_than_the_timeout() {
     let Some(server) = Server::start("crash_before_complete") else {
         return;
     };
@@ -270,27 +288,28 @@ async fn a_crash_before_complete_leaves_the_key_pending() {
     let server = Arc::new(Mutex::new(server));
     let runs = crate::support::Runs::default();
     let (counter, killing) = (runs.clone(), Arc::clone(&server));
-    let service = marked(builder(store.clone()), move |_| {
-        let response = numbered(&counter);
-        if counter.count() == 1 {
-            killing.lock().unwrap().kill();
-        }
-        async move { response }
-    });
+    let service = marked(
+        builder(store.clone()).response_timeout(Duration::from_secs(2)),
+        move |_| {
+            let response = numbered(&counter);
+            if counter.count() == 1 {
+                killing.lock().unwrap().kill();
+            }
+            async move { response }
+        },
+    );
     let response = send(&service, post("/", "k", "")).await;
     assert_eq!(response.status, 503);
     assert!(response.detail().contains("unclear"), "{}", response.detail());
-    assert_eq!(store.commands(), ["BEGIN", "COMPLETE"]);
+    assert_eq!(store.commands()[..2], ["BEGIN", "COMPLETE"]);
     // No handler runs while the server is down.
     assert_eq!(send(&service, post("/", "k", "")).await.status, 503);
     assert_eq!(send(&service, post("/", "other", "")).await.status, 503);
     assert_eq!(runs.count(), 1);
     server.lock().unwrap().restart();
-    // The first request after the restart works. The interrupted key stays pending.
-    assert_eq!(send(&service, post("/", "other", "")).await.status, 201);
-    let pending = send(&service, post("/", "k", "")).await;
-    assert_eq!((pending.status, runs.count()), (409, 2));
-    assert!(pending.problem_type().ends_with(":in-progress"));
+    let retry = send(&service, post("/", "k", "")).await;
+    assert_eq!((retry.is_replay(), &retry.body[..]), (true, &b"run 1"[..]));
+    assert_eq!(send(&service, post("/", "other", "")).await.body, "run 2");
     assert!(!store.commands().contains(&"ABORT"));
 }
 

@@ -144,18 +144,23 @@ impl TestStore {
 }
 
 impl Store for TestStore {
-    async fn begin(
+    async fn begin(&self, _: &[u8], _: &[u8], _: &[u8], _: Duration) -> Result<Begin, Error> {
+        unreachable!("the layer always sends HOLD")
+    }
+
+    async fn begin_with_hold(
         &self,
         key: &[u8],
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
+        hold: Duration,
     ) -> Result<Begin, Error> {
         let gate = self.script.begin_gate.lock().unwrap().clone();
         if let Some(gate) = gate {
             gate.pass().await;
         }
-        let run = self.memory.begin(key, fingerprint, owner, ttl);
+        let run = self.memory.begin_with_hold(key, fingerprint, owner, ttl, hold);
         self.intercept("BEGIN", &self.script.begin, Begin::Pending, run)
             .await
     }

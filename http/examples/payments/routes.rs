@@ -1,92 +1,30 @@
-//! A demo payment service with idempotent routes.
-//!
-//! ```text
-//! cargo run -p idem-http --example payments -- --store 127.0.0.1:6379 --listen 127.0.0.1:8080
-//!
-//! curl -i -X POST http://127.0.0.1:8080/payments -H 'Authorization: Bearer acme:ada' \
-//!      -H 'Idempotency-Key: 8e03978e' -H 'Content-Type: application/json' -d '{"amount":5}'     # twice
-//! curl http://127.0.0.1:8080/runs
-//! ```
-//!
-//! SIGTERM and SIGINT (Ctrl-C) start a graceful shutdown. The service finishes open requests, and then waits for
-//! attempts whose clients disconnected. Each step may take the response timeout plus 10 seconds.
-//!
-//! The demo login trusts any token. Copy only its position: outside the layer, so that it also runs on replays.
+//! The routes, the demo login, and the resolver for abandoned payments.
 
 use std::collections::BTreeMap;
-use std::future::IntoFuture;
-use std::net::SocketAddr;
-use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::extract::{Extension, Path, Query, Request, State};
+use axum::http::StatusCode;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, LOCATION, SET_COOKIE};
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use bytes::Bytes;
-use clap::{Parser, ValueEnum};
 use idem_client::RedisStore;
-use idem_http::{IdempotencyLayer, Principal, Profile};
+use idem_http::{AbandonedRequest, IdempotencyLayer, OperationKey, Principal, Resolution};
 use serde_json::{Value, json};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
+
+use crate::provider::Provider;
+
+/// The handler and the resolver must derive the same key for the provider.
+const CHARGE: &str = "provider: charge";
 
 /// The largest response of `POST /big`. It exceeds every possible limit of the layer.
 const BIG_BYTES_MAX: usize = 16 * 1024 * 1024;
-
-/// Extra time at shutdown for storing and sending responses.
-const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
-
-/// A payment service whose requests run once.
-#[derive(Parser)]
-struct Flags {
-    /// The idempotency store: HOST:PORT of an idemd, or a redis:// URL. It may be down at startup.
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:6379")]
-    store: String,
-    /// Use a cluster instead of --store: the comma-separated addresses of its nodes.
-    #[arg(
-        long,
-        value_name = "ADDRESSES",
-        value_delimiter = ',',
-        conflicts_with = "store"
-    )]
-    cluster_nodes: Vec<String>,
-    /// The address to listen on; port 0 picks a free port.
-    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8080")]
-    listen: SocketAddr,
-    /// The status for a key that is reused with a different request: 409 (standard) or 422 (ietf).
-    #[arg(long, value_enum, default_value = "standard")]
-    profile: ProfileName,
-    /// Maximum request body size, 1 byte to 1 MiB.
-    #[arg(long, value_name = "BYTES", default_value_t = 64 * 1024)]
-    max_request: usize,
-    /// Maximum response body size, 1 byte to 1 MiB.
-    #[arg(long, value_name = "BYTES", default_value_t = 64 * 1024)]
-    max_response: usize,
-    /// How long responses are kept, 1 ms to 7 days.
-    #[arg(long, value_name = "MS", default_value_t = 24 * 60 * 60 * 1000)]
-    retention_ms: u64,
-    /// The time limit for a handler.
-    #[arg(long, value_name = "MS", default_value_t = 30_000)]
-    response_timeout_ms: u64,
-    /// Maximum number of attempts in flight.
-    #[arg(long, value_name = "N", default_value_t = 1024)]
-    max_detached: usize,
-    /// Separates this deployment's keys from those of other deployments.
-    #[arg(long, value_name = "NAME", default_value = "payments-example")]
-    namespace: String,
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum ProfileName {
-    Standard,
-    Ietf,
-}
 
 /// The caller's identity, set by the demo login.
 #[derive(Clone)]
@@ -109,50 +47,7 @@ impl Runs {
     }
 }
 
-#[tokio::main]
-async fn main() -> ExitCode {
-    match serve(Flags::parse()).await {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("payments: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn open_store(flags: &Flags) -> Result<RedisStore, String> {
-    let url = |address: &String| {
-        if address.contains("://") {
-            address.clone()
-        } else {
-            format!("redis://{address}")
-        }
-    };
-    if flags.cluster_nodes.is_empty() {
-        RedisStore::open(url(&flags.store)).map_err(|error| format!("--store: {error}"))
-    } else {
-        RedisStore::open_cluster(flags.cluster_nodes.iter().map(url))
-            .map_err(|error| format!("--cluster-nodes: {error}"))
-    }
-}
-
-async fn serve(flags: Flags) -> Result<(), Box<dyn std::error::Error>> {
-    let response_timeout = Duration::from_millis(flags.response_timeout_ms);
-    // Neither the store nor the layer connects yet.
-    let store = open_store(&flags)?;
-    let once = IdempotencyLayer::builder(store, flags.namespace, principal, tenant)
-        .profile(match flags.profile {
-            ProfileName::Standard => Profile::Standard,
-            ProfileName::Ietf => Profile::Ietf,
-        })
-        .max_request_bytes(flags.max_request)
-        .max_response_bytes(flags.max_response)
-        .retention(Duration::from_millis(flags.retention_ms))
-        .response_timeout(response_timeout)
-        .max_detached(flags.max_detached)
-        .challenge(HeaderValue::from_static("Bearer"))
-        .build()?;
-
+pub(crate) fn router(once: IdempotencyLayer<RedisStore>, provider: Option<Provider>) -> Router {
     let marked = Router::new()
         .route("/payments", post(create))
         .route("/payments/{id}", put(replace).delete(remove))
@@ -162,52 +57,25 @@ async fn serve(flags: Flags) -> Result<(), Box<dyn std::error::Error>> {
         .route("/big", post(big))
         .route("/empty", post(empty))
         // With `route_layer`, requests that match no route bypass the layer.
-        .route_layer(once.clone());
+        .route_layer(once);
     let unmarked = Router::new()
         .route("/plain", post(plain))
         .route("/runs", get(runs));
-    let service = marked
+    marked
         .merge(unmarked)
         .method_not_allowed_fallback(not_allowed)
         .layer(from_fn(log_in))
-        .with_state(Runs::default());
-
-    let listener = tokio::net::TcpListener::bind(flags.listen).await?;
-    // Install the signal handlers first: a supervisor may send a signal as soon as it reads the address.
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    println!("listening on http://{}", listener.local_addr()?);
-    let (stop, stopping) = tokio::sync::oneshot::channel::<()>();
-    let server = axum::serve(listener, service).with_graceful_shutdown(async {
-        let _ = stopping.await;
-    });
-    let mut server = std::pin::pin!(server.into_future());
-    tokio::select! {
-        result = &mut server => return Ok(result?),
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
-    let _ = stop.send(());
-    // A stalled client must not block the shutdown.
-    let served = timeout(response_timeout.saturating_add(SHUTDOWN_GRACE), server).await;
-    // axum does not wait for attempts whose clients disconnected.
-    let idle = timeout(response_timeout.saturating_add(SHUTDOWN_GRACE), once.idle()).await;
-    match (served, idle) {
-        (Ok(result), Ok(())) => Ok(result?),
-        (Err(_), Ok(())) => {
-            Err("all attempts finished, but some connections were still open at shutdown".into())
-        }
-        (_, Err(_)) => Err("some attempts did not finish; their keys stay pending".into()),
-    }
+        .layer(Extension(provider))
+        .with_state(Runs::default())
 }
 
-fn principal(request: &Parts) -> Option<Principal> {
+pub(crate) fn principal(request: &Parts) -> Option<Principal> {
     let login = request.extensions.get::<Login>()?;
     Some(Principal::new("Bearer", "demonstration", login.user.as_str()))
 }
 
 /// The tenant comes from the login, never from a header that the client controls.
-fn tenant(request: &Parts) -> String {
+pub(crate) fn tenant(request: &Parts) -> String {
     let login = request.extensions.get::<Login>();
     login.map(|login| login.tenant.clone()).unwrap_or_default()
 }
@@ -236,7 +104,12 @@ async fn not_allowed() -> Response {
 }
 
 /// Takes raw bytes, so that a request with invalid JSON also counts as a run.
-async fn create(State(runs): State<Runs>, body: Bytes) -> Response {
+async fn create(
+    State(runs): State<Runs>,
+    Extension(provider): Extension<Option<Provider>>,
+    Extension(operation): Extension<OperationKey>,
+    body: Bytes,
+) -> Response {
     runs.start("POST /payments");
     let Some(amount) = amount(&body) else {
         return problem(
@@ -244,7 +117,34 @@ async fn create(State(runs): State<Runs>, body: Bytes) -> Response {
             "send {\"amount\":n}, with a whole number",
         );
     };
-    let id = fresh_id();
+    let Some(provider) = provider else {
+        return receipt(&fresh_id(), amount);
+    };
+    match provider
+        .charge(&operation.derive(CHARGE), &fresh_id(), amount)
+        .await
+    {
+        Ok(id) => receipt(&id, amount),
+        Err(_) => problem(StatusCode::BAD_GATEWAY, "the provider failed"),
+    }
+}
+
+/// Asks the provider whether the worker that abandoned a payment charged the card.
+pub(crate) async fn resolve(provider: Provider, abandoned: AbandonedRequest) -> Resolution<Response> {
+    let request = &abandoned.request;
+    // The provider knows nothing about the other routes.
+    let ("/payments", Some(amount)) = (request.uri().path(), amount(request.body())) else {
+        return Resolution::Unknown;
+    };
+    match provider.find(&abandoned.operation.derive(CHARGE)) {
+        Ok(Some(id)) => Resolution::Completed(receipt(&id, amount)),
+        // The old worker may only be paused. Running again is safe because the provider deduplicates by key.
+        Ok(None) => Resolution::RunAgain,
+        Err(_) => Resolution::Unknown,
+    }
+}
+
+fn receipt(id: &str, amount: u64) -> Response {
     let headers = [
         (LOCATION, format!("/payments/{id}")),
         (ETAG, format!("\"{id}\"")),

@@ -1,0 +1,53 @@
+//! The application's callback for abandoned operations.
+
+use std::future::Future;
+use std::pin::Pin;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body::Body;
+use idem_client::Resolution;
+
+use crate::body::{ResponseError, capture};
+use crate::operation::OperationKey;
+use crate::stored_response::StoredResponse;
+
+/// The argument of the [`resolve_abandoned`](crate::Builder::resolve_abandoned) callback.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct AbandonedRequest {
+    /// Derives the same downstream keys as in the abandoned attempt.
+    pub operation: OperationKey,
+    /// The retry that found the operation. Caller, method, path, query, content type and body equal those of the first
+    /// request.
+    pub request: Request<Bytes>,
+    /// The end of the hold, by the server's clock.
+    pub since: SystemTime,
+}
+
+type Resolving = Pin<Box<dyn Future<Output = Result<Resolution<Bytes>, ResponseError>> + Send>>;
+
+/// Takes the response limit in bytes, and returns a completed response as an envelope.
+pub(crate) type Resolver = Box<dyn Fn(AbandonedRequest, usize) -> Resolving + Send + Sync>;
+
+pub(crate) fn boxed<F, Fut, B>(resolve: F) -> Resolver
+where
+    F: Fn(AbandonedRequest) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Resolution<Response<B>>> + Send + 'static,
+    B: Body<Data: Send, Error: Send> + Send + 'static,
+{
+    Box::new(move |abandoned, limit| {
+        let resolution = resolve(abandoned);
+        Box::pin(async move {
+            Ok(match resolution.await {
+                Resolution::Completed(response) => {
+                    let (parts, body) = capture(response, limit).await?;
+                    Resolution::Completed(StoredResponse::new(&parts, body)?.encode().into())
+                }
+                Resolution::RunAgain => Resolution::RunAgain,
+                Resolution::Unknown => Resolution::Unknown,
+            })
+        })
+    })
+}
