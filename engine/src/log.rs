@@ -23,6 +23,12 @@ pub trait Log {
     /// reservation replaces the rest of the previous one.
     fn reserve(&mut self, record_bytes: u64) -> Reservation;
 
+    /// Like [`Log::reserve`], but may use the space that the log keeps for COMPLETE and ABORT. An EpochStart and a
+    /// replica's records may use it too, because no completion can commit without them.
+    fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {
+        self.reserve(record_bytes)
+    }
+
     /// Closes the open commit group, so that the next record starts a new one. Returns false if too many closed groups
     /// wait for the disk; retry after the next log event.
     fn close_group(&mut self) -> bool {

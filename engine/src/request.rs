@@ -41,6 +41,14 @@ impl<'a> Request<'a> {
         self.route.flags().contains(Flags::DENYOOM)
     }
 
+    /// Whether the command ends an acquired operation.
+    pub(crate) fn is_completion(&self) -> bool {
+        matches!(
+            self.subcommand(),
+            Some(SubcommandId::IdemComplete | SubcommandId::IdemAbort)
+        )
+    }
+
     /// The subcommand or IDEM action, if any.
     pub fn subcommand(&self) -> Option<SubcommandId> {
         self.route.subcommand.map(|sub| sub.id)

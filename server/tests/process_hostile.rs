@@ -260,7 +260,7 @@ fn unused_reservations_do_not_fill_the_disk_with_spares() {
     client.check("SAVE", "+OK\r\n");
     let files = std::fs::read_dir(dir.path().join("wal")).unwrap().count();
     assert!(
-        files <= 4,
-        "{files} files; expected one segment and at most three spares"
+        files <= 5,
+        "{files} files; expected one segment, the completion spare and at most three other spares"
     );
 }

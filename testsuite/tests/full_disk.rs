@@ -41,22 +41,26 @@ impl Fixture {
         }
     }
 
-    fn options(&self) -> IdemdOptions {
+    fn options(&self, segment_bytes: &str) -> IdemdOptions {
         // The log stays too short for an automatic snapshot.
         let options = IdemdOptions::default()
-            .option("wal-segment-bytes", "1mb")
+            .option("wal-segment-bytes", segment_bytes)
             .option("wal-keep-bytes", "0");
         options.through(self.disk.enter())
     }
 
     fn start(&self) -> Idemd {
-        Idemd::start(&self.dir.data(), &self.options())
+        Idemd::start(&self.dir.data(), &self.options("1mb"))
     }
 
     /// Fills the disk to its last page.
     fn fill(&self) {
-        let mut file =
-            fs::File::create(self.disk.host_path().join("filler")).expect("the filler file can be created");
+        let path = self.disk.host_path().join("filler");
+        let mut file = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(path)
+            .expect("the filler file can be created");
         let page = [0xAA; 4096];
         while file.write_all(&page).is_ok() {}
     }
@@ -71,6 +75,17 @@ impl Fixture {
         files
     }
 
+    /// Waits until the segment and the spares have this total length.
+    fn wait_for_log_bytes(&self, bytes: u64) {
+        wait_until("the spares exist", || {
+            let files = fs::read_dir(self.disk.host_path().join("data/wal")).expect("the log exists");
+            files
+                .filter_map(|file| Some(file.ok()?.metadata().ok()?.len()))
+                .sum::<u64>()
+                == bytes
+        });
+    }
+
     /// Writes large results, then small ones, until the server rejects both.
     fn write_until_refused(&mut self, client: &mut Client) {
         for result_bytes in [LARGE, 10] {
@@ -82,9 +97,88 @@ impl Fixture {
     }
 }
 
+/// Begins the keys `0..count`.
+fn acquire(client: &mut Client, count: usize) {
+    for key in 0..count {
+        let reply = client.ask(&format!("IDEM {key} BEGIN f o 3600000"));
+        assert_eq!(reply, Value::Array(vec![Value::Bulk(b"acquired".to_vec())]));
+    }
+}
+
+fn complete(client: &mut Client, key: usize, result_bytes: usize) -> Value {
+    let (key, result) = (key.to_string(), vec![b'r'; result_bytes]);
+    client
+        .call(&[b"IDEM", key.as_bytes(), b"COMPLETE", b"f", b"o", &result])
+        .expect("the server replies")
+}
+
+fn exec(client: &mut Client, commands: &[&str]) -> Value {
+    client.ask("MULTI");
+    for command in commands {
+        client.ask(command);
+    }
+    client.ask("EXEC")
+}
+
+#[track_caller]
+fn assert_refused(reply: &Value) {
+    assert!(
+        reply.as_error().is_some_and(|text| text.contains("MISCONF")),
+        "{reply:?}"
+    );
+}
+
+/// The server restarts before and after it takes the completion spare. The filler takes any space that a start frees.
+#[test]
+fn acquired_operations_complete_on_a_full_disk() {
+    for (segment_bytes, log_bytes) in [("1mb", 8 * MIB), ("5mb", 15 * MIB)] {
+        let Some(mut fixture) = Fixture::new("full-complete", 24 * MIB) else {
+            return;
+        };
+        let options = fixture.options(segment_bytes);
+        let mut server = Idemd::start(&fixture.dir.data(), &options);
+        let mut client = server.client();
+        acquire(&mut client, 100);
+        fixture.wait_for_log_bytes(log_bytes);
+        fixture.fill();
+        for value in [vec![b'v'; LARGE], vec![b'v'; 1000], vec![]] {
+            while client.call(&[b"SET", b"k", &value]).unwrap().as_error().is_none() {}
+        }
+        for (key, result_bytes) in [10, 10, 4 << 20].into_iter().enumerate() {
+            assert_refused(&client.ask("IDEM new BEGIN f o 1000"));
+            if key == 1 {
+                server.stop();
+            } else {
+                server.sigkill();
+                drop(server);
+            }
+            server = Idemd::start(&fixture.dir.data(), &options);
+            fixture.fill();
+            client = server.client();
+            assert_eq!(complete(&mut client, key, result_bytes), Value::Int(1));
+        }
+        assert_eq!(client.ask("IDEM 3 ABORT f o"), Value::Int(1));
+        assert_refused(&exec(&mut client, &["IDEM 4 COMPLETE f o r", "SET k v"]));
+        let replies = exec(
+            &mut client,
+            &["IDEM 4 COMPLETE f o r", "EXISTS 0", "IDEM 5 ABORT f o"],
+        );
+        assert_eq!(replies, Value::Array(vec![Value::Int(1); 3]));
+        for key in 6..100 {
+            assert_eq!(complete(&mut client, key, 8000), Value::Int(1));
+        }
+        assert_refused(&client.ask("SET k v"));
+        fixture.empty();
+        wait_until("BEGIN succeeds again", || {
+            fixture.ledger.step(&mut client, 10).is_ok()
+        });
+        server.stop();
+    }
+}
+
 #[test]
 fn a_full_disk_refuses_writes_and_nothing_else() {
-    let Some(mut fixture) = Fixture::new("full", 16 * MIB) else {
+    let Some(mut fixture) = Fixture::new("full", 24 * MIB) else {
         return;
     };
     let server = fixture.start();
@@ -131,14 +225,11 @@ fn a_full_disk_refuses_writes_and_nothing_else() {
 /// Restarts, rotations into spares and a clean stop all update `control`. None of them may need free space.
 #[test]
 fn a_server_with_spares_restarts_and_rotates_on_a_full_disk() {
-    let Some(mut fixture) = Fixture::new("full-restart", 6 * MIB) else {
+    let Some(mut fixture) = Fixture::new("full-restart", 12 * MIB) else {
         return;
     };
     let server = fixture.start();
-    wait_until("the segment and two spares exist", || {
-        let lengths = fixture.files().into_values().map(|bytes| bytes.len() as u64);
-        lengths.filter(|length| *length == MIB).count() == 3
-    });
+    fixture.wait_for_log_bytes(8 * MIB);
     fixture.fill();
     server.sigkill();
     drop(server);
@@ -156,20 +247,30 @@ fn a_server_with_spares_restarts_and_rotates_on_a_full_disk() {
 /// A start on a full disk reports the bytes that it needs and changes no file. With free space, it recovers all writes.
 #[test]
 fn a_start_without_space_reports_the_bytes_needed() {
-    let Some(mut fixture) = Fixture::new("full-start", 6 * MIB) else {
+    let Some(mut fixture) = Fixture::new("full-start", 18 * MIB) else {
         return;
     };
     let server = fixture.start();
     let mut client = server.client();
+    fixture.wait_for_log_bytes(8 * MIB);
+    acquire(&mut client, 40);
     fixture.fill();
     fixture.write_until_refused(&mut client);
+    let mut key = 0;
+    for result_bytes in (0..=22).rev().map(|power| 1 << power) {
+        while complete(&mut client, key, result_bytes) == Value::Int(1) {
+            key += 1;
+        }
+    }
     // This record is smaller than EpochStart. Once it no longer fits, a start needs a new segment.
-    while client.ask("SET k v") == Value::Simple("OK".into()) {}
+    while client.ask(&format!("IDEM {key} ABORT f o")) == Value::Int(1) {
+        key += 1;
+    }
     server.sigkill();
     drop(server);
     let before = fixture.files();
-    let failure =
-        Idemd::try_start(&fixture.dir.data(), &fixture.options()).expect_err("there is no room for a start");
+    let failure = Idemd::try_start(&fixture.dir.data(), &fixture.options("1mb"))
+        .expect_err("there is no room for a start");
     assert_eq!(failure.code(), 1, "{}", failure.stderr);
     assert!(
         failure.stderr.contains("bytes"),
@@ -194,7 +295,7 @@ fn a_first_start_without_space_reports_the_bytes_needed() {
     let Some(fixture) = Fixture::new("full-new", MIB / 2) else {
         return;
     };
-    let failure = Idemd::try_start(&fixture.dir.data(), &fixture.options())
+    let failure = Idemd::try_start(&fixture.dir.data(), &fixture.options("1mb"))
         .expect_err("the disk holds only half a segment");
     assert_eq!(failure.code(), 1, "{}", failure.stderr);
     assert!(

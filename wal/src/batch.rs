@@ -25,15 +25,16 @@ use crate::history;
 use crate::storage::durable::widen;
 
 mod plan;
+mod pool;
 
-pub use plan::{Group, NotReserved, Placement, Position, Seal, Spare};
+pub use plan::{Group, Headroom, NotReserved, Placement, Position, Seal, Spare};
+use pool::Pool;
+pub use pool::{COMPLETION_BYTES, SPARES_READY};
 
 /// The server closes a group before it exceeds this many record bytes.
 pub const GROUP_BYTES_MAX: u64 = 8 << 20;
 /// The default file length of a segment.
 pub const SEGMENT_BYTES_DEFAULT: u64 = 64 << 20;
-/// The number of spares that are kept ready.
-pub const SPARES_READY: usize = 2;
 /// The hard limit of record bytes in a group: the payload length of a frame has 32 bits.
 pub const GROUP_RECORD_BYTES_LIMIT: u64 = 0xFFFF_FF00;
 
@@ -47,14 +48,13 @@ const PAGE: u64 = 4096;
 #[derive(Debug)]
 pub struct Batch {
     group_bytes_max: u64,
-    segment_bytes_regular: u64,
 
     // The newest segment as it will be after all taken groups are written.
     segment_first: Lsn,
     segment_bytes: u64,
     offset: u64,
     holds_record: bool,
-    spares: Vec<Spare>,
+    spares: Pool,
 
     // The open group.
     buffer: Vec<u8>,
@@ -104,12 +104,11 @@ impl Batch {
         );
         let mut batch = Batch {
             group_bytes_max,
-            segment_bytes_regular: SEGMENT_BYTES_DEFAULT,
             segment_first: position.segment_first,
             segment_bytes: position.segment_bytes,
             offset: position.offset,
             holds_record: position.holds_record,
-            spares: Vec::new(),
+            spares: Pool::new(SEGMENT_BYTES_DEFAULT),
             buffer: Vec::new(),
             first: position.lsn,
             count: 0,
@@ -130,7 +129,7 @@ impl Batch {
 
     /// Sets the file length of future spares (`wal-segment-bytes`).
     pub fn set_segment_bytes(&mut self, bytes: u64) {
-        self.segment_bytes_regular = bytes;
+        self.spares.regular_bytes = bytes;
     }
 
     /// Reserves `record_bytes` for all records of one command, headers included. The reservation lasts until the next
@@ -280,7 +279,7 @@ impl Batch {
             }
             Placement::Spare(spare) => {
                 assert!(self.holds_record, "a segment without records has no successor");
-                self.spares.retain(|ready| ready.number != spare.number);
+                self.spares.remove(spare);
                 self.segment_first = self.first;
                 self.segment_bytes = spare.bytes;
                 self.offset = SEGMENT_HEADER;
@@ -345,11 +344,7 @@ impl Batch {
 
     /// Registers a spare that is zeroed and synced.
     pub fn spare_ready(&mut self, spare: Spare) {
-        assert!(
-            self.spares.iter().all(|ready| ready.number != spare.number),
-            "spare numbers are unique"
-        );
-        self.spares.push(spare);
+        self.spares.insert(spare);
     }
 
     /// Gives up an oversized spare that a larger one has superseded. The caller removes its file.
@@ -357,22 +352,12 @@ impl Batch {
     /// A transaction can reserve far more than it appends, so its spare may never be used. Such spares would fill the
     /// disk. The largest spare stays, so the open group still fits.
     pub fn take_superseded_spare(&mut self) -> Option<Spare> {
-        if self.spares.len() <= SPARES_READY {
-            return None;
-        }
-        self.spares.sort_by_key(|spare| spare.bytes);
-        let second_largest = self.spares.len() - 2;
-        (self.spares[second_largest].bytes > self.segment_bytes_regular)
-            .then(|| self.spares.remove(second_largest))
+        self.spares.take_superseded()
     }
 
     /// A spare number above those of all ready spares. After a start, housekeeping numbers its spares from here.
     pub fn next_spare_number(&self) -> u32 {
-        self.spares
-            .iter()
-            .map(|spare| spare.number + 1)
-            .max()
-            .unwrap_or(0)
+        self.spares.next_number()
     }
 
     /// The number of ready spares.
@@ -388,18 +373,44 @@ impl Batch {
     /// The file length of the next spare to create, while fewer than [`SPARES_READY`] are ready. The caller creates one
     /// at a time and reports it with [`Batch::spare_ready`].
     pub fn wants_spare(&self) -> Option<u64> {
-        (self.spares.len() < SPARES_READY).then_some(self.segment_bytes_regular)
+        (self.spares.regular_count() < SPARES_READY).then_some(self.spares.regular_bytes)
     }
 
-    /// True if the current segment is at least half full and no spare is ready.
+    /// The file length of the completion spare to create, while none is ready.
+    pub fn wants_completion_spare(&self) -> Option<u64> {
+        let bytes = self.spares.regular_bytes.max(COMPLETION_BYTES);
+        self.spares.completion_spare().is_none().then_some(bytes)
+    }
+
+    /// The space for completions that remains if the last reservation is used in full.
+    pub fn headroom(&self) -> Headroom {
+        let record_bytes = self.open_bytes() + self.reserved;
+        let (taken, free) = match self.placement(record_bytes) {
+            Some(Placement::Spare(spare)) => (Some(spare), spare.bytes - SEGMENT_HEADER),
+            _ => (None, self.segment_bytes - self.offset),
+        };
+        if self
+            .spares
+            .at_least(COMPLETION_BYTES)
+            .any(|spare| Some(spare) != taken)
+        {
+            Headroom::Spare
+        } else if free >= needed_bytes(record_bytes) + COMPLETION_BYTES {
+            Headroom::Segment
+        } else {
+            Headroom::Insufficient
+        }
+    }
+
+    /// True if the current segment is at least half full and no regular spare is ready.
     pub fn needs_spare_soon(&self) -> bool {
-        self.spares.is_empty() && self.offset >= self.segment_bytes / 2
+        self.spares.regular_count() == 0 && self.offset >= self.segment_bytes / 2
     }
 
     /// The file length of a segment that fits a group of `record_bytes`. It is at least the regular length.
     pub fn segment_bytes_for(&self, record_bytes: u64) -> u64 {
         let least = SEGMENT_HEADER + needed_bytes(record_bytes);
-        self.segment_bytes_regular.max(least.next_multiple_of(PAGE))
+        self.spares.regular_bytes.max(least.next_multiple_of(PAGE))
     }
 
     /// The first lsn of the segment that receives the last taken group.
@@ -416,8 +427,7 @@ impl Batch {
 
     fn best_spare(&self, record_bytes: u64) -> Option<Spare> {
         let least = SEGMENT_HEADER + needed_bytes(record_bytes);
-        let fitting = self.spares.iter().filter(|spare| spare.bytes >= least);
-        fitting.min_by_key(|spare| (spare.bytes, spare.number)).copied()
+        self.spares.at_least(least).next()
     }
 }
 

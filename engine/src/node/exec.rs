@@ -25,6 +25,7 @@ use crate::host::Host;
 use crate::log::Log;
 use crate::request::Request;
 use crate::session::Session;
+use crate::transaction::Transaction;
 use crate::transaction::log_bound::log_bound;
 use crate::transaction::reply_budget::{REPLIES_TOO_LARGE, ReplyBudget};
 use crate::view::Dependency;
@@ -34,6 +35,12 @@ const TOO_LARGE: &str =
 
 pub(super) fn aborted(reason: &str) -> Text {
     format!("EXECABORT Transaction discarded because of: {reason}").into()
+}
+
+/// Whether the transaction has write commands, and each one is a COMPLETE or an ABORT.
+fn only_completes(transaction: &Transaction, now: UnixMs) -> bool {
+    let mut writes = transaction.requests(now).filter(Request::may_write).peekable();
+    writes.peek().is_some() && writes.all(|request| request.is_completion())
 }
 
 /// The reason why EXEC runs none of its commands.
@@ -80,6 +87,7 @@ impl Node {
     ) -> Result<Lsn, Shortage> {
         let transaction = session.transaction.as_deref().expect("the session is in MULTI");
         let mut view = self.view(session, attempt.now);
+        let is_completion = only_completes(transaction, request.now);
         let abort = if transaction.has_failed() {
             Abort::QueueingFailed
         } else if self.is_replica && transaction.requests(request.now).any(|queued| queued.may_write()) {
@@ -104,13 +112,13 @@ impl Node {
             } else {
                 // Any read may find an expired key. Only a transaction that writes starts its own commit group.
                 let may_need_clock = attempt.now > self.barrier.log_time();
-                reserve(log, bound.bytes, may_need_clock, bound.bytes == 0)?;
+                reserve(log, bound.bytes, may_need_clock, bound.bytes == 0, is_completion)?;
                 return Ok(self.run_transaction(session, request, attempt.now, log, host, out));
             }
         };
         // An abort reveals the state that caused it, so its reply waits like a read.
         let dependency = view.dependency();
-        reserve(log, 0, dependency.needs_clock, false)?;
+        reserve(log, 0, dependency.needs_clock, false, is_completion)?;
         self.abort(session, request, abort, out);
         Ok(self.commit_read(log, attempt.now, dependency))
     }

@@ -149,6 +149,7 @@ impl Node {
             bytes,
             dependency.needs_clock,
             group::eligible(session, request.route.spec),
+            request.is_completion(),
         )?;
 
         // The reply borrows from the keyspace, so it is encoded before the record is applied.

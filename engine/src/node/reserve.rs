@@ -55,6 +55,7 @@ pub(super) fn reserve<L: Log>(
     record_bytes: u64,
     needs_clock: bool,
     joins_group: bool,
+    is_completion: bool,
 ) -> Result<(), Shortage> {
     if record_bytes == 0 && !needs_clock {
         return Ok(());
@@ -64,7 +65,13 @@ pub(super) fn reserve<L: Log>(
     }
     // A sabotage build may log a transition as a StringPut, which has one more length prefix.
     let extra = if cfg!(feature = "sabotage") { 4 } else { 0 };
-    match log.reserve(record_bytes.max(RECORD_HEADER_BYTES as u64) + extra) {
+    let bytes = record_bytes.max(RECORD_HEADER_BYTES as u64) + extra;
+    let reservation = if is_completion {
+        log.reserve_completion(bytes)
+    } else {
+        log.reserve(bytes)
+    };
+    match reservation {
         Reservation::Granted => Ok(()),
         Reservation::Wait => Err(Shortage::LogBusy),
         Reservation::NoSpace => Err(Shortage::LogFull),

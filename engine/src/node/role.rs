@@ -43,7 +43,7 @@ impl Node {
             previous: self.epoch,
             reason: EpochReason::Promotion,
         };
-        if !log.close_group() || log.reserve(record.encoded_len()) != Reservation::Granted {
+        if !log.close_group() || log.reserve_completion(record.encoded_len()) != Reservation::Granted {
             return false;
         }
         self.is_replica = false;
@@ -88,7 +88,7 @@ impl Node {
             return Err(NotReplicated::OutOfOrder);
         }
         let record = raw.decode().map_err(NotReplicated::Malformed)?;
-        if log.reserve(raw.bytes.len() as u64) != Reservation::Granted {
+        if log.reserve_completion(raw.bytes.len() as u64) != Reservation::Granted {
             return Err(NotReplicated::NoRoom);
         }
         let end = log.append_raw(raw, &record);

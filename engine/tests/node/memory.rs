@@ -114,11 +114,25 @@ fn noeviction_refuses_only_writes() {
 
 #[test]
 fn complete_may_exceed_the_memory_limit() {
-    let mut world = full(SOME_KEYS, EvictionPolicy::NoEviction);
-    check_in(
-        &mut world,
-        &format!("IDEM p COMPLETE f A r => 1\nIDEM new BEGIN f A 1000 => {OOM} ~ nothing"),
-    );
+    for policy in [
+        EvictionPolicy::NoEviction,
+        EvictionPolicy::AllkeysLru,
+        EvictionPolicy::VolatileTtl,
+    ] {
+        for script in [
+            "IDEM p COMPLETE f A r => 1",
+            "IDEM p ABORT f A => 1",
+            "MULTI => OK\nIDEM p COMPLETE f A r => QUEUED\nEXEC => [1]",
+            "MULTI => OK\nIDEM p ABORT f A => QUEUED\nEXEC => [1]",
+        ] {
+            let mut world = full(SOME_KEYS, policy);
+            check_in(&mut world, script);
+            assert_eq!(world.node.counters().evicted_keys, 0);
+            if policy == EvictionPolicy::NoEviction && script.contains("COMPLETE") {
+                check_in(&mut world, &format!("IDEM new BEGIN f A 1000 => {OOM} ~ nothing"));
+            }
+        }
+    }
 }
 
 /// OOM for a BEGIN reveals that the old record has expired, so the reply waits for a Clock record.

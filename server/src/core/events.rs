@@ -204,7 +204,7 @@ impl Core {
         self.replication_work(now);
         // A witness never writes a record, and a first copy replaces an empty log.
         let is_unused = self.state.replication.cluster.is_some() && self.log.batch.history().is_empty();
-        let ahead = self.log.batch.wants_spare().filter(|_| !is_unused);
+        let ahead = self.log.wants_spare().filter(|_| !is_unused);
         if let Some(bytes) = self.log.space.next_spare(ahead, now) {
             // After a failure, check the free space first. Each failed attempt would fill the disk with zeros again.
             let full =

@@ -1,10 +1,18 @@
 //! The server's implementation of the engine's [`Log`] trait.
+//!
+//! The log keeps one spare for COMPLETE and ABORT, so that a full disk refuses BEGIN first.
+//!
+//! | the record | a completion | any other write |
+//! |---|---|---|
+//! | leaves the completion spare | is granted | is granted |
+//! | needs the completion spare | takes it if no other spare can be allocated | needs another spare |
+//! | finds no completion spare | is granted if it fits | needs a new completion spare |
 
 use idem_engine::{Log, Reservation};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::time::UnixMs;
 use idem_protocol::wal::{RawRecord, Record};
-use idem_wal::batch::{Batch, Group, NotReserved};
+use idem_wal::batch::{Batch, COMPLETION_BYTES, Group, Headroom, NotReserved};
 
 use super::space::Space;
 
@@ -28,10 +36,38 @@ impl ShardLog {
     pub fn has_group(&self) -> bool {
         !self.batch.is_empty() || !self.closed.is_empty()
     }
-}
 
-impl Log for ShardLog {
-    fn reserve(&mut self, record_bytes: u64) -> Reservation {
+    /// The file length of the next spare to preallocate.
+    pub fn wants_spare(&self) -> Option<u64> {
+        self.batch.wants_completion_spare().or(self.batch.wants_spare())
+    }
+
+    /// Whether the last allocation of a regular spare has failed.
+    pub fn is_disk_full(&self) -> bool {
+        self.space
+            .has_failed_up_to(self.batch.segment_bytes_for(0).max(COMPLETION_BYTES))
+    }
+
+    /// Whether the last reservation leaves enough space for completions.
+    fn has_headroom(&self) -> bool {
+        match self.batch.headroom() {
+            Headroom::Spare => true,
+            // On a healthy disk, a write does not wait for a spare that is being allocated, for example after a start.
+            Headroom::Segment => !self.is_disk_full(),
+            Headroom::Insufficient => false,
+        }
+    }
+
+    /// Requests other space for a record that would move the open group into the completion spare.
+    fn need_other_spare(&mut self, record_bytes: u64) -> Reservation {
+        if !self.batch.is_empty() {
+            // The record may fit a smaller spare when it starts the next group.
+            return Reservation::Wait;
+        }
+        self.space.need(self.batch.segment_bytes_for(record_bytes))
+    }
+
+    fn reserve_anywhere(&mut self, record_bytes: u64) -> Reservation {
         if self.space.is_stalled() {
             // Free space in the segment is useless while writes fail.
             return Reservation::NoSpace;
@@ -40,6 +76,35 @@ impl Log for ShardLog {
             Ok(()) => Reservation::Granted,
             Err(NotReserved::GroupFull) => Reservation::Wait,
             Err(NotReserved::NeedsSpare { bytes }) => self.space.need(bytes),
+        }
+    }
+}
+
+impl Log for ShardLog {
+    fn reserve(&mut self, record_bytes: u64) -> Reservation {
+        match self.reserve_anywhere(record_bytes) {
+            Reservation::Granted if !self.has_headroom() => match self.batch.wants_completion_spare() {
+                Some(bytes) => self.space.need(bytes),
+                None => self.need_other_spare(record_bytes),
+            },
+            reservation => reservation,
+        }
+    }
+
+    fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {
+        let has_spare = self.batch.wants_completion_spare().is_none();
+        match self.reserve_anywhere(record_bytes) {
+            // Taking the spare on a healthy disk would stall every BEGIN until its replacement is ready.
+            Reservation::Granted if has_spare && !self.has_headroom() => {
+                match self.need_other_spare(record_bytes) {
+                    Reservation::NoSpace => Reservation::Granted,
+                    reservation => reservation,
+                }
+            }
+            // A disk without room for a regular spare may still hold a small one. A start leaves such a disk when it
+            // gives up the completion spare for a cut file.
+            Reservation::NoSpace if !has_spare && self.can_write() => self.space.need(COMPLETION_BYTES),
+            reservation => reservation,
         }
     }
 
@@ -68,3 +133,6 @@ impl Log for ShardLog {
         !self.space.is_stalled()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -51,6 +51,11 @@ impl Space {
         self.reported.is_some()
     }
 
+    /// Like [`Space::has_failed`], but ignores allocations above `bytes`.
+    pub fn has_failed_up_to(&self, bytes: u64) -> bool {
+        self.reported.is_some_and(|reported| reported <= bytes)
+    }
+
     /// Requests a spare of `bytes` for a command. Returns `NoSpace` if that size recently failed, otherwise `Wait`.
     pub fn need(&mut self, bytes: u64) -> Reservation {
         if self

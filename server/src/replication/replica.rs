@@ -65,7 +65,7 @@ impl Core {
             .as_ref()
             .and_then(|upstream| RawRecord::declared_len(upstream.queue.front()?));
         let bytes = next.unwrap_or(0).max(epoch_start_bytes());
-        self.stats.log_stalled && self.log.reserve(bytes) != Reservation::Granted
+        self.stats.log_stalled && self.log.reserve_completion(bytes) != Reservation::Granted
     }
 
     fn connect(&mut self) -> Result<(), LinkError> {

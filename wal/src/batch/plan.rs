@@ -82,3 +82,14 @@ pub enum NotReserved {
         bytes: u64,
     },
 }
+
+/// The space for completions that remains after the open group and its reservation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Headroom {
+    /// A completion spare remains.
+    Spare,
+    /// No such spare remains, but the group's segment keeps as many free bytes.
+    Segment,
+    /// Less space remains.
+    Insufficient,
+}

@@ -7,7 +7,7 @@ use std::io;
 
 use super::error::OpenError;
 use super::report::{Finding, FindingKind};
-use crate::batch::{SPARES_READY, Spare};
+use crate::batch::{COMPLETION_BYTES, SPARES_READY, Spare};
 use crate::control::CONTROL_TEMPORARY;
 use crate::error::FatalError;
 use crate::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX, spare_name};
@@ -32,21 +32,21 @@ fn list<S: Storage>(storage: &S) -> io::Result<Vec<(Dir, String)>> {
     Ok(found)
 }
 
-/// Reuses up to [`SPARES_READY`] spares of length `spare_bytes` and returns them. Removes all other leftovers.
+/// Reuses the completion spare and the regular spares of length `spare_bytes`. Removes all other leftovers.
+///
+/// The result starts with the completion spare, so that a start that needs space takes it last.
 pub(super) fn clean_up<S: Storage>(
     storage: &S,
     spare_bytes: Option<u64>,
     notes: &mut Vec<String>,
 ) -> Result<Vec<Spare>, OpenError> {
-    let mut spares = Vec::new();
-    for (dir, name) in list(storage).map_err(|error| OpenError::io("listing the data directory", error))? {
-        if spares.len() < SPARES_READY
-            && let Some(bytes) = spare_bytes
-            && let Some(spare) = reuse_spare(storage, &name, bytes)?
-        {
-            spares.push(spare);
-            continue;
-        }
+    let mut found = list(storage).map_err(|error| OpenError::io("listing the data directory", error))?;
+    let spares = match spare_bytes {
+        Some(bytes) => reuse_spares(storage, &found, bytes)?,
+        None => Vec::new(),
+    };
+    found.retain(|(_, name)| spares.iter().all(|spare| spare_name(spare.number) != *name));
+    for (dir, name) in found {
         match storage.remove(dir, &name) {
             // Every run leaves spares. Only the other files indicate an interrupted operation.
             Ok(()) if name.starts_with(SPARE_PREFIX) => {}
@@ -64,25 +64,43 @@ pub(super) fn clean_up<S: Storage>(
     Ok(spares)
 }
 
-/// Zeroes and syncs `wal/<name>`. Returns `None` unless it is a writable spare of length `bytes`.
-fn reuse_spare<S: Storage>(storage: &S, name: &str, bytes: u64) -> Result<Option<Spare>, FatalError> {
-    let zeroed = || {
-        let number = name.strip_prefix(SPARE_PREFIX)?.parse().ok()?;
-        // Zeroing through a symlink or a hard link would destroy another file, possibly a segment.
-        if number > SPARE_NUMBER_MAX
-            || spare_name(number) != name
-            || !storage.is_unshared(Dir::Wal, name).ok()?
+/// Zeroes and syncs the spares to keep. Skips those that cannot be written.
+fn reuse_spares<S: Storage>(
+    storage: &S,
+    found: &[(Dir, String)],
+    regular_bytes: u64,
+) -> Result<Vec<Spare>, FatalError> {
+    let mut candidates: Vec<Spare> = found
+        .iter()
+        .filter_map(|(_, name)| inspect_spare(storage, name))
+        .collect();
+    candidates.sort_by_key(|spare| spare.bytes);
+    let mut kept: Vec<Spare> = Vec::new();
+    for spare in candidates {
+        let is_regular = spare.bytes == regular_bytes && kept.len() < SPARES_READY;
+        let is_for_completions = spare.bytes >= regular_bytes.max(COMPLETION_BYTES)
+            && kept.iter().all(|other| other.bytes < COMPLETION_BYTES);
+        let name = spare_name(spare.number);
+        if (is_regular || is_for_completions)
+            && let Ok(file) = storage.open_write(Dir::Wal, &name)
+            && zero_fill(&file, 0, spare.bytes).is_ok()
         {
-            return None;
+            sync_file(storage, &file, Dir::Wal, &name)?;
+            kept.insert(0, spare);
         }
-        let file = storage.open_write(Dir::Wal, name).ok()?;
-        (file.len().ok()? == bytes && zero_fill(&file, 0, bytes).is_ok()).then_some((number, file))
-    };
-    let Some((number, file)) = zeroed() else {
-        return Ok(None);
-    };
-    sync_file(storage, &file, Dir::Wal, name)?;
-    Ok(Some(Spare { number, bytes }))
+    }
+    Ok(kept)
+}
+
+/// Returns `None` unless `wal/<name>` is a spare that is safe to overwrite.
+fn inspect_spare<S: Storage>(storage: &S, name: &str) -> Option<Spare> {
+    let number = name.strip_prefix(SPARE_PREFIX)?.parse().ok()?;
+    // Zeroing through a symlink or a hard link would destroy another file, possibly a segment.
+    if number > SPARE_NUMBER_MAX || spare_name(number) != name || !storage.is_unshared(Dir::Wal, name).ok()? {
+        return None;
+    }
+    let bytes = storage.open(Dir::Wal, name).ok()?.len().ok()?;
+    Some(Spare { number, bytes })
 }
 
 /// Returns a warning for each leftover that [`clean_up`] would fail to remove.

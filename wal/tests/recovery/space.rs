@@ -4,6 +4,7 @@
 
 use crate::node::{Model, Node, Policy, Recovered, begin, begin_key, entropy, verify_disk};
 use idem_protocol::UnixMs;
+use idem_wal::batch::COMPLETION_BYTES;
 use idem_wal::recovery::{NullSink, OpenError, OpenParams, Row, Verdict, VerifyOptions, open, verify_log};
 use idem_wal::storage::sim::{SimDisk, SplitMix};
 use idem_wal::storage::{Dir, DiskStorage};
@@ -110,6 +111,26 @@ fn a_start_on_a_full_disk_reuses_its_spares() {
         let report = verify_disk(&disk, &mut Recovered::default());
         assert_eq!((report.row, report.end_lsn), (Row::A, model.survives_power_loss));
     }
+}
+
+#[test]
+fn a_start_gives_up_the_completion_spare_last() {
+    let disk = full_log(100);
+    let regular = crate::node::SEGMENT_BYTES;
+    for (name, bytes) in [
+        ("spare-1", regular),
+        ("spare-2", COMPLETION_BYTES),
+        ("spare-3", regular),
+    ] {
+        disk.put(Dir::Wal, name, &vec![0xA5; usize::try_from(bytes).unwrap()]);
+    }
+    disk.set_space(Some(0));
+    let node = Node::start(&disk, Policy::Always, 5).unwrap();
+    assert_eq!(
+        (node.batch.spares(), node.batch.wants_completion_spare()),
+        (1, None)
+    );
+    assert!(!disk.bytes(Dir::Wal, "spare-2").unwrap().contains(&0xA5));
 }
 
 #[test]

@@ -1,0 +1,89 @@
+//! Each case names the free space, the ready spares and one record.
+
+use std::time::Instant;
+
+use idem_engine::Reservation::{Granted, NoSpace, Wait};
+use idem_wal::batch::{GROUP_BYTES_MAX, Position, Spare};
+
+use super::*;
+
+const MIB: u64 = 1 << 20;
+
+/// All sizes are in MiB.
+fn log(segment: u64, free: u64, spares: &[u64]) -> ShardLog {
+    let position = Position {
+        segment_first: Lsn::ZERO,
+        segment_bytes: 8192 + free * MIB,
+        offset: 8192,
+        lsn: Lsn::new(100),
+        holds_record: true,
+        last_seal: false,
+        last_record_crc: 0,
+        log_time: UnixMs::ZERO,
+    };
+    let mut log = ShardLog {
+        batch: Batch::new(position, GROUP_BYTES_MAX),
+        space: Space::default(),
+        closed: Vec::new(),
+    };
+    log.batch.set_segment_bytes(segment * MIB);
+    spares.iter().for_each(|size| add_spare(&mut log, size * MIB));
+    log
+}
+
+fn add_spare(log: &mut ShardLog, bytes: u64) {
+    let number = log.batch.next_spare_number();
+    log.space.ready(bytes);
+    log.batch.spare_ready(Spare { number, bytes });
+    while log.batch.take_superseded_spare().is_some() {}
+}
+
+/// Each pair holds the result for another write and for a completion.
+#[track_caller]
+fn check(mut log: ShardLog, bytes: u64, healthy: [Reservation; 2], full: [Reservation; 2]) {
+    assert_eq!([log.reserve(bytes), log.reserve_completion(bytes)], healthy);
+    log.space.failed(MIB, Instant::now());
+    assert_eq!([log.reserve(bytes), log.reserve_completion(bytes)], full);
+}
+
+#[test]
+fn only_a_completion_on_a_full_disk_takes_the_last_space() {
+    check(log(1, 0, &[1, 5]), 100, [Granted; 2], [Granted; 2]);
+    check(log(1, 0, &[5]), 100, [Wait; 2], [NoSpace, Granted]);
+    check(log(1, 1, &[1, 1, 5]), 4 * MIB, [Wait; 2], [NoSpace, Granted]);
+    check(log(1, 4, &[1]), 100, [Wait, Granted], [NoSpace, Granted]);
+    check(log(1, 0, &[]), 100, [Wait; 2], [NoSpace; 2]);
+    check(log(64, 0, &[64, 64]), 100, [Granted; 2], [Granted; 2]);
+    check(log(64, 0, &[64]), 100, [Granted; 2], [NoSpace, Granted]);
+    check(log(64, 6, &[]), 100, [Granted; 2], [NoSpace, Granted]);
+    check(log(64, 5, &[]), 100, [Wait, Granted], [NoSpace, Granted]);
+}
+
+#[test]
+fn a_write_of_any_size_needs_one_allocation() {
+    for spares in [&[5][..], &[1, 1, 5], &[1, 1, 7], &[1, 1, 2, 5]] {
+        for bytes in (2..10).map(|size| size * MIB) {
+            let mut log = log(1, 0, spares);
+            assert_eq!(log.reserve(bytes), Wait);
+            let wanted = log.space.next_spare(None, Instant::now()).unwrap();
+            add_spare(&mut log, wanted);
+            assert_eq!(log.reserve(bytes), Granted, "{spares:?} {bytes}");
+        }
+    }
+}
+
+#[test]
+fn a_completion_falls_back_to_a_small_spare() {
+    let (mut log, now) = (log(64, 0, &[]), Instant::now());
+    log.space.failed(64 * MIB, now);
+    assert_eq!(log.reserve_completion(100), Wait);
+    assert_eq!(
+        log.space.next_spare(log.wants_spare(), now),
+        Some(COMPLETION_BYTES)
+    );
+    add_spare(&mut log, COMPLETION_BYTES);
+    assert_eq!(
+        [log.reserve(100), log.reserve_completion(100)],
+        [NoSpace, Granted]
+    );
+}
