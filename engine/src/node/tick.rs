@@ -52,6 +52,16 @@ impl Node {
         }
     }
 
+    /// Appends a Clock record to a primary's idle log, if it fits. Its sync shows whether the disk still responds.
+    pub fn probe_disk<L: Log>(&mut self, now: UnixMs, log: &mut L) {
+        if !self.is_replica
+            && self.synced() == self.appended()
+            && log.reserve_completion(RECORD_HEADER_BYTES as u64) == Reservation::Granted
+        {
+            self.commit(log, now.max(self.log_time()), 0, &Record::Clock);
+        }
+    }
+
     /// Appends a Clock record if entries have expired after the log time.
     fn advance_log_time<L: Log>(&mut self, now: UnixMs, log: &mut L) {
         let (last_end, last_time) = self.last_clock_record;

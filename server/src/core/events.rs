@@ -168,12 +168,13 @@ impl Core {
         if now >= self.tick_at && !self.stopping {
             let server_now = self.clock.now();
             // A switchover waits until the members have every record, so the tick must not append a Clock record.
-            let is_paused = self
-                .state
-                .replication
-                .cluster
-                .as_ref()
-                .is_some_and(|cluster| cluster.is_paused());
+            let cluster = self.state.replication.cluster.as_ref();
+            let is_paused = cluster.is_some_and(|cluster| cluster.is_paused());
+            // A cluster detects a frozen disk by a late sync, but a command that waits for a spare causes no sync. The
+            // wait alone proves nothing: a large spare takes long on a healthy disk too.
+            if cluster.is_some() && !is_paused && self.log.space.is_waited_for() && !self.log.is_disk_full() {
+                self.node.probe_disk(server_now, &mut self.log);
+            }
             let has_more = !is_paused && self.node.tick(server_now, &mut self.log).more;
             self.tick_at = now + if has_more { Duration::ZERO } else { TICK_EVERY };
             self.stats.sample(now, self.node.counters().commands);

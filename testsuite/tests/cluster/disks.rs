@@ -3,7 +3,7 @@
 use std::fs;
 
 use idem_testsuite::cluster::{Cluster, Timeouts, Writers, is_long};
-use idem_testsuite::nodes::Node;
+use idem_testsuite::nodes::{Node, send};
 use idem_testsuite::process::Strace;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::namespace::SmallDisk;
@@ -68,6 +68,27 @@ fn a_stalled_disk_replaces_a_primary_and_removes_a_member() {
         cluster.settle();
     }
     writers.finish(&cluster);
+}
+
+#[test]
+fn a_stalled_disk_replaces_a_primary_whose_only_write_waits_for_a_spare() {
+    if !Strace::available() {
+        return skip("cluster-stalled-spare", "strace is missing or not permitted");
+    }
+    let cluster = Cluster::three(&patient());
+    let victim = cluster.primary();
+    assert_eq!(cluster[victim].ask("SET k v"), "OK");
+    let _stalls = ["wal", "housekeeping"].map(|thread| {
+        let (pid, log) = (
+            cluster[victim].server().pid(),
+            cluster[victim].dir.path().join(thread),
+        );
+        Strace::attach_thread(pid, thread, &log, &["fdatasync:delay_enter=60000000"])
+    });
+    let mut client = cluster[victim].client();
+    send(&mut client, &format!("SET k {}", "x".repeat(2 << 20)));
+    cluster.set_timeouts(Timeouts::QUICK);
+    cluster.successor_of(victim);
 }
 
 #[test]
