@@ -1,19 +1,25 @@
 //! The start steps that concern a replica's copy in `next/` and its old records in `diverged/`.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use idem_protocol::Lsn;
 use idem_protocol::repl::LinkKind;
 use idem_replica::{Address, LinkError, NodeList, first_copy, install};
-use idem_wal::recovery::rewind;
-use idem_wal::storage::{Dir, DiskStorage};
+use idem_wal::recovery::{OpenError, rewind};
+use idem_wal::segment::NEW_SEGMENT_TEMPORARY;
+use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use super::directory;
 use super::error::StartError;
 use crate::config::Options;
 use crate::replication::{announced_address, copy_params, is_own_address};
 use crate::shutdown::exit_on_signal_during;
+
+/// The delay between two attempts to truncate the log on a full disk.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// Moves a committed copy into place.
 pub(super) fn install_committed(dir: &Path) -> Result<(), StartError> {
@@ -28,9 +34,46 @@ pub(super) fn install_committed(dir: &Path) -> Result<(), StartError> {
     Ok(())
 }
 
+/// Runs a step of a truncation, and repeats it while the disk is full.
+fn retry_on_full_disk<T>(
+    storage: &DiskStorage,
+    dir: &Path,
+    step: impl Fn() -> Result<T, OpenError>,
+) -> Result<T, StartError> {
+    // The storage refuses this after a failed sync, which must not be retried even if it reports a full disk.
+    let remove_partial_copy = || match storage.remove(Dir::Wal, NEW_SEGMENT_TEMPORARY) {
+        Ok(()) => true,
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    };
+    let can_retry = |error: &OpenError| error.is_disk_full() && remove_partial_copy();
+    let retry = || loop {
+        std::thread::sleep(RETRY_AFTER);
+        match step() {
+            Err(error) if can_retry(&error) => {}
+            result => return result,
+        }
+    };
+    let result = match step() {
+        Err(error) if can_retry(&error) => {
+            tracing::error!(
+                "cannot truncate the diverged log in {}: {error}; the node serves no clients until disk space is freed",
+                dir.display()
+            );
+            exit_on_signal_during(retry).map_err(StartError::signals)?
+        }
+        result => result,
+    };
+    result.map_err(|error| StartError::rewind(dir, &error))
+}
+
+/// Notes the truncation of a diverged tail. Returns false if the log cannot be truncated at `lsn`.
+pub(super) fn begin_rewind(storage: &DiskStorage, dir: &Path, lsn: Lsn) -> Result<bool, StartError> {
+    retry_on_full_disk(storage, dir, || rewind::begin(storage, lsn))
+}
+
 /// Completes the truncation of a diverged tail.
 pub(super) fn finish_rewind(storage: &DiskStorage, dir: &Path) -> Result<(), StartError> {
-    let finished = rewind::finish(storage).map_err(|error| StartError::rewind(dir, &error))?;
+    let finished = retry_on_full_disk(storage, dir, || rewind::finish(storage))?;
     if let Some(rewind) = finished {
         let tail = dir.join(Dir::Diverged.join(&rewind.name));
         tracing::warn!(

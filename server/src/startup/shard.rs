@@ -7,7 +7,7 @@ use idem_engine::{Node, NodeConfig};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::housekeeping::{Housekeeping, HousekeepingParams};
 use idem_wal::lock::DirLock;
-use idem_wal::recovery::{self, LogReport, Opened, Verdict, rewind};
+use idem_wal::recovery::{self, LogReport, Opened, Verdict};
 use idem_wal::storage::DiskStorage;
 use idem_wal::thread::WalThread;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -123,7 +123,7 @@ impl Process {
         };
         node.can_truncate = true;
         if let Some(lsn) = truncate_at
-            && !rewind::begin(&storage, lsn).map_err(|error| StartError::rewind(&options.dir, &error))?
+            && !copy::begin_rewind(&storage, &options.dir, lsn)?
         {
             tracing::warn!("no snapshot or log start lies below lsn {lsn}; this node needs a new copy");
             node.can_truncate = false;

@@ -2,15 +2,15 @@
 
 use std::fs;
 
-use idem_testsuite::cluster::{Cluster, Timeouts, Writers, is_long};
-use idem_testsuite::nodes::{Node, send};
+use idem_testsuite::cluster::{Cluster, Timeouts, Traffic, Writers, is_long};
+use idem_testsuite::nodes::Node;
 use idem_testsuite::process::Strace;
 use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::require::{not_permitted, skip};
 use idem_testsuite::wait::wait_until;
 
-use crate::support::{REMOVALS_ONLY, patient, quick};
+use crate::support::{REMOVALS_ONLY, patient, quick, switch_to};
 
 const DISK_BYTES: usize = 48 << 20;
 
@@ -86,7 +86,7 @@ fn a_stalled_disk_replaces_a_primary_whose_only_write_waits_for_a_spare() {
         Strace::attach_thread(pid, thread, &log, &["fdatasync:delay_enter=60000000"])
     });
     let mut client = cluster[victim].client();
-    send(&mut client, &format!("SET k {}", "x".repeat(2 << 20)));
+    client.send(&[b"SET", b"k", &vec![0; 2 << 20]]).unwrap();
     cluster.set_timeouts(Timeouts::QUICK);
     cluster.successor_of(victim);
 }
@@ -117,4 +117,46 @@ fn a_member_with_a_full_disk_is_removed_and_returns() {
     fs::remove_file(filler).unwrap();
     cluster[2].data = disk.host_path().join("data");
     writers.finish(&cluster);
+}
+
+#[test]
+fn a_node_with_a_full_disk_waits_for_space_to_truncate_its_tail() {
+    let mut nodes = Cluster::nodes(&patient());
+    let disk = match SmallDisk::mount(nodes[0].dir.path(), 24 << 20) {
+        Ok(disk) => disk,
+        Err(reason) => return not_permitted("cluster-full-tail", &reason),
+    };
+    nodes[0].options = nodes[0].options.clone().through(disk.enter());
+    let (cluster, network) = Cluster::behind_proxies(nodes);
+    let mut cluster = cluster.start();
+    switch_to(&cluster, 0);
+    assert_eq!(
+        cluster[0].ask("IDEM a BEGIN f o 600000; IDEM tail BEGIN f o 600000"),
+        "[acquired]; [acquired]"
+    );
+    let filler = disk.host_path().join("filler");
+    fs::write(&filler, vec![0; 24 << 20]).unwrap_err();
+    let mut client = cluster[0].client();
+    let reply = client.call(&[b"IDEM", b"a", b"COMPLETE", b"f", b"o", &vec![0; 1 << 20]]);
+    assert_eq!(reply.unwrap().as_int(), Some(1));
+    assert!(cluster[0].ask("IDEM b BEGIN f o 1000").starts_with("-MISCONF"));
+
+    // The tail is larger than the two spares that the truncation removes.
+    let lsn = cluster[0].number("wal_lsn");
+    network.isolate(0, Traffic::All);
+    client
+        .send(&[b"IDEM", b"tail", b"COMPLETE", b"f", b"o", &vec![0; 3 << 20]])
+        .unwrap();
+    wait_until("the tail is synced", || cluster[0].number("wal_synced_lsn") > lsn);
+    cluster.set_timeouts(Timeouts::QUICK);
+    cluster.successor_of(0);
+    network.heal();
+    wait_until("the truncation fails", || {
+        cluster[0].server().stderr().contains("cannot truncate")
+    });
+    fs::remove_file(filler).unwrap();
+    cluster[0].data = disk.host_path().join("data");
+    assert_eq!(cluster[cluster.settle()].ask("IDEM tail ABORT f o"), ":1");
+    assert_eq!(cluster[0].diverged().len(), 1);
+    cluster.stop_and_compare();
 }

@@ -36,6 +36,15 @@ pub enum OpenError {
 }
 
 impl OpenError {
+    /// Whether the step may succeed after disk space is freed.
+    pub fn is_disk_full(&self) -> bool {
+        match self {
+            OpenError::NoSpace { .. } => true,
+            OpenError::Io { source, .. } => is_disk_full(source),
+            OpenError::Refused(_) | OpenError::Fatal(_) => false,
+        }
+    }
+
     pub(crate) fn io(what: impl Into<String>, source: io::Error) -> Self {
         OpenError::Io {
             what: what.into(),

@@ -66,13 +66,16 @@ impl Rewind {
 /// there. That needs an intact log from lsn 0, or from a valid snapshot that ends at or below `lsn`.
 ///
 /// # Errors
-/// After an I/O error, the rewind may or may not be noted. The process must exit.
+/// After an I/O error, the rewind may or may not be noted. The call can be repeated unless a sync has failed.
 pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
     let mut boundary = Boundary { lsn, is_found: false };
     let report = scan_directory(storage, &VerifyOptions::default(), lsn, &mut boundary);
     let Some(mut control) = report.control.clone().filter(|_| report.verdict.starts()) else {
         return Ok(false);
     };
+    if Rewind::pending(&control).is_some_and(|noted| noted.lsn == lsn) {
+        return Ok(true);
+    }
     if !boundary.is_found {
         return Ok(lsn == report.end_lsn);
     }
@@ -103,7 +106,8 @@ pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
 /// Completes and returns the noted rewind, if there is one. Every start calls this before it verifies the log.
 ///
 /// # Errors
-/// An I/O call fails, or the last segment is damaged below the lsn. The note stays, and the process must exit.
+/// An I/O call fails, or the last segment is damaged below the lsn. The note stays, and the call can be repeated
+/// unless a sync has failed.
 pub fn finish<S: Storage>(storage: &S) -> Result<Option<Rewind>, OpenError> {
     let control = match read_control(storage, &mut Vec::new()) {
         ControlStatus::Valid(control) if control.pending_change == PENDING_REWIND => *control,
