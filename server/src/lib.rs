@@ -38,6 +38,7 @@ mod descriptors;
 mod entropy;
 pub mod exit;
 pub mod listener;
+pub mod liveness;
 pub mod logging;
 pub mod monitoring;
 pub mod output_buffer;

@@ -9,6 +9,7 @@ use tokio::time::Sleep;
 
 use super::Shard;
 use super::events::Event;
+use crate::liveness::Liveness;
 use crate::shutdown::Signals;
 use crate::snapshotter;
 
@@ -34,11 +35,18 @@ pub struct CoreLoop {
     /// The timer for the next deadline. It is reused, because creating one makes the runtime wake itself with a system
     /// call.
     timer: Pin<Box<Sleep>>,
+    liveness: Liveness,
 }
 
 impl CoreLoop {
     /// Creates the loop for `shard`.
-    pub fn new(shard: Rc<Shard>, events: UnboundedReceiver<Event>, signals: Signals) -> CoreLoop {
+    pub fn new(
+        shard: Rc<Shard>,
+        events: UnboundedReceiver<Event>,
+        signals: Signals,
+        liveness: Liveness,
+    ) -> CoreLoop {
+        liveness.beat();
         let timer = Box::pin(tokio::time::sleep_until(Instant::now().into()));
         CoreLoop {
             shard,
@@ -46,6 +54,7 @@ impl CoreLoop {
             signals,
             signalled: false,
             timer,
+            liveness,
         }
     }
 
@@ -68,6 +77,9 @@ impl CoreLoop {
             Some(event) = self.events.recv() => event,
             () = self.shard.wake_core.notified() => Event::Work,
         };
+        if matches!(event, Event::Timer) {
+            self.liveness.beat();
+        }
         let signalled = matches!(event, Event::Signal);
         self.signalled |= signalled;
         let can_submit = {

@@ -37,6 +37,7 @@ use crate::descriptors::clients_allowed;
 use crate::entropy::random;
 use crate::exit::Exit;
 use crate::listener::{self, Bound};
+use crate::liveness::Liveness;
 use crate::replication::Replication;
 use crate::shutdown::{self, Signals};
 use crate::stats::run_id;
@@ -63,6 +64,7 @@ pub async fn run(
         existed,
         address,
         run_id: run_id(&random()),
+        liveness: Liveness::default(),
         cluster: None,
     };
     let (mut core_loop, mut ready) = process.start_shard(config, signals)?;
@@ -88,6 +90,7 @@ pub async fn run(
             std::mem::forget((process, core_loop));
             return refusal.map_or(Ok(exit), |reason| Err(StartError::usage(reason)));
         }
+        process.liveness.suspend();
         // Both tasks hold the old keyspace, which must be freed before the new one is loaded.
         subscribers.abort();
         let (_, kept) = tokio::join!(subscribers, acceptor);

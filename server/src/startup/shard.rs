@@ -24,6 +24,7 @@ use crate::core::events::Event;
 use crate::core::{Core, CoreLoop, Parts, Shard, limit_memory};
 use crate::entropy::{open_params, random};
 use crate::exit::end_at_once;
+use crate::liveness::Liveness;
 use crate::replication::Replication;
 use crate::shutdown::Signals;
 use crate::snapshotter::Snapshots;
@@ -37,6 +38,7 @@ pub(super) struct Process {
     pub(super) existed: bool,
     pub(super) address: SocketAddr,
     pub(super) run_id: String,
+    pub(super) liveness: Liveness,
     /// Present on a cluster node, from the first start on.
     pub(super) cluster: Option<ClusterNode>,
 }
@@ -108,7 +110,8 @@ impl Process {
             took: began.elapsed(),
             dir: dir.to_string(),
         };
-        Ok((CoreLoop::new(Shard::new(core), receiver, signals), ready))
+        let core_loop = CoreLoop::new(Shard::new(core), receiver, signals, self.liveness.clone());
+        Ok((core_loop, ready))
     }
 
     /// Notes the truncation that a cluster node has asked for. The log is closed.
