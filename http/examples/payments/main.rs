@@ -34,7 +34,7 @@ use tokio::time::timeout;
 
 use crate::provider::{Hang, Provider};
 
-/// Extra time at shutdown for storing and sending responses. Settling a lost BEGIN can take 14 s.
+/// Extra time at shutdown for storing and sending responses. The ABORT for a lost BEGIN is repeated for 10 s.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(20);
 
 /// A payment service whose requests run once.
