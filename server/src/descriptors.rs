@@ -2,13 +2,35 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::config::Options;
 use crate::connection_limits::{Bounds, descriptors_allowed};
+use crate::metrics;
+
+/// The bounds for client sockets under the present open file limit.
+pub(crate) fn client_bounds(options: &Options) -> Bounds {
+    bounds_within(descriptors_allowed(), options)
+}
+
+fn bounds_within(descriptors: usize, options: &Options) -> Bounds {
+    Bounds::within(
+        descriptors.saturating_sub(for_metrics(options)),
+        options.maxclients,
+    )
+}
+
+fn wanted(options: &Options) -> usize {
+    Bounds::descriptors_for(options.maxclients).saturating_add(for_metrics(options))
+}
+
+fn for_metrics(options: &Options) -> usize {
+    options.metrics_port.map_or(0, |_| metrics::DESCRIPTORS)
+}
 
 /// Raises the open file limit for `maxclients` clients as far as possible. Returns how many clients fit, at least 1.
-pub(crate) fn clients_allowed(maxclients: usize) -> usize {
-    raise(Bounds::descriptors_for(maxclients));
-    let descriptors = descriptors_allowed();
-    let allowed = Bounds::within(descriptors, maxclients).served;
+pub(crate) fn clients_allowed(options: &Options) -> usize {
+    raise(wanted(options));
+    let (descriptors, maxclients) = (descriptors_allowed(), options.maxclients);
+    let allowed = bounds_within(descriptors, options).served;
     if allowed < maxclients {
         tracing::warn!(
             "maxclients is {allowed} instead of {maxclients}: this process may open only {descriptors} files (ulimit -n)"
@@ -18,14 +40,14 @@ pub(crate) fn clients_allowed(maxclients: usize) -> usize {
 }
 
 /// Predicts the result of [`clients_allowed`] without changing the limit.
-pub(crate) fn clients_possible(maxclients: usize) -> usize {
-    let wanted = Bounds::descriptors_for(maxclients);
+pub(crate) fn clients_possible(options: &Options) -> usize {
+    let wanted = wanted(options);
     let maximum = getrlimit(Resource::Nofile).maximum;
     let maximum = maximum.map_or(usize::MAX, |maximum| {
         usize::try_from(maximum).unwrap_or(usize::MAX)
     });
     let descriptors = descriptors_allowed().max(wanted.min(maximum));
-    Bounds::within(descriptors, maxclients).served
+    bounds_within(descriptors, options).served
 }
 
 fn raise(wanted: usize) {

@@ -40,6 +40,7 @@ pub mod exit;
 pub mod listener;
 pub mod liveness;
 pub mod logging;
+mod metrics;
 pub mod monitoring;
 pub mod output_buffer;
 pub mod pause;

@@ -11,6 +11,7 @@ use idem_protocol::ClusterId;
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
 use crate::client::DropReason;
+use crate::metrics::Histograms;
 
 /// Samples kept for the rates. At one per tick they cover about 1.6 seconds, as in Redis.
 const RATE_SAMPLES: usize = 16;
@@ -62,6 +63,9 @@ pub struct Stats {
     pub(crate) sync_full: u64,
     pub(crate) sync_partial_ok: u64,
     pub(crate) sync_partial_err: u64,
+    pub(crate) elections_won: u64,
+    /// Present if the server has a metrics port.
+    pub(crate) histograms: Option<Histograms>,
     groups: u64,
     records: u64,
     /// The value of `records` at the last reset.
@@ -89,6 +93,8 @@ impl Stats {
             sync_full: 0,
             sync_partial_ok: 0,
             sync_partial_err: 0,
+            elections_won: 0,
+            histograms: None,
             groups: 0,
             records: 0,
             records_before: 0,
@@ -127,6 +133,9 @@ impl Stats {
     pub fn count_sync(&mut self, usec: u64) {
         self.syncs += 1;
         self.sync_usec.saturating_record(usec.max(1));
+        if let Some(histograms) = &self.histograms {
+            histograms.sync_seconds.observe(approximate(usec) / 1e6);
+        }
     }
 
     /// Counts a replica that has joined.
@@ -140,6 +149,9 @@ impl Stats {
     pub fn count_group(&mut self, records: u64) {
         self.groups += 1;
         self.records += records;
+        if let Some(histograms) = &self.histograms {
+            histograms.group_records.observe(approximate(records));
+        }
     }
 
     /// Resets totals, averages and rates for `CONFIG RESETSTAT`. Gauges are not reset.

@@ -39,7 +39,7 @@ fn set(args: Args<'_>, context: &mut Context<'_>) -> Result<(), Text> {
     let pairs: Vec<_> = args.iter().zip(args.iter().skip(1)).step_by(2).collect();
     let maxclients = context.config.options().maxclients;
     let changes = context.config.check(&pairs, &|options| {
-        let possible = clients_possible(options.maxclients);
+        let possible = clients_possible(options);
         (options.maxclients > possible.max(maxclients)).then(|| {
             format!("maxclients: this process may open files for {possible} clients at most (ulimit -n)")
         })

@@ -147,6 +147,10 @@ pub struct Options {
     pub wal_keep_bytes: u64,
     /// Bytes of new log that trigger a snapshot.
     pub snapshot_wal_bytes: u64,
+    /// The HTTP port for metrics and health checks; 0 = any free port.
+    pub metrics_port: Option<u16>,
+    /// A replica with older data is not ready.
+    pub ready_max_lag_ms: u64,
     /// The lowest severity that is logged.
     pub log_level: LogLevel,
     /// The format of log lines.
@@ -196,6 +200,8 @@ impl Default for Options {
             wal_segment_bytes: 64 << 20,
             wal_keep_bytes: 1 << 30,
             snapshot_wal_bytes: 256 << 20,
+            metrics_port: None,
+            ready_max_lag_ms: 5000,
             log_level: LogLevel::Info,
             log_format: LogFormat::Text,
             slowlog_usec: Some(10_000),

@@ -17,7 +17,6 @@ pub const UNSUPPORTED: &[(&str, &str)] = &[
     ("tls-replication", "TLS"),
     ("unixsocket", "Unix sockets"),
     ("unixsocketperm", "Unix sockets"),
-    ("metrics-port", "a metrics port"),
 ];
 
 /// The feature that the option `name` needs, if the option is unsupported.

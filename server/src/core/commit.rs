@@ -27,6 +27,8 @@ pub struct Commit {
     policy: Policy,
     /// The number of groups and seals in flight.
     in_flight: usize,
+    /// The time at which they were submitted.
+    submitted_at: Instant,
     /// The empty buffer for the next group.
     buffer: Vec<u8>,
     /// The groups in flight need a seal.
@@ -44,6 +46,7 @@ impl Commit {
             wal,
             policy,
             in_flight: 0,
+            submitted_at: Instant::now(),
             buffer: Vec::new(),
             seal_follows: false,
             seal_at: None,
@@ -57,6 +60,14 @@ impl Commit {
         self.in_flight == 0 && !self.closing
     }
 
+    /// The age of the groups or the seal in flight, or zero.
+    pub fn busy_for(&self) -> Duration {
+        match self.in_flight {
+            0 => Duration::ZERO,
+            _ => self.submitted_at.elapsed(),
+        }
+    }
+
     /// Submits the closed groups and then the open one. Under `always`, one sync covers them all. Returns false if
     /// there is no group or the thread is busy.
     pub fn submit(&mut self, log: &mut ShardLog, now: Instant) -> bool {
@@ -66,6 +77,7 @@ impl Commit {
         let open = log.batch.take(std::mem::take(&mut self.buffer));
         let mut groups = log.closed.drain(..).chain(open).peekable();
         self.seal_follows = false;
+        self.submitted_at = now;
         while let Some(mut group) = groups.next() {
             group.followed = groups.peek().is_some();
             if !group.clock_only {
@@ -114,6 +126,7 @@ impl Commit {
             self.seal_at = None;
             if let Some(seal) = batch.take_seal() {
                 self.in_flight += 1;
+                self.submitted_at = now;
                 self.wal.send(Job::Seal(seal));
             }
         }

@@ -25,8 +25,8 @@ use idem_wal::housekeeping::Task;
 
 use super::Core;
 use crate::config::{Changes, Options, warnings};
-use crate::connection_limits::{Bounds, ConnectionLimits, descriptors_allowed};
-use crate::descriptors::clients_allowed;
+use crate::connection_limits::ConnectionLimits;
+use crate::descriptors::{client_bounds, clients_allowed};
 use crate::logging::ClientLine;
 
 impl Core {
@@ -59,8 +59,8 @@ impl Core {
             self.clients.barrier_moved(self.node.barrier(self.clock.now()));
         }
         if new.maxclients != old.maxclients {
-            clients_allowed(new.maxclients);
-            connection_limits.set_bounds(Bounds::within(descriptors_allowed(), new.maxclients));
+            clients_allowed(&new);
+            connection_limits.set_bounds(client_bounds(&new));
         }
         if new.client_buffers_total != old.client_buffers_total {
             self.clients.set_buffers_limit(new.client_buffers_total);

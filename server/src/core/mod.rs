@@ -46,7 +46,8 @@ use crate::clients::Clients;
 use crate::clock::Clock;
 use crate::commands::{Context, ServerState};
 use crate::config::{Configuration, Options, SharedOptions};
-use crate::connection_limits::{Bounds, ConnectionLimits, descriptors_allowed};
+use crate::connection_limits::ConnectionLimits;
+use crate::descriptors::client_bounds;
 use crate::logging::{ClientLog, Levels};
 use crate::snapshotter::Snapshots;
 use crate::stats::{Stats, Traffic};
@@ -272,10 +273,7 @@ impl Shard {
         Rc::new(Shard {
             traffic: Rc::clone(&core.stats.traffic),
             core: RefCell::new(core),
-            connection_limits: ConnectionLimits::new(Bounds::within(
-                descriptors_allowed(),
-                options.get().maxclients,
-            )),
+            connection_limits: ConnectionLimits::new(client_bounds(&options.get())),
             options,
             wake_core: Notify::new(),
             published: Notify::new(),

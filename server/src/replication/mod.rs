@@ -10,6 +10,7 @@
 
 mod address;
 pub mod cluster;
+mod lag;
 mod primary;
 mod replica;
 mod role;

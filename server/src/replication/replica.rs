@@ -56,6 +56,12 @@ impl Core {
         self.upstream().is_disk_full = self.is_disk_full();
     }
 
+    /// The age of this replica's data. `None` without a primary or without data.
+    pub(crate) fn replica_lag(&self) -> Option<Duration> {
+        let lag = &self.state.replication.upstream.as_ref()?.lag;
+        (self.node.appended() > Lsn::ZERO).then(|| lag.at(self.clock.now(), self.node.log_time()))
+    }
+
     /// Whether the disk has no room for the next received record or for an EpochStart.
     pub(super) fn is_disk_full(&mut self) -> bool {
         let next = self
@@ -117,7 +123,11 @@ impl Core {
                 self.learn_nodes(&nodes);
             }
             LinkEvent::Records(records) => upstream.queue.push_back(records),
-            LinkEvent::Time(time) => self.heartbeat(time, now),
+            LinkEvent::Time(time) => {
+                let is_applied = upstream.queue.is_empty() && appended >= upstream.primary_end;
+                upstream.lag.heartbeat(time, is_applied.then_some(appended));
+                self.heartbeat(time, now);
+            }
             LinkEvent::Copying(reason) => {
                 if appended == Lsn::ZERO {
                     tracing::info!("copying the primary {}", upstream.address);

@@ -15,6 +15,7 @@ use idem_wal::control::ControlFile;
 use idem_wal::storage::DiskStorage;
 
 use super::cluster::Cluster;
+use super::lag::Lag;
 use crate::exit::end_at_once;
 
 /// The limit for replicas and observers together. Each link takes a thread and up to four of the log's descriptors.
@@ -221,6 +222,7 @@ pub struct Upstream {
     pub(super) joining: Option<Epoch>,
     /// The highest lsn that the primary is known to have.
     pub(super) primary_end: Lsn,
+    pub(super) lag: Lag,
     /// Received records that wait for log space. The receiver bounds their size.
     pub(super) queue: VecDeque<Vec<u8>>,
 }
@@ -242,6 +244,7 @@ impl Upstream {
             retry_at: now,
             joining: None,
             primary_end: Lsn::ZERO,
+            lag: Lag::default(),
             queue: VecDeque::new(),
         }
     }

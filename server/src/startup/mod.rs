@@ -38,6 +38,7 @@ use crate::entropy::random;
 use crate::exit::Exit;
 use crate::listener::{self, Bound};
 use crate::liveness::Liveness;
+use crate::metrics::{MetricsPort, Phase};
 use crate::replication::Replication;
 use crate::shutdown::{self, Signals};
 use crate::stats::run_id;
@@ -51,8 +52,12 @@ pub async fn run(
     settings: Settings,
     on_ready: impl FnOnce(&Ready),
 ) -> Result<Exit, StartError> {
-    options.maxclients = clients_allowed(options.maxclients);
-    let (lock, bound, existed) = lock_and_bind(&options)?;
+    options.maxclients = clients_allowed(&options);
+    let liveness = Liveness::default();
+    let (lock, (bound, metrics), existed) = lock_and_bind(&options, || {
+        let bound = bind(SocketAddr::new(options.bind, options.port))?;
+        Ok((bound, open_metrics(&options, &liveness)?))
+    })?;
     let address = bound
         .address()
         .map_err(|error| StartError::failure(format!("cannot read the listening address: {error}")))?;
@@ -64,7 +69,8 @@ pub async fn run(
         existed,
         address,
         run_id: run_id(&random()),
-        liveness: Liveness::default(),
+        liveness,
+        metrics,
         cluster: None,
     };
     let (mut core_loop, mut ready) = process.start_shard(config, signals)?;
@@ -79,6 +85,11 @@ pub async fn run(
         tracing::info!("{ready}");
 
         while !core_loop.turn().await && !must_stop(&shard.core.borrow().state.replication) {}
+        process.report(if core_loop.signalled {
+            Phase::Stopping
+        } else {
+            Phase::Restarting
+        });
         let exit = shutdown::stop(&mut core_loop).await;
         let (refusal, truncate_at) = match &shard.core.borrow().state.replication.cluster {
             Some(cluster) => (cluster.refusal.clone(), cluster.truncate_at),
@@ -102,6 +113,18 @@ pub async fn run(
     }
 }
 
+fn open_metrics(options: &Options, liveness: &Liveness) -> Result<Option<MetricsPort>, StartError> {
+    let open = |port| {
+        let address = SocketAddr::new(options.bind, port);
+        MetricsPort::open(address, options, liveness.clone()).map_err(|error| {
+            StartError::failure(format!(
+                "cannot listen on {address}: {error}; check --metrics-port"
+            ))
+        })
+    };
+    options.metrics_port.map(open).transpose()
+}
+
 fn must_stop(replication: &Replication) -> bool {
     replication.restarting
         || replication
@@ -122,12 +145,15 @@ async fn retire(core_loop: CoreLoop) -> (Configuration, Signals) {
 }
 
 /// Locks the data directory and binds the port. The flag is true if the directory already existed.
-fn lock_and_bind(options: &Options) -> Result<(DirLock, Bound, bool), StartError> {
+fn lock_and_bind<T>(
+    options: &Options,
+    bind: impl FnOnce() -> Result<T, StartError>,
+) -> Result<(DirLock, T, bool), StartError> {
     let existing = directory::lock_existing(&options.dir)?;
     if existing.is_none() && options.cluster_nodes.is_empty() {
         cluster::reject_cluster_options(options)?;
     }
-    let bound = bind(SocketAddr::new(options.bind, options.port))?;
+    let bound = bind()?;
     if let Some(lock) = existing {
         return Ok((lock, bound, true));
     }

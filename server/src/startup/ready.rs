@@ -20,6 +20,8 @@ pub struct Ready {
     pub records: u64,
     /// The duration of the start.
     pub took: Duration,
+    /// The address of the metrics port.
+    pub metrics: Option<SocketAddr>,
     /// The data directory.
     pub dir: String,
 }
@@ -33,14 +35,19 @@ impl std::fmt::Display for Ready {
             lsn,
             records,
             took,
+            metrics,
             dir,
         } = self;
-        // The directory comes last because it may contain spaces.
         write!(
             out,
-            "ready addr={address} role={role} epoch={} lsn={lsn} records={records} seconds={:.2} dir={dir}",
+            "ready addr={address} role={role} epoch={} lsn={lsn} records={records} seconds={:.2}",
             epoch.number,
-            took.as_secs_f64(),
-        )
+            took.as_secs_f64()
+        )?;
+        if let Some(address) = metrics {
+            write!(out, " metrics={address}")?;
+        }
+        // The directory comes last because it may contain spaces.
+        write!(out, " dir={dir}")
     }
 }

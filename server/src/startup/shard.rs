@@ -25,6 +25,7 @@ use crate::core::{Core, CoreLoop, Parts, Shard, limit_memory};
 use crate::entropy::{open_params, random};
 use crate::exit::end_at_once;
 use crate::liveness::Liveness;
+use crate::metrics::{MetricsPort, Phase};
 use crate::replication::Replication;
 use crate::shutdown::Signals;
 use crate::snapshotter::Snapshots;
@@ -39,6 +40,7 @@ pub(super) struct Process {
     pub(super) address: SocketAddr,
     pub(super) run_id: String,
     pub(super) liveness: Liveness,
+    pub(super) metrics: Option<MetricsPort>,
     /// Present on a cluster node, from the first start on.
     pub(super) cluster: Option<ClusterNode>,
 }
@@ -108,10 +110,21 @@ impl Process {
             lsn: opened.end_lsn,
             records,
             took: began.elapsed(),
+            metrics: self.metrics.as_ref().map(|port| port.address),
             dir: dir.to_string(),
         };
         let core_loop = CoreLoop::new(Shard::new(core), receiver, signals, self.liveness.clone());
+        if let Some(port) = &self.metrics {
+            port.attach(&core_loop.shard);
+        }
         Ok((core_loop, ready))
+    }
+
+    /// Makes `/readyz` fail until the next shard runs.
+    pub(super) fn report(&self, phase: Phase) {
+        if let Some(port) = &self.metrics {
+            port.detach(phase);
+        }
     }
 
     /// Notes the truncation that a cluster node has asked for. The log is closed.
@@ -168,7 +181,9 @@ impl Process {
         }
         if report.verdict == Verdict::New {
             if let Some(primary) = &options.replicaof {
+                self.report(Phase::Copying);
                 copy::make_first(&path, primary, options, self.address.port())?;
+                self.report(Phase::Loading);
                 return self.recover(options);
             } else if self.existed {
                 directory::warn_empty_log(&options.dir);

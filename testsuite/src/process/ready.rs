@@ -18,6 +18,8 @@ pub struct Ready {
     pub records: u64,
     /// How long the start took.
     pub took: Duration,
+    /// The address of the metrics port.
+    pub metrics: Option<SocketAddr>,
 }
 
 impl Ready {
@@ -44,6 +46,7 @@ impl Ready {
             address: field("addr")?
                 .parse()
                 .map_err(|_| format!("`{line}`: addr is not an address"))?,
+            metrics: field("metrics").ok().and_then(|address| address.parse().ok()),
             role: field("role")?.to_owned(),
             epoch: number("epoch")?,
             lsn: number("lsn")?,

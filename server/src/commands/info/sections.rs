@@ -188,7 +188,7 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
     let primary = cluster
         .address_of(register.primary)
         .map(|address| address.to_string());
-    page.line("cluster_state", overview.state());
+    page.line("cluster_state", overview.state().name());
     page.line("cluster_node_id", overview.own_id());
     page.line("cluster_epoch", register.epoch);
     page.line("cluster_version", register.version);

@@ -7,6 +7,7 @@ mod clients;
 mod cluster;
 mod diagnostics;
 mod memory;
+mod metrics;
 mod replication;
 mod row;
 mod startup;
@@ -44,6 +45,8 @@ pub const OPTIONS: &[OptionRow] = &[
     wal::WAL_SEGMENT_BYTES,
     wal::WAL_KEEP_BYTES,
     wal::SNAPSHOT_WAL_BYTES,
+    metrics::PORT,
+    metrics::READY_MAX_LAG,
     diagnostics::LOG_LEVEL,
     diagnostics::LOG_FORMAT,
     diagnostics::SLOWLOG_LOG_SLOWER_THAN,

@@ -156,6 +156,7 @@ impl Core {
         let (is_named, epoch) = (rules.is_primary(), rules.epoch());
         if is_named && self.node.is_replica() && !self.is_closing() && self.begin_epoch(epoch) {
             let end = self.node.appended();
+            self.stats.elections_won += 1;
             self.node.await_members();
             self.cluster().coordinator.begin_epoch(end);
             self.update_sync_policy();

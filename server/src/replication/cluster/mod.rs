@@ -16,7 +16,7 @@ mod service_names;
 mod state;
 
 pub use changes::Change;
-pub(crate) use overview::{NodeRow, NodeState, Overview};
+pub(crate) use overview::{ClusterState, NodeRow, NodeState, Overview};
 pub(crate) use service_names::ServiceNames;
 pub(crate) use state::Admission;
 pub use state::{Cluster, ClusterParts};

@@ -37,6 +37,42 @@ impl NodeState {
     }
 }
 
+/// The value of `cluster_state` in INFO.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClusterState {
+    Ok,
+    Paused,
+    NoReplicas,
+    Forming,
+    Removed,
+    Electing,
+    Syncing,
+}
+
+impl ClusterState {
+    pub(crate) const ALL: [ClusterState; 7] = [
+        ClusterState::Ok,
+        ClusterState::Paused,
+        ClusterState::NoReplicas,
+        ClusterState::Forming,
+        ClusterState::Removed,
+        ClusterState::Electing,
+        ClusterState::Syncing,
+    ];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            ClusterState::Ok => "ok",
+            ClusterState::Paused => "paused",
+            ClusterState::NoReplicas => "noreplicas",
+            ClusterState::Forming => "forming",
+            ClusterState::Removed => "removed",
+            ClusterState::Electing => "electing",
+            ClusterState::Syncing => "syncing",
+        }
+    }
+}
+
 /// One entry of NODES.
 pub(crate) struct NodeRow {
     pub(crate) id: NodeId,
@@ -113,21 +149,22 @@ impl<'a> Overview<'a> {
             .filter(|_| !is_cut_off && self.is_primary_acting())
     }
 
-    /// The value of `cluster_state` in INFO.
-    pub(crate) fn state(self) -> &'static str {
+    pub(crate) fn state(self) -> ClusterState {
         let (cluster, id) = (self.cluster, self.own_id());
         let (register, is_voter) = (&cluster.view.register, self.voter(id).is_some());
         // A joining node is not a voter either, but it has no log.
         let has_joined = cluster.was_voter || cluster.coordinator.status().log_epoch > 0;
         match cluster.service {
-            Some(Service::Open) => "ok",
-            Some(Service::Paused) => "paused",
-            Some(Service::Refusing | Service::Stuck) => "noreplicas",
-            None if register.epoch == 0 || !(is_voter || has_joined) => "forming",
-            None if !is_voter => "removed",
-            None if !self.is_primary_acting() => "electing",
-            None if cluster.is_witness || (register.members.contains(&id) && self.is_following()) => "ok",
-            None => "syncing",
+            Some(Service::Open) => ClusterState::Ok,
+            Some(Service::Paused) => ClusterState::Paused,
+            Some(Service::Refusing | Service::Stuck) => ClusterState::NoReplicas,
+            None if register.epoch == 0 || !(is_voter || has_joined) => ClusterState::Forming,
+            None if !is_voter => ClusterState::Removed,
+            None if !self.is_primary_acting() => ClusterState::Electing,
+            None if cluster.is_witness || (register.members.contains(&id) && self.is_following()) => {
+                ClusterState::Ok
+            }
+            None => ClusterState::Syncing,
         }
     }
 

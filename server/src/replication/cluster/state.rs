@@ -145,6 +145,11 @@ impl Cluster {
         self.service == Some(Service::Paused)
     }
 
+    /// Whether this former primary refuses reads until it has caught up.
+    pub(crate) fn refuses_outdated_reads(&self) -> bool {
+        self.service.is_none() && self.may_be_outdated
+    }
+
     /// The round that a reply without a record waits for, or `None` on a replica. The caller must wake the core.
     pub(crate) fn require_round(&mut self) -> Option<u64> {
         Some(self.round_base + self.coordinator.require_round()?)

@@ -1,0 +1,157 @@
+# Prometheus alert rules for idemd. docs/monitoring.md has the scrape configuration.
+# Each cluster, or primary with its replicas, needs its own job whose name begins with `idemd`.
+groups:
+  - name: idemd
+    rules:
+      - alert: IdemDown
+        expr: up{job=~"idemd.*"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer scrapes."
+          description: Check the machine and the service log, and follow the runbook if the exit code is 3.
+
+      - alert: IdemBlocked
+        expr: idem_healthy == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has a blocked core loop."
+          description: Check the disk and swap activity, then restart the server.
+
+      - alert: IdemNotReady
+        expr: idem_ready == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is not ready."
+          description: Request /readyz and look up its reason in docs/monitoring.md.
+
+      - alert: IdemNoPrimary
+        expr: max by (job) (idem_ready) unless on (job) (idem_ready == 1 and on (job, instance) idem_role{role="primary"} == 1)
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has no ready primary."
+          description: Bring back a majority of a cluster; otherwise restart the primary or promote a replica.
+
+      - alert: IdemAbandonedOperations
+        expr: increase(idem_begins_total{outcome="abandoned"}[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has operations whose workers died or outlived their hold."
+          description: List them with `walctl pending`, ask the provider for each outcome, and complete or abort them.
+
+      - alert: IdemRefusedCompletions
+        expr: increase(idem_completes_total{outcome="refused"}[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refused results, so operations may run twice."
+          description: Check those operations for duplicates, and raise the TTL and the hold above the longest handler time.
+
+      - alert: IdemDiskFull
+        expr: idem_wal_disk_full == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot allocate or write its log."
+          description: Free or add disk space, or lower wal-keep-bytes, but never delete files in wal/ or snap/.
+
+      - alert: IdemDiskAlmostFull
+        expr: idem_disk_available_bytes / idem_disk_size_bytes < 0.15
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has less than 15% free disk space."
+          description: Add disk space or lower wal-keep-bytes, and check that snapshots succeed.
+
+      - alert: IdemDiskFrozen
+        expr: idem_wal_write_wait_seconds > 5
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has a log write that does not finish."
+          description: Check the kernel log and the volume, and move the primary to another machine.
+
+      - alert: IdemSlowSyncs
+        expr: histogram_quantile(0.99, rate(idem_wal_sync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} needs more than 100 ms for 1% of its syncs."
+          description: Move other writers off this disk, or use a faster disk.
+
+      - alert: IdemSnapshotFailed
+        expr: idem_snapshot_failed == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot write a snapshot, so its log keeps growing."
+          description: Fix the cause that the server log names, then run BGSAVE.
+
+      - alert: IdemMemoryAlmostFull
+        expr: idem_memory_used_bytes / (idem_memory_limit_bytes > 0) > 0.85
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 85% of maxmemory."
+          description: Raise maxmemory, or store smaller results.
+
+      - alert: IdemOutOfMemory
+        expr: increase(idem_error_replies_total{code="OOM"}[5m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects writes at maxmemory."
+          description: Raise maxmemory with CONFIG SET, because deleting records lets operations run twice.
+
+      - alert: IdemEvictions
+        expr: increase(idem_evicted_keys_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} evicts keys."
+          description: Raise maxmemory, and check that idem-evictable is no.
+
+      - alert: IdemTooManyClients
+        expr: idem_clients / idem_clients_limit > 0.9 or increase(idem_connections_rejected_total[5m]) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is at or near maxclients."
+          description: Find leaked connections with CLIENT LIST, or raise maxclients.
+
+      - alert: IdemClockAhead
+        expr: idem_clock_ahead_seconds > 60
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is more than a minute ahead of its wall clock."
+          description: Check the time synchronization of all nodes.
+
+      - alert: IdemReplicaLinkDown
+        expr: idem_replica_link_up == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not follow its primary."
+          description: Fix the cause that master_link_error in INFO names.
+
+      - alert: IdemReplicaLagging
+        expr: idem_replica_lag_seconds > 5 and idem_replica_link_up == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is more than 5 seconds behind its primary."
+          description: Check the disk and the network of the replica, and do not promote it meanwhile.
+
+      - alert: IdemClusterDegraded
+        expr: max by (job) (idem_cluster_voters_down) > 0 or min by (job) (idem_cluster_voters) < 3
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} lacks a voter, so another failure may stop it."
+          description: Find the missing node with NODES, and restart or replace it.
+
+      - alert: IdemFrequentElections
+        expr: max by (job) (idem_cluster_epoch - min_over_time(idem_cluster_epoch[15m])) > 3
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} had more than three elections in 15 minutes."
+          description: Look for slow syncs, packet loss or restarts, and raise failover-timeout-ms if the pauses are normal.

@@ -1,0 +1,125 @@
+//! The three endpoints, and the metrics that need no shard.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::{Method, Response, StatusCode, Uri};
+use idem_wal::storage::Dir;
+use prometheus::TextEncoder;
+use rustix::fs::statvfs;
+use tokio::sync::watch;
+
+use super::histograms::Histograms;
+use super::page::Page;
+use super::readiness::ROLES;
+use super::sampler::{self, Source};
+use crate::liveness::Liveness;
+use crate::procfs;
+
+/// `/healthz` fails after this much silence of the core loop.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+pub(super) struct Endpoints {
+    pub(super) source: watch::Receiver<Source>,
+    pub(super) histograms: Histograms,
+    pub(super) liveness: Liveness,
+    pub(super) dir: PathBuf,
+    pub(super) started: Instant,
+}
+
+impl Endpoints {
+    pub(super) async fn respond(&self, method: &Method, uri: &Uri) -> Response<String> {
+        if method != Method::GET && method != Method::HEAD {
+            let mut response = line(StatusCode::METHOD_NOT_ALLOWED, "use GET or HEAD");
+            response
+                .headers_mut()
+                .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return response;
+        }
+        match uri.path() {
+            "/metrics" => self.metrics().await,
+            "/readyz" => self.readyz(uri.query().unwrap_or_default()).await,
+            "/healthz" if self.is_healthy() => line(StatusCode::OK, "ok"),
+            "/healthz" => line(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "blocked: the core loop does not run",
+            ),
+            _ => line(StatusCode::NOT_FOUND, "use /metrics, /healthz or /readyz"),
+        }
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.liveness.silent_for() < SILENCE_MAX
+    }
+
+    async fn readyz(&self, query: &str) -> Response<String> {
+        let wanted = query.split('&').find_map(|pair| pair.strip_prefix("role="));
+        if wanted.is_some_and(|role| !ROLES.contains(&role)) {
+            return line(
+                StatusCode::BAD_REQUEST,
+                "role must be primary, replica or witness",
+            );
+        }
+        match sampler::request(self.source.clone()).await.readiness {
+            Ok(role) if wanted.is_none_or(|wanted| wanted == role) => {
+                line(StatusCode::OK, &format!("ok: {role}"))
+            }
+            Ok(role) => line(
+                StatusCode::SERVICE_UNAVAILABLE,
+                &format!("role: this node is a {role}"),
+            ),
+            Err(reason) => line(StatusCode::SERVICE_UNAVAILABLE, reason),
+        }
+    }
+
+    async fn metrics(&self) -> Response<String> {
+        let sample = sampler::request(self.source.clone()).await;
+        let mut families: Vec<_> = self.process(sample.readiness.is_ok()).families().collect();
+        families.extend(sample.page.families().chain(self.histograms.families()));
+        match TextEncoder::new().encode_to_string(&families) {
+            Ok(text) => response(StatusCode::OK, prometheus::TEXT_FORMAT, text),
+            Err(error) => line(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+        }
+    }
+
+    fn process(&self, is_ready: bool) -> Page {
+        let (mut page, (user, system)) = (Page::default(), procfs::cpu_seconds());
+        page.gauge("idem_build_info", "The version of idemd.")
+            .set_by("version", [(env!("CARGO_PKG_VERSION"), true)]);
+        page.gauge("idem_healthy", "1 while /healthz succeeds.")
+            .set(self.is_healthy());
+        page.gauge("idem_ready", "1 while /readyz succeeds.")
+            .set(is_ready);
+        page.gauge("idem_uptime_seconds", "Age of the process.")
+            .set(self.started.elapsed());
+        page.counter("idem_cpu_seconds_total", "CPU time of all threads.")
+            .set(user + system);
+        page.gauge("idem_memory_resident_bytes", "Resident memory of the process.")
+            .set(procfs::memory().resident);
+        // `wal` may be a separate mount. It does not exist during a first copy.
+        if let Ok(disk) = statvfs(self.dir.join(Dir::Wal.join("."))).or_else(|_| statvfs(&self.dir)) {
+            page.gauge(
+                "idem_disk_available_bytes",
+                "Free space on the log's file system.",
+            )
+            .set(disk.f_bavail.saturating_mul(disk.f_frsize));
+            page.gauge("idem_disk_size_bytes", "Size of the log's file system.")
+                .set(disk.f_blocks.saturating_mul(disk.f_frsize));
+        }
+        page
+    }
+}
+
+fn line(status: StatusCode, text: &str) -> Response<String> {
+    response(status, "text/plain; charset=utf-8", format!("{text}\n"))
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: String) -> Response<String> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}

@@ -1,0 +1,82 @@
+//! Decides whether a running shard should get clients.
+
+use std::time::Duration;
+
+use crate::core::Core;
+use crate::replication::LinkState;
+use crate::replication::cluster::ClusterState;
+
+/// A log write that takes longer than this indicates a frozen disk.
+const WRITE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+pub(super) const ROLES: [&str; 3] = ["primary", "replica", "witness"];
+
+/// The role of a ready node, or the reason why the node is not ready. A reason is constant, so it cannot leak data.
+pub(super) type Readiness = Result<&'static str, &'static str>;
+
+/// One of [`ROLES`].
+pub(super) fn role(core: &Core) -> &'static str {
+    match &core.state.replication.cluster {
+        Some(cluster) if cluster.is_witness => "witness",
+        _ if core.node.is_replica() => "replica",
+        _ => "primary",
+    }
+}
+
+/// A primary with full memory or a full disk stays ready, because running operations must still reach it to complete.
+pub(super) fn readiness(core: &Core) -> Readiness {
+    if core.commit.busy_for() > WRITE_WAIT_MAX {
+        return Err("disk: a log write does not finish");
+    }
+    if let Some(cluster) = &core.state.replication.cluster {
+        check_cluster(core.overview().state(), cluster.refuses_outdated_reads())?;
+    }
+    if role(core) == "replica" {
+        check_replica(core)?;
+    }
+    Ok(role(core))
+}
+
+fn check_cluster(state: ClusterState, is_outdated: bool) -> Result<(), &'static str> {
+    match state {
+        // A switchover delays commands for less than a second.
+        ClusterState::Paused => Ok(()),
+        ClusterState::Ok if !is_outdated => Ok(()),
+        ClusterState::Ok | ClusterState::Syncing => {
+            Err("syncing: this node has not caught up with the primary")
+        }
+        ClusterState::Forming => Err("forming: this node does not belong to a cluster yet"),
+        ClusterState::Electing => Err("electing: this node sees no primary"),
+        ClusterState::NoReplicas => Err("noreplicas: this primary reaches too few members"),
+        ClusterState::Removed => Err("removed: the cluster has removed this node"),
+    }
+}
+
+fn check_replica(core: &Core) -> Result<(), &'static str> {
+    let upstream = core.state.replication.upstream.as_ref();
+    let link = upstream.ok_or("disconnected: this replica follows no primary")?;
+    let lag_max = Duration::from_millis(core.config.options().ready_max_lag_ms);
+    match link.state {
+        _ if link.is_disk_full => Err("disk: the log disk of this replica is full"),
+        LinkState::Down | LinkState::Connecting => Err("disconnected: the link to the primary is down"),
+        LinkState::Copying => Err("copying: this replica is making a new copy"),
+        LinkState::Up if core.replica_lag().is_some_and(|lag| lag <= lag_max) => Ok(()),
+        LinkState::Up => Err("lagging: the data of this replica is older than ready-max-lag-ms"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ClusterState, check_cluster};
+
+    #[test]
+    fn each_cluster_state_is_ready_or_names_itself() {
+        for state in ClusterState::ALL {
+            match check_cluster(state, false) {
+                Ok(()) => assert!(["ok", "paused"].contains(&state.name())),
+                Err(reason) => assert!(reason.starts_with(state.name()), "{reason}"),
+            }
+        }
+        assert!(check_cluster(ClusterState::Ok, true).is_err());
+    }
+}
