@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Resolves abandoned operations. Reads the output of `walctl pending --json` on stdin. Requires redis-py.
 
-PROVIDER is your program. It runs once per abandoned operation, with the key's exact bytes on stdin and the database
-number in IDEM_DB. It exits with 0 within 30 seconds and prints one of these lines first:
+PROVIDER is your program. It runs once per abandoned operation, with the database number in IDEM_DB. Its stdin is the
+key without --prefix, as a resolve_abandoned callback gets it. It exits with 0 within 30 seconds and prints
+one of these lines first:
 
-  done      The work took effect. All bytes after this line are stored as the result.
+  done      The work took effect. All bytes after this line are stored as the result: JSON, unless --raw is set.
   not-done  The work did not take effect.
 
 After any other output or exit code, the operation stays pending, and this script exits with 1.
@@ -28,13 +29,21 @@ def unescape(text):
     return text.encode().decode("unicode_escape").encode("latin-1")
 
 
+def is_json(result):
+    try:
+        json.dumps(json.loads(result.decode()), allow_nan=False)
+    except ValueError:
+        return False
+    return True
+
+
 def resolve(operation, server, options):
     key, fingerprint, owner = (unescape(operation[name]) for name in ("key", "fingerprint", "owner"))
     try:
         # Clients choose the keys, so a key must never reach a shell or a command line.
         answer = subprocess.run(
             options.provider,
-            input=key,
+            input=key.removeprefix(options.prefix),
             env={**os.environ, "IDEM_DB": str(operation["db"])},
             stdout=subprocess.PIPE,
             timeout=TIMEOUT_SECONDS,
@@ -43,6 +52,9 @@ def resolve(operation, server, options):
         verdict, _, result = answer.stdout.partition(b"\n")
         # The owner token protects a newer attempt: the server replies 0 if the record has changed.
         if verdict == b"done":
+            # A stored result is final, and an executor could never read this one.
+            if not options.raw and not is_json(result):
+                raise ValueError("the provider's result is not JSON; quote a string, or pass --raw")
             stored = server.execute_command("IDEM", key, "COMPLETE", fingerprint, owner, result)
             return "completed" if stored else "changed"
         if verdict != b"not-done":
@@ -50,7 +62,7 @@ def resolve(operation, server, options):
         if not options.abort:
             return "not-done"
         return "aborted" if server.execute_command("IDEM", key, "ABORT", fingerprint, owner) else "changed"
-    except (OSError, subprocess.SubprocessError, redis.RedisError) as error:
+    except (OSError, ValueError, subprocess.SubprocessError, redis.RedisError) as error:
         print(f"{json.dumps(operation['key'])}: {error}", file=sys.stderr)
         return "unknown"
 
@@ -65,6 +77,8 @@ def main():
         help="let work that is not done run again. ABORT does not stop the old worker: it must be unable to act, "
         "or the provider must deduplicate by key",
     )
+    parser.add_argument("--prefix", required=True, type=os.fsencode, help="exactly the executor's key prefix")
+    parser.add_argument("--raw", action="store_true", help="accept results that are not JSON, for another codec")
     parser.add_argument("provider", metavar="PROVIDER", nargs="+", help="a program and its arguments")
     options = parser.parse_args()
 
@@ -72,6 +86,9 @@ def main():
         return redis.Redis(options.host, options.port, db, socket_timeout=TIMEOUT_SECONDS)
 
     pending = [json.loads(line) for line in sys.stdin.buffer]
+    pending = [op for op in pending if unescape(op["key"]).startswith(options.prefix)]
+    if not pending:
+        sys.exit("the input has no pending operation with this prefix; check --prefix and walctl's messages")
     # A hold ends by the server's clock. BEGIN is not used as the check, because it could acquire an expired key.
     try:
         seconds, microseconds = connect(0).time()

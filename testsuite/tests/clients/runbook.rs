@@ -31,9 +31,9 @@ const ODD_SUFFIXES: [&[u8]; 6] = [
 const PROVIDER: &str = r#"#!/bin/sh
 read -r kind
 case "$IDEM_DB $kind" in
-"3 order:charged") echo done; exec cat ;;
-"3 order:crash") echo not-done; exit 1 ;;
-"3 order:silent") ;;
+"3 charged") echo done; exec cat ;;
+"3 crash") echo not-done; exit 1 ;;
+"3 silent") ;;
 *) echo not-done ;;
 esac
 "#;
@@ -97,7 +97,8 @@ fn the_runbook_script_clears_66_abandoned_operations_in_seconds() {
     let data = dir.data();
     let server = Idemd::start(&data, &IdemdOptions::default());
     let home = data.parent().unwrap();
-    let line = install(home, &data, server.address().port());
+    let cautious = install(home, &data, server.address().port());
+    let line = cautious.replace("--prefix", "--abort --raw --prefix");
     let client = &mut server.client();
     client.ask("SELECT 3");
     let ids: Vec<_> = (0..33)
@@ -131,16 +132,12 @@ fn the_runbook_script_clears_66_abandoned_operations_in_seconds() {
         assert_eq!(begin(client, &key("failed", id), HOUR_MS), [b"acquired"]);
     }
 
-    // An ABORT needs both the option and a clear answer.
-    for kind in ["crash", "silent", "failed"] {
-        abandon(client, &key(kind, b""));
+    // An ABORT needs both the option and a clear answer. A result must be JSON by default.
+    for kind in ["crash", "silent", "failed", "charged"] {
+        abandon(client, &key(kind, b"receipt 43"));
     }
-    check(
-        home,
-        &line.replace("--abort", ""),
-        1,
-        "38 pending, 3 abandoned, 3 unresolved",
-    );
-    check(home, &line, 1, "38 pending, 3 abandoned, 2 unresolved");
+    abandon(client, &key("charged", b"\"receipt 44\""));
+    check(home, &cautious, 1, "40 pending, 5 abandoned, 4 unresolved");
+    check(home, &line, 1, "39 pending, 4 abandoned, 2 unresolved");
     assert_eq!(client.info("idem_aborted"), 34);
 }
