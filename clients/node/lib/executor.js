@@ -99,13 +99,17 @@ class Executor {
   async #execute(key, work, { abortOnError, resolveAbandoned, ...call }) {
     const { prefix } = this.#settings;
     validate.type("work", work, "function");
-    const suffix = validate.bytes("key", key, KEY_BYTES_MAX - prefix.length, "pass the id of the operation");
+    const suffix = validate.bytes("key", key, KEY_BYTES_MAX - prefix.length, "pass the id of the operation, as in String(order.id)");
     const operation = { ...call, key: Buffer.concat([prefix, suffix]) };
 
     let reply = await this.#settler.begin(operation).catch(unavailable);
     if (reply.state === "abandoned") {
       const resolution = await resolveAbandoned({ key, owner: reply.owner, since: reply.since });
       if (validate.action(resolution) !== "unknown") {
+        // A stored result is final, so a misspelled field must not store null.
+        if (resolution.action === "complete" && !("value" in resolution)) {
+          throw new TypeError('resolveAbandoned must return a `value` with the action "complete"');
+        }
         const result = resolution.action === "complete" ? this.#encode(resolution.value).result : undefined;
         reply = await this.#settler.resolve(operation, reply.owner, result).catch(unavailable);
       }

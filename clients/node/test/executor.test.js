@@ -132,6 +132,7 @@ both("of several resolvers, one succeeds", async ({ once, abandon }) => {
   await Promise.all([abandon("done"), abandon("undone")]);
   await assert.rejects(once.runOnce("done", mustNotRun, { resolveAbandoned: fail }), failure);
   await assert.rejects(once.runOnce("done", mustNotRun, { resolveAbandoned: () => "receipt" }), TypeError);
+  await assert.rejects(once.runOnce("done", mustNotRun, { resolveAbandoned: () => ({ action: "complete" }) }), TypeError);
   const complete = (value) => once.runOnce("done", mustNotRun, { resolveAbandoned: () => ({ action: "complete", value }) });
   assert.deepEqual(await Promise.all([1, 2, 3].map(complete)), [1, 1, 1]);
   let runs = 0;

@@ -58,7 +58,7 @@ def example(name, url, broker_url=""):
     """Returns the README's code block that starts with `# name`."""
     readme = (ROOT / "clients/python/README.md").read_text()
     code = re.search(rf"```python\n# {name}\n(.*?)```", readme, re.DOTALL)[1]
-    return re.sub(r"redis://127.0.0.1:(\d+)", lambda found: url if found[1] == "6379" else broker_url, code)
+    return re.sub(r"redis://127.0.0.1:(\d+)", lambda found: url if found[1] == "7379" else broker_url, code)
 
 
 class Server:

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from urllib.parse import unquote
 
 import pytest
-from fastapi import FastAPI, HTTPException
+from fastapi import APIRouter, FastAPI, HTTPException
 from starlette.applications import Starlette
 from starlette.background import BackgroundTask
 from starlette.middleware import Middleware
@@ -328,6 +328,19 @@ def test_abandoned_requests(server, decision, status):
         check(call(layer(server, never, resolve_abandoned=undecided)), Problem.ABANDONED)
     assert call(layer(server, raw(201), resolve_abandoned=resolve)).status == status
     assert call(layer(server, never)).status == status
+
+
+def test_a_misspelled_route_is_reported_at_startup(server, caplog):
+    app, router = FastAPI(), APIRouter()
+    router.post("/refunds/{id}")(lambda id: None)
+    app.include_router(router, prefix="/v1")
+    routes = ["POST /v1/refunds/{id}", "POST /v1/refund/{id}", "PUT /v1/refunds/{id}"]
+    app.add_middleware(IdempotencyMiddleware, policy=policy(server), routes=routes)
+    events = asyncio.Queue()
+    for event in ("startup", "shutdown"):
+        events.put_nowait({"type": f"lifespan.{event}"})
+    asyncio.run(app({"type": "lifespan"}, events.get, events.put))
+    assert [record.args[0] for record in caplog.records] == routes[1:]
 
 
 def test_fastapi_stores_handled_exceptions_only(server):

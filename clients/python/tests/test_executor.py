@@ -128,6 +128,13 @@ def test_the_blocking_executor_rejects_async_work(server):
     assert (server.state("t:k"), server.state("t:wrapped")) == ("missing", "pending")
 
 
+def test_a_task_key_must_name_parameters(server):
+    once = Executor(server.url, prefix="t:")
+    assert once.task("{order[id]}")(lambda order: 1)({"id": 7}) == 1
+    with pytest.raises(ValueError, match="oid"):
+        once.task("{oid}")(lambda order_id: 1)
+
+
 def test_the_resolver_decides(executor, server):
     decisions = {"done": Completed(1), "undone": RunAgain(), "unknown": None, "wrong": "receipt"}
     once = executor(server.url, resolve_abandoned=lambda key, _: decisions[key])

@@ -21,6 +21,9 @@ def charge(order, cents):
         print(order, file=file)
     return {"cents": cents}
 
+def ask_provider(key, abandoned):
+    return None
+
 async def verify_token(header):
     return header
 """

@@ -1,7 +1,7 @@
 //! A consumer for a queue with at-least-once delivery.
 //!
 //! ```text
-//! cargo run -p idem-client --example queue_consumer -- redis://127.0.0.1:6379 DIRECTORY [--crash-before-ack]
+//! cargo run -p idem-client --example queue_consumer -- redis://127.0.0.1:7379 DIRECTORY [--crash-before-ack]
 //! ```
 //!
 //! The queue is a directory with one file per message. The file name up to the first dot is the message id, and the

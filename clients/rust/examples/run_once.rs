@@ -1,7 +1,7 @@
 //! Charges an order once, even if the program runs many times.
 //!
 //! ```text
-//! cargo run -p idem-client --example run_once -- redis://127.0.0.1:6379 order-17 1200
+//! cargo run -p idem-client --example run_once -- redis://127.0.0.1:7379 order-17 1200
 //! ```
 //!
 //! Prints `executed`, `replayed`, `pending`, `abandoned` or `conflict`, and the receipt. A second run with the same order replays

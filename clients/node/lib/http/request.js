@@ -38,7 +38,7 @@ async function identify(req, res, settings) {
   if (!fields.at(-1)) throw new Problem("unauthenticated");
   const scope = (await settings.scope(req, res)) ?? "";
   // Converting other values could give every caller the name "[object Object]".
-  if (![...fields, scope].every(isText)) throw new TypeError("the principal and the scope must consist of well-formed strings");
+  if (![...fields, scope].every(isText)) throw new TypeError("the principal and the scope must be well-formed strings; convert ids with String()");
   if (fields.some((field) => Buffer.byteLength(field) > FIELD_BYTES_MAX)) throw new Problem("principal");
   if (scope === "" || Buffer.byteLength(scope) > FIELD_BYTES_MAX) throw new Problem("scope");
   return { namespace: settings.namespace, principal, scope };

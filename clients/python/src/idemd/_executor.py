@@ -1,8 +1,10 @@
 """The executors. `_BaseExecutor` has the rules, and its subclasses add only the calling convention."""
 
 import inspect
+import re
 from collections.abc import Awaitable, Callable
 from functools import partial, wraps
+from string import Formatter
 from typing import Any, ClassVar, ParamSpec, TypeVar
 
 from . import _validate as validate
@@ -179,6 +181,8 @@ class Executor(_BaseExecutor):
         def decorate(function: Callable[P, T]) -> Callable[P, T]:
             _reject_async(function)
             signature = inspect.signature(function)
+            if isinstance(key, str):
+                _check_fields(key, signature)
 
             @wraps(function)
             def run(*args: P.args, **kwargs: P.kwargs) -> T:
@@ -235,6 +239,12 @@ class AsyncExecutor(_BaseExecutor):
         return await self._operations.idle(timeout)
 
 
+def _check_fields(key: str, signature: inspect.Signature) -> None:
+    for _, field, _, _ in Formatter().parse(key):
+        if field is not None and re.split(r"[.\[]", field)[0] not in signature.parameters:
+            raise ValueError(f"the key {key!r} names {field!r}, but the task's parameters are {signature}")
+
+
 def _reject_async(work: object) -> None:
     if inspect.iscoroutinefunction(work):
         raise TypeError("Executor cannot run an async function; use AsyncExecutor")
@@ -247,6 +257,6 @@ def _value(outcome: Outcome[T]) -> T:
         case Pending():
             raise PendingError("another call is running the operation or has failed; retry later")
         case Abandoned():
-            raise AbandonedError("an earlier call left no result; find out whether its work took effect", outcome)
+            raise AbandonedError("an earlier call left no result; check its effect in resolve_abandoned", outcome)
         case Conflict():
             raise ConflictError("the key was used with another fingerprint; use a new key for a new request")

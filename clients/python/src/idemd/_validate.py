@@ -37,7 +37,7 @@ def hold_ms(hold: Duration | None, default_ms: int, retention_ms: int) -> int:
 def text(name: str, value: str) -> bytes:
     # Converting other types would turn every missing id into the same key, "None".
     if not isinstance(value, str):
-        raise TypeError(f"{name} has the type {type(value).__name__}, expected str")
+        raise TypeError(f"{name} has the type {type(value).__name__}, expected str; convert it with str()")
     if not value:
         raise ValueError(f"{name} is empty")
     return value.encode()

@@ -6,9 +6,10 @@ import re
 from collections.abc import Iterable
 from functools import partial
 from time import monotonic
+from uuid import UUID
 
 from starlette.requests import Request
-from starlette.routing import compile_path
+from starlette.routing import Match, compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from .._errors import NotCompleted, StoreError
@@ -35,12 +36,13 @@ class IdempotencyMiddleware:
         self.app = app
         self._policy = policy
         self._operations = policy._operations
-        self._routes = None if routes is None else [_compile(route) for route in routes]
+        self._routes = None if routes is None else {route: _compile(route) for route in routes}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "http" and self._covers(scope):
             await self._serve(scope, receive, send)
         elif scope["type"] == "lifespan":
+            self._report_unknown_routes(scope)
             await self.app(scope, partial(self._receive_lifespan, receive), send)
         else:
             await self.app(scope, receive, send)
@@ -51,8 +53,19 @@ class IdempotencyMiddleware:
         # Servers and mounts differ in whether `path` includes `root_path`.
         full, relative = scope["path"], scope["path"].removeprefix(scope.get("root_path", ""))
         return any(
-            method == scope["method"] and (path.match(relative) or path.match(full)) for method, path in self._routes
+            method == scope["method"] and (path.match(relative) or path.match(full))
+            for method, path in self._routes.values()
         )
+
+    def _report_unknown_routes(self, scope: Scope) -> None:
+        """A misspelled route leaves the real one unprotected. Custom converters can mislead this check, so it only logs."""
+        known = getattr(scope.get("app", self.app), "routes", None)
+        for route in self._routes or ():
+            method, _, pattern = route.partition(" ")
+            paths = [re.sub(r"{[^}]*}", sample, pattern) for sample in ("1", str(UUID(int=1)))]
+            probes = [{"type": "http", "method": method, "path": path, "headers": []} for path in paths]
+            if known and not any(each.matches(probe)[0] == Match.FULL for each in known for probe in probes):
+                log.error("The application has no route %r. A misspelled route is not idempotent.", route)
 
     async def _receive_lifespan(self, receive: Receive) -> Message:
         message = await receive()
