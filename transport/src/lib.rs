@@ -1,0 +1,31 @@
+//! Byte streams with optional TLS, for clients and for links between nodes.
+//!
+//! [`Tls`] holds the certificates. [`Stream`] serves a thread, and `AsyncStream` serves a tokio task. Each converts into the
+//! other in the middle of a TLS session, because `IDEMREPL` moves a connection to another thread.
+//!
+//! # Invariants
+//!
+//! * A write counts bytes only when the kernel has their ciphertext. Callers never flush, and their own buffers show what
+//!   is unsent. In return, **the write after a blocked write must begin with the same bytes**.
+//! * A stream without TLS makes the same system calls as its socket.
+//! * The end of the input reads as 0 bytes, with or without `close_notify`. RESP and link frames detect truncation.
+//! * An error's text suits a log line, and never contains key material.
+//!
+//! # Deliberately absent
+//!
+//! Session resumption, revocation lists, the system's trust store, and versions before TLS 1.2.
+
+#![forbid(unsafe_code)]
+
+#[cfg(feature = "tokio")]
+mod async_stream;
+mod certificates;
+mod explain;
+mod session;
+mod stream;
+
+#[cfg(feature = "tokio")]
+pub use async_stream::AsyncStream;
+pub use certificates::{ClientAuth, Tls, TlsFiles};
+pub use explain::looks_like_tls;
+pub use stream::Stream;
