@@ -18,14 +18,14 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use idem_transport::AsyncStream;
 use rustix::process::{Resource, getrlimit};
-use tokio::net::TcpStream;
 
 /// Descriptors reserved for the log, the listener, the runtime and the standard streams. About twenty are in use at a
 /// time. The rest covers inherited descriptors.
 pub const RESERVED: usize = 64;
 
-/// Maximum lingering sockets, and maximum refused sockets. Each stays open for at most half a second.
+/// Maximum lingering sockets, and maximum refused sockets. Each stays open for at most half a second, plus a TLS handshake.
 const CLOSING_MAX: usize = 32;
 
 /// Maximum links above `maxclients` that have not sent their hello. They use [`RESERVED`] descriptors, as all links do.
@@ -103,8 +103,18 @@ impl Drop for Permit {
 /// An open socket with its permit.
 pub struct Socket {
     /// Declared first, so that it closes before the permit is released.
-    pub stream: TcpStream,
+    pub stream: AsyncStream,
     _permit: Permit,
+}
+
+impl Socket {
+    /// Sends `close_notify` and frees the TLS session, if there is one. The socket must not carry replies afterwards.
+    pub fn end_tls(self) -> Socket {
+        Socket {
+            stream: self.stream.end_tls(),
+            ..self
+        }
+    }
 }
 
 /// The permit pools of a shard.
@@ -137,7 +147,7 @@ impl ConnectionLimits {
     ///
     /// # Errors
     /// Returns the stream if `maxclients` is reached.
-    pub fn serve(&self, stream: TcpStream) -> Result<Socket, TcpStream> {
+    pub fn serve(&self, stream: AsyncStream) -> Result<Socket, AsyncStream> {
         match self.served.take() {
             Some(permit) => Ok(Socket {
                 stream,
@@ -148,7 +158,7 @@ impl ConnectionLimits {
     }
 
     /// Takes a permit to send the `maxclients` error. Closes the stream if no permit is free.
-    pub fn refuse(&self, stream: TcpStream) -> Option<Socket> {
+    pub fn refuse(&self, stream: AsyncStream) -> Option<Socket> {
         self.refused.take().map(|permit| Socket {
             stream,
             _permit: permit,

@@ -56,3 +56,4 @@ pub mod startup;
 pub mod stats;
 pub mod stopwatch;
 pub mod time_slice;
+mod unix_socket;

@@ -3,19 +3,23 @@
 //! Startup binds the socket early, so that a port conflict is found before the data directory changes. Listening begins
 //! only after recovery. Until then, the kernel refuses clients instead of leaving them waiting.
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use idem_transport::{AsyncStream, Tls};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UnixListener};
 
-use crate::client::Endpoint;
+use crate::client::{Endpoint, UNIX_ADDRESS};
 use crate::conn;
 use crate::connection_limits;
 use crate::core::Shard;
+use crate::unix_socket::SocketFile;
 
 /// The length of the kernel's accept queue.
 const BACKLOG: i32 = 1024;
@@ -69,15 +73,66 @@ impl Bound {
     }
 }
 
-/// Accepts until the shard stops. Returns the listener if the server restarts, so that new clients wait in its queue.
-pub async fn accept(shard: Rc<Shard>, listener: TcpListener) -> Option<TcpListener> {
+/// A listening socket.
+pub(crate) enum Listener {
+    Tcp(TcpListener, Option<Tls>),
+    Unix {
+        _file: SocketFile,
+        listener: UnixListener,
+    },
+}
+
+impl Listener {
+    /// Starts listening on a bound Unix socket.
+    pub(crate) fn unix(file: SocketFile, socket: Socket) -> io::Result<Listener> {
+        socket.listen(BACKLOG)?;
+        Ok(Listener::Unix {
+            _file: file,
+            listener: UnixListener::from_std(socket.into())?,
+        })
+    }
+
+    fn poll_accept(&self, context: &mut Context<'_>) -> Poll<io::Result<(AsyncStream, SocketAddr)>> {
+        match self {
+            Listener::Tcp(listener, tls) => {
+                let (stream, address) = ready!(listener.poll_accept(context))?;
+                // Both options are optimizations, so a failure does not close the connection.
+                let _ = stream.set_nodelay(true);
+                let keepalive = TcpKeepalive::new()
+                    .with_time(KEEPALIVE_AFTER)
+                    .with_interval(KEEPALIVE_EVERY);
+                let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+                Poll::Ready(Ok((AsyncStream::accept(stream, tls.as_ref())?, address)))
+            }
+            Listener::Unix { listener, .. } => listener
+                .poll_accept(context)
+                .map_ok(|(stream, _)| (stream.into(), UNIX_ADDRESS)),
+        }
+    }
+}
+
+/// Polls the listeners in turn, so that a flood on one does not starve the others.
+fn poll_any(
+    listeners: &mut [Listener],
+    context: &mut Context<'_>,
+) -> Poll<io::Result<(AsyncStream, SocketAddr)>> {
+    listeners.rotate_left(1);
+    listeners
+        .iter()
+        .map(|listener| listener.poll_accept(context))
+        .find(Poll::is_ready)
+        .unwrap_or(Poll::Pending)
+}
+
+/// Accepts until the shard stops. Returns the listeners if the server restarts, so that new clients wait in their queues.
+pub(crate) async fn accept(shard: Rc<Shard>, mut listeners: Vec<Listener>) -> Option<Vec<Listener>> {
     let mut logged_at = None;
     let mut overflow = conn::Overflow::default();
     loop {
         let accepted = tokio::select! {
             biased;
-            () = shard.stop.notified() => return shard.core.borrow().state.replication.restarting.then_some(listener),
-            accepted = listener.accept() => accepted,
+            () = shard.stop.notified() => return shard.core.borrow().state.replication.restarting.then_some(listeners),
+            accepted = poll_fn(|context| poll_any(&mut listeners, context)) => accepted,
         };
         match accepted {
             Ok((stream, address)) => match shard.connection_limits.serve(stream) {
@@ -100,16 +155,10 @@ pub async fn accept(shard: Rc<Shard>, listener: TcpListener) -> Option<TcpListen
 fn admit(shard: &Rc<Shard>, socket: connection_limits::Socket, address: SocketAddr) {
     let mut core = shard.core.borrow_mut();
     core.stats.count_accepted();
-    // Both options are optimizations, so a failure does not close the connection.
-    let _ = socket.stream.set_nodelay(true);
-    let keepalive = TcpKeepalive::new()
-        .with_time(KEEPALIVE_AFTER)
-        .with_interval(KEEPALIVE_EVERY);
-    let _ = SockRef::from(&socket.stream).set_tcp_keepalive(&keepalive);
     let endpoint = Endpoint {
         address,
-        local: socket.stream.local_addr().ok(),
-        descriptor: socket.stream.as_raw_fd(),
+        local: socket.stream.tcp().and_then(|tcp| tcp.local_addr().ok()),
+        descriptor: socket.stream.as_fd().as_raw_fd(),
     };
     let client = core.clients.add(endpoint, Instant::now());
     tokio::task::spawn_local(conn::serve(Rc::clone(shard), socket, client));

@@ -117,6 +117,8 @@ impl Throttle {
 pub enum ClientLine {
     /// The server refused a connection because of `maxclients`.
     Refused,
+    /// A TLS handshake failed.
+    Handshake,
     /// The server closed a client for a protocol error or an oversized command.
     ProtocolError,
     /// The server dropped a client for a buffer limit or a timeout.
@@ -134,8 +136,9 @@ pub enum ClientLine {
 }
 
 impl ClientLine {
-    const ALL: [ClientLine; 8] = [
+    const ALL: [ClientLine; 9] = [
         ClientLine::Refused,
+        ClientLine::Handshake,
         ClientLine::ProtocolError,
         ClientLine::Dropped,
         ClientLine::Http,
@@ -157,6 +160,7 @@ impl ClientLine {
     fn log_suppressed(self, count: u64) {
         match self {
             ClientLine::Refused => tracing::info!("client refused: … {count} more"),
+            ClientLine::Handshake => tracing::warn!("TLS handshake failed: … {count} more"),
             ClientLine::ProtocolError => tracing::info!("closing client: … {count} more"),
             ClientLine::Dropped => tracing::info!("client dropped: … {count} more"),
             ClientLine::Http => tracing::warn!("client dropped for an HTTP request: … {count} more"),
@@ -195,6 +199,13 @@ impl ClientLog {
     pub fn refused(&mut self, address: SocketAddr, maxclients: usize) {
         self.write(ClientLine::Refused, Instant::now(), || {
             tracing::info!(%address, "client refused: maxclients ({maxclients}) are connected");
+        });
+    }
+
+    /// Logs a failed TLS handshake.
+    pub fn handshake_failed(&mut self, client: &Client, error: &std::io::Error) {
+        self.write(ClientLine::Handshake, Instant::now(), || {
+            tracing::warn!(id = client.id, address = %client.address, "TLS handshake failed: {error}");
         });
     }
 

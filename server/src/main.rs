@@ -100,6 +100,7 @@ fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
     Ok(Settings {
         config_file: flags.config().cloned(),
         levels,
+        tls: None,
     })
 }
 
@@ -132,6 +133,7 @@ fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
     Ok(Settings {
         config_file: flags.config().cloned(),
         levels,
+        tls: None,
         sabotage,
     })
 }

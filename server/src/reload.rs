@@ -3,9 +3,19 @@
 //! A separate thread handles the signal, because recovery and a first copy block the shard's runtime.
 
 use std::io;
+use std::sync::OnceLock;
 
+use idem_transport::Tls;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
+
+/// A global, like the signal. The thread starts before the options are read.
+static CERTIFICATES: OnceLock<Tls> = OnceLock::new();
+
+/// Makes SIGHUP reload `tls`. Only the first call has an effect.
+pub(crate) fn register_certificates(tls: Tls) {
+    CERTIFICATES.get_or_init(|| tls);
+}
 
 /// Handles SIGHUP from now until the process exits.
 ///
@@ -25,5 +35,11 @@ pub fn on_sighup() -> io::Result<()> {
 
 /// All work that SIGHUP triggers belongs here. It may block on files without delaying a client.
 fn reload() {
-    tracing::info!("received SIGHUP; the server has nothing to reload and keeps running");
+    match CERTIFICATES.get().map(Tls::reload) {
+        None => tracing::info!("received SIGHUP; the server has nothing to reload and keeps running"),
+        Some(Ok(())) => tracing::info!("received SIGHUP; reloaded the TLS certificates"),
+        Some(Err(error)) => tracing::error!(
+            "received SIGHUP; cannot reload the TLS certificates: {error}. The old ones stay in use"
+        ),
+    }
 }

@@ -1,16 +1,17 @@
 //! Writes to client sockets and closes them.
 //!
 //! Only [`send`] and [`probe`] write to a socket. They take an [`OutputBuffer`], so no byte can bypass the barrier.
+//! With TLS, a byte stays in that buffer until the kernel has its ciphertext.
 
+use std::future::poll_fn;
 use std::io;
 use std::time::Duration;
 
 use idem_protocol::lsn::Lsn;
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
-use socket2::SockRef;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
+use idem_transport::AsyncStream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::connection_limits::Socket;
 use crate::output_buffer::OutputBuffer;
@@ -22,18 +23,24 @@ const LINGER: Duration = Duration::from_millis(500);
 /// Maximum bytes discarded while lingering.
 const LINGER_BYTES_MAX: usize = 4 << 20;
 
+/// The time for a TLS handshake above `maxclients`, where permits are few.
+const SHORT_HANDSHAKE: Duration = Duration::from_secs(1);
+
 /// Writes as many released bytes as the socket accepts, and returns their count.
-pub fn send(stream: &TcpStream, output: &mut OutputBuffer) -> io::Result<usize> {
+pub fn send(stream: &mut AsyncStream, output: &mut OutputBuffer) -> io::Result<usize> {
     send_with(output, |bytes| stream.try_write(bytes))
 }
 
 /// Like [`send`], even if the socket is not reported as writable. Linux reports that only when a third of the send
 /// buffer is free, which can take a slow reader minutes.
-pub fn probe(stream: &TcpStream, output: &mut OutputBuffer) -> io::Result<usize> {
-    send_with(output, |bytes| SockRef::from(stream).send(bytes))
+pub fn probe(stream: &mut AsyncStream, output: &mut OutputBuffer) -> io::Result<usize> {
+    send_with(output, |bytes| stream.force_write(bytes))
 }
 
-fn send_with(output: &mut OutputBuffer, write: impl Fn(&[u8]) -> io::Result<usize>) -> io::Result<usize> {
+fn send_with(
+    output: &mut OutputBuffer,
+    mut write: impl FnMut(&[u8]) -> io::Result<usize>,
+) -> io::Result<usize> {
     let mut sent = 0;
     while !output.sendable().is_empty() {
         match write(output.sendable()) {
@@ -62,19 +69,27 @@ pub fn append_error(output: &mut OutputBuffer, protocol: Protocol, text: &str) {
 }
 
 /// Sends a short reply on a new connection, whose send buffer is still empty.
-pub async fn send_first(stream: &TcpStream, reply: &Reply<'_>) -> io::Result<usize> {
+pub async fn send_first(stream: &mut AsyncStream, reply: &Reply<'_>) -> io::Result<usize> {
     let mut output = OutputBuffer::default();
     append(&mut output, Protocol::Resp2, reply);
     output.release(Lsn::ZERO);
-    stream.writable().await?;
+    poll_fn(|context| stream.poll_write_ready(context)).await?;
     send(stream, &mut output)
 }
 
+/// Completes the TLS handshake of a connection above `maxclients`. Returns true if the stream is usable.
+pub async fn short_handshake(stream: &mut AsyncStream) -> bool {
+    matches!(
+        tokio::time::timeout(SHORT_HANDSHAKE, stream.handshake()).await,
+        Ok(Ok(()))
+    )
+}
+
 /// Sends the `maxclients` error and closes the socket.
-pub async fn refuse(socket: Socket) {
+pub async fn refuse(mut socket: Socket) {
     let error = Reply::error("ERR max number of clients reached");
-    if send_first(&socket.stream, &error).await.is_ok() {
-        linger(socket).await;
+    if short_handshake(&mut socket.stream).await && send_first(&mut socket.stream, &error).await.is_ok() {
+        linger(socket.end_tls()).await;
     }
 }
 
@@ -86,15 +101,12 @@ pub async fn linger(mut socket: Socket) {
         let mut dropped = 0;
         let mut scratch = [0_u8; 4096];
         while dropped < LINGER_BYTES_MAX {
-            stream.readable().await?;
-            match stream.try_read(&mut scratch) {
-                Ok(0) => break,
-                Ok(count) => dropped += count,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error),
+            match stream.read(&mut scratch).await? {
+                0 => break,
+                count => dropped += count,
             }
         }
-        Ok(())
+        io::Result::Ok(())
     };
     // The socket closes next, so errors do not matter.
     let _ = tokio::time::timeout(LINGER, drain).await;

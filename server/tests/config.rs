@@ -44,8 +44,8 @@ fn check_refused(file: Option<&str>, flags: &[&str], words: &[&str]) {
 #[test]
 fn flags() {
     check(None, &[], |_| {});
-    check(None, &["--port", "0"], |o| o.port = 0);
-    check(None, &["--port=65535"], |o| o.port = 65535);
+    check(None, &["--port", "0"], |o| o.port = Some(0));
+    check(None, &["--port=65535"], |o| o.port = Some(65535));
     check(None, &["--bind", "::1"], |o| o.bind = "::1".parse().unwrap());
     check(None, &["--bind", "127.0.0.2"], |o| {
         o.bind = "127.0.0.2".parse().unwrap()
@@ -120,7 +120,7 @@ fn flags() {
     check(None, &["--strict-recovery", "no"], |_| {});
     check(None, &["--strict-recovery", "--port", "1"], |o| {
         o.strict_recovery = true;
-        o.port = 1;
+        o.port = Some(1);
     });
 }
 
@@ -132,12 +132,14 @@ fn file_and_flags() {
         Some("port = 7000\ndir = \"x\"\nappendfsync = \"everysec\"\n"),
         &[],
         |o| {
-            o.port = 7000;
+            o.port = Some(7000);
             o.dir = PathBuf::from("x");
             o.appendfsync = FsyncPolicy::Everysec;
         },
     );
-    check(Some("port = 7000\n"), &["--port", "7001"], |o| o.port = 7001);
+    check(Some("port = 7000\n"), &["--port", "7001"], |o| {
+        o.port = Some(7001)
+    });
     check(Some("strict-recovery = true\nprotected-mode = false"), &[], |o| {
         o.strict_recovery = true;
         o.protected_mode = false;
@@ -294,17 +296,6 @@ fn unsupported_options_name_the_missing_feature() {
             &[name, "this version does not have", ":1:"],
         );
     }
-    for (flag, feature) in [
-        ("--unixsocket", "Unix sockets"),
-        ("--unixsocketperm", "Unix sockets"),
-    ] {
-        check_refused(None, &[flag, "1"], &[flag, feature]);
-    }
-    check_refused(
-        None,
-        &["--tls-port", "1", "2"],
-        &["tls-port", "this version does not have"],
-    );
 }
 
 #[test]

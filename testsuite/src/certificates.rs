@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use idem_transport::{ClientAuth, Tls, TlsFiles};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
+};
 
 /// The expiry of valid certificates in Unix seconds: the start of the year 2100.
 pub const EXPIRES_AT: u64 = 4_102_444_800;
@@ -57,10 +59,18 @@ impl Authority {
     fn sign(&self, name: &str, hosts: Vec<String>, expiry_year: i32) -> Identity {
         let (mut params, key) = request(name, hosts, expiry_year);
         params.use_authority_key_identifier_extension = true;
-        let certificate = params.signed_by(&key, &self.issuer).expect("the parameters are valid");
+        let certificate = params
+            .signed_by(&key, &self.issuer)
+            .expect("the parameters are valid");
         Identity {
-            cert: write(self.ca_file.with_file_name(format!("{name}.crt")), &certificate.pem()),
-            key: write(self.ca_file.with_file_name(format!("{name}.key")), &key.serialize_pem()),
+            cert: write(
+                self.ca_file.with_file_name(format!("{name}.crt")),
+                &certificate.pem(),
+            ),
+            key: write(
+                self.ca_file.with_file_name(format!("{name}.key")),
+                &key.serialize_pem(),
+            ),
             ca: self.ca_file.clone(),
         }
     }
@@ -77,7 +87,11 @@ impl Identity {
 
     /// The paths as the transport's type.
     pub fn files(&self) -> TlsFiles {
-        TlsFiles { cert: Some(self.cert.clone()), key: Some(self.key.clone()), ca: Some(self.ca.clone()) }
+        TlsFiles {
+            cert: Some(self.cert.clone()),
+            key: Some(self.key.clone()),
+            ca: Some(self.ca.clone()),
+        }
     }
 
     /// Loads the files.
@@ -87,14 +101,20 @@ impl Identity {
 }
 
 fn local_hosts() -> Vec<String> {
-    (1..=9).map(|last| format!("127.0.0.{last}")).chain(["localhost", "::1"].map(str::to_owned)).collect()
+    (1..=9)
+        .map(|last| format!("127.0.0.{last}"))
+        .chain(["localhost", "::1"].map(str::to_owned))
+        .collect()
 }
 
 fn request(name: &str, hosts: Vec<String>, expiry_year: i32) -> (CertificateParams, KeyPair) {
     let mut params = CertificateParams::new(hosts).expect("the host names are ASCII");
     params.distinguished_name.push(DnType::CommonName, name);
     params.not_after = date_time_ymd(expiry_year, 1, 1);
-    (params, KeyPair::generate().expect("the system has random numbers"))
+    (
+        params,
+        KeyPair::generate().expect("the system has random numbers"),
+    )
 }
 
 fn write(path: PathBuf, text: &str) -> PathBuf {

@@ -56,7 +56,10 @@ impl AsyncStream {
 
     /// Wraps an accepted socket. [`AsyncStream::handshake`] must follow. Fails if `tls` has no certificate.
     pub fn accept(socket: TcpStream, tls: Option<&Tls>) -> io::Result<AsyncStream> {
-        Ok(AsyncStream::new(socket, tls.map(Tls::server_session).transpose()?))
+        Ok(AsyncStream::new(
+            socket,
+            tls.map(Tls::server_session).transpose()?,
+        ))
     }
 
     /// Completes the TLS handshake, if any. The call has no timeout, and can be cancelled and repeated.
@@ -70,14 +73,20 @@ impl AsyncStream {
     /// Registers `stream` with the current runtime.
     pub fn from_std(stream: Stream) -> io::Result<AsyncStream> {
         stream.socket.set_nonblocking(true)?;
-        Ok(AsyncStream::new(TcpStream::from_std(stream.socket)?, stream.session))
+        Ok(AsyncStream::new(
+            TcpStream::from_std(stream.socket)?,
+            stream.session,
+        ))
     }
 
     /// Detaches the stream from the runtime. It stays non-blocking. Fails for a Unix socket.
     pub fn into_std(self) -> io::Result<Stream> {
         match self.0 {
             Kind::Tcp(socket) => Ok(socket.into_std()?.into()),
-            Kind::Tls(socket, session) => Ok(Stream { socket: socket.into_std()?, session: Some(session) }),
+            Kind::Tls(socket, session) => Ok(Stream {
+                socket: socket.into_std()?,
+                session: Some(session),
+            }),
             Kind::Unix(_) => Err(io::Error::other("a link cannot use a Unix socket")),
         }
     }
@@ -139,9 +148,9 @@ impl AsyncStream {
     pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.0 {
             Kind::Tcp(socket) => socket.try_write(bytes),
-            Kind::Tls(socket, session) => {
-                socket.try_io(tokio::io::Interest::WRITABLE, || session.write(&mut Direct(socket.as_fd()), bytes))
-            }
+            Kind::Tls(socket, session) => socket.try_io(tokio::io::Interest::WRITABLE, || {
+                session.write(&mut Direct(socket.as_fd()), bytes)
+            }),
             Kind::Unix(socket) => socket.try_write(bytes),
         }
     }
@@ -174,12 +183,17 @@ impl AsFd for AsyncStream {
 }
 
 impl AsyncRead for AsyncStream {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         match &mut self.0 {
             Kind::Tcp(socket) => Pin::new(socket).poll_read(context, buffer),
             Kind::Tls(socket, session) => {
                 let socket = &mut Polled(socket, context);
-                to_poll(session.read(socket, buffer.remaining(), |bytes| buffer.put_slice(bytes))).map_ok(drop)
+                to_poll(session.read(socket, buffer.remaining(), |bytes| buffer.put_slice(bytes)))
+                    .map_ok(drop)
             }
             Kind::Unix(socket) => Pin::new(socket).poll_read(context, buffer),
         }
@@ -187,7 +201,11 @@ impl AsyncRead for AsyncStream {
 }
 
 impl AsyncWrite for AsyncStream {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         match &mut self.0 {
             Kind::Tcp(socket) => Pin::new(socket).poll_write(context, bytes),
             Kind::Tls(socket, session) => to_poll(session.write(&mut Polled(socket, context), bytes)),

@@ -101,14 +101,22 @@ impl Tls {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::other(format!("`{host}` is not a valid host name for TLS")))?;
         let config = Arc::clone(&self.loaded().client);
-        Ok(Session::new(ClientConnection::new(config, name).map_err(io::Error::other)?.into()))
+        Ok(Session::new(
+            ClientConnection::new(config, name)
+                .map_err(io::Error::other)?
+                .into(),
+        ))
     }
 
     #[cfg(feature = "tokio")]
     pub(crate) fn server_session(&self) -> io::Result<Box<Session>> {
         let config = self.loaded().server.clone();
         let config = config.ok_or_else(|| io::Error::other("a TLS server needs a certificate"))?;
-        Ok(Session::new(rustls::ServerConnection::new(config).map_err(io::Error::other)?.into()))
+        Ok(Session::new(
+            rustls::ServerConnection::new(config)
+                .map_err(io::Error::other)?
+                .into(),
+        ))
     }
 
     fn loaded(&self) -> MutexGuard<'_, Loaded> {
@@ -119,13 +127,24 @@ impl Tls {
 impl Loaded {
     fn read(files: &TlsFiles, auth: ClientAuth) -> io::Result<Loaded> {
         let provider = Arc::new(ring::default_provider());
-        let roots = Arc::new(files.ca.as_deref().map_or(Ok(RootCertStore::empty()), read_roots)?);
+        let roots = Arc::new(
+            files
+                .ca
+                .as_deref()
+                .map_or(Ok(RootCertStore::empty()), read_roots)?,
+        );
         let identity = match (&files.cert, &files.key) {
             (Some(cert), Some(key)) => Some(read_identity(cert, key, &provider)?),
             (None, None) => None,
-            _ => return Err(io::Error::other("a certificate file and its key file must be given together")),
+            _ => {
+                return Err(io::Error::other(
+                    "a certificate file and its key file must be given together",
+                ));
+            }
         };
-        let expires_at = identity.as_ref().and_then(|identity| expiry(identity.cert.first()?));
+        let expires_at = identity
+            .as_ref()
+            .and_then(|identity| expiry(identity.cert.first()?));
         let identity = identity.map(|identity| Arc::new(SingleCertAndKey::from(identity)));
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
@@ -137,7 +156,9 @@ impl Loaded {
         };
         client.resumption = Resumption::disabled();
         Ok(Loaded {
-            server: identity.map(|identity| server_config(identity, roots, auth, provider)).transpose()?,
+            server: identity
+                .map(|identity| server_config(identity, roots, auth, provider))
+                .transpose()?,
             client: Arc::new(client),
             expires_at,
         })
@@ -163,7 +184,9 @@ fn server_config(
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
-        .with_client_cert_verifier(verifier.map_err(|_| io::Error::other("verifying clients needs a CA file"))?)
+        .with_client_cert_verifier(
+            verifier.map_err(|_| io::Error::other("verifying clients needs a CA file"))?,
+        )
         .with_cert_resolver(identity);
     // A resumed session would skip the check of a client certificate that has expired since.
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -176,7 +199,9 @@ fn expiry(certificate: &CertificateDer<'_>) -> Option<u64> {
     let parsed = ParsedCertificate::try_from(certificate).ok()?;
     let end_of_time = UnixTime::since_unix_epoch(Duration::MAX);
     match verify_server_cert_signed_by_trust_anchor(&parsed, &RootCertStore::empty(), &[], end_of_time, &[]) {
-        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => Some(not_after.as_secs()),
+        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
+            Some(not_after.as_secs())
+        }
         _ => None,
     }
 }
@@ -187,16 +212,26 @@ fn read_identity(cert: &Path, key: &Path, provider: &CryptoProvider) -> io::Resu
     let secret = PrivateKeyDer::from_pem_slice(&read_file(key)?)
         .map_err(|_| file_error(key, "the file has no unencrypted private key in PEM format"))?;
     CertifiedKey::from_der(chain, secret, provider).map_err(|error| match error {
-        Error::InconsistentKeys(_) => file_error(key, format!("the key does not match the certificate {}", cert.display())),
-        Error::InvalidCertificate(error) => file_error(cert, format!("the certificate {}", certificate_problem(&error))),
-        _ => file_error(key, "the key is not RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519"),
+        Error::InconsistentKeys(_) => file_error(
+            key,
+            format!("the key does not match the certificate {}", cert.display()),
+        ),
+        Error::InvalidCertificate(error) => {
+            file_error(cert, format!("the certificate {}", certificate_problem(&error)))
+        }
+        _ => file_error(
+            key,
+            "the key is not RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519",
+        ),
     })
 }
 
 fn read_roots(path: &Path) -> io::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     for certificate in read_certificates(path)? {
-        roots.add(certificate).map_err(|_| file_error(path, "a CA certificate is malformed"))?;
+        roots
+            .add(certificate)
+            .map_err(|_| file_error(path, "a CA certificate is malformed"))?;
     }
     Ok(roots)
 }
@@ -213,7 +248,10 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let metadata = fs::metadata(path).map_err(|error| file_error(path, error))?;
     // Reading a pipe or a device might never finish.
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
-        return Err(file_error(path, format!("not a regular file of at most {FILE_BYTES_MAX} bytes")));
+        return Err(file_error(
+            path,
+            format!("not a regular file of at most {FILE_BYTES_MAX} bytes"),
+        ));
     }
     fs::read(path).map_err(|error| file_error(path, error))
 }

@@ -17,11 +17,17 @@ pub(crate) fn is_plaintext(error: &Error) -> bool {
 /// `peer` is "client" or "server".
 pub(crate) fn session_error(error: &Error, peer: &str) -> io::Error {
     let text = match error {
-        _ if is_plaintext(error) => format!("the {peer} does not use TLS on this port; check the port and the TLS settings"),
+        _ if is_plaintext(error) => {
+            format!("the {peer} does not use TLS on this port; check the port and the TLS settings")
+        }
         Error::NoCertificatesPresented => format!("the {peer} sent no certificate, but one is required"),
-        Error::InvalidCertificate(error) => format!("the {peer}'s certificate {}", certificate_problem(error)),
+        Error::InvalidCertificate(error) => {
+            format!("the {peer}'s certificate {}", certificate_problem(error))
+        }
         Error::AlertReceived(alert) => format!("the {peer} {}", alert_meaning(*alert)),
-        Error::PeerIncompatible(detail) => format!("the {peer} offers no supported TLS version or cipher ({detail:?})"),
+        Error::PeerIncompatible(detail) => {
+            format!("the {peer} offers no supported TLS version or cipher ({detail:?})")
+        }
         _ => format!("the TLS session with the {peer} failed: {error}"),
     };
     io::Error::new(io::ErrorKind::InvalidData, text)
@@ -34,14 +40,21 @@ pub(crate) fn certificate_problem(error: &CertificateError) -> String {
         E::NotValidYet | E::NotValidYetContext { .. } => "is not valid yet; check the clocks",
         E::UnknownIssuer | E::BadSignature => "is not signed by a trusted CA; check the CA file",
         E::NotValidForNameContext { expected, .. } => {
-            return format!("is not valid for {}; add that name to its subjectAltName", expected.to_str());
+            return format!(
+                "is not valid for {}; add that name to its subjectAltName",
+                expected.to_str()
+            );
         }
-        E::InvalidPurpose | E::InvalidPurposeContext { .. } => "does not allow this use; check its extendedKeyUsage",
+        E::InvalidPurpose | E::InvalidPurposeContext { .. } => {
+            "does not allow this use; check its extendedKeyUsage"
+        }
         // rustls has no variants for these two common results of openssl's defaults.
         _ if error.to_string().contains("UnsupportedCertVersion") => {
             "is not X.509 version 3; issue it with an extension such as subjectAltName"
         }
-        _ if error.to_string().contains("CaUsedAsEndEntity") => "is a CA certificate; issue one with CA:FALSE",
+        _ if error.to_string().contains("CaUsedAsEndEntity") => {
+            "is a CA certificate; issue one with CA:FALSE"
+        }
         _ => return format!("is invalid ({error})"),
     }
     .to_owned()

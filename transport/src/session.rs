@@ -28,7 +28,12 @@ impl Session {
     /// The box keeps streams without TLS small.
     pub(crate) fn new(mut connection: Connection) -> Box<Session> {
         connection.set_buffer_limit(None);
-        Box::new(Session { connection, unreported_bytes: 0, plaintext_bytes: 0, is_closed: false })
+        Box::new(Session {
+            connection,
+            unreported_bytes: 0,
+            plaintext_bytes: 0,
+            is_closed: false,
+        })
     }
 
     pub(crate) fn handshake(&mut self, socket: &mut (impl Read + Write)) -> io::Result<()> {
@@ -38,8 +43,17 @@ impl Session {
                 return Ok(());
             }
             if self.receive(socket)? == 0 {
-                let text = format!("the {} closed the connection during the TLS handshake", self.peer());
-                return Err(io::Error::new(ErrorKind::UnexpectedEof, text));
+                let text = format!(
+                    "the {} closed the connection during the TLS handshake",
+                    self.peer()
+                );
+                // Some libraries reject a certificate without an alert.
+                let kind = if self.awaits_hello() {
+                    ErrorKind::UnexpectedEof
+                } else {
+                    ErrorKind::InvalidData
+                };
+                return Err(io::Error::new(kind, text));
             }
         }
     }
@@ -70,7 +84,10 @@ impl Session {
         while left > 0 {
             let chunk = reader.fill_buf()?;
             let length = chunk.len().min(left);
-            assert!(length > 0, "the session holds the plaintext that it has announced");
+            assert!(
+                length > 0,
+                "the session holds the plaintext that it has announced"
+            );
             sink(&chunk[..length]);
             reader.consume(length);
             left -= length;
@@ -82,9 +99,14 @@ impl Session {
     /// After `WouldBlock`, the next `bytes` must begin with the current ones.
     pub(crate) fn write(&mut self, socket: &mut impl Write, bytes: &[u8]) -> io::Result<usize> {
         if self.unreported_bytes == 0 {
-            self.unreported_bytes = self.connection.writer().write(&bytes[..bytes.len().min(WRITE_BYTES_MAX)])?;
+            self.unreported_bytes = self
+                .connection
+                .writer()
+                .write(&bytes[..bytes.len().min(WRITE_BYTES_MAX)])?;
         } else if bytes.len() < self.unreported_bytes {
-            return Err(io::Error::other("a blocked TLS write was retried with fewer bytes"));
+            return Err(io::Error::other(
+                "a blocked TLS write was retried with fewer bytes",
+            ));
         }
         self.flush(socket)?;
         Ok(std::mem::take(&mut self.unreported_bytes))
@@ -120,15 +142,18 @@ impl Session {
             Err(error) => error,
         };
         if !std::mem::replace(&mut self.is_closed, true) {
-            let awaits_hello = matches!(&self.connection, Connection::Server(server) if server.protocol_version().is_none());
             // The other side gets the reason if the socket has room for it.
-            let _ = if awaits_hello && is_plaintext(&error) {
+            let _ = if self.awaits_hello() && is_plaintext(&error) {
                 socket.write_all(TLS_REQUIRED)
             } else {
                 self.flush(socket)
             };
         }
         Err(session_error(&error, self.peer()))
+    }
+
+    fn awaits_hello(&self) -> bool {
+        matches!(&self.connection, Connection::Server(server) if server.protocol_version().is_none())
     }
 
     fn peer(&self) -> &'static str {

@@ -21,7 +21,10 @@ pub struct Stream {
 
 impl From<TcpStream> for Stream {
     fn from(socket: TcpStream) -> Stream {
-        Stream { socket, session: None }
+        Stream {
+            socket,
+            session: None,
+        }
     }
 }
 
@@ -30,7 +33,12 @@ impl Stream {
     ///
     /// # Errors
     /// The handshake fails or exceeds `timeout`. In TLS 1.3, only the first read reports a rejected client certificate.
-    pub fn connect(mut socket: TcpStream, tls: Option<&Tls>, host: &str, timeout: Duration) -> io::Result<Stream> {
+    pub fn connect(
+        mut socket: TcpStream,
+        tls: Option<&Tls>,
+        host: &str,
+        timeout: Duration,
+    ) -> io::Result<Stream> {
         let Some(tls) = tls else {
             return Ok(socket.into());
         };
@@ -44,14 +52,24 @@ impl Stream {
             let Some(left) = timeout.checked_sub(began.elapsed()) else {
                 return Err(io::Error::new(ErrorKind::TimedOut, "the TLS handshake timed out"));
             };
-            let interest = if session.wants_write() { PollFlags::OUT } else { PollFlags::IN };
-            match poll(&mut [PollFd::new(&socket, interest)], Timespec::try_from(left).ok().as_ref()) {
+            let interest = if session.wants_write() {
+                PollFlags::OUT
+            } else {
+                PollFlags::IN
+            };
+            match poll(
+                &mut [PollFd::new(&socket, interest)],
+                Timespec::try_from(left).ok().as_ref(),
+            ) {
                 Ok(_) | Err(Errno::INTR) => {}
                 Err(errno) => return Err(errno.into()),
             }
         }
         socket.set_nonblocking(false)?;
-        Ok(Stream { socket, session: Some(session) })
+        Ok(Stream {
+            socket,
+            session: Some(session),
+        })
     }
 
     /// The socket, for its options and addresses.
@@ -74,7 +92,9 @@ impl Stream {
 
     /// Whether a read succeeds without the socket. The caller must check this before it polls for input.
     pub fn has_buffered_input(&self) -> bool {
-        self.session.as_ref().is_some_and(|session| session.has_buffered_input())
+        self.session
+            .as_ref()
+            .is_some_and(|session| session.has_buffered_input())
     }
 
     /// Like [`Read::read`], into the spare capacity of `buffer`.
@@ -88,7 +108,9 @@ impl Stream {
 
     /// Sends `close_notify` if the stream has TLS. The stream can still be read.
     pub fn notify_close(&mut self) -> io::Result<()> {
-        self.session.as_mut().map_or(Ok(()), |session| session.close(&mut Direct(self.socket.as_fd())))
+        self.session
+            .as_mut()
+            .map_or(Ok(()), |session| session.close(&mut Direct(self.socket.as_fd())))
     }
 }
 

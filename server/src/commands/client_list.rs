@@ -15,7 +15,7 @@ use idem_protocol::resp::encode::Reply;
 use super::action::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
-use crate::client::{Client, DropReason};
+use crate::client::{Client, DropReason, UNIX_ADDRESS};
 
 /// The only user.
 const USER: &str = "default";
@@ -188,6 +188,7 @@ fn flags(client: &Client, session: &Session) -> String {
         (Kind::of(client) == Kind::PubSub, 'P'),
         (session.queued().is_some(), 'x'),
         (client.waits_for_log.get() || client.paused.get(), 'b'),
+        (client.address == UNIX_ADDRESS, 'U'),
         (client.no_evict.get(), 'e'),
         (session.no_touch, 'T'),
     ];

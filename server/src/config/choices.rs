@@ -19,6 +19,7 @@ pub fn choices(row: &OptionRow) -> &'static [&'static str] {
             "volatile-random",
         ],
         "log-level" => &["error", "warn", "info", "debug", "trace"],
+        "tls-auth-clients" => &["yes", "no", "optional"],
         "log-format" => &["text", "json"],
         "enable-debug-command" => &["no", "local", "yes"],
         _ if row.kind == Kind::Switch => &["yes", "no"],

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use idem_protocol::command::errors::Text;
+use idem_transport::Tls;
 
 use super::changes::Changes;
 use super::error::ConfigError;
@@ -62,6 +63,7 @@ pub struct Configuration {
     /// The options set since startup.
     changed: BTreeSet<&'static str>,
     is_cluster_node: bool,
+    tls: Option<Tls>,
 }
 
 impl Configuration {
@@ -75,7 +77,24 @@ impl Configuration {
             file,
             changed: BTreeSet::new(),
             is_cluster_node: false,
+            tls: None,
         }
+    }
+
+    /// Adds the certificates that the options name.
+    #[must_use]
+    pub fn with_tls(self, tls: Option<Tls>) -> Configuration {
+        Configuration { tls, ..self }
+    }
+
+    /// The certificates, if the server uses TLS.
+    pub fn tls(&self) -> Option<&Tls> {
+        self.tls.as_ref()
+    }
+
+    /// The certificates for connections to other nodes, with `tls-replication`.
+    pub fn link_tls(&self) -> Option<Tls> {
+        self.tls.clone().filter(|_| self.options.tls_replication)
     }
 
     /// Makes CONFIG SET reject the values that a cluster does not allow.

@@ -17,6 +17,7 @@ pub mod size;
 pub mod table;
 pub mod unsupported;
 mod validate;
+mod validate_tls;
 mod values;
 
 pub use changes::Changes;

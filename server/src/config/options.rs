@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use idem_engine::{Durability, EvictionPolicy, MemoryLimit};
 use idem_replica::Address;
+use idem_transport::{ClientAuth, TlsFiles};
 
 use crate::monitoring::Thresholds;
 use idem_wal::thread::Policy;
@@ -93,8 +94,20 @@ pub enum LogFormat {
 pub struct Options {
     /// Address to listen on.
     pub bind: IpAddr,
-    /// Port to listen on; 0 = any free port, printed in the ready line.
-    pub port: u16,
+    /// Plaintext port; `None` = off; 0 = any free port, printed in the ready line.
+    pub port: Option<u16>,
+    /// TLS port, with the same special values as `port`.
+    pub tls_port: Option<u16>,
+    /// The certificate, key and CA files.
+    pub tls_files: TlsFiles,
+    /// Whether TLS clients need a certificate.
+    pub tls_auth_clients: ClientAuth,
+    /// Connections to other nodes use TLS.
+    pub tls_replication: bool,
+    /// The path of the Unix socket.
+    pub unixsocket: Option<PathBuf>,
+    /// The permission bits of the Unix socket.
+    pub unixsocket_mode: u32,
     /// Data directory.
     pub dir: PathBuf,
     /// When the log is synced.
@@ -173,7 +186,13 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             bind: IpAddr::from([127, 0, 0, 1]),
-            port: 6379,
+            port: Some(6379),
+            tls_port: None,
+            tls_files: TlsFiles::default(),
+            tls_auth_clients: ClientAuth::Required,
+            tls_replication: false,
+            unixsocket: None,
+            unixsocket_mode: 0o700,
             dir: PathBuf::from("./idem-data"),
             appendfsync: FsyncPolicy::Always,
             replicaof: None,
@@ -219,8 +238,22 @@ impl Options {
     pub fn cluster_address(&self) -> Address {
         self.announce.clone().unwrap_or_else(|| Address {
             host: self.bind.to_string(),
-            port: self.port,
+            port: self
+                .tls_port
+                .filter(|_| self.tls_replication || self.port.is_none())
+                .or(self.port)
+                .unwrap_or(0),
         })
+    }
+
+    /// Whether the server needs its certificate files.
+    pub fn uses_tls(&self) -> bool {
+        self.tls_port.is_some() || self.tls_replication
+    }
+
+    /// Whether every TCP client must present a certificate. Encryption alone keeps no client out.
+    pub fn requires_client_certificates(&self) -> bool {
+        self.port.is_none() && self.tls_auth_clients == ClientAuth::Required
     }
 
     /// The settings of the slow log and the latency monitor.

@@ -9,14 +9,6 @@ pub const UNSUPPORTED: &[(&str, &str)] = &[
     ("users-file", "users"),
     ("requirepass", "users"),
     ("aclfile", "users"),
-    ("tls-port", "TLS"),
-    ("tls-cert-file", "TLS"),
-    ("tls-key-file", "TLS"),
-    ("tls-ca-cert-file", "TLS"),
-    ("tls-auth-clients", "TLS"),
-    ("tls-replication", "TLS"),
-    ("unixsocket", "Unix sockets"),
-    ("unixsocketperm", "Unix sockets"),
 ];
 
 /// The feature that the option `name` needs, if the option is unsupported.

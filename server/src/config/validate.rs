@@ -5,12 +5,14 @@ use idem_engine::EvictionPolicy;
 use super::error::ConfigError;
 use super::options::{FsyncPolicy, Options};
 use super::size::format_size;
+use super::validate_tls;
 
 /// Checks that the options do not contradict each other.
 ///
 /// # Errors
 /// The message names the conflicting options.
 pub fn check(options: &Options) -> Result<(), ConfigError> {
+    validate_tls::check(options)?;
     if options.proto_max_bulk_len > options.client_query_buffer_limit {
         return Err(ConfigError::new(format!(
             "proto-max-bulk-len ({}) is above client-query-buffer-limit ({}); lower the first or raise the second",
@@ -18,7 +20,7 @@ pub fn check(options: &Options) -> Result<(), ConfigError> {
             format_bytes(options.client_query_buffer_limit),
         )));
     }
-    if options.protected_mode && !options.bind.is_loopback() {
+    if options.protected_mode && !options.bind.is_loopback() && !options.requires_client_certificates() {
         return Err(ConfigError::new(format!(
             "bind ({}): other machines could reach this server, and this version has no authentication or TLS. Bind to a \
              loopback address, or pass --protected-mode no if the network is trusted",
@@ -41,7 +43,7 @@ pub fn check(options: &Options) -> Result<(), ConfigError> {
 
 fn check_metrics_port(options: &Options) -> Result<(), ConfigError> {
     let problem = match options.metrics_port {
-        Some(port) if port != 0 && port == options.port => {
+        Some(port) if port != 0 && [options.port, options.tls_port].contains(&Some(port)) => {
             "metrics-port is also a port for clients; choose another one"
         }
         _ => return Ok(()),
@@ -78,6 +80,10 @@ pub fn check_cluster_node(options: &Options) -> Result<(), ConfigError> {
         "appendfsync must be always on a cluster node, because other values can lose acknowledged writes"
     } else if options.replicaof.is_some() {
         "replicaof is not allowed on a cluster node, because the cluster chooses the primary; remove the option"
+    } else if options.port.is_none() && !options.tls_replication {
+        "a cluster node with port off needs tls-replication, because the nodes connect to each other's TLS ports"
+    } else if options.tls_port.is_none() && options.tls_replication {
+        "a cluster node with tls-replication needs tls-port, because the other nodes connect to it with TLS"
     } else {
         return Ok(());
     };
@@ -86,7 +92,7 @@ pub fn check_cluster_node(options: &Options) -> Result<(), ConfigError> {
 
 /// Log messages for settings that are valid but probably unintended.
 pub fn warnings(options: &Options) -> Vec<String> {
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(validate_tls::warning(options).map(str::to_owned));
     let longest = options
         .client_output_buffer_limit
         .max(options.client_query_buffer_limit);
@@ -124,7 +130,7 @@ pub fn warnings(options: &Options) -> Vec<String> {
     if options.idem_evictable && !evicts && options.maxmemory != 0 {
         warnings.push("idem-evictable has no effect with maxmemory-policy noeviction".to_owned());
     }
-    if !options.bind.is_loopback() {
+    if !options.bind.is_loopback() && !options.requires_client_certificates() {
         warnings.push(format!(
             "listening on {} with protected mode off: any client that reaches this port can read and change all data",
             options.bind

@@ -45,6 +45,21 @@ where
     }
 }
 
+pub(super) fn set_port(target: &mut Option<u16>, text: &str) -> Result<(), String> {
+    *target = if text == "off" {
+        None
+    } else {
+        let mut port = 0;
+        set_number(&mut port, text, 0, u16::MAX).map_err(|error| format!("{error}, or off"))?;
+        Some(port)
+    };
+    Ok(())
+}
+
+pub(super) fn format_port(port: Option<u16>) -> String {
+    port.map_or("off".to_owned(), |port| port.to_string())
+}
+
 pub(super) fn set_size<T: TryFrom<u64>>(
     target: &mut T,
     text: &str,

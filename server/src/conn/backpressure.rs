@@ -12,7 +12,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use tokio::net::TcpStream;
+use idem_transport::AsyncStream;
 
 use super::limits::ClientLimits;
 use crate::client::FULL_AFTER;
@@ -47,7 +47,7 @@ impl Backpressure {
     /// Sends released replies and returns their size. Reads the clock only if the socket is full.
     pub(super) fn send(
         &mut self,
-        stream: &TcpStream,
+        stream: &mut AsyncStream,
         output: &mut OutputBuffer,
         limits: &ClientLimits,
     ) -> io::Result<usize> {

@@ -124,6 +124,13 @@ impl Connection {
 
     /// Decodes the next command and returns its length. The command stays in the query buffer.
     fn decode_command(&mut self, core: &mut Core) -> Result<usize, Stopped> {
+        // The decoder would wait for the end of a line, and the client for the server's hello.
+        if idem_transport::looks_like_tls(self.input.bytes()) && self.output.position() == 0 {
+            return Err(self.protocol_error(
+                core,
+                "Protocol error: the client uses TLS on a plaintext port; connect to tls-port",
+            ));
+        }
         while self.input.bytes().len() >= self.input_needed {
             match self.decoder.step(self.input.bytes(), &self.limits.decoder) {
                 Step::Command { consumed } => return Ok(consumed),

@@ -4,8 +4,8 @@ use std::rc::Weak;
 use std::time::Duration;
 
 use idem_protocol::repl::{self, Hello, Message};
+use idem_transport::AsyncStream;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::connection_limits::Socket;
@@ -31,13 +31,19 @@ pub(super) async fn start(shard: Weak<Shard>, mut socket: Socket, mut input: Vec
         };
         peer = Some(hello);
     }
-    if let (Some(shard), Ok(stream)) = (shard.upgrade(), socket.stream.into_std()) {
+    if let (Some(shard), Ok(stream)) = (
+        shard.upgrade(),
+        socket
+            .stream
+            .into_std()
+            .and_then(idem_transport::Stream::into_plain),
+    ) {
         shard.core.borrow_mut().accept_link(stream, input, peer.as_ref());
     }
 }
 
 /// Reads until `input` begins with a whole hello.
-async fn peek_hello(stream: &mut TcpStream, input: &mut Vec<u8>) -> Option<Hello> {
+async fn peek_hello(stream: &mut AsyncStream, input: &mut Vec<u8>) -> Option<Hello> {
     while input.len() <= HELLO_BYTES_MAX {
         match repl::decode(input).ok()? {
             Some((Message::Hello(hello), _)) => return Some(hello),

@@ -20,6 +20,7 @@ mod limits;
 mod link;
 mod overflow;
 mod replicas;
+mod tls;
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -151,6 +152,7 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
     } = connection;
     // Free the buffers before lingering, because they no longer count toward the limit.
     drop((input, decoder, output));
+    let socket = socket.end_tls();
     if lingers && let Some(socket) = shard.connection_limits.linger(socket) {
         // A lingering socket does not count toward `maxclients`. Without a permit, it closes immediately.
         socket::linger(socket).await;
@@ -160,6 +162,9 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
 impl Connection {
     /// Runs until the connection ends. Returns the reason if the server dropped the client.
     async fn run(&mut self) -> io::Result<Option<DropReason>> {
+        if self.socket.stream.is_tls() && !Box::pin(self.handshake()).await? {
+            return Ok(self.client.dropped());
+        }
         loop {
             if let Some(reason) = self.client.dropped() {
                 return Ok(Some(reason));
@@ -270,7 +275,7 @@ impl Connection {
         }
         let sent = self
             .backpressure
-            .send(&self.socket.stream, &mut self.output, &self.limits)?;
+            .send(&mut self.socket.stream, &mut self.output, &self.limits)?;
         if sent > 0 {
             self.client.note_stuck(false);
             add(&self.shard.traffic.output, sent);
@@ -288,7 +293,8 @@ impl Connection {
             self.decoder.step(&[], &self.limits.decoder);
         }
         let kept = self.client.session.borrow().memory_bytes()
-            + self.client.state.borrow().subscriber.memory_bytes();
+            + self.client.state.borrow().subscriber.memory_bytes()
+            + self.socket.stream.buffered_bytes();
         let waiting = self.client.messages.bytes();
         self.client
             .note_sizes(self.input.bytes().len(), self.output.unsent_bytes() + waiting);
@@ -350,8 +356,7 @@ impl Connection {
     /// Reads the input that had arrived when shutdown began. Those commands are answered; later ones are not.
     async fn read_in_flight(&mut self) -> io::Result<()> {
         if self.arrived.is_none() {
-            let bytes = rustix::io::ioctl_fionread(&self.socket.stream)?;
-            self.arrived = Some(usize::try_from(bytes).unwrap_or(usize::MAX));
+            self.arrived = Some(self.socket.stream.arrived_bytes()?);
         }
         let left = self.arrived.unwrap_or(0);
         if left == 0 {
@@ -360,7 +365,7 @@ impl Connection {
         let before = self.input.bytes().len();
         self.read().await?;
         let count = self.input.bytes().len() - before;
-        // An empty read means that the kernel reported more than it delivers.
+        // An empty read means that the count was too high, as it is with TLS.
         self.arrived = Some(if count == 0 { 0 } else { left.saturating_sub(count) });
         if self.slice.has_read_enough() {
             self.yield_now().await;

@@ -9,8 +9,8 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use idem_protocol::resp::encode::Reply;
+use idem_transport::AsyncStream;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::timeout;
@@ -34,7 +34,7 @@ pub(crate) struct Overflow(VecDeque<(oneshot::Sender<()>, JoinHandle<()>)>);
 
 impl Overflow {
     /// Refuses the connection, unless it is a link to a cluster node. Never waits for a socket.
-    pub(crate) async fn handle(&mut self, shard: &Rc<Shard>, stream: TcpStream, address: SocketAddr) {
+    pub(crate) async fn handle(&mut self, shard: &Rc<Shard>, stream: AsyncStream, address: SocketAddr) {
         let limits = &shard.connection_limits;
         if shard.core.borrow().state.replication.cluster.is_none() {
             count_refusal(shard, address);
@@ -75,9 +75,13 @@ async fn screen(
     address: SocketAddr,
     mut evicted: oneshot::Receiver<()>,
 ) {
+    let request = async {
+        socket::short_handshake(&mut socket.stream).await
+            && timeout(REQUEST_TIMEOUT, read_link_request(&mut socket.stream)).await == Ok(true)
+    };
     let is_link = tokio::select! {
         biased;
-        result = timeout(REQUEST_TIMEOUT, read_link_request(&mut socket.stream)) => result == Ok(true),
+        is_link = request => is_link,
         _ = &mut evicted => false,
     };
     if !is_link {
@@ -88,14 +92,12 @@ async fn screen(
             () = std::future::ready(()), if evicted.is_terminated() => {}
             _ = evicted => {}
         }
-    } else if let Some(socket) = shard
+    } else if let Some(mut socket) = shard
         .upgrade()
         .and_then(|shard| shard.connection_limits.handshake(socket))
     {
         spawn_local(timeout(HELLO_TIMEOUT, async move {
-            if socket.stream.set_nodelay(true).is_ok()
-                && socket::send_first(&socket.stream, &Reply::Ok).await.is_ok()
-            {
+            if socket::send_first(&mut socket.stream, &Reply::Ok).await.is_ok() {
                 link::start(shard, socket, Vec::new()).await;
             }
         }));
@@ -103,7 +105,7 @@ async fn screen(
 }
 
 /// Reads until the input equals [`LINK_REQUEST`] or differs from it.
-async fn read_link_request(stream: &mut TcpStream) -> bool {
+async fn read_link_request(stream: &mut AsyncStream) -> bool {
     let (mut input, mut length) = ([0; LINK_REQUEST.len()], 0);
     while length < input.len() && LINK_REQUEST.starts_with(&input[..length]) {
         match stream.read(&mut input[length..]).await {

@@ -18,6 +18,7 @@ mod ready;
 mod recover;
 mod settings;
 mod shard;
+mod sockets;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -31,12 +32,13 @@ pub use self::ready::Ready;
 pub use self::settings::Sabotage;
 pub use self::settings::Settings;
 use self::shard::Process;
+use self::sockets::Sockets;
 use crate::config::{Configuration, Options};
 use crate::core::CoreLoop;
 use crate::descriptors::clients_allowed;
 use crate::entropy::random;
 use crate::exit::Exit;
-use crate::listener::{self, Bound};
+use crate::listener;
 use crate::liveness::Liveness;
 use crate::metrics::{MetricsPort, Phase};
 use crate::replication::Replication;
@@ -49,34 +51,33 @@ use crate::stats::run_id;
 /// Returns the error of the first start step that fails.
 pub async fn run(
     mut options: Options,
-    settings: Settings,
+    mut settings: Settings,
     on_ready: impl FnOnce(&Ready),
 ) -> Result<Exit, StartError> {
     options.maxclients = clients_allowed(&options);
+    settings.tls = sockets::load_tls(&options)?;
     let liveness = Liveness::default();
     let (lock, (bound, metrics), existed) = lock_and_bind(&options, || {
-        let bound = bind(SocketAddr::new(options.bind, options.port))?;
+        let bound = Sockets::bind(&options)?;
         Ok((bound, open_metrics(&options, &liveness)?))
     })?;
-    let address = bound
-        .address()
-        .map_err(|error| StartError::failure(format!("cannot read the listening address: {error}")))?;
+    let addresses = bound.addresses();
+    let address = addresses.for_links(&options);
     let signals = Signals::register().map_err(StartError::signals)?;
-    let config = Configuration::new(options, settings.config_file.clone());
+    let config = Configuration::new(options, settings.config_file.clone()).with_tls(settings.tls.clone());
     let mut process = Process {
         settings,
         lock,
         existed,
         address,
+        addresses,
         run_id: run_id(&random()),
         liveness,
         metrics,
         cluster: None,
     };
     let (mut core_loop, mut ready) = process.start_shard(config, signals)?;
-    let mut listener = bound
-        .listen()
-        .map_err(|error| StartError::failure(format!("cannot listen on {address}: {error}")))?;
+    let mut listener = bound.listen(process.settings.tls.as_ref())?;
     on_ready(&ready);
     loop {
         let shard = Rc::clone(&core_loop.shard);
@@ -160,14 +161,4 @@ fn lock_and_bind<T>(
     // Binding comes first so that a port in use leaves no empty directory behind.
     directory::create(&options.dir)?;
     Ok((directory::lock(&options.dir)?, bound, false))
-}
-
-fn bind(address: SocketAddr) -> Result<Bound, StartError> {
-    listener::bind(address).map_err(|error| {
-        let hint = match error.kind() {
-            std::io::ErrorKind::AddrInUse => "; choose another with --port, or any free port with --port 0",
-            _ => "",
-        };
-        StartError::failure(format!("cannot listen on {address}: {error}{hint}"))
-    })
 }

@@ -1,6 +1,7 @@
 //! The ready line.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use idem_protocol::{Epoch, Lsn};
@@ -8,8 +9,12 @@ use idem_protocol::{Epoch, Lsn};
 /// The line that the server prints on stdout when it accepts connections.
 #[derive(Clone, Debug)]
 pub struct Ready {
-    /// The listening address.
+    /// The plaintext address, or the TLS address with `port off`.
     pub address: SocketAddr,
+    /// The TLS address.
+    pub tls: Option<SocketAddr>,
+    /// The path of the Unix socket.
+    pub unixsocket: Option<PathBuf>,
     /// `primary`, `replica` or `witness`. A data node of a cluster always starts as a replica.
     pub role: &'static str,
     /// The epoch of the last EpochStart.
@@ -30,6 +35,8 @@ impl std::fmt::Display for Ready {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Ready {
             address,
+            tls,
+            unixsocket,
             role,
             epoch,
             lsn,
@@ -46,6 +53,12 @@ impl std::fmt::Display for Ready {
         )?;
         if let Some(address) = metrics {
             write!(out, " metrics={address}")?;
+        }
+        if let Some(address) = tls {
+            write!(out, " tls={address}")?;
+        }
+        if let Some(path) = unixsocket {
+            write!(out, " unixsocket={}", path.display())?;
         }
         // The directory comes last because it may contain spaces.
         write!(out, " dir={dir}")

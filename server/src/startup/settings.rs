@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 
+use idem_transport::Tls;
+
+use crate::config::Options;
 use crate::logging::Levels;
 
 /// The bugs that a test build injects. The default injects no bug.
@@ -25,7 +28,16 @@ pub struct Settings {
     pub config_file: Option<PathBuf>,
     /// The handle that CONFIG SET log-level uses.
     pub levels: Levels,
+    /// The certificates. The start loads them if the options need them.
+    pub tls: Option<Tls>,
     /// The injected bugs of a test build.
     #[cfg(feature = "sabotage")]
     pub sabotage: Sabotage,
+}
+
+impl Settings {
+    /// The certificates for connections to other nodes, with `tls-replication`.
+    pub fn link_tls(&self, options: &Options) -> Option<Tls> {
+        self.tls.clone().filter(|_| options.tls_replication)
+    }
 }

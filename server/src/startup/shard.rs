@@ -16,6 +16,7 @@ use super::cluster::{self, ClusterNode, Start};
 use super::error::StartError;
 use super::ready::Ready;
 use super::settings::Settings;
+use super::sockets::Addresses;
 use super::{copy, directory, recover};
 use crate::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
 use crate::config::{Configuration, Options};
@@ -37,7 +38,9 @@ pub(super) struct Process {
     pub(super) lock: DirLock,
     /// The data directory existed before this process.
     pub(super) existed: bool,
+    /// The address that other nodes connect to.
     pub(super) address: SocketAddr,
+    pub(super) addresses: Addresses,
     pub(super) run_id: String,
     pub(super) liveness: Liveness,
     pub(super) metrics: Option<MetricsPort>,
@@ -104,7 +107,9 @@ impl Process {
             None => self.take_role(&mut core, replication),
         };
         let ready = Ready {
-            address: self.address,
+            address: self.addresses.first(),
+            tls: self.addresses.tls,
+            unixsocket: options.unixsocket.clone(),
             role,
             epoch: opened.epoch,
             lsn: opened.end_lsn,

@@ -2,10 +2,14 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
+use idem_transport::{Stream, Tls};
 
 use crate::wait::TIMEOUT;
 
@@ -29,7 +33,7 @@ pub enum ClientError {
 /// One connection.
 #[derive(Debug)]
 pub struct Client {
-    stream: TcpStream,
+    stream: Stream,
     decoder: ReplyDecoder,
     timeout: Duration,
 }
@@ -37,13 +41,29 @@ pub struct Client {
 impl Client {
     /// Connects. The connect and each reply time out after [`TIMEOUT`].
     pub fn connect(address: SocketAddr) -> io::Result<Client> {
+        Client::connect_with(address, None)
+    }
+
+    /// Like [`Client::connect`], with optional TLS.
+    pub fn connect_with(address: SocketAddr, tls: Option<&Tls>) -> io::Result<Client> {
         let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
         stream.set_nodelay(true)?;
-        Ok(Client {
+        Stream::connect(stream, tls, &address.ip().to_string(), TIMEOUT).map(Client::new)
+    }
+
+    /// Connects to a Unix socket.
+    pub fn connect_unix(path: &Path) -> io::Result<Client> {
+        // The client uses only the system calls that all stream sockets have.
+        let socket = TcpStream::from(OwnedFd::from(UnixStream::connect(path)?));
+        Ok(Client::new(socket.into()))
+    }
+
+    fn new(stream: Stream) -> Client {
+        Client {
             stream,
             decoder: ReplyDecoder::new(),
             timeout: TIMEOUT,
-        })
+        }
     }
 
     /// Sets the timeout of [`Client::receive`].
@@ -96,6 +116,7 @@ impl Client {
                 return Err(ClientError::Timeout);
             }
             self.stream
+                .socket()
                 .set_read_timeout(Some(left))
                 .map_err(ClientError::Io)?;
             match self.stream.read(&mut buffer) {
@@ -109,7 +130,10 @@ impl Client {
 
     /// Shuts down the sending side. Replies can still arrive.
     pub fn finish_sending(&mut self) -> Result<(), ClientError> {
-        self.stream.shutdown(Shutdown::Write).map_err(ClientError::Io)
+        self.stream
+            .socket()
+            .shutdown(Shutdown::Write)
+            .map_err(ClientError::Io)
     }
 }
 

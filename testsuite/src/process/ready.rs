@@ -8,6 +8,8 @@ use std::time::Duration;
 pub struct Ready {
     /// The listening address.
     pub address: SocketAddr,
+    /// The TLS address, if the server has one.
+    pub tls: Option<SocketAddr>,
     /// `primary` or `replica`.
     pub role: String,
     /// Number of the epoch that this start began.
@@ -47,6 +49,7 @@ impl Ready {
                 .parse()
                 .map_err(|_| format!("`{line}`: addr is not an address"))?,
             metrics: field("metrics").ok().and_then(|address| address.parse().ok()),
+            tls: field("tls").ok().and_then(|address| address.parse().ok()),
             role: field("role")?.to_owned(),
             epoch: number("epoch")?,
             lsn: number("lsn")?,

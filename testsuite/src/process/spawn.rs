@@ -14,6 +14,7 @@ use rustix::process::Signal;
 use super::client::Client;
 use super::kill::{Process, read_lines};
 use super::ready::Ready;
+use crate::certificates::Identity;
 
 /// The limit for a start or a shutdown, with margin for slow machines.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,7 +51,7 @@ pub struct IdemdOptions {
     prefix: Vec<OsString>,
     args: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,
-    port: u16,
+    port: Option<u16>,
 }
 
 impl Default for IdemdOptions {
@@ -67,14 +68,28 @@ impl IdemdOptions {
             prefix: Vec::new(),
             args: Vec::new(),
             environment: Vec::new(),
-            port: 0,
+            port: Some(0),
         }
     }
 
     /// Uses a fixed port, so that clients can reconnect after a restart.
     #[must_use]
     pub fn port(mut self, port: u16) -> Self {
-        self.port = port;
+        self.port = Some(port);
+        self
+    }
+
+    /// Sets `--port off`.
+    #[must_use]
+    pub fn port_off(mut self) -> Self {
+        self.port = None;
+        self
+    }
+
+    /// Sets the certificate, key and CA files.
+    #[must_use]
+    pub fn identity(mut self, identity: &Identity) -> Self {
+        self.args.extend(identity.flags().into_iter().map(OsString::from));
         self
     }
 
@@ -125,7 +140,7 @@ impl IdemdOptions {
         command
             .args(words)
             .arg("--port")
-            .arg(self.port.to_string())
+            .arg(self.port.map_or("off".to_owned(), |port| port.to_string()))
             .arg("--dir")
             .arg(dir)
             .args(&self.args);

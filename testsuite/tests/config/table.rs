@@ -251,7 +251,7 @@ fn an_invalid_config_set_changes_nothing() {
         (vec![("appendonly", "no")], failure("appendonly", fixed)),
         (
             vec![("timeout", "1"), ("tls-port", "1")],
-            failure("tls-port", "this version does not have TLS"),
+            failure("tls-port", "can't set immutable config"),
         ),
         (
             vec![("proto-max-bulk-len", "40mb"), ("timeout", "1")],

@@ -38,6 +38,9 @@ pub(super) fn server(page: &mut Page, context: &Context<'_>, _: &Node) {
         std::env::current_exe().unwrap_or_default().display(),
     );
     page.line("config_file", context.config.file_name());
+    if let Some(seconds) = context.config.tls().and_then(|tls| tls.expires_at()) {
+        page.line("tls_cert_expiry_time", seconds);
+    }
 }
 
 pub(super) fn clients(page: &mut Page, context: &Context<'_>, _: &Node) {

@@ -11,6 +11,7 @@ mod metrics;
 mod replication;
 mod row;
 mod startup;
+mod tls;
 mod wal;
 
 pub use row::{Kind, OptionRow};
@@ -31,6 +32,14 @@ pub const OPTIONS: &[OptionRow] = &[
     cluster::MEMBER_TIMEOUT,
     cluster::FAILOVER_TIMEOUT,
     cluster::SENTINEL_NAMES,
+    tls::PORT,
+    tls::CERT_FILE,
+    tls::KEY_FILE,
+    tls::CA_CERT_FILE,
+    tls::AUTH_CLIENTS,
+    tls::REPLICATION,
+    tls::UNIXSOCKET,
+    tls::UNIXSOCKETPERM,
     startup::DATABASES,
     clients::PROTO_MAX_BULK_LEN,
     memory::MAXMEMORY,
@@ -114,6 +123,6 @@ mod tests {
         names.sort_unstable();
         names.dedup();
         assert_eq!(names.len(), count);
-        assert!(option("tls-port").is_none());
+        assert!(option("no-such-option").is_none());
     }
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::row::{Kind, OptionRow};
-use crate::config::values::{format_switch, set_number, set_switch};
+use crate::config::values::{format_port, format_switch, set_number, set_port, set_switch};
 
 pub(super) const BIND: OptionRow = OptionRow {
     name: "bind",
@@ -26,11 +26,11 @@ pub(super) const PORT: OptionRow = OptionRow {
     name: "port",
     value: "PORT",
     default: "6379",
-    help: "TCP port; 0 picks a free port and prints it in the ready line",
-    kind: Kind::Number,
+    help: "Plaintext TCP port, or off for TLS only; 0 picks a free port and prints it in the ready line",
+    kind: Kind::Text,
     at_run_time: false,
-    set: |options, text| set_number(&mut options.port, text, 0, u16::MAX),
-    get: |options| options.port.to_string(),
+    set: |options, text| set_port(&mut options.port, text),
+    get: |options| format_port(options.port),
 };
 
 pub(super) const DIR: OptionRow = OptionRow {

@@ -1,0 +1,45 @@
+//! Checks of the ports and the TLS options. They read no file.
+
+use idem_transport::{ClientAuth, TlsFiles};
+
+use super::error::ConfigError;
+use super::options::Options;
+
+const PORT_ZERO: &str =
+    "port 0 opens a plaintext port with a random number, unlike in Redis; set port to off for TLS only";
+
+pub(super) fn check(options: &Options) -> Result<(), ConfigError> {
+    let (files, listens) = (&options.tls_files, options.tls_port.is_some());
+    let problem = if options.port.is_none() && !listens {
+        "port and tls-port are both off; set one of them"
+    } else if options.port == options.tls_port && options.port != Some(0) {
+        "port and tls-port are equal; change one of them, or set port to off"
+    } else if means_port_off(options) && !options.bind.is_loopback() {
+        PORT_ZERO
+    } else if listens && (files.cert.is_none() || files.key.is_none()) {
+        "tls-port needs tls-cert-file and tls-key-file; set both, or set tls-port to off"
+    } else if files.cert.is_some() != files.key.is_some() {
+        "tls-cert-file and tls-key-file need each other; set both"
+    } else if listens && files.ca.is_none() && options.tls_auth_clients != ClientAuth::Off {
+        "tls-auth-clients needs tls-ca-cert-file to verify clients; set the file, or set tls-auth-clients to no"
+    } else if options.tls_replication && files.ca.is_none() {
+        "tls-replication needs tls-ca-cert-file to verify the other nodes"
+    } else {
+        return Ok(());
+    };
+    Err(ConfigError::new(problem.to_owned()))
+}
+
+pub(super) fn warning(options: &Options) -> Option<&'static str> {
+    if !options.uses_tls() && options.tls_files != TlsFiles::default() {
+        return Some(
+            "the tls-*-file options have no effect without tls-port or tls-replication: nothing is encrypted",
+        );
+    }
+    means_port_off(options).then_some(PORT_ZERO)
+}
+
+/// Whether the ports are written as for a Redis server without a plaintext port.
+fn means_port_off(options: &Options) -> bool {
+    options.port == Some(0) && options.tls_port.is_some_and(|port| port != 0)
+}

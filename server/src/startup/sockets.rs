@@ -1,0 +1,119 @@
+//! Loads the certificates and binds the sockets for clients.
+
+use std::fmt::Display;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+
+use idem_transport::Tls;
+
+use super::error::StartError;
+use crate::config::Options;
+use crate::listener::{self, Bound, Listener};
+use crate::reload;
+use crate::unix_socket::{self, SocketFile};
+
+/// Loads the certificates if the server uses TLS, and registers them for SIGHUP.
+pub(super) fn load_tls(options: &Options) -> Result<Option<Tls>, StartError> {
+    if !options.uses_tls() {
+        return Ok(None);
+    }
+    let tls = Tls::load(options.tls_files.clone(), options.tls_auth_clients)
+        .map_err(|error| StartError::usage(format!("cannot load the TLS certificates: {error}")))?;
+    // The start continues, because the other sockets work and SIGHUP repairs this one.
+    if tls.has_expired() {
+        tracing::error!(
+            "the certificate in tls-cert-file has expired, so clients will reject it; renew it and send SIGHUP"
+        );
+    }
+    reload::register_certificates(tls.clone());
+    Ok(Some(tls))
+}
+
+/// The TCP addresses, with the ports chosen for port 0. At least one is present.
+#[derive(Clone, Copy)]
+pub(super) struct Addresses {
+    plain: Option<SocketAddr>,
+    pub(super) tls: Option<SocketAddr>,
+}
+
+impl Addresses {
+    /// The plaintext address, or else the TLS address.
+    pub(super) fn first(self) -> SocketAddr {
+        self.plain.or(self.tls).expect("validation requires a port")
+    }
+
+    /// The address that other nodes connect to.
+    pub(super) fn for_links(self, options: &Options) -> SocketAddr {
+        self.tls
+            .filter(|_| options.tls_replication)
+            .unwrap_or(self.first())
+    }
+}
+
+/// Bound sockets that do not listen yet.
+pub(super) struct Sockets {
+    plain: Option<(Bound, SocketAddr)>,
+    tls: Option<(Bound, SocketAddr)>,
+    unix: Option<(SocketFile, socket2::Socket)>,
+}
+
+impl Sockets {
+    pub(super) fn bind(options: &Options) -> Result<Sockets, StartError> {
+        let tcp = |port: Option<u16>, option| {
+            port.map(|port| bind_tcp(SocketAddr::new(options.bind, port), option))
+        };
+        let (plain, tls) = (
+            tcp(options.port, "port").transpose()?,
+            tcp(options.tls_port, "tls-port").transpose()?,
+        );
+        let unix = options.unixsocket.as_ref().map(|path| {
+            unix_socket::bind(path, options.unixsocket_mode)
+                .map_err(|error| cannot_listen(format!("unixsocket {}", path.display()), error))
+        });
+        Ok(Sockets {
+            plain,
+            tls,
+            unix: unix.transpose()?,
+        })
+    }
+
+    pub(super) fn addresses(&self) -> Addresses {
+        let [plain, tls] =
+            [&self.plain, &self.tls].map(|socket| socket.as_ref().map(|(_, address)| *address));
+        Addresses { plain, tls }
+    }
+
+    pub(super) fn listen(self, certificates: Option<&Tls>) -> Result<Vec<Listener>, StartError> {
+        assert!(
+            self.tls.is_none() || certificates.is_some(),
+            "the TLS port must not serve plaintext"
+        );
+        let mut listeners = Vec::new();
+        for (socket, tls) in [(self.plain, None), (self.tls, certificates)] {
+            if let Some((bound, address)) = socket {
+                let listener = bound.listen().map_err(|error| cannot_listen(address, error))?;
+                listeners.push(Listener::Tcp(listener, tls.cloned()));
+            }
+        }
+        if let Some((file, socket)) = self.unix {
+            listeners.push(Listener::unix(file, socket).map_err(|error| cannot_listen("unixsocket", error))?);
+        }
+        Ok(listeners)
+    }
+}
+
+fn bind_tcp(address: SocketAddr, option: &str) -> Result<(Bound, SocketAddr), StartError> {
+    let bound = listener::bind(address).map_err(|error| match error.kind() {
+        ErrorKind::AddrInUse => cannot_listen(
+            address,
+            format!("{error}; choose another with --{option}, or any free port with --{option} 0"),
+        ),
+        _ => cannot_listen(address, error),
+    })?;
+    let address = bound.address().map_err(|error| cannot_listen(address, error))?;
+    Ok((bound, address))
+}
+
+fn cannot_listen(address: impl Display, error: impl Display) -> StartError {
+    StartError::failure(format!("cannot listen on {address}: {error}"))
+}
