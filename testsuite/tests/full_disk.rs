@@ -131,8 +131,8 @@ fn assert_refused(reply: &Value) {
 /// The server restarts before and after it takes the completion spare. The filler takes any space that a start frees.
 #[test]
 fn acquired_operations_complete_on_a_full_disk() {
-    for (segment_bytes, log_bytes) in [("1mb", 8 * MIB), ("5mb", 15 * MIB)] {
-        let Some(mut fixture) = Fixture::new("full-complete", 24 * MIB) else {
+    for (segment_bytes, log_bytes) in [("1mb", 8 * MIB), ("6mb", 18 * MIB)] {
+        let Some(mut fixture) = Fixture::new("full-complete", 28 * MIB) else {
             return;
         };
         let options = fixture.options(segment_bytes);
@@ -145,7 +145,6 @@ fn acquired_operations_complete_on_a_full_disk() {
             while client.call(&[b"SET", b"k", &value]).unwrap().as_error().is_none() {}
         }
         for (key, result_bytes) in [10, 10, 4 << 20].into_iter().enumerate() {
-            assert_refused(&client.ask("IDEM new BEGIN f o 1000"));
             if key == 1 {
                 server.stop();
             } else {
@@ -155,6 +154,7 @@ fn acquired_operations_complete_on_a_full_disk() {
             server = Idemd::start(&fixture.dir.data(), &options);
             fixture.fill();
             client = server.client();
+            assert_refused(&client.ask("IDEM new BEGIN f o 1000"));
             assert_eq!(complete(&mut client, key, result_bytes), Value::Int(1));
         }
         assert_eq!(client.ask("IDEM 3 ABORT f o"), Value::Int(1));

@@ -53,7 +53,7 @@ impl ShardLog {
         match self.batch.headroom() {
             Headroom::Spare => true,
             // On a healthy disk, a write does not wait for a spare that is being allocated, for example after a start.
-            Headroom::Segment => !self.is_disk_full(),
+            Headroom::Segment => !self.is_disk_full() && !self.space.is_low,
             Headroom::Insufficient => false,
         }
     }

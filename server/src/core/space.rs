@@ -33,6 +33,8 @@ pub struct Space {
     reported: Option<u64>,
     /// The wal thread cannot write, so no record may be appended.
     stalled: bool,
+    /// The start found too little free space for a completion spare, and no allocation has succeeded since.
+    pub is_low: bool,
 }
 
 impl Space {
@@ -102,6 +104,7 @@ impl Space {
 
     /// A spare of `bytes` is ready.
     pub fn ready(&mut self, bytes: u64) {
+        self.is_low = false;
         self.allocating = None;
         if self.reported.is_some_and(|reported| bytes >= reported) {
             self.reported = None;

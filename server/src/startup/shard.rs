@@ -8,7 +8,7 @@ use idem_protocol::{Lsn, UnixMs};
 use idem_wal::housekeeping::{Housekeeping, HousekeepingParams};
 use idem_wal::lock::DirLock;
 use idem_wal::recovery::{self, LogReport, Opened, Verdict};
-use idem_wal::storage::DiskStorage;
+use idem_wal::storage::{DiskStorage, Storage};
 use idem_wal::thread::WalThread;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
@@ -102,6 +102,7 @@ impl Process {
             config,
             levels: self.settings.levels.clone(),
         });
+        check_free_space(&mut core);
         let role = match &self.cluster {
             Some(node) => node.join(&mut core, replication, &opened.control.read(), &self.settings),
             None => self.take_role(&mut core, replication),
@@ -236,6 +237,13 @@ impl Process {
             return "replica";
         }
         "primary"
+    }
+}
+
+/// The newest segment may be a former completion spare. A BEGIN must not enter it before the first allocation has failed.
+fn check_free_space(core: &mut Core) {
+    if let Some(bytes) = core.log.batch.wants_completion_spare() {
+        core.log.space.is_low = core.storage.available_bytes().is_ok_and(|left| left < bytes);
     }
 }
 
