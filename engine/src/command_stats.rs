@@ -36,11 +36,7 @@ impl CommandStats {
     /// The row of a command.
     #[inline]
     pub fn row(&mut self, route: Route) -> &mut CommandStat {
-        let mut subcommands = route.spec.subcommands.iter();
-        let position = route
-            .subcommand
-            .and_then(|sub| subcommands.position(|other| std::ptr::eq(sub, other)));
-        &mut self.0[route.spec.id as usize][position.map_or(0, |position| position + 1)]
+        &mut self.0[route.spec.id as usize][route.position()]
     }
 
     /// The rows in use, with names such as `get` and `idem|begin`.

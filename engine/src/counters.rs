@@ -43,14 +43,17 @@ pub(crate) struct Lookups {
 }
 
 /// The error codes in INFO order. Unknown codes count as `ERR`, so clients cannot grow the set.
-pub const ERROR_CODES: [&str; 8] = [
+pub const ERROR_CODES: [&str; 11] = [
     "ERR",
     "EXECABORT",
     "MISCONF",
+    "NOAUTH",
+    "NOPERM",
     "NOPROTO",
     "NOTBUSY",
     "OOM",
     "READONLY",
+    "WRONGPASS",
     "WRONGTYPE",
 ];
 

@@ -26,6 +26,14 @@ pub trait Host {
         session: &mut Session,
         node: &Node,
     ) -> (Reply<'a>, Lsn);
+
+    /// Checks a queued command again, right before EXEC runs it.
+    ///
+    /// # Errors
+    /// The reply that replaces the command, because the client has lost a permission.
+    fn authorize(&mut self, _request: Request<'_>, _session: &Session) -> Result<(), errors::Text> {
+        Ok(())
+    }
 }
 
 /// A host without commands, for running a node on its own.

@@ -13,6 +13,7 @@ use idem_protocol::lsn::Lsn;
 use idem_replica::cluster::Progress;
 
 use crate::client_state::{ClientState, Quorum};
+use crate::login::Login;
 use crate::pubsub::queue::PubSubQueue;
 
 /// A client that reads none of its pending output for this long is dropped.
@@ -47,6 +48,12 @@ pub enum DropReason {
     NotCommitted,
     /// The client's library looks for the new primary only after its connection has closed.
     PrimaryLost,
+    /// The client did not log in within [`LOGIN_TIMEOUT`](crate::login::LOGIN_TIMEOUT).
+    NoLogin,
+    /// The client had not logged in when a new connection arrived at `maxclients`.
+    Displaced,
+    /// The client's user was deleted or lost a subscribed channel.
+    Revoked,
     /// `CLIENT KILL`.
     Killed,
     /// The client did not read its last replies before the shutdown deadline.
@@ -73,6 +80,9 @@ impl fmt::Display for DropReason {
                 "the members of the cluster did not confirm a reply; the command's outcome is unknown"
             }
             DropReason::PrimaryLost => "this node no longer serves as the primary; the client must reconnect",
+DropReason::NoLogin => "no login within 10 seconds",
+DropReason::Displaced => "maxclients is reached, and this client had not logged in",
+DropReason::Revoked => "the client's user was deleted or lost a subscribed channel",
             DropReason::Killed => "killed by CLIENT KILL",
             DropReason::Stopping => "the last replies were not read before the shutdown deadline",
         })
@@ -120,6 +130,8 @@ pub struct Client {
     pub session: RefCell<Session>,
     /// The state that server commands use.
     pub state: RefCell<ClientState>,
+    /// The client's user.
+    pub login: Login,
     /// `CLIENT DURABILITY`.
     pub(crate) durability: Cell<Option<Quorum>>,
     /// Pub/Sub messages for this client.
@@ -177,6 +189,7 @@ impl Client {
             session: RefCell::default(),
             state: RefCell::new(ClientState::new(id)),
             messages: PubSubQueue::default(),
+            login: Login::default(),
             durability: Cell::new(None),
             wake_scheduled: Cell::new(false),
             waker: RefCell::new(None),
@@ -284,7 +297,9 @@ impl Client {
             self.last_input.set(now);
         }
         let over = |since: Instant, limit: Duration| now.saturating_duration_since(since) > limit;
-        if self
+        if self.login.is_overdue(now) {
+            Some(DropReason::NoLogin)
+        } else if self
             .stuck_since
             .get()
             .is_some_and(|since| over(since, STUCK_AFTER))

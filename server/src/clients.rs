@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::lsn::Lsn;
 
+use crate::acl::User;
 use crate::client::{Client, DropReason, Endpoint};
+use crate::login::PendingLogins;
 use crate::pubsub::queue::{PubSubQueue, WakeList};
 
 /// All connections of a shard.
@@ -38,6 +40,7 @@ pub struct Clients {
     paused: BTreeMap<u64, Rc<Client>>,
     /// The last ticket issued.
     tickets: u64,
+    pending_logins: PendingLogins,
 }
 
 impl Clients {
@@ -57,6 +60,7 @@ impl Clients {
             log_waiters: Vec::new(),
             paused: BTreeMap::new(),
             tickets: 0,
+            pending_logins: PendingLogins::default(),
         }
     }
 
@@ -104,10 +108,23 @@ impl Clients {
         client
     }
 
+    /// Sets a client's user. With `None`, the client must log in.
+    pub fn set_user(&mut self, client: &Client, user: Option<Rc<User>>) {
+        self.pending_logins.set_user(client.id, &client.login, user);
+    }
+
+    /// Disconnects a client that has not logged in, to make room at `maxclients`. Returns its id.
+    pub(crate) fn displace(&self, maxclients: usize) -> Option<u64> {
+        let id = self.pending_logins.displaceable(maxclients)?;
+        self.all.get(&id)?.disconnect(DropReason::Displaced);
+        Some(id)
+    }
+
     /// Removes a client and its wait list entries.
     pub fn remove(&mut self, client: &Rc<Client>) {
         self.set_buffers(client, 0, 0);
         self.all.remove(&client.id);
+        self.pending_logins.remove(client.id, &client.login);
         if client.waits_for.take().is_some() {
             self.barrier_waiters.retain(|waiter| waiter.id != client.id);
             self.barrier_subscribers.retain(|waiter| waiter.id != client.id);

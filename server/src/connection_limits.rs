@@ -165,6 +165,11 @@ impl ConnectionLimits {
         })
     }
 
+    /// Whether [`ConnectionLimits::serve`] has a free permit.
+    pub fn can_serve(&self) -> bool {
+        self.served.taken.get() < self.served.bound.get()
+    }
+
     /// Whether [`ConnectionLimits::refuse`] has a free permit.
     pub fn can_refuse(&self) -> bool {
         self.refused.taken.get() < self.refused.bound.get()

@@ -25,6 +25,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod acl;
 pub mod client;
 pub mod client_state;
 pub mod clients;
@@ -40,6 +41,7 @@ pub mod exit;
 pub mod listener;
 pub mod liveness;
 pub mod logging;
+pub mod login;
 mod metrics;
 pub mod monitoring;
 pub mod output_buffer;

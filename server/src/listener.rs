@@ -134,6 +134,9 @@ pub(crate) async fn accept(shard: Rc<Shard>, mut listeners: Vec<Listener>) -> Op
             () = shard.stop.notified() => return shard.core.borrow().state.replication.restarting.then_some(listeners),
             accepted = poll_fn(|context| poll_any(&mut listeners, context)) => accepted,
         };
+        if accepted.is_ok() && !shard.connection_limits.can_serve() {
+            make_room(&shard).await;
+        }
         match accepted {
             Ok((stream, address)) => match shard.connection_limits.serve(stream) {
                 Ok(socket) => admit(&shard, socket, address),
@@ -151,6 +154,22 @@ pub(crate) async fn accept(shard: Rc<Shard>, mut listeners: Vec<Listener>) -> Op
     }
 }
 
+/// Closes a client that has not logged in. Such clients must not lock the users out at `maxclients`.
+async fn make_room(shard: &Shard) {
+    let Some(id) = shard
+        .core
+        .borrow()
+        .clients
+        .displace(shard.options.get().maxclients)
+    else {
+        return;
+    };
+    // The client's task releases the permit when it next runs. Meanwhile, newer clients can log in.
+    while shard.core.borrow().clients.get(id).is_some() {
+        tokio::task::yield_now().await;
+    }
+}
+
 /// Registers a new client and starts its task.
 fn admit(shard: &Rc<Shard>, socket: connection_limits::Socket, address: SocketAddr) {
     let mut core = shard.core.borrow_mut();
@@ -161,5 +180,13 @@ fn admit(shard: &Rc<Shard>, socket: connection_limits::Socket, address: SocketAd
         descriptor: socket.stream.as_fd().as_raw_fd(),
     };
     let client = core.clients.add(endpoint, Instant::now());
+    // A TLS client gets the default user after its handshake. Until then, a new connection can displace it.
+    let user = core
+        .state
+        .acl
+        .users
+        .automatic()
+        .filter(|_| !socket.stream.is_tls());
+    core.clients.set_user(&client, user);
     tokio::task::spawn_local(conn::serve(Rc::clone(shard), socket, client));
 }

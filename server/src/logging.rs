@@ -129,6 +129,10 @@ pub enum ClientLine {
     Snapshot,
     /// A snapshot failed, or the removal of old files after it failed.
     SnapshotFailed,
+    /// A login failed.
+    LoginFailed,
+    /// A user was changed.
+    UsersChanged,
     /// An option was changed.
     Configured,
     /// A replica or an observer connected or disconnected.
@@ -136,7 +140,7 @@ pub enum ClientLine {
 }
 
 impl ClientLine {
-    const ALL: [ClientLine; 9] = [
+    const ALL: [ClientLine; 11] = [
         ClientLine::Refused,
         ClientLine::Handshake,
         ClientLine::ProtocolError,
@@ -144,6 +148,8 @@ impl ClientLine {
         ClientLine::Http,
         ClientLine::Snapshot,
         ClientLine::SnapshotFailed,
+        ClientLine::LoginFailed,
+        ClientLine::UsersChanged,
         ClientLine::Configured,
         ClientLine::Link,
     ];
@@ -166,6 +172,8 @@ impl ClientLine {
             ClientLine::Http => tracing::warn!("client dropped for an HTTP request: … {count} more"),
             ClientLine::Snapshot => tracing::info!("snapshots: … {count} more lines"),
             ClientLine::SnapshotFailed => tracing::error!("snapshot failed: … {count} more lines"),
+            ClientLine::LoginFailed => tracing::warn!("login failed: … {count} more"),
+            ClientLine::UsersChanged => tracing::info!("users changed: … {count} more lines"),
             ClientLine::Link => tracing::info!("replication links: … {count} more lines"),
             ClientLine::Configured => tracing::info!("CONFIG SET: … {count} more lines"),
         }
@@ -213,6 +221,20 @@ impl ClientLog {
     pub fn mistake(&mut self, client: &Client, text: &str) {
         self.write(ClientLine::ProtocolError, Instant::now(), || {
             tracing::info!(id = client.id, address = %client.address, "closing client: {text}");
+        });
+    }
+
+    /// Logs a failed login. The line omits the name, which may be a misplaced password.
+    pub fn login_failed(&mut self, address: SocketAddr) {
+        self.write(ClientLine::LoginFailed, Instant::now(), || {
+            tracing::warn!(%address, "login failed; ACL LOG names the user");
+        });
+    }
+
+    /// Logs a change of users and the client that made it.
+    pub fn users_changed(&mut self, client: &Client, change: &str) {
+        self.write(ClientLine::UsersChanged, Instant::now(), || {
+            tracing::info!(id = client.id, address = %client.address, "{change}");
         });
     }
 
@@ -310,6 +332,9 @@ mod tests {
                 log.write(kind, now, || written[kind as usize] += 1);
             }
         }
-        assert_eq!(written, [10, 10, 10, 1, 10, 10, 10, 10]);
+        assert_eq!(
+            written,
+            ClientLine::ALL.map(|kind| if kind == ClientLine::Http { 1 } else { 10 })
+        );
     }
 }

@@ -44,7 +44,9 @@ impl Pause {
     pub fn blocks(&self, route: Route, session: &Session, now: UnixMs) -> bool {
         match self.0 {
             Some((end, scope)) if now < end => match scope {
-                PauseScope::All => !controls_pause(route) && route.spec.id != CommandId::Idemrepl,
+                PauseScope::All => {
+                    !controls_pause(route) && !matches!(route.spec.id, CommandId::Auth | CommandId::Idemrepl)
+                }
                 PauseScope::Writes if route.spec.id == CommandId::Exec => queue_may_write(session),
                 PauseScope::Writes => may_write(route),
             },

@@ -1,15 +1,20 @@
-//! The memory charged for subscriptions covers their real allocations. This test needs its own global allocator.
+//! The memory charged for subscriptions covers their real allocations, and a permission check allocates nothing. These
+//! tests need their own global allocator.
 
 #![allow(unsafe_code, reason = "a global allocator requires it; this one only counts")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
+use idem_protocol::command::resolve;
+use idem_protocol::resp::Args;
+use idem_server::acl::User;
 use idem_server::pubsub::{PubSub, Subscriber, Topic};
 
 thread_local! {
     // A const cell does not allocate on access, which would recurse.
     static HELD: Cell<i64> = const { Cell::new(0) };
+    static CALLS: Cell<u64> = const { Cell::new(0) };
 }
 
 struct Counting;
@@ -26,6 +31,7 @@ fn held(bytes: usize) -> i64 {
 
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        CALLS.set(CALLS.get() + 1);
         HELD.set(HELD.get() + held(layout.size()));
         // SAFETY: `layout` is passed on unchanged.
         unsafe { System.alloc(layout) }
@@ -40,6 +46,22 @@ unsafe impl GlobalAlloc for Counting {
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
+
+#[test]
+fn a_permission_check_does_not_allocate() {
+    let mut user = User::new(b"app").unwrap();
+    for rule in ["+@write", "+publish", "%R~other:*", "~p:*", "&c"] {
+        user.apply(rule.as_bytes()).unwrap();
+    }
+    for call in ["IDEM p:1 BEGIN f o 1", "MSET p:1 v p:2 v", "PUBLISH c m"] {
+        let words: Vec<_> = call.split(' ').map(str::as_bytes).collect();
+        let (args, before) = (Args::from(&words[..]), CALLS.get());
+        assert_eq!(
+            (user.check(resolve(args).unwrap(), args), CALLS.get()),
+            (Ok(()), before)
+        );
+    }
+}
 
 #[test]
 fn the_charge_covers_all_allocations() {

@@ -32,6 +32,9 @@ const IDEMD_ONLY: [&str; 7] = [
 
 /// `command field`, and the reason for the difference.
 const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
+    ("acl|deluser tips", "7.2 routes it to all nodes"),
+    ("acl|save tips", "7.2 routes it to all nodes"),
+    ("acl|setuser tips", "7.2 routes it to all nodes"),
     ("client|durability entry", "only idemd has it"),
     ("client|no-touch entry", "added in 7.2"),
     ("client|setinfo entry", "added in 7.2"),

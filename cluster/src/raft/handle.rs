@@ -85,6 +85,14 @@ impl Consensus {
         });
     }
 
+    /// Closes all connections that were passed to `accept`.
+    pub fn close_accepted(&self) {
+        self.0.mailbox.post(|orders| {
+            orders.connections.clear();
+            orders.must_close_accepted = true;
+        });
+    }
+
     /// Tries [`Register::compare_and_set`]. Only a later [`Event::View`] shows the outcome, so the caller repeats the call.
     pub fn propose(&self, proposal: Register) {
         self.0.mailbox.post(|orders| orders.proposal = Some(proposal));

@@ -67,6 +67,10 @@ impl Inbound {
         self.links
             .push((Id(peer.node.0), Task::spawn(async { drop(served.await) })));
     }
+
+    pub(super) fn close_all(&mut self) {
+        self.links.clear();
+    }
 }
 
 async fn serve(

@@ -126,6 +126,9 @@ impl Node {
         if let Some(subscriber) = orders.subscriber {
             self.reporter.subscribe(subscriber);
         }
+        if orders.must_close_accepted {
+            self.inbound.close_all();
+        }
         for (stream, input) in orders.connections {
             self.inbound.accept(stream, &input, &self.store.image());
         }

@@ -8,8 +8,8 @@
 //! During step 3 the keyspace is ahead of the log. No client or snapshot can observe that, because all steps run in one
 //! call. Nothing is rolled back: as in Redis, a failing command gets an error reply and the rest still run.
 
-use idem_protocol::command::Flags;
 use idem_protocol::command::errors::Text;
+use idem_protocol::command::{CommandId, Flags};
 use idem_protocol::resp::encode::{Reply, encode};
 use idem_protocol::wal::{RECORD_BYTES_MAX, Record, SubRecordsBuf};
 use idem_protocol::{Lsn, UnixMs};
@@ -162,9 +162,17 @@ impl Node {
         let mut budget = ReplyBudget::new(out, transaction.queue().len(), self.config.bulk_bytes_max);
         out.extend_from_slice(format!("*{}\r\n", transaction.queue().len()).as_bytes());
         for request in transaction.requests(exec.now) {
-            if !budget.start_command(out) {
+            let admitted = if !budget.start_command(out) {
+                Err(REPLIES_TOO_LARGE.into())
+            } else if request.route.spec.id == CommandId::Select {
+                // Without SELECT, later commands would change another database and could exceed the reservation.
+                Ok(())
+            } else {
+                host.authorize(request, session)
+            };
+            if let Err(error) = admitted {
                 self.command_stats.count_rejected(request.args);
-                self.reply(session, &Reply::error(REPLIES_TOO_LARGE), out);
+                self.reply(session, &Reply::Error(error), out);
                 continue;
             }
             self.random.step();

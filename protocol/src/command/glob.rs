@@ -62,6 +62,9 @@ impl Glob {
             let token = self.tokens.get(at);
             if let Some(Token::Star) = token {
                 at += 1;
+                if at == self.tokens.len() {
+                    return true;
+                }
                 retry = Some((at, seen));
                 continue;
             }

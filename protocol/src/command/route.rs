@@ -29,6 +29,15 @@ impl Route {
         self.subcommand.map_or(self.spec.name, |sub| sub.full_name)
     }
 
+    /// 0 for the command itself, or the subcommand's number from 1.
+    #[inline]
+    pub fn position(&self) -> usize {
+        let mut subcommands = self.spec.subcommands.iter();
+        self.subcommand
+            .and_then(|sub| subcommands.position(|other| std::ptr::eq(sub, other)))
+            .map_or(0, |index| index + 1)
+    }
+
     /// The subcommand's flags, or else the command's.
     pub fn flags(&self) -> Flags {
         self.subcommand.map_or(self.spec.flags, |sub| sub.flags)

@@ -18,6 +18,12 @@ pub enum ServerAction {
     Publish(Publication),
     /// Put changed options into effect.
     Configure(Changes),
+    /// Log a failed login.
+    LoginFailed,
+    /// Log this change of users, and close the links that have lost their permission.
+    UsersChanged(String),
+    /// Close the links of this user.
+    CloseLinks(String),
     /// Reset the INFO counters.
     ResetStats,
     /// Schedule the end of the current pause.

@@ -5,6 +5,7 @@
 
 use std::fmt::{Display, Write as _};
 use std::net::SocketAddr;
+use std::time::Instant;
 
 use idem_engine::request::{count, excerpt};
 use idem_engine::{Request, Session, limits};
@@ -15,10 +16,8 @@ use idem_protocol::resp::encode::Reply;
 use super::action::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
+use crate::acl::Users;
 use crate::client::{Client, DropReason, UNIX_ADDRESS};
-
-/// The only user.
-const USER: &str = "default";
 
 /// The `TYPE` filter. No client is a replication link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +91,7 @@ struct Filter<'a> {
     kind: Option<Kind>,
     address: Option<&'a [u8]>,
     local: Option<&'a [u8]>,
+    user: Option<&'a [u8]>,
     age_seconds: Option<u64>,
     skip_caller: bool,
 }
@@ -105,7 +105,7 @@ pub(super) fn kill<'a>(request: Request<'a>, context: &mut Context<'_>) -> Comma
             ..Filter::default()
         }
     } else {
-        filter(request)?
+        filter(request, &context.state.acl.users)?
     };
     let mut killed = 0;
     for client in context
@@ -122,6 +122,21 @@ pub(super) fn kill<'a>(request: Request<'a>, context: &mut Context<'_>) -> Comma
             killed += 1;
         }
     }
+    // A link is not a client, so it matches no other condition and is not counted.
+    if let Filter {
+        user: Some(name),
+        id: None,
+        kind: None | Some(Kind::Link),
+        address: None,
+        local: None,
+        age_seconds: None,
+        ..
+    } = filter
+    {
+        context.defer(ServerAction::CloseLinks(
+            String::from_utf8_lossy(name).into_owned(),
+        ));
+    }
     match (is_old_form, killed) {
         (true, 0) => Err("ERR No such client".into()),
         (true, _) => Ok(Reply::Ok),
@@ -129,7 +144,7 @@ pub(super) fn kill<'a>(request: Request<'a>, context: &mut Context<'_>) -> Comma
     }
 }
 
-fn filter(request: Request<'_>) -> Result<Filter<'_>, Text> {
+fn filter<'a>(request: Request<'a>, users: &Users) -> Result<Filter<'a>, Text> {
     let mut filter = Filter {
         skip_caller: true,
         ..Filter::default()
@@ -147,9 +162,10 @@ fn filter(request: Request<'_>) -> Result<Filter<'_>, Text> {
         } else if is(option, "LADDR") {
             filter.local = Some(value);
         } else if is(option, "USER") {
-            if value != USER.as_bytes() {
+            if users.get(value).is_none() {
                 return Err(format!("ERR No such user '{}'", excerpt(value)).into());
             }
+            filter.user = Some(value);
         } else if is(option, "SKIPME") {
             filter.skip_caller = match value {
                 _ if is(value, "yes") => true,
@@ -177,6 +193,9 @@ impl Filter<'_> {
             && self
                 .age_seconds
                 .is_none_or(|age| client.accepted.elapsed().as_secs() >= age)
+            && self
+                .user
+                .is_none_or(|name| client.login.user_name().as_bytes() == name)
             && is_at(self.address, Some(client.address))
             && is_at(self.local, client.local)
     }
@@ -197,6 +216,23 @@ fn flags(client: &Client, session: &Session) -> String {
         .filter_map(|(holds, letter)| holds.then_some(letter))
         .collect();
     if set.is_empty() { "N".to_owned() } else { set }
+}
+
+/// The line of a connection above `maxclients`. Its id is 0.
+pub(crate) fn describe_unregistered(address: SocketAddr) -> String {
+    describe(
+        &Client::new(0, address.into(), Instant::now()),
+        &Session::default(),
+        None,
+    )
+}
+
+/// The line of one client, without its line end.
+pub(super) fn describe(client: &Client, session: &Session, running: Option<&'static str>) -> String {
+    let mut text = String::new();
+    write_line(&mut text, client, session, running);
+    text.pop();
+    text
 }
 
 /// Appends the line for one client. `running` is its current command, if any.
@@ -241,7 +277,7 @@ fn write_line(text: &mut String, client: &Client, session: &Session, running: Op
     let is_stuck = client.stuck_since.get().is_some();
     put("events", &if is_stuck { "rw" } else { "r" });
     put("cmd", &running.or(state.last_command).unwrap_or("NULL"));
-    put("user", &USER);
+    put("user", &client.login.user_name());
     put("redir", &-1);
     put("resp", &session.protocol.number());
     put("lib-name", &state.library_name);

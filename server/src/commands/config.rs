@@ -10,6 +10,7 @@ use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 
+use super::access::users_changed;
 use super::action::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
@@ -46,6 +47,16 @@ fn set(args: Args<'_>, context: &mut Context<'_>) -> Result<(), Text> {
     })?;
     if !changes.is_empty() {
         context.config.apply(&changes);
+        if changes.iter().any(|(name, _)| name == "requirepass")
+            && context.config.options().users_file.is_none()
+        {
+            let password = context.config.options().requirepass.expose();
+            context.state.acl.users.set_default_password(password);
+            users_changed(
+                context,
+                "requirepass has replaced the default user's passwords".to_owned(),
+            );
+        }
         context.defer(ServerAction::Configure(changes));
     }
     Ok(())

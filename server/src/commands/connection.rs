@@ -7,25 +7,36 @@ use idem_protocol::command::errors;
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::Reply;
 
+use super::access::log_in;
 use super::action::ServerAction;
 use super::client::parse_name;
 use super::context::Context;
 use super::info::{REDIS_VERSION, SERVER_NAME};
 use super::reply::{CommandResult, int};
+use crate::acl::DEFAULT_USER;
 use crate::client_state::ReplyMode;
 
-/// The server has no users. Accepting any password would suggest that it was checked, and the unknown-command error would
-/// echo the password.
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you sure \
                            your configuration is correct?";
 
+const HELLO_NEEDS_LOGIN: &str = "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
+                                 <proto> AUTH <user> <pass> option can be used to authenticate the client and select the \
+                                 RESP protocol version at the same time";
+
 /// `AUTH [user] password`.
-pub(super) fn auth<'a>(request: Request<'a>) -> CommandResult<'a> {
-    Err(if request.args.len() > 3 {
-        errors::syntax()
-    } else {
-        NO_PASSWORD.into()
-    })
+pub(super) fn auth<'a>(
+    request: Request<'a>,
+    context: &mut Context<'_>,
+    session: &Session,
+) -> CommandResult<'a> {
+    let (name, password) = match request.args.len() {
+        2 if context.state.acl.users.automatic().is_some() => return Err(NO_PASSWORD.into()),
+        2 => (DEFAULT_USER.as_bytes(), request.arg(1)),
+        3 => (request.arg(1), request.arg(2)),
+        _ => return Err(errors::syntax()),
+    };
+    log_in(name, password, request, context, session)?;
+    Ok(Reply::Ok)
 }
 
 pub(super) fn ping<'a>(request: Request<'a>, session: &Session) -> CommandResult<'a> {
@@ -54,13 +65,16 @@ pub(super) fn reset<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     context.state.pubsub.remove_client(&mut state.subscriber);
     context.client.durability.set(None);
     context.clients.set_no_evict(context.client, false);
+    context
+        .clients
+        .set_user(context.client, context.state.acl.users.automatic());
     Ok(Reply::Simple("RESET"))
 }
 
 /// `HELLO [version [AUTH user password] [SETNAME name]]`. The reply already uses the new protocol.
 pub(super) fn hello<'a>(
     request: Request<'a>,
-    context: &Context<'_>,
+    context: &mut Context<'_>,
     session: &mut Session,
     is_replica: bool,
 ) -> CommandResult<'a> {
@@ -75,12 +89,12 @@ pub(super) fn hello<'a>(
         };
     }
     let mut name = None;
-    let mut login = false;
+    let mut login = None;
     let mut at = 2;
     while let Some(word) = request.args.get(at) {
         let left = request.args.len() - at - 1;
         if is(word, "AUTH") && left >= 2 {
-            login = true;
+            login = Some((request.arg(at + 1), request.arg(at + 2)));
             at += 3;
         } else if is(word, "SETNAME") && left >= 1 {
             name = Some(parse_name(request.arg(at + 1), "Client names")?);
@@ -89,8 +103,10 @@ pub(super) fn hello<'a>(
             return Err(format!("ERR Syntax error in HELLO option '{}'", excerpt(word)).into());
         }
     }
-    if login {
-        return Err(NO_PASSWORD.into());
+    if let Some((user, password)) = login {
+        log_in(user, password, request, context, session)?;
+    } else if client.login.user().is_none() {
+        return Err(HELLO_NEEDS_LOGIN.into());
     }
     session.protocol = protocol;
     if let Some(name) = name {

@@ -1,6 +1,7 @@
 //! The state that server commands work on.
 
 use super::action::ServerAction;
+use crate::acl::Acl;
 use crate::client::Client;
 use crate::clients::Clients;
 use crate::clock::Clock;
@@ -19,6 +20,8 @@ const NO_CLUSTER: &str =
 /// The shard-wide state that belongs to server commands. It is never logged.
 #[derive(Debug, Default)]
 pub struct ServerState {
+    /// The users.
+    pub acl: Acl,
     /// All subscriptions.
     pub pubsub: PubSub,
     /// The role and the links.
@@ -35,8 +38,11 @@ pub struct ServerState {
 
 impl ServerState {
     /// The state at startup.
-    pub fn new(options: &Options) -> Self {
-        let mut state = ServerState::default();
+    pub fn new(options: &Options, acl: Acl) -> Self {
+        let mut state = ServerState {
+            acl,
+            ..ServerState::default()
+        };
         state.monitoring.set_thresholds(options.thresholds());
         state
     }
@@ -49,6 +55,7 @@ pub(super) struct ExecUsage {
     pub(super) message_bytes: usize,
     pub(super) matching_steps: usize,
     pub(super) config_rewrites: usize,
+    pub(super) users_file_uses: usize,
     pub(super) role_changes: usize,
 }
 

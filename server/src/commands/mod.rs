@@ -1,13 +1,15 @@
 //! The entry point for every command, and the commands about connections and the server itself.
 //!
 //! ```text
-//! execute ─▶ resolve ─▶ paused? allowed? ─▶ Node::execute ─┬─ data command ───▶ the engine decides and commits
+//! execute ─▶ resolve ─▶ allowed? paused? ─▶ Node::execute ─┬─ data command ───▶ the engine decides and commits
 //!                                                          └─ server command ─▶ `dispatch`, through the Host trait
 //! ```
 //!
 //! A server command changes its own state immediately, so later commands of a transaction see the change. Effects on the
 //! rest of the server are [`ServerAction`]s, which the connection performs after the commit.
 
+mod access;
+mod acl;
 mod action;
 mod client;
 mod client_list;
@@ -34,7 +36,9 @@ use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs};
 
+use self::access::Moment;
 pub use self::action::ServerAction;
+pub(crate) use self::client_list::describe_unregistered;
 use self::context::ExecUsage;
 pub use self::context::{Context, ServerState};
 use self::reply::{CommandResult, int, shorten};
@@ -70,14 +74,7 @@ pub fn execute<L: Log>(
     let mut depends_on = Lsn::ZERO;
     let name = match Request::resolve(args, now) {
         Ok(request) => {
-            let cluster = context.state.replication.cluster.as_ref();
-            let allowed = match cluster.map_or(Admission::Run, |cluster| cluster.admit(request, node)) {
-                _ if context.state.pause.blocks(request.route, session, now) => return Err(Blocked::Paused),
-                Admission::Pause => return Err(Blocked::Paused),
-                Admission::Refuse(error) => Err(error.into()),
-                Admission::Run => pubsub::check_allowed(request.route, session),
-            };
-            if let Err(error) = allowed {
+            if let Some(error) = refusal(request, context, session, node)? {
                 node.reject(session, args, error, out);
             } else {
                 context.state.exec_usage =
@@ -106,11 +103,38 @@ pub fn execute<L: Log>(
     Ok(depends_on)
 }
 
+/// The error reply, if the command must not run. Permissions come first, because the other errors reveal the node's state.
+#[inline]
+fn refusal(
+    request: Request<'_>,
+    context: &mut Context<'_>,
+    session: &Session,
+    node: &Node,
+) -> Result<Option<errors::Text>, Blocked> {
+    if let Err(error) = access::check(request, context, session, Moment::Arrival) {
+        return Ok(Some(error));
+    }
+    // A paused login would run into its timeout.
+    if context.state.pause.blocks(request.route, session, request.now) && !context.client.login.is_pending() {
+        return Err(Blocked::Paused);
+    }
+    let cluster = context.state.replication.cluster.as_ref();
+    match cluster.map_or(Admission::Run, |cluster| cluster.admit(request, node)) {
+        Admission::Pause => Err(Blocked::Paused),
+        Admission::Refuse(error) => Ok(Some(error.into())),
+        Admission::Run => Ok(pubsub::check_allowed(request.route, session).err()),
+    }
+}
+
 fn is_subscription_confirmation(args: Args<'_>, reply: &[u8]) -> bool {
     !reply.starts_with(b"-") && command::lookup(args.name()).is_some_and(CommandSpec::has_many_replies)
 }
 
 impl Host for Context<'_> {
+    fn authorize(&mut self, request: Request<'_>, session: &Session) -> Result<(), errors::Text> {
+        access::check(request, self, session, Moment::Exec)
+    }
+
     fn execute<'a>(
         &'a mut self,
         request: Request<'a>,
@@ -143,7 +167,8 @@ fn dispatch<'a>(
         _ if request.route.subcommand.is_some_and(|sub| sub.name == "help") => {
             Ok(shorten(docs::help_reply(request.route.spec)))
         }
-        CommandId::Auth => connection::auth(request),
+        CommandId::Acl => acl::execute(request, context),
+        CommandId::Auth => connection::auth(request, context, session),
         CommandId::Bgsave => save::bgsave(request, context),
         CommandId::Client => client::execute(request, context, session),
         CommandId::Command => introspect::command(request),

@@ -15,7 +15,7 @@ use toml_edit::{Document, Item, Value};
 
 use super::error::ConfigError;
 use super::options::Options;
-use super::table::option;
+use super::table::{Kind, OPTIONS, option};
 use super::unsupported::missing_feature;
 
 /// Size limit of a configuration file. A file with every option needs under 1% of it.
@@ -36,7 +36,7 @@ pub fn load_file(path: &Path, options: &mut Options) -> Result<(), ConfigError> 
 ///
 /// # Errors
 /// The file is unreadable, not a regular file, larger than [`FILE_BYTES_MAX`], or not UTF-8.
-pub(super) fn read(path: &Path) -> io::Result<String> {
+pub(crate) fn read(path: &Path) -> io::Result<String> {
     // Without NONBLOCK, opening a pipe blocks until it has a writer.
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = File::from(rustix::io::retry_on_intr(|| open(path, flags, Mode::empty()))?);
@@ -63,6 +63,10 @@ pub fn apply_text(name: &str, text: &str, options: &mut Options) -> Result<(), C
         // The parser's own diagram has several lines, which an error reply cannot hold.
         let line = error.span().map_or(1, |span| line_of(text, span.start));
         let source = text.lines().nth(line - 1).unwrap_or_default().trim();
+        let secret = OPTIONS
+            .iter()
+            .find(|row| row.kind == Kind::Secret && source.contains(row.name));
+        let source = secret.map_or(source, |row| row.name);
         ConfigError::new(format!(
             "{name}: invalid TOML at line {line} (`{source:.80}`): {}",
             error.message()

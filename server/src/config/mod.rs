@@ -12,6 +12,7 @@ pub mod file;
 pub mod live;
 pub mod options;
 pub mod rewrite;
+mod secret;
 pub mod settings;
 pub mod size;
 pub mod table;
@@ -25,6 +26,7 @@ pub use cli::{Flags, Generate};
 pub use error::ConfigError;
 pub use live::{Configuration, SharedOptions};
 pub use options::{DebugAccess, FsyncPolicy, LogFormat, LogLevel, Options};
+pub use secret::Secret;
 pub use settings::settings;
 pub use validate::{check, check_cluster_node, warnings};
 

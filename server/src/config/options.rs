@@ -8,6 +8,7 @@ use idem_engine::{Durability, EvictionPolicy, MemoryLimit};
 use idem_replica::Address;
 use idem_transport::{ClientAuth, TlsFiles};
 
+use super::secret::Secret;
 use crate::monitoring::Thresholds;
 use idem_wal::thread::Policy;
 
@@ -176,7 +177,11 @@ pub struct Options {
     pub latency_monitor_ms: u64,
     /// Refuse to start on an UNPROVEN_TAIL (row E of `docs/recovery.md`).
     pub strict_recovery: bool,
-    /// Refuse to bind to a non-loopback address.
+    /// The file with the users.
+    pub users_file: Option<PathBuf>,
+    /// The default user's password.
+    pub requirepass: Secret,
+    /// Refuse to serve a non-loopback address without authentication.
     pub protected_mode: bool,
     /// Which clients may use DEBUG.
     pub enable_debug_command: DebugAccess,
@@ -227,6 +232,8 @@ impl Default for Options {
             slowlog_max_len: 128,
             latency_monitor_ms: 0,
             strict_recovery: false,
+            users_file: None,
+            requirepass: Secret::default(),
             protected_mode: true,
             enable_debug_command: DebugAccess::No,
         }
@@ -254,6 +261,16 @@ impl Options {
     /// Whether every TCP client must present a certificate. Encryption alone keeps no client out.
     pub fn requires_client_certificates(&self) -> bool {
         self.port.is_none() && self.tls_auth_clients == ClientAuth::Required
+    }
+
+    /// Whether protected mode forbids a default user without a password.
+    pub fn needs_password(&self) -> bool {
+        self.protected_mode && !self.bind.is_loopback() && !self.requires_client_certificates()
+    }
+
+    /// Whether `users-file` or `requirepass` is set. The server checks the file's users when it loads them.
+    pub fn has_users(&self) -> bool {
+        self.users_file.is_some() || !self.requirepass.expose().is_empty()
     }
 
     /// The settings of the slow log and the latency monitor.

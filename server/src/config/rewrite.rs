@@ -79,7 +79,7 @@ fn edit<'r>(
 fn to_toml(kind: Kind, text: &str) -> Value {
     let text = match (kind, text.parse()) {
         (Kind::Switch, _) => return (text == "yes").into(),
-        (Kind::Text, _) => return text.into(),
+        (Kind::Text | Kind::Secret, _) => return text.into(),
         (Kind::Size, Ok(bytes)) => format_size(bytes),
         (Kind::Size | Kind::Number, _) => text.to_owned(),
     };
@@ -87,7 +87,7 @@ fn to_toml(kind: Kind, text: &str) -> Value {
 }
 
 /// Replaces the file at the canonical `path` atomically and durably. Keeps its mode and, if permitted, its owner.
-fn replace_file(path: &Path, text: &str) -> io::Result<()> {
+pub(crate) fn replace_file(path: &Path, text: &str) -> io::Result<()> {
     // A rename needs no write permission on the file, but the operator may have made it read-only on purpose.
     access(path, Access::WRITE_OK)?;
     let old = path.metadata()?;

@@ -20,7 +20,7 @@ pub fn fixed_option(name: &str) -> Option<(&'static str, &'static str)> {
 pub fn settings(options: &Options) -> Vec<(&'static str, String)> {
     let mut all: Vec<(&'static str, String)> = OPTIONS
         .iter()
-        .map(|row| (row.name, (row.get)(options)))
+        .map(|row| (row.name, row.shown(&(row.get)(options)).to_owned()))
         .chain(FIXED.map(|(name, value)| (name, value.to_owned())))
         .collect();
     // Redis also reports an absolute path.

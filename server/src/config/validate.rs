@@ -20,9 +20,15 @@ pub fn check(options: &Options) -> Result<(), ConfigError> {
             format_bytes(options.client_query_buffer_limit),
         )));
     }
-    if options.protected_mode && !options.bind.is_loopback() && !options.requires_client_certificates() {
+    if options.users_file.is_some() && !options.requirepass.expose().is_empty() {
+        return Err(ConfigError::new(
+            "requirepass and users-file exclude each other; set the default user's password in the file"
+                .to_owned(),
+        ));
+    }
+    if options.needs_password() && !options.has_users() {
         return Err(ConfigError::new(format!(
-            "bind ({}): other machines could reach this server, and this version has no authentication or TLS. Bind to a \
+            "bind ({}): other machines could reach this server without a password. Set users-file or requirepass, bind to a \
              loopback address, or pass --protected-mode no if the network is trusted",
             options.bind,
         )));
@@ -130,7 +136,7 @@ pub fn warnings(options: &Options) -> Vec<String> {
     if options.idem_evictable && !evicts && options.maxmemory != 0 {
         warnings.push("idem-evictable has no effect with maxmemory-policy noeviction".to_owned());
     }
-    if !options.bind.is_loopback() && !options.requires_client_certificates() {
+    if !options.bind.is_loopback() && !options.requires_client_certificates() && !options.has_users() {
         warnings.push(format!(
             "listening on {} with protected mode off: any client that reaches this port can read and change all data",
             options.bind

@@ -28,6 +28,12 @@ impl Connection {
                     core.configure(&changes, &self.shard.connection_limits);
                     self.shard.wake_core.notify_one();
                 }
+                ServerAction::LoginFailed => core.client_log.login_failed(self.client.address),
+                ServerAction::UsersChanged(change) => {
+                    core.client_log.users_changed(&self.client, &change);
+                    core.close_revoked_links(None);
+                }
+                ServerAction::CloseLinks(user) => core.close_revoked_links(Some(&user)),
                 ServerAction::ResetStats => core.reset_statistics(),
                 ServerAction::StartPauseTimer => {
                     core.start_pause_timer();

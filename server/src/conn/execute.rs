@@ -97,7 +97,8 @@ impl Connection {
         loop {
             // The previous command may have published to this client, or changed its limits.
             self.drain_messages()?;
-            self.limits.refresh(&self.shard.options, self.input_needed <= 1);
+            self.limits
+                .refresh(&self.shard.options, &self.client.login, self.input_needed <= 1);
             if !self.has_room() {
                 return Err(Stopped::Backpressure);
             }
@@ -135,14 +136,18 @@ impl Connection {
             match self.decoder.step(self.input.bytes(), &self.limits.decoder) {
                 Step::Command { consumed } => return Ok(consumed),
                 Step::Empty { consumed } => self.consume(consumed),
-                Step::Error(error) => return Err(self.protocol_error(core, &error.to_string())),
+                Step::Error(error) => return Err(self.protocol_error(core, &self.limits.describe(error))),
                 Step::NeedMore { at_least } => {
                     self.input_needed = self.input.bytes().len().saturating_add(at_least);
                     if self.input_needed <= self.limits.query_bytes {
                         break;
                     }
                     core.stats.count_query_limit();
-                    let text = "Protocol error: the command exceeds client-query-buffer-limit";
+                    let text = if self.limits.is_before_login {
+                        "Protocol error: the command is too long before login"
+                    } else {
+                        "Protocol error: the command exceeds client-query-buffer-limit"
+                    };
                     return Err(self.protocol_error(core, text));
                 }
             }

@@ -2,17 +2,29 @@
 
 use std::rc::Rc;
 
+use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::decode::Limits;
 
 use crate::config::{Options, SharedOptions};
+use crate::login::Login;
 
 /// Above this many unsent bytes, messages stay in the Pub/Sub queue, where subscribers share their memory.
 pub(super) const MESSAGES_UNSENT_BYTES_MAX: usize = 256 << 10;
+
+/// Redis's limits before login. The longest HELLO has seven arguments.
+pub(super) const BEFORE_LOGIN: Limits = Limits {
+    bulk_bytes: 16 << 10,
+    array_count: 10,
+    inline_bytes: 16 << 10,
+};
+pub(super) const QUERY_BYTES_BEFORE_LOGIN: usize = 32 << 10;
+const OUTPUT_BYTES_BEFORE_LOGIN: usize = 4 << 10;
 
 #[derive(Debug)]
 pub(super) struct ClientLimits {
     /// The options that the limits were computed from.
     options: Rc<Options>,
+    pub(super) is_before_login: bool,
     pub(super) decoder: Limits,
     /// Maximum bytes of an incomplete command, or of commands that wait under backpressure.
     pub(super) query_bytes: usize,
@@ -21,7 +33,16 @@ pub(super) struct ClientLimits {
 }
 
 impl ClientLimits {
-    pub(super) fn new(options: Rc<Options>) -> ClientLimits {
+    pub(super) fn new(options: Rc<Options>, is_before_login: bool) -> ClientLimits {
+        if is_before_login {
+            return ClientLimits {
+                options,
+                is_before_login,
+                decoder: BEFORE_LOGIN,
+                query_bytes: QUERY_BYTES_BEFORE_LOGIN,
+                output_bytes: OUTPUT_BYTES_BEFORE_LOGIN,
+            };
+        }
         // A command with one maximum-size argument must fit even if the two options are equal.
         let longest = options.proto_max_bulk_len.saturating_add(Limits::INLINE_BYTES);
         ClientLimits {
@@ -29,18 +50,32 @@ impl ClientLimits {
             query_bytes: options.client_query_buffer_limit.max(longest),
             output_bytes: options.client_output_buffer_limit,
             options,
+            is_before_login,
         }
     }
 
-    /// Picks up changes from CONFIG SET. A partly received command keeps its input limits, so an accepted length stays
-    /// valid.
-    pub(super) fn refresh(&mut self, options: &SharedOptions, between_commands: bool) {
-        if options.is_current(&self.options) {
+    /// The text of a protocol error.
+    pub(super) fn describe(&self, error: ProtocolError) -> String {
+        match error {
+            ProtocolError::InvalidMultibulkLength if self.is_before_login => {
+                "Protocol error: unauthenticated multibulk length".to_owned()
+            }
+            ProtocolError::InvalidBulkLength if self.is_before_login => {
+                "Protocol error: unauthenticated bulk length".to_owned()
+            }
+            _ => error.to_string(),
+        }
+    }
+
+    /// Picks up a login and changes from CONFIG SET. A partly received command keeps its input limits, so an accepted
+    /// length stays valid.
+    pub(super) fn refresh(&mut self, options: &SharedOptions, login: &Login, between_commands: bool) {
+        if options.is_current(&self.options) && self.is_before_login == login.is_pending() {
             return;
         }
         if between_commands {
-            *self = ClientLimits::new(options.get());
-        } else {
+            *self = ClientLimits::new(options.get(), login.is_pending());
+        } else if !self.is_before_login {
             self.output_bytes = options.get().client_output_buffer_limit;
         }
     }
@@ -50,14 +85,14 @@ impl ClientLimits {
 mod tests {
     use std::rc::Rc;
 
-    use super::ClientLimits;
+    use super::{ClientLimits, Login};
     use crate::config::{Changes, Configuration, Options};
 
     #[test]
     fn a_partial_command_keeps_its_limits() {
         let mut config = Configuration::new(Options::default(), None);
         let shared = config.shared();
-        let mut limits = ClientLimits::new(Rc::clone(config.options()));
+        let mut limits = ClientLimits::new(Rc::clone(config.options()), false);
         let check = |limits: &ClientLimits, query: usize, output: usize| {
             assert_eq!((limits.query_bytes, limits.output_bytes), (query, output));
         };
@@ -70,9 +105,9 @@ mod tests {
         config.apply(&Changes::new(
             changes.map(|(name, value)| (name, value.to_owned())).into(),
         ));
-        limits.refresh(&shared, false);
+        limits.refresh(&shared, &Login::default(), false);
         check(&limits, 32 << 20, 3 << 20);
-        limits.refresh(&shared, true);
+        limits.refresh(&shared, &Login::default(), true);
         check(&limits, 2 << 20, 3 << 20);
     }
 }

@@ -1,6 +1,6 @@
 //! Turns a connection into a link after `IDEMREPL`.
 
-use std::rc::Weak;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use idem_protocol::repl::{self, Hello, Message};
@@ -8,6 +8,7 @@ use idem_transport::AsyncStream;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
+use crate::acl::User;
 use crate::connection_limits::Socket;
 use crate::core::Shard;
 
@@ -20,7 +21,7 @@ const HELLO_BYTES_MAX: usize = 32 << 10;
 /// Passes the socket to the core. `input` holds the bytes after the command.
 ///
 /// The reference is weak, so that a silent peer cannot keep the old keyspace in memory during a restart.
-pub(super) async fn start(shard: Weak<Shard>, mut socket: Socket, mut input: Vec<u8>) {
+pub(super) async fn start(shard: Weak<Shard>, mut socket: Socket, mut input: Vec<u8>, user: Rc<User>) {
     let mut peer = None;
     if shard
         .upgrade()
@@ -38,7 +39,10 @@ pub(super) async fn start(shard: Weak<Shard>, mut socket: Socket, mut input: Vec
             .into_std()
             .and_then(idem_transport::Stream::into_plain),
     ) {
-        shard.core.borrow_mut().accept_link(stream, input, peer.as_ref());
+        shard
+            .core
+            .borrow_mut()
+            .accept_link(stream, input, peer.as_ref(), user.name());
     }
 }
 

@@ -18,6 +18,7 @@ mod backpressure;
 mod execute;
 mod limits;
 mod link;
+mod link_request;
 mod overflow;
 mod replicas;
 mod tls;
@@ -89,12 +90,12 @@ struct Connection {
 
 /// Serves one connection until it ends.
 pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
-    let options = shard.options.get();
+    let limits = ClientLimits::new(shard.options.get(), client.login.is_pending());
     let mut connection = Connection {
         shard,
         socket,
         client,
-        limits: ClientLimits::new(options),
+        limits,
         decoder: Decoder::new(),
         input: QueryBuffer::default(),
         input_needed: 1,
@@ -132,11 +133,15 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         core.clients.remove(&connection.client);
         core.state.replication.waiters.remove(&id);
     }
-    if connection.becomes_link && connection.output.is_empty() {
+    if connection.becomes_link
+        && connection.output.is_empty()
+        && let Some(user) = connection.client.login.user()
+    {
         tokio::task::spawn_local(link::start(
             Rc::downgrade(&connection.shard),
             connection.socket,
             connection.input.bytes().to_vec(),
+            user,
         ));
         return;
     }
@@ -173,7 +178,8 @@ impl Connection {
                 self.yield_now().await;
                 continue;
             }
-            self.limits.refresh(&self.shard.options, self.input_needed <= 1);
+            self.limits
+                .refresh(&self.shard.options, &self.client.login, self.input_needed <= 1);
             if self.shard.is_stopping() && self.stopped == Stopped::NeedsInput {
                 self.read_in_flight().await?;
             }

@@ -1,7 +1,7 @@
 //! Handles connections above `maxclients`.
 //!
 //! A connection storm during a failover must not keep the other nodes out. A cluster node therefore reads the first bytes
-//! before it refuses a connection. A node sends `IDEMREPL` at once, so the oldest connection makes room for the newest.
+//! before it refuses a connection. A node sends its request at once, so the oldest connection makes room for the newest.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -10,20 +10,14 @@ use std::time::Duration;
 
 use idem_protocol::resp::encode::Reply;
 use idem_transport::AsyncStream;
-use tokio::io::AsyncReadExt;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::timeout;
 
-use super::link;
+use super::{link, link_request};
 use crate::connection_limits::Socket;
 use crate::core::Shard;
 use crate::socket;
-
-const LINK_REQUEST: &[u8] = b"*2\r\n$8\r\nIDEMREPL\r\n$1\r\n1\r\n";
-
-/// A silent client gets its error after this time.
-const REQUEST_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Handshakes have few permits, so a dead peer must release its permit soon.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -75,16 +69,12 @@ async fn screen(
     address: SocketAddr,
     mut evicted: oneshot::Receiver<()>,
 ) {
-    let request = async {
-        socket::short_handshake(&mut socket.stream).await
-            && timeout(REQUEST_TIMEOUT, read_link_request(&mut socket.stream)).await == Ok(true)
-    };
-    let is_link = tokio::select! {
+    let request = tokio::select! {
         biased;
-        is_link = request => is_link,
-        _ = &mut evicted => false,
+        request = link_request::read(&shard, &mut socket, address) => request,
+        _ = &mut evicted => None,
     };
-    if !is_link {
+    let Some((user, input)) = request else {
         shard.upgrade().inspect(|shard| count_refusal(shard, address));
         tokio::select! {
             biased;
@@ -92,26 +82,16 @@ async fn screen(
             () = std::future::ready(()), if evicted.is_terminated() => {}
             _ = evicted => {}
         }
-    } else if let Some(mut socket) = shard
+        return;
+    };
+    if let Some(mut socket) = shard
         .upgrade()
         .and_then(|shard| shard.connection_limits.handshake(socket))
     {
         spawn_local(timeout(HELLO_TIMEOUT, async move {
             if socket::send_first(&mut socket.stream, &Reply::Ok).await.is_ok() {
-                link::start(shard, socket, Vec::new()).await;
+                link::start(shard, socket, input, user).await;
             }
         }));
     }
-}
-
-/// Reads until the input equals [`LINK_REQUEST`] or differs from it.
-async fn read_link_request(stream: &mut AsyncStream) -> bool {
-    let (mut input, mut length) = ([0; LINK_REQUEST.len()], 0);
-    while length < input.len() && LINK_REQUEST.starts_with(&input[..length]) {
-        match stream.read(&mut input[length..]).await {
-            Ok(count @ 1..) => length += count,
-            _ => break,
-        }
-    }
-    input == LINK_REQUEST
 }

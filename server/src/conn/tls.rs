@@ -22,7 +22,12 @@ impl Connection {
                 () = poll_fn(|context| self.client.poll_woken(context)) => continue,
             };
             let error = match result {
-                Ok(Ok(())) => return Ok(true),
+                Ok(Ok(())) => {
+                    let core = &mut *self.shard.core.borrow_mut();
+                    core.clients
+                        .set_user(&self.client, core.state.acl.users.automatic());
+                    return Ok(true);
+                }
                 Ok(Err(error)) => error,
                 Err(_) => io::Error::new(
                     ErrorKind::TimedOut,

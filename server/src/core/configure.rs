@@ -34,7 +34,7 @@ impl Core {
     pub fn configure(&mut self, changes: &Changes, connection_limits: &ConnectionLimits) {
         let (now, new) = (Instant::now(), self.config.options().clone());
         let old = std::mem::replace(&mut self.applied_options, new.clone());
-        for (name, value) in changes.iter() {
+        for (name, value) in changes.shown() {
             self.client_log.write(ClientLine::Configured, now, || {
                 tracing::info!("CONFIG SET {name} {value}");
             });
@@ -91,6 +91,7 @@ impl Core {
     pub fn reset_statistics(&mut self) {
         self.node.reset_counters();
         self.stats.reset_totals();
+        self.state.acl.denials.reset_totals();
         // As in Redis, the reset is the first call of the new period.
         let spec = command::spec(CommandId::Config);
         let subcommand = spec.subcommand(b"resetstat");

@@ -41,6 +41,7 @@ pub use self::core_loop::CoreLoop;
 use self::events::{Event, SWEEP_EVERY, TICK_EVERY};
 use self::log::ShardLog;
 use self::space::Space;
+use crate::acl::Acl;
 use crate::client::Client;
 use crate::clients::Clients;
 use crate::clock::Clock;
@@ -117,6 +118,8 @@ pub struct Parts {
     pub snapshots: Snapshots,
     /// The channel from background threads to the core loop.
     pub events: UnboundedSender<Event>,
+    /// The users.
+    pub acl: Acl,
     /// The startup options.
     pub config: Configuration,
     /// The handle that changes the log level.
@@ -129,7 +132,7 @@ impl Core {
         let now = Instant::now();
         Core {
             node: parts.node,
-            state: ServerState::new(parts.config.options()),
+            state: ServerState::new(parts.config.options(), parts.acl),
             applied_options: Rc::clone(parts.config.options()),
             log: ShardLog {
                 batch: parts.batch,

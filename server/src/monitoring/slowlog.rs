@@ -137,7 +137,7 @@ fn shortened(args: Args<'_>) -> Vec<Vec<u8>> {
     shown
 }
 
-/// Whether an argument may be a credential of AUTH, HELLO or CONFIG SET.
+/// Whether an argument may be a credential of AUTH, HELLO, ACL or CONFIG SET.
 fn is_secret(args: Args<'_>, index: usize) -> bool {
     let named = |at: usize, word| args.get(at).is_some_and(|argument| is(argument, word));
     let after_auth = |from: usize| (index.saturating_sub(2).max(from)..index).any(|at| named(at, "AUTH"));
@@ -148,7 +148,9 @@ fn is_secret(args: Args<'_>, index: usize) -> bool {
             .any(|word| named(at, word))
     };
     let option = named(0, "CONFIG") && named(1, "SET") && index > 2 && password(index - 1);
-    (named(0, "AUTH") && index > 0) || (named(0, "HELLO") && after_auth(1)) || option
+    // A misspelled SETUSER is logged too, and DRYRUN can contain any command.
+    let rule = named(0, "ACL") && index > 1;
+    rule || (named(0, "AUTH") && index > 0) || (named(0, "HELLO") && after_auth(1)) || option
 }
 
 #[cfg(test)]
@@ -221,6 +223,7 @@ mod tests {
                 "config set timeout 1 RequirePass hunter2",
                 "config set timeout 1 RequirePass (redacted)",
             ),
+            ("ACL SETUSER me >hunter2", "ACL SETUSER (redacted) (redacted)"),
             ("SET AUTH me", "SET AUTH me"),
         ] {
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

@@ -16,8 +16,19 @@ impl Core {
     /// Moves a connection to a sender thread after `IDEMREPL`. `input` holds the bytes after that command.
     ///
     /// A cluster node has already read the `peer`'s hello into `input`, because the hello decides how it serves the link.
-    pub(crate) fn accept_link(&mut self, stream: TcpStream, input: Vec<u8>, peer: Option<&Hello>) {
+    pub(crate) fn accept_link(
+        &mut self,
+        stream: TcpStream,
+        input: Vec<u8>,
+        peer: Option<&Hello>,
+        user: &str,
+    ) {
+        // The user may have changed since `IDEMREPL`.
+        if !self.state.acl.users.may_link(user) {
+            return;
+        }
         if peer.is_some_and(|peer| peer.kind == LinkKind::Voter) {
+            self.state.acl.voter_users.insert(user.to_owned());
             return self.cluster().consensus.accept(stream, input);
         }
         let node = peer
@@ -59,6 +70,7 @@ impl Core {
                 replication.last_link,
                 Sender {
                     handle,
+                    user: user.to_owned(),
                     node,
                     is_voter,
                     round: round.unwrap_or(0),
@@ -67,6 +79,26 @@ impl Core {
             Err(error) => self.warn_about_link(format_args!("cannot serve a replication link: {error}")),
         }
         self.advance_links();
+    }
+
+    /// Closes the links of the `killed` user, and of the users that were deleted or have lost `+idemrepl`.
+    pub(crate) fn close_revoked_links(&mut self, killed: Option<&str>) {
+        let (acl, replication) = (&mut self.state.acl, &self.state.replication);
+        let is_revoked = |user: &str| killed == Some(user) || !acl.users.may_link(user);
+        for sender in replication
+            .senders
+            .values()
+            .filter(|sender| is_revoked(&sender.user))
+        {
+            sender.handle.stop();
+        }
+        // The Raft thread does not know users. Voters that still have the permission reconnect.
+        if let Some(cluster) = &replication.cluster
+            && acl.voter_users.iter().any(|user| is_revoked(user))
+        {
+            acl.voter_users.clear();
+            cluster.consensus.close_accepted();
+        }
     }
 
     /// This node as the replica of a new link sees it.

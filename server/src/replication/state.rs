@@ -175,6 +175,8 @@ impl Replication {
 #[derive(Debug)]
 pub(super) struct Sender {
     pub(super) handle: LinkHandle,
+    /// The user that opened the link.
+    pub(super) user: String,
     /// The replica's id. Only a cluster node reads it before the link starts.
     pub(super) node: Option<NodeId>,
     /// The replica is a data node of this cluster. It receives uncommitted records, and its acks count.

@@ -33,6 +33,7 @@ pub use self::settings::Sabotage;
 pub use self::settings::Settings;
 use self::shard::Process;
 use self::sockets::Sockets;
+use crate::acl::Acl;
 use crate::config::{Configuration, Options};
 use crate::core::CoreLoop;
 use crate::descriptors::clients_allowed;
@@ -54,6 +55,7 @@ pub async fn run(
     mut settings: Settings,
     on_ready: impl FnOnce(&Ready),
 ) -> Result<Exit, StartError> {
+    let acl = Acl::at_start(&options).map_err(StartError::usage)?;
     options.maxclients = clients_allowed(&options);
     settings.tls = sockets::load_tls(&options)?;
     let liveness = Liveness::default();
@@ -74,6 +76,7 @@ pub async fn run(
         run_id: run_id(&random()),
         liveness,
         metrics,
+        acl,
         cluster: None,
     };
     let (mut core_loop, mut ready) = process.start_shard(config, signals)?;
@@ -107,6 +110,7 @@ pub async fn run(
         subscribers.abort();
         let (_, kept) = tokio::join!(subscribers, acceptor);
         listener = kept.ok().flatten().expect("a restart keeps the listener");
+        process.acl = shard.core.borrow().state.acl.clone();
         drop(shard);
         let (config, signals) = retire(core_loop).await;
         process.prepare_restart(truncate_at, config.options())?;

@@ -18,6 +18,7 @@ use super::ready::Ready;
 use super::settings::Settings;
 use super::sockets::Addresses;
 use super::{copy, directory, recover};
+use crate::acl::Acl;
 use crate::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
 use crate::config::{Configuration, Options};
 use crate::core::commit::Commit;
@@ -42,6 +43,8 @@ pub(super) struct Process {
     pub(super) address: SocketAddr,
     pub(super) addresses: Addresses,
     pub(super) run_id: String,
+    /// The users that the next shard starts with.
+    pub(super) acl: Acl,
     pub(super) liveness: Liveness,
     pub(super) metrics: Option<MetricsPort>,
     /// Present on a cluster node, from the first start on.
@@ -99,6 +102,7 @@ impl Process {
             stats: Stats::new(identity),
             snapshots,
             events,
+            acl: self.acl.clone(),
             config,
             levels: self.settings.levels.clone(),
         });

@@ -51,9 +51,9 @@ fn hello() {
         HELLO 1 => -NOPROTO unsupported protocol version
         HELLO 4 => -NOPROTO unsupported protocol version
         HELLO x => -ERR Protocol version is not an integer or out of range
-        HELLO 3 AUTH default secret => -ERR AUTH <password> called without any password configured
+        HELLO 3 AUTH nosuch secret => -WRONGPASS
         AUTH secret => -ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?
-        AUTH default secret => -ERR AUTH <password> called without any password configured
+        AUTH default secret => OK
         AUTH default secret more => -ERR syntax error
         HELLO 3 SETNAME => -ERR Syntax error in HELLO option 'SETNAME'
         HELLO 3 WHAT => -ERR Syntax error in HELLO option 'WHAT'
@@ -302,6 +302,22 @@ fn debug_requires_enable_debug_command() {
             [ServerAction::Sleep(Duration::from_millis(expected_ms))]
         );
     }
+}
+
+#[test]
+fn generated_passwords_differ_and_have_four_bits_per_digit() {
+    let mut world = World::new();
+    for (bits, digits) in [("", 64), ("1", 1), ("9", 3), ("4096", 1024)] {
+        assert_eq!(
+            world
+                .line(&format!("ACL GENPASS {bits}"))
+                .text()
+                .trim_matches('"')
+                .len(),
+            digits
+        );
+    }
+    assert_ne!(world.line("ACL GENPASS").text(), world.line("ACL GENPASS").text());
 }
 
 /// The engine and the server each pass on the commands that they do not know, so the compiler cannot check this.

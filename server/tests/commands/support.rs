@@ -9,6 +9,7 @@ use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::resp::{Args, Protocol};
 use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs, command};
+use idem_server::acl::Users;
 use idem_server::client::{Client, Endpoint};
 use idem_server::clients::Clients;
 use idem_server::clock::{Clock, boot_time};
@@ -103,7 +104,7 @@ impl World {
             log: CountingLog::default(),
             state: ServerState::default(),
             config: Configuration::new(Options::default(), None),
-            client: connect(&mut clients),
+            client: connect(&mut clients, &Users::default()),
             clients,
             snapshots: Snapshots::new(u64::MAX, None),
             now: 0,
@@ -120,12 +121,15 @@ impl World {
     }
 
     pub(crate) fn connect(&mut self) -> Rc<Client> {
-        connect(&mut self.clients)
+        connect(&mut self.clients, &self.state.acl.users)
     }
 
     /// Sends later commands from a new client. Returns the previous client, which stays connected.
     pub(crate) fn switch_client(&mut self) -> Rc<Client> {
-        std::mem::replace(&mut self.client, connect(&mut self.clients))
+        std::mem::replace(
+            &mut self.client,
+            connect(&mut self.clients, &self.state.acl.users),
+        )
     }
 
     pub(crate) fn tick(&mut self) {
@@ -171,13 +175,15 @@ impl World {
 }
 
 /// Adds a client that connected a minute ago.
-fn connect(clients: &mut Clients) -> Rc<Client> {
+fn connect(clients: &mut Clients, users: &Users) -> Rc<Client> {
     let endpoint = Endpoint {
         address: ([10, 0, 0, 1], 7).into(),
         local: Some(([10, 0, 0, 2], 6379).into()),
         descriptor: 9,
     };
-    clients.add(endpoint, Instant::now() - Duration::from_secs(60))
+    let client = clients.add(endpoint, Instant::now() - Duration::from_secs(60));
+    clients.set_user(&client, users.automatic());
+    client
 }
 
 /// Runs commands and checks their replies. Errors are matched by prefix.

@@ -283,9 +283,12 @@ impl Target for NodeTarget {
 
     fn connect(&mut self) -> NodeConnection {
         let address = SocketAddr::from(([127, 0, 0, 1], 50_000));
+        let inner = &mut *self.0.borrow_mut();
+        let client = inner.clients.add(address, Instant::now());
+        inner.clients.set_user(&client, inner.state.acl.users.automatic());
         NodeConnection {
             shard: Rc::clone(&self.0),
-            client: self.0.borrow_mut().clients.add(address, Instant::now()),
+            client,
             replies: VecDeque::new(),
             decoder: ReplyDecoder::new(),
         }

@@ -34,6 +34,7 @@ type Line = (&'static str, &'static str, Since);
 const HELLO: &str = "{server: $, version: $, proto: :, id: :, mode: $, role: $, modules: []}";
 const HELLO_2: &str = "[$, $, $, $, $, :, $, :, $, $, $, $, $, []]";
 const NO_CLUSTER: &str = "-ERR This instance has cluster support disabled";
+const WRONG_PASSWORD: &str = "-WRONGPASS invalid username-password pair or user is disabled.";
 const NO_PASSWORD: &str = "-ERR AUTH <password> called without any password configured for the default user. Are you sure \
                            your configuration is correct?";
 
@@ -178,10 +179,10 @@ const HANDSHAKES: &[(&str, &[Line])] = &[
         ],
     ),
     (
-        "AUTH fails when no users are configured (Redis accepts any password for the default user)",
+        "a failed login changes nothing",
         &[
-            ("AUTH default x", NO_PASSWORD, Never),
-            ("HELLO 3 AUTH default x SETNAME n", NO_PASSWORD, Never),
+            ("AUTH nosuch x", WRONG_PASSWORD, Always),
+            ("HELLO 3 AUTH nosuch x SETNAME n", WRONG_PASSWORD, Always),
             (
                 "HELLO 3 AUTH nosuch",
                 "-ERR Syntax error in HELLO option 'AUTH'",

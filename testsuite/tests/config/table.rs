@@ -140,6 +140,11 @@ const TABLE: &[Row] = &[
         &["0", "4095", "x"],
     ),
     (
+        "requirepass",
+        &[("hunter2", "(redacted)"), ("", "")],
+        &["(redacted)"],
+    ),
+    (
         "log-level",
         &[("trace", "trace"), ("error", "error"), ("info", "info")],
         &["", "INFO", "notice", "2"],

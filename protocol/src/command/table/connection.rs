@@ -7,7 +7,6 @@ use crate::command::spec::{CommandId, CommandSpec};
 const ANYTIME: Flags = Flags::LOADING.with(Flags::STALE);
 const FAST: Categories = Categories::FAST.with(Categories::CONNECTION);
 
-/// The row lets the server reject AUTH with Redis's error text.
 pub(super) const AUTH: CommandSpec = CommandSpec {
     id: CommandId::Auth,
     name: "auth",
@@ -18,7 +17,7 @@ pub(super) const AUTH: CommandSpec = CommandSpec {
         .with(Flags::NO_AUTH)
         .with(Flags::ALLOW_BUSY),
     categories: FAST,
-    summary: "Returns an error: authentication is not supported yet.",
+    summary: "Logs the connection in.",
     group: "connection",
     syntax: "[username] password",
     ..BASE
@@ -91,7 +90,7 @@ pub(super) const RESET: CommandSpec = CommandSpec {
         .with(Flags::NO_AUTH)
         .with(Flags::ALLOW_BUSY),
     categories: FAST,
-    summary: "Resets the connection to RESP2, database 0 and no name.",
+    summary: "Resets the connection to RESP2, database 0, no name and the default user.",
     since: "6.2.0",
     group: "connection",
     ..BASE

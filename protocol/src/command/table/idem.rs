@@ -1,6 +1,6 @@
 //! IDEM, LIMIT and ONCE.
 
-use super::defaults::BASE;
+use super::defaults::{BASE, access};
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec, SubcommandId, SubcommandSpec};
 
@@ -77,8 +77,8 @@ const INSPECT: SubcommandSpec = SubcommandSpec {
     full_name: "idem|inspect",
     arity: 3,
     flags: Flags::READONLY,
-    keys: KeySpec::NONE,
-    // Both read-only and write-only users may inspect.
+    keys: KeySpec::one(access::READ),
+    // Both `+@read` and `+@write` allow the action.
     categories: Categories::READ.with(Categories::WRITE),
     summary: "Shows the key's record without changing it: state, fingerprint, owner, deadline, size of the result, hold.",
     since: "0.1.0",

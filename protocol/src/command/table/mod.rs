@@ -2,6 +2,7 @@
 //!
 //! Arity, flags, keys and categories match Redis 7.2, because clients and ACL files depend on them.
 
+mod acl;
 mod client;
 mod cluster;
 mod connection;
@@ -93,6 +94,7 @@ static TABLE: [CommandSpec; COUNT] = [
     pubsub::PUNSUBSCRIBE,
     pubsub::SUBSCRIBE,
     pubsub::UNSUBSCRIBE,
+    acl::ACL,
     server::BGSAVE,
     server::COMMAND,
     server::CONFIG,

@@ -6,6 +6,7 @@ use idem_engine::Node;
 use idem_protocol::Lsn;
 
 use super::page::Page;
+use crate::acl::Reason;
 use crate::commands::context::Context;
 use crate::procfs;
 use crate::replication::LinkState;
@@ -135,6 +136,11 @@ pub(super) fn stats(page: &mut Page, context: &Context<'_>, node: &Node) {
     page.line("pubsub_channels", context.state.pubsub.channel_count());
     page.line("pubsub_patterns", context.state.pubsub.pattern_count());
     page.line("total_error_replies", node.counters().errors.total());
+    let denials = &context.state.acl.denials;
+    page.line("acl_access_denied_auth", denials.total(Reason::Auth));
+    page.line("acl_access_denied_cmd", denials.total(Reason::Command));
+    page.line("acl_access_denied_key", denials.total(Reason::Key));
+    page.line("acl_access_denied_channel", denials.total(Reason::Channel));
     page.line(
         "client_query_buffer_limit_disconnections",
         stats.query_limit_drops,

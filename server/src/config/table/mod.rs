@@ -12,6 +12,7 @@ mod replication;
 mod row;
 mod startup;
 mod tls;
+mod users;
 mod wal;
 
 pub use row::{Kind, OptionRow};
@@ -62,6 +63,9 @@ pub const OPTIONS: &[OptionRow] = &[
     diagnostics::SLOWLOG_MAX_LEN,
     diagnostics::LATENCY_MONITOR_THRESHOLD,
     wal::STRICT_RECOVERY,
+    users::USERS_FILE,
+    users::ACLFILE,
+    users::REQUIREPASS,
     startup::PROTECTED_MODE,
     diagnostics::ENABLE_DEBUG_COMMAND,
 ];

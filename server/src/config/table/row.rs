@@ -1,12 +1,15 @@
 //! The row type of the option table.
 
 use crate::config::options::Options;
+use crate::config::secret::REDACTED;
 
 /// The type of an option's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A string: a path, an address or one of a few choices.
     Text,
+    /// A password. Only CONFIG REWRITE writes it out.
+    Secret,
     /// An integer.
     Number,
     /// A number of bytes, with an optional unit.
@@ -33,4 +36,15 @@ pub struct OptionRow {
     pub set: fn(&mut Options, &str) -> Result<(), String>,
     /// Formats the value so that `set` accepts it. Sizes are in bytes, as in Redis.
     pub get: fn(&Options) -> String,
+}
+
+impl OptionRow {
+    /// A value of this option as CONFIG GET and the server's log show it.
+    pub fn shown<'v>(&self, value: &'v str) -> &'v str {
+        if self.kind == Kind::Secret && !value.is_empty() {
+            REDACTED
+        } else {
+            value
+        }
+    }
 }

@@ -9,8 +9,7 @@ pub(super) const BIND: OptionRow = OptionRow {
     name: "bind",
     value: "ADDRESS",
     default: "127.0.0.1",
-    help: "IP address to listen on. A non-loopback address needs --protected-mode no, because this version has \
-           no authentication or TLS",
+    help: "IP address to listen on. A non-loopback address needs authentication or --protected-mode no",
     kind: Kind::Text,
     at_run_time: false,
     set: |options, text| {
@@ -65,7 +64,7 @@ pub(super) const PROTECTED_MODE: OptionRow = OptionRow {
     name: "protected-mode",
     value: "YES|NO",
     default: "yes",
-    help: "Refuse to listen on a non-loopback address",
+    help: "Refuse to serve a non-loopback address without authentication",
     kind: Kind::Switch,
     at_run_time: false,
     set: |options, text| set_switch(&mut options.protected_mode, text),

@@ -1,0 +1,65 @@
+//! The users file, in Redis's format: one line `user NAME RULE…` per user. A line that begins with `#` is a comment.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::user::User;
+use super::users::{Users, check_protected_mode};
+use crate::config::Options;
+use crate::config::file::{FILE_BYTES_MAX, read};
+use crate::config::rewrite::replace_file;
+
+/// Reads all users. The error names the file and its first invalid line.
+pub(crate) fn load(path: &Path, options: &Options) -> Result<Users, String> {
+    let file = path.display();
+    let text = read(path).map_err(|error| format!("{file}: {error}"))?;
+    let (mut users, mut names) = (Users::default(), BTreeSet::new());
+    for (number, line) in (1..).zip(text.lines().map(str::trim_ascii)) {
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let located = |error: &str| format!("{file}:{number}: {error}");
+        let user = parse_line(line).map_err(|error| located(&error))?;
+        if !names.insert(user.name().to_owned()) {
+            return Err(located(&format!("Duplicate user '{}' found", user.name())));
+        }
+        users.insert(user, options).map_err(located)?;
+    }
+    // As in Redis, a file that does not mention `default` leaves it open.
+    if let Some(user) = users.automatic() {
+        check_protected_mode(&user, options).map_err(|error| format!("{file}: {error}"))?;
+    }
+    Ok(users)
+}
+
+fn parse_line(line: &str) -> Result<User, String> {
+    let mut words = line.split_ascii_whitespace();
+    let (Some("user"), Some(name)) = (words.next(), words.next()) else {
+        return Err("The line should start with user keyword followed by the username".to_owned());
+    };
+    let mut user = User::new(name.as_bytes())?;
+    for (number, rule) in (3..).zip(words) {
+        user.apply(rule.as_bytes()).map_err(|error| {
+            if rule.starts_with(['+', '-']) {
+                format!("Error in applying operation '{rule:.128}': {error}")
+            } else {
+                // The word may be a password that lacks its `>`.
+                format!("Error in word {number}: {error}")
+            }
+        })?;
+    }
+    Ok(user)
+}
+
+/// Replaces the file atomically and durably, and keeps its mode.
+pub(crate) fn save(path: &Path, users: &Users) -> Result<(), String> {
+    let text: String = users.iter().map(|user| user.line() + "\n").collect();
+    if text.len() as u64 > FILE_BYTES_MAX {
+        return Err(format!(
+            "the users exceed the file's limit of {FILE_BYTES_MAX} bytes"
+        ));
+    }
+    path.canonicalize()
+        .and_then(|target| replace_file(&target, &text))
+        .map_err(|error| format!("{}: {error}", path.display()))
+}

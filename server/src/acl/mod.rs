@@ -1,0 +1,61 @@
+//! Users and their permissions, in Redis's ACL language. `commands/access.rs` applies them to connections.
+//!
+//! # Invariants
+//!
+//! * A [`User`] is immutable once a client holds it. A change builds a new user, so a rejected rule changes nothing.
+//! * The user `default` always exists.
+//! * Only SHA-256 digests of passwords are kept, and no error quotes a password.
+//!
+//! # Deliberately absent
+//!
+//! Selectors, and rules for first arguments such as `+select|0`. Users are not logged or replicated.
+
+mod command_set;
+mod denials;
+mod file;
+mod passwords;
+mod patterns;
+mod user;
+mod users;
+
+use std::collections::BTreeSet;
+
+pub(crate) use self::command_set::routes;
+pub use self::denials::{Denial, DenialLog, Reason};
+pub(crate) use self::file::{load, save};
+pub(crate) use self::passwords::hex;
+pub use self::user::User;
+pub use self::users::{DEFAULT_USER, Users};
+use crate::config::Options;
+
+/// The state of access control. It outlives a restart inside the process.
+#[derive(Clone, Debug, Default)]
+pub struct Acl {
+    /// The current users.
+    pub users: Users,
+    /// `ACL LOG` and the counters of INFO.
+    pub denials: DenialLog,
+    /// The users that have opened links to the Raft thread.
+    pub(crate) voter_users: BTreeSet<String>,
+}
+
+impl Acl {
+    /// The users of `users-file` or `requirepass`.
+    ///
+    /// # Errors
+    /// The file is unreadable or invalid, or protected mode rejects its users.
+    pub fn at_start(options: &Options) -> Result<Acl, String> {
+        let mut acl = Acl::default();
+        if let Some(path) = &options.users_file {
+            acl.users = load(path, options).map_err(|error| format!("users-file: {error}"))?;
+            if acl.users.automatic().is_some() {
+                tracing::warn!(
+                    "users-file: clients need no password to act as the user `default`; `user default off` prevents that"
+                );
+            }
+        } else {
+            acl.users.set_default_password(options.requirepass.expose());
+        }
+        Ok(acl)
+    }
+}

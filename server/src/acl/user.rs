@@ -1,0 +1,207 @@
+//! One user: its rules, and the check of a call against them.
+
+use idem_protocol::command::{self, CommandId, Flags, Route};
+use idem_protocol::resp::Args;
+
+use super::command_set::CommandSet;
+use super::denials::{Denial, Reason};
+use super::passwords::{Digest, Passwords};
+use super::patterns::{Access, Patterns, SYNTAX_ERROR, word};
+use crate::pubsub::Topic;
+
+const NAME_BYTES_MAX: usize = 256;
+
+const AFTER_ALL_KEYS: &str = "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have \
+                              any effect. Try 'resetkeys' to start with an empty list of patterns";
+
+const AFTER_ALL_CHANNELS: &str = "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not \
+                                  have any effect. Try 'resetchannels' to start with an empty list of channels";
+
+/// A name with its passwords and permissions.
+#[derive(Clone, Debug)]
+pub struct User {
+    name: String,
+    is_enabled: bool,
+    /// This flag concerns Redis's RESTORE and has no effect here. Files that Redis wrote contain it.
+    sanitizes_payload: bool,
+    passwords: Passwords,
+    commands: CommandSet,
+    keys: Patterns,
+    channels: Patterns,
+}
+
+impl User {
+    /// A disabled user without passwords and permissions.
+    ///
+    /// # Errors
+    /// The users file could not hold the name.
+    pub fn new(name: &[u8]) -> Result<User, &'static str> {
+        if !(1..=NAME_BYTES_MAX).contains(&name.len()) || std::str::from_utf8(name).is_err() {
+            return Err("Usernames must have 1 to 256 bytes of UTF-8");
+        }
+        let name = word(name).ok_or("Usernames can't contain spaces or null characters")?;
+        Ok(User::with_everything(name, false))
+    }
+
+    /// `on nopass ~* &* +@all` if `is_granted`, otherwise the opposite.
+    pub(super) fn with_everything(name: &str, is_granted: bool) -> User {
+        User {
+            name: name.to_owned(),
+            is_enabled: is_granted,
+            sanitizes_payload: true,
+            passwords: Passwords::new(is_granted),
+            commands: CommandSet::new(is_granted),
+            keys: Patterns::new(is_granted),
+            channels: Patterns::new(is_granted),
+        }
+    }
+
+    /// The case-sensitive name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Applies one rule.
+    ///
+    /// # Errors
+    /// The rule is invalid. The text does not quote it.
+    pub fn apply(&mut self, rule: &[u8]) -> Result<(), &'static str> {
+        match rule {
+            b"~*" => self.apply_keyword(b"allkeys"),
+            b"&*" => self.apply_keyword(b"allchannels"),
+            [b'>', password @ ..] => self.passwords.add(Digest::of(password)),
+            [b'<', password @ ..] => self.passwords.remove(Digest::of(password)),
+            [b'#', digits @ ..] => self.passwords.add(Digest::parse(digits)?),
+            [b'!', digits @ ..] => self.passwords.remove(Digest::parse(digits)?),
+            [b'+', target @ ..] => self.commands.apply(true, target),
+            [b'-', target @ ..] => self.commands.apply(false, target),
+            [b'~' | b'%', ..] if self.keys.is_full => Err(AFTER_ALL_KEYS),
+            [b'~', pattern @ ..] => self.keys.add(pattern, Access::FULL),
+            [b'%', rest @ ..] => {
+                let tilde = rest.iter().position(|byte| *byte == b'~').ok_or(SYNTAX_ERROR)?;
+                let access = Access::parse(&rest[..tilde]).ok_or(SYNTAX_ERROR)?;
+                self.keys.add(&rest[tilde + 1..], access)
+            }
+            [b'&', ..] if self.channels.is_full => Err(AFTER_ALL_CHANNELS),
+            [b'&', pattern @ ..] => self.channels.add(pattern, Access::FULL),
+            [b'(', ..] => Err("Selectors are not supported. Create a second user instead"),
+            _ => self.apply_keyword(&rule.to_ascii_lowercase()),
+        }
+    }
+
+    fn apply_keyword(&mut self, keyword: &[u8]) -> Result<(), &'static str> {
+        match keyword {
+            b"on" => self.is_enabled = true,
+            b"off" => self.is_enabled = false,
+            b"nopass" => self.passwords = Passwords::new(true),
+            b"resetpass" => self.passwords = Passwords::new(false),
+            b"allkeys" => self.keys = Patterns::new(true),
+            b"resetkeys" => self.keys = Patterns::new(false),
+            b"allchannels" => self.channels = Patterns::new(true),
+            b"resetchannels" => self.channels = Patterns::new(false),
+            b"allcommands" => self.commands = CommandSet::new(true),
+            b"nocommands" => self.commands = CommandSet::new(false),
+            b"sanitize-payload" => self.sanitizes_payload = true,
+            b"skip-sanitize-payload" => self.sanitizes_payload = false,
+            b"reset" => *self = User::with_everything(&self.name, false),
+            b"clearselectors" | b"" => {}
+            _ => return Err(SYNTAX_ERROR),
+        }
+        Ok(())
+    }
+
+    pub(super) fn accepts(&self, password: Digest) -> bool {
+        self.passwords.accepts(password) && self.is_enabled
+    }
+
+    /// Whether a login succeeds with any password.
+    pub(super) fn is_open(&self) -> bool {
+        self.is_enabled && self.passwords.accepts_any
+    }
+
+    /// If true, [`User::check`] accepts every call.
+    pub(crate) fn is_unrestricted(&self) -> bool {
+        self.commands.is_full() && self.keys.is_full && self.channels.is_full
+    }
+
+    /// Checks a call without allocating.
+    ///
+    /// # Errors
+    /// The command, or else the first key or channel, that the user may not use.
+    pub fn check<'a>(&self, route: Route, args: Args<'a>) -> Result<(), Denial<'a>> {
+        let deny =
+            |reason, object: Option<&'a [u8]>| object.map_or(Ok(()), |object| Err(Denial { reason, object }));
+        if !self.commands.contains(route) && !route.flags().contains(Flags::NO_AUTH) {
+            return deny(Reason::Command, Some(route.full_name().as_bytes()));
+        }
+        let (topic, count) = match route.spec.id {
+            CommandId::Publish => (Topic::Channel, 1),
+            CommandId::Subscribe => (Topic::Channel, args.len()),
+            CommandId::Psubscribe => (Topic::Pattern, args.len()),
+            _ if self.keys.is_full => return Ok(()),
+            _ => {
+                let (needed, mut keys) = (Access::needed(route, args), command::keys(route.spec, args));
+                return deny(Reason::Key, keys.find(|key| !self.keys.allows(key, needed)));
+            }
+        };
+        let mut names = args.tail(1).iter().take(count);
+        deny(Reason::Channel, names.find(|name| !self.may_use(topic, name)))
+    }
+
+    pub(crate) fn may_use(&self, topic: Topic, name: &[u8]) -> bool {
+        match topic {
+            Topic::Channel => self.channels.allows(name, Access::FULL),
+            Topic::Pattern => self.channels.contains(name),
+        }
+    }
+
+    /// Whether the user has `+idemrepl`.
+    pub(crate) fn may_link(&self) -> bool {
+        self.commands.contains(Route {
+            spec: command::spec(CommandId::Idemrepl),
+            subcommand: None,
+        })
+    }
+
+    pub(crate) fn flags(&self) -> impl Iterator<Item = &'static str> {
+        let flags = [
+            (self.is_enabled, "on"),
+            (!self.is_enabled, "off"),
+            (self.passwords.accepts_any, "nopass"),
+            (self.sanitizes_payload, "sanitize-payload"),
+            (!self.sanitizes_payload, "skip-sanitize-payload"),
+        ];
+        flags
+            .into_iter()
+            .filter_map(|(is_set, name)| is_set.then_some(name))
+    }
+
+    pub(crate) fn password_hashes(&self) -> impl Iterator<Item = String> {
+        self.passwords.hashes()
+    }
+
+    /// The rules for commands, keys and channels.
+    pub(crate) fn permissions(&self) -> [String; 3] {
+        [
+            self.commands.to_string(),
+            self.keys.rules('~'),
+            self.channels.rules('&'),
+        ]
+    }
+
+    /// The user's line in `ACL LIST` and in the users file.
+    pub(crate) fn line(&self) -> String {
+        let [commands, keys, channels] = self.permissions();
+        let mut words = vec![format!("user {}", self.name)];
+        words.extend(self.flags().map(String::from));
+        words.extend(self.password_hashes().map(|hash| format!("#{hash}")));
+        let reset = if self.channels.is_full {
+            ""
+        } else {
+            "resetchannels"
+        };
+        words.extend([keys, reset.to_owned(), channels, commands]);
+        words.retain(|word| !word.is_empty());
+        words.join(" ")
+    }
+}

@@ -1,0 +1,151 @@
+//! Applies the users to connections: the login, the check of each command, and the effects of a changed user.
+
+use std::rc::Rc;
+
+use idem_engine::{Request, Session};
+use idem_protocol::command::Flags;
+use idem_protocol::command::errors::Text;
+
+use super::action::ServerAction;
+use super::client_list::describe;
+use super::context::Context;
+use crate::acl::{Denial, Reason, User};
+use crate::client::{Client, DropReason};
+use crate::pubsub::Topic;
+
+/// The moment of a check.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Moment {
+    /// Before the command runs or is queued.
+    Arrival,
+    /// Before EXEC runs the queued command.
+    Exec,
+}
+
+/// Checks that the client may run `request`. The error depends on no data and on no role.
+#[inline]
+pub(super) fn check(
+    request: Request<'_>,
+    context: &mut Context<'_>,
+    session: &Session,
+    moment: Moment,
+) -> Result<(), Text> {
+    if context.client.login.is_unrestricted() {
+        return Ok(());
+    }
+    check_restricted(request, context, session, moment)
+}
+
+#[inline(never)]
+fn check_restricted(
+    request: Request<'_>,
+    context: &mut Context<'_>,
+    session: &Session,
+    moment: Moment,
+) -> Result<(), Text> {
+    if request.route.flags().contains(Flags::NO_AUTH) {
+        return Ok(());
+    }
+    let user = context
+        .client
+        .login
+        .user()
+        .ok_or("NOAUTH Authentication required.")?;
+    let Err(denial) = user.check(request.route, request.args) else {
+        return Ok(());
+    };
+    record(denial, user.name().as_bytes(), request, context, session, moment);
+    Err(match (moment, denial.reason) {
+        (Moment::Arrival, Reason::Command) => format!("NOPERM {}", denial.describe(user.name())),
+        (Moment::Arrival, reason) => format!("NOPERM No permissions to access a {}", reason.name()),
+        (Moment::Exec, reason) => format!(
+            "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This \
+             command is no longer allowed for the following reason: no permission to {}",
+            match reason {
+                Reason::Auth | Reason::Command => "execute the command or subcommand",
+                Reason::Key => "touch the specified keys",
+                Reason::Channel => "access one of the channels used as arguments",
+            }
+        ),
+    }
+    .into())
+}
+
+fn record(
+    denial: Denial<'_>,
+    user: &[u8],
+    request: Request<'_>,
+    context: &mut Context<'_>,
+    session: &Session,
+    moment: Moment,
+) {
+    let client = describe(context.client, session, Some(request.route.full_name()));
+    let in_transaction = moment == Moment::Exec || session.queued().is_some();
+    let denials = &mut context.state.acl.denials;
+    denials.record(denial, user, in_transaction, client, request.now);
+}
+
+/// Logs the client in. After a failure, the client keeps its user.
+pub(super) fn log_in(
+    name: &[u8],
+    password: &[u8],
+    request: Request<'_>,
+    context: &mut Context<'_>,
+    session: &Session,
+) -> Result<(), Text> {
+    let Some(user) = context.state.acl.users.authenticate(name, password) else {
+        let denial = Denial {
+            reason: Reason::Auth,
+            object: request.args.name(),
+        };
+        let moment = if context.state.exec_usage.is_some() {
+            Moment::Exec
+        } else {
+            Moment::Arrival
+        };
+        record(denial, name, request, context, session, moment);
+        context.defer(ServerAction::LoginFailed);
+        return Err("WRONGPASS invalid username-password pair or user is disabled.".into());
+    };
+    assign(context.client, Some(user), context);
+    Ok(())
+}
+
+/// Gives every client the current version of its user. `change` is the line for the server's log.
+pub(super) fn users_changed(context: &mut Context<'_>, change: String) {
+    let users = &context.state.acl.users;
+    let outdated = context.clients.active(None).filter_map(|client| {
+        let old = client.login.user()?;
+        let new = users.get(old.name().as_bytes());
+        if new.is_some_and(|new| Rc::ptr_eq(new, &old)) {
+            return None;
+        }
+        Some((Rc::clone(context.clients.get(client.id)?), new.cloned()))
+    });
+    for (client, user) in outdated.collect::<Vec<_>>() {
+        assign(&client, user, context);
+    }
+    context.defer(ServerAction::UsersChanged(change));
+}
+
+/// Sets a client's user. Closes the connection if the user was deleted or may not hold the client's subscriptions.
+fn assign(client: &Client, user: Option<Rc<User>>, context: &mut Context<'_>) {
+    let pubsub = &context.state.pubsub;
+    let may_stay = user.as_ref().is_some_and(|user| {
+        [Topic::Channel, Topic::Pattern].into_iter().all(|topic| {
+            pubsub
+                .names_of(client.id, topic)
+                .all(|name| user.may_use(topic, name))
+        })
+    });
+    context.clients.set_user(client, user);
+    if may_stay {
+        return;
+    }
+    if client.id == context.client.id {
+        // The caller receives its reply first. A closing connection sends no further messages.
+        context.defer(ServerAction::Close);
+    } else {
+        client.disconnect(DropReason::Revoked);
+    }
+}

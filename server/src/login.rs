@@ -1,0 +1,90 @@
+//! The user of a connection, and the connections that have no user yet.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use crate::acl::{DEFAULT_USER, User};
+
+/// A client that must log in is dropped after this time.
+pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// At `maxclients`, a client has this long to log in before a new connection displaces it.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// With this many pending logins, the oldest gets no [`GRACE`]. A fast flood could otherwise hold every permit.
+const FLOOD_COUNT: usize = 32;
+
+/// The user of one client. Initially there is no user, and the client can only log in.
+#[derive(Debug, Default)]
+pub struct Login {
+    user: RefCell<Option<Rc<User>>>,
+    /// Cached, because every command reads it.
+    is_unrestricted: Cell<bool>,
+    /// Set while the client is in [`PendingLogins`].
+    pending_since: Cell<Option<Instant>>,
+}
+
+impl Login {
+    /// The user, or `None` before login.
+    pub fn user(&self) -> Option<Rc<User>> {
+        self.user.borrow().clone()
+    }
+
+    /// As in Redis, the name is `default` before login.
+    pub(crate) fn user_name(&self) -> String {
+        self.user
+            .borrow()
+            .as_deref()
+            .map_or(DEFAULT_USER, User::name)
+            .to_owned()
+    }
+
+    pub(crate) fn is_unrestricted(&self) -> bool {
+        self.is_unrestricted.get()
+    }
+
+    pub(crate) fn is_pending(&self) -> bool {
+        self.pending_since.get().is_some()
+    }
+
+    pub(crate) fn is_overdue(&self, now: Instant) -> bool {
+        self.pending_since
+            .get()
+            .is_some_and(|since| now > since + LOGIN_TIMEOUT)
+    }
+}
+
+/// The ids of the clients that must still log in, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct PendingLogins(BTreeSet<(Instant, u64)>);
+
+impl PendingLogins {
+    /// Sets the user of client `id`. A repeated `None` does not restart the timeout, so RESET cannot extend it.
+    pub(crate) fn set_user(&mut self, id: u64, login: &Login, user: Option<Rc<User>>) {
+        if user.is_some() {
+            self.remove(id, login);
+        } else if !login.is_pending() {
+            let now = Instant::now();
+            login.pending_since.set(Some(now));
+            self.0.insert((now, id));
+        }
+        login
+            .is_unrestricted
+            .set(user.as_deref().is_some_and(User::is_unrestricted));
+        login.user.replace(user);
+    }
+
+    pub(crate) fn remove(&mut self, id: u64, login: &Login) {
+        if let Some(since) = login.pending_since.take() {
+            self.0.remove(&(since, id));
+        }
+    }
+
+    /// The client that must make room for a new connection, if any.
+    pub(crate) fn displaceable(&self, maxclients: usize) -> Option<u64> {
+        let (since, id) = self.0.first()?;
+        (self.0.len() >= FLOOD_COUNT.min(maxclients / 2) || since.elapsed() >= GRACE).then_some(*id)
+    }
+}

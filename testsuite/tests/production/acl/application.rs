@@ -1,0 +1,216 @@
+//! A user with only `+idem ~payments:*`, and the rules of `docs/security.md`.
+
+use std::collections::VecDeque;
+use std::process::Command;
+use std::time::Duration;
+
+use idem_protocol::command::{self, args::is};
+use idem_protocol::resp::Args;
+use idem_protocol::resp::value::Value;
+use idem_testsuite::clients::Library;
+use idem_testsuite::contract::{self, Case, Connection, Step, Target};
+use idem_testsuite::nodes::{Node, receive};
+use idem_testsuite::process::Client;
+use idem_testsuite::require::{is_installed, skip};
+
+use super::support::{USERS, ask, check, every_call, log_in, start};
+
+/// Moves all keys to `payments:`. The application sends IDEM, and the administrator prepares and examines the data.
+struct AsApplication(Node);
+
+struct Switching {
+    client: Client,
+    is_application: bool,
+    /// For each outstanding reply, whether the reply to an AUTH precedes it.
+    has_login: VecDeque<bool>,
+}
+
+impl Target for AsApplication {
+    type Connection = Switching;
+
+    fn connect(&mut self) -> Switching {
+        Switching {
+            client: log_in(&self.0, "admin"),
+            is_application: false,
+            has_login: VecDeque::new(),
+        }
+    }
+
+    fn idle(&mut self, time: Duration) {
+        std::thread::sleep(time);
+    }
+
+    fn restart(&mut self) {
+        self.0.kill_and_start();
+    }
+}
+
+impl Connection for Switching {
+    fn send(&mut self, args: &[&[u8]]) -> Result<(), String> {
+        let switches = self.is_application != is(args[0], "IDEM");
+        self.has_login.push_back(switches);
+        if switches {
+            self.is_application = !self.is_application;
+            let user = if self.is_application { "app" } else { "admin" };
+            self.client
+                .send_raw(format!("AUTH {user} CHANGE-{user}\r\n").as_bytes())
+                .unwrap();
+        }
+        let keys: Vec<_> = command::lookup(args[0])
+            .into_iter()
+            .flat_map(|spec| command::keys(spec, Args::from(args)))
+            .collect();
+        let moved = args.iter().map(|word| {
+            let is_key = keys.iter().any(|key| std::ptr::eq(*key, *word));
+            [if is_key { &b"payments:"[..] } else { b"" }, word].concat()
+        });
+        let moved: Vec<_> = moved.collect();
+        Connection::send(
+            &mut self.client,
+            &moved.iter().map(Vec::as_slice).collect::<Vec<_>>(),
+        )
+    }
+
+    fn receive(&mut self) -> Result<Value, String> {
+        if self.has_login.pop_front() == Some(true) {
+            assert_eq!(receive(&mut self.client, 1), "OK");
+        }
+        Connection::receive(&mut self.client)
+    }
+}
+
+fn sends(case: &Case, name: &str) -> bool {
+    case.steps
+        .iter()
+        .any(|(_, step)| matches!(step, Step::Send { args, .. } if is(&args[0], name)))
+}
+
+#[test]
+fn the_application_passes_the_contract_cases() {
+    let mut files = contract::files();
+    for file in &mut files {
+        // The user lacks MULTI. The replies to KEYS and SCAN would contain the prefix.
+        file.cases.retain(|case| {
+            sends(case, "IDEM") && !["MULTI", "KEYS", "SCAN"].iter().any(|name| sends(case, name))
+        });
+    }
+    let report = contract::run(&mut AsApplication(start(USERS)), &files);
+    assert!(report.failures.is_empty() && report.cases > 100, "{report:#?}");
+}
+
+#[test]
+fn the_application_can_run_no_other_command_and_use_no_other_key() {
+    let node = start(USERS);
+    let [mut app, mut admin] = ["app", "admin"].map(|user| log_in(&node, user));
+    check(&mut app, "IDEM payments:1 BEGIN f o 600000", "[acquired");
+    let before = ask(&mut admin, "IDEM payments:1 INSPECT; DBSIZE");
+    for (name, call) in every_call("payments:1") {
+        if name.starts_with("idem|") {
+            check(
+                &mut app,
+                &call.replacen("payments:1", "refunds:1", 1),
+                "-NOPERM No permissions to access a key",
+            );
+        } else {
+            let (reply, error) = (
+                ask(&mut app, &call),
+                format!("NOPERM User app has no permissions to run the '{name}' command"),
+            );
+            assert!(reply.ends_with(&error), "{call}: {reply}");
+        }
+    }
+    assert_eq!(ask(&mut admin, "IDEM payments:1 INSPECT; DBSIZE"), before);
+}
+
+#[test]
+fn the_documented_rules_allow_each_job_and_protect_the_records() {
+    let (_, block) = include_str!("../../../../docs/security.md")
+        .split_once("```acl\n")
+        .unwrap();
+    let node = start(block.split_once("```").unwrap().0);
+    check(&mut node.client(), "PING", "-NOAUTH");
+    for (user, allowed, denied) in [
+        (
+            "payments",
+            "IDEM payments:1 BEGIN f o 9000; INFO; ROLE; SENTINEL MASTERS; PSUBSCRIBE [-+]sdown",
+            "PUBLISH +switch-master x",
+        ),
+        (
+            "operator",
+            "IDEM payments:1 ABORT f o; ACL LOAD; CONFIG SET timeout 0; FAILOVER",
+            "IDEMREPL 1",
+        ),
+        (
+            "monitoring",
+            "INFO; NODES; CONFIG GET *; LATENCY LATEST",
+            "NODES REMOVE x",
+        ),
+        (
+            "sentinel",
+            "MULTI; SLAVEOF NO ONE; CONFIG REWRITE; CLIENT KILL TYPE normal; EXEC; SUBSCRIBE __sentinel__:hello",
+            "GET payments:1",
+        ),
+        ("replica", "IDEMREPL 1", "INFO"),
+    ] {
+        let mut client = log_in(&node, user);
+        for call in [
+            denied,
+            "DEL payments:1",
+            "SET payments:1 x",
+            "PERSIST payments:1",
+            "FLUSHALL",
+        ] {
+            check(&mut client, call, "-NOPERM");
+        }
+        let replies = ask(&mut client, allowed);
+        assert!(!replies.contains("-NOPERM"), "{user}: {replies}");
+    }
+}
+
+const REDIS_PY: &str = "
+import redis, sys
+for protocol in (2, 3):
+    client = redis.from_url(sys.argv[1], protocol=protocol)
+    print(client.execute_command('IDEM', f'payments:py{protocol}', 'BEGIN', 'f', 'o', 9000))";
+
+const IOREDIS: &str = "
+const client = new (require('ioredis'))(process.argv[1], { retryStrategy: null });
+client.call('IDEM', 'payments:io', 'BEGIN', 'f', 'o', 9000).then(console.log).then(() => client.quit());";
+
+const NODE_REDIS: &str = "
+const client = require('redis').createClient({ url: process.argv[1], socket: { reconnectStrategy: false } });
+client.connect().then(() => client.sendCommand(['IDEM', 'payments:node', 'BEGIN', 'f', 'o', '9000']))
+  .then(console.log).then(() => client.destroy());";
+
+#[test]
+fn libraries_connect_without_further_permissions() {
+    let (test, node) = ("libraries_connect_without_further_permissions", start(USERS));
+    let url = format!("redis://app:CHANGE-app@{}", node.address);
+    let mut connection = redis::Client::open(&*url).unwrap().get_connection().unwrap();
+    redis::cmd("IDEM")
+        .arg(&["payments:rs", "INSPECT"])
+        .exec(&mut connection)
+        .unwrap();
+
+    let acquires = |command: &mut Command| {
+        let output = command.output().unwrap();
+        assert!(
+            output.status.success() && String::from_utf8_lossy(&output.stdout).contains("acquired"),
+            "{output:?}"
+        );
+    };
+    for (library, flag, script) in [
+        (Library::RedisPy, "-c", REDIS_PY),
+        (Library::Ioredis, "-e", IOREDIS),
+        (Library::NodeRedis, "-e", NODE_REDIS),
+    ] {
+        match library.missing() {
+            Some(reason) => skip(test, &reason),
+            None => acquires(library.interpreter().args([flag, script, &url])),
+        }
+    }
+    if !is_installed("redis-cli") {
+        return skip(test, "redis-cli is not installed; apt-get install redis-tools");
+    }
+    acquires(Command::new("redis-cli").args(["-u", &url, "IDEM", "payments:cli", "BEGIN", "f", "o", "9000"]));
+}

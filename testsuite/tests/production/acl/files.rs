@@ -1,0 +1,99 @@
+//! The users file, `requirepass` and protected mode.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::Idemd;
+use idem_testsuite::wait::wait_until;
+
+use super::support::{USERS, ask, check, log_in, prepare, start, users_file};
+
+#[test]
+fn save_replaces_the_file_and_a_start_reads_the_same_users() {
+    let mut node = start(&format!("# A comment.\r\n\n{USERS}"));
+    let (path, mut admin) = (users_file(&node), log_in(&node, "admin"));
+    fs::set_permissions(&path, Permissions::from_mode(0o640)).unwrap();
+    let old = path.metadata().unwrap();
+    check(
+        &mut admin,
+        "ACL SETUSER u on >CHANGE-u %R~a* %W~é &c +@write -idem|abort; ACL SETUSER v %R~* ~a %W~*; ACL SAVE",
+        "OK; OK; OK",
+    );
+    check(
+        &mut admin,
+        r#"ACL SETUSER u "~a\nb"; ACL SETUSER "a\nb"; ACL SETUSER u "~\xff""#,
+        "-ERR; -ERR; -ERR",
+    );
+    let (new, users) = (path.metadata().unwrap(), ask(&mut admin, "ACL LIST"));
+    assert!(new.mode() == old.mode() && new.ino() != old.ino());
+    assert!(!fs::read_to_string(&path).unwrap().contains("CHANGE"));
+    node.options = options().port(node.address.port()).option("aclfile", path);
+    node.kill_and_start();
+    assert_eq!(ask(&mut log_in(&node, "admin"), "ACL LIST"), users);
+}
+
+#[test]
+fn a_bad_file_stops_a_start_and_changes_no_user() {
+    let mut node = prepare(USERS);
+    node.options = node.options.clone().option("bind", "0.0.0.0");
+    node.start();
+    let (mut admin, other) = (log_in(&node, "admin"), node.dir.path().join("other"));
+    let users = ask(&mut admin, "ACL LIST");
+    for (line, error) in [
+        (
+            "user b +nosuch",
+            "users.acl:2: Error in applying operation '+nosuch'",
+        ),
+        ("user b on hunter2", "users.acl:2: Error in word 4"),
+        ("user b <hunter2", "does not exist"),
+        (">hunter2", "should start with user"),
+        ("user a off", "Duplicate user 'a'"),
+        ("user b (+get ~*)", "Selectors are not supported"),
+        ("user default on nopass +ping", "--protected-mode no"),
+        ("", "--protected-mode no"),
+    ] {
+        fs::write(users_file(&node), format!("user a on >hunter2\n{line}")).unwrap();
+        let failure = Idemd::try_start(&other, &node.options).unwrap_err();
+        assert!(failure.code() == 2 && !other.exists());
+        for text in [failure.stderr, ask(&mut admin, "ACL LOAD")] {
+            assert!(
+                text.contains(error) && !text.contains("hunter2"),
+                "{line}: {text}"
+            );
+        }
+    }
+    check(
+        &mut admin,
+        "ACL SETUSER default on nopass; ACL SETUSER app +get +nosuch; CONFIG SET requirepass x",
+        "-ERR; -ERR; -ERR",
+    );
+    check(&mut admin, "CONFIG SET requirepass ''", "OK");
+    assert_eq!(ask(&mut admin, "ACL LIST"), users);
+}
+
+#[test]
+fn requirepass_protects_the_default_user_and_is_never_shown() {
+    let options = options()
+        .option("bind", "0.0.0.0")
+        .option("slowlog-log-slower-than", "0");
+    let node = Node::primary(options.option("requirepass", "hunter1"));
+    let mut client = node.client();
+    check(
+        &mut client,
+        "PING; AUTH hunter1; CONFIG SET requirepass ''; CONFIG SET requirepass hunter2",
+        "-NOAUTH; OK; -ERR; OK",
+    );
+    check(&mut node.client(), "AUTH hunter1; AUTH hunter2", "-WRONGPASS; OK");
+    let shown = ask(
+        &mut client,
+        "ACL SETUSER u <hunter4; ACL SETUSER u >hunter3; CONFIG GET *; SLOWLOG GET 99; ACL LOG; ACL LIST; INFO all",
+    );
+    wait_until("the log has the last change", || {
+        node.server().stderr().contains("ACL SETUSER u")
+    });
+    assert!(
+        !shown.contains("hunter") && !node.server().stderr().contains("hunter"),
+        "{shown}"
+    );
+}

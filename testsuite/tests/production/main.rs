@@ -1,0 +1,3 @@
+//! The features that a production deployment needs, tested with real processes.
+
+mod acl;
