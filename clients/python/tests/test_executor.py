@@ -133,6 +133,9 @@ def test_a_task_key_must_name_parameters(server):
     assert once.task("{order[id]}")(lambda order: 1)({"id": 7}) == 1
     with pytest.raises(ValueError, match="oid"):
         once.task("{oid}")(lambda order_id: 1)
+    for order in (None, "", object(), {1, 2}):
+        with pytest.raises(TypeError, match="order in the key"):
+            once.task("c:{order!s}")(lambda order: never())(order)
 
 
 def test_the_resolver_decides(executor, server):
@@ -168,7 +171,7 @@ def test_one_of_many_concurrent_calls_runs(server):  # idem-1
 
 
 def test_async_work_is_cancelled_when_the_hold_ends(server):
-    once = AsyncExecutor(server.url, prefix="t:", hold=0.2)
+    once = AsyncExecutor(server.url, prefix="t:", hold=0.2, abort_on_error=True)
 
     def cancelled():
         # On a slow machine, the hold can end before the work starts.

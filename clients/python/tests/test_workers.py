@@ -116,6 +116,22 @@ assert os.wait()[1] == once.run_once("k", int) == 0
     assert server.redis.info()["total_connections_received"] == before + 2
 
 
+def test_an_event_loop_completes_after_the_main_thread_has_returned(server, spawn):
+    code = f"""
+import asyncio, idemd, threading
+once = idemd.AsyncExecutor("{server.url}", prefix="t:")
+running = threading.Event()
+
+async def work():
+    running.set()
+    threading.main_thread().join()
+
+threading.Thread(target=lambda: asyncio.run(once.run_once("k", work))).start()
+running.wait()
+"""
+    assert (spawn(sys.executable, "-c", code).wait(PATIENCE), server.state("t:k")) == (0, "completed")
+
+
 def test_celery(server, proxy, redis_url, spawn, charges, tmp_path):
     (tmp_path / "tasks.py").write_text(example("tasks.py", proxy.url, redis_url))
     replayed = server.redis.info()["idem_replayed"]

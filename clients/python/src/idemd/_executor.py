@@ -1,18 +1,25 @@
 """The executors. `_BaseExecutor` has the rules, and its subclasses add only the calling convention."""
 
 import inspect
-import re
 from collections.abc import Awaitable, Callable
 from functools import partial, wraps
-from string import Formatter
 from typing import Any, ClassVar, ParamSpec, TypeVar
 
 from . import _validate as validate
 from ._codec import Codec, Json
-from ._errors import AbandonedError, ConflictError, NotStoredError, PendingError, StoreError, UnsettledError
+from ._errors import (
+    AbandonedError,
+    ConflictError,
+    HoldExpiredError,
+    NotStoredError,
+    PendingError,
+    StoreError,
+    UnsettledError,
+)
 from ._operations import Attempt, Operations, StoreLike
 from ._outcomes import Abandoned, Acquired, Completed, Conflict, Executed, Outcome, Pending, Replayed, Resolution
 from ._runtime import Asyncio, Blocking, Runtime
+from ._task_key import KeyFormatter
 from ._validate import DAY, RESULT_BYTES_MAX, Duration
 
 P = ParamSpec("P")
@@ -90,6 +97,9 @@ class _BaseExecutor:
     async def _run(self, attempt: Attempt, work: Callable[[], Any]) -> Any:
         try:
             return await self._operations.runtime.call(work, attempt.hold_until)
+        except HoldExpiredError:
+            # Work in a thread survives its cancellation, so ABORT would let a retry run beside it.
+            raise
         except BaseException:
             if self._abort_on_error and await self._operations.abort(attempt):
                 self._operations.count("aborted")
@@ -182,13 +192,16 @@ class Executor(_BaseExecutor):
             _reject_async(function)
             signature = inspect.signature(function)
             if isinstance(key, str):
-                _check_fields(key, signature)
+                KeyFormatter().check(key, signature)
 
             @wraps(function)
             def run(*args: P.args, **kwargs: P.kwargs) -> T:
                 call = signature.bind(*args, **kwargs)
                 call.apply_defaults()
-                name = key.format_map(call.arguments) if isinstance(key, str) else key(*call.args, **call.kwargs)
+                if isinstance(key, str):
+                    name = KeyFormatter().vformat(key, (), call.arguments)
+                else:
+                    name = key(*call.args, **call.kwargs)
                 storage_key = self._prefix + validate.text("key", name)
                 token = fingerprint(*call.args, **call.kwargs) if fingerprint else None
                 try:
@@ -237,12 +250,6 @@ class AsyncExecutor(_BaseExecutor):
     async def idle(self, timeout: float | None = None) -> bool:
         """Waits until all lost replies are settled. Returns false after `timeout` seconds."""
         return await self._operations.idle(timeout)
-
-
-def _check_fields(key: str, signature: inspect.Signature) -> None:
-    for _, field, _, _ in Formatter().parse(key):
-        if field is not None and re.split(r"[.\[]", field)[0] not in signature.parameters:
-            raise ValueError(f"the key {key!r} names {field!r}, but the task's parameters are {signature}")
 
 
 def _reject_async(work: object) -> None:

@@ -74,7 +74,13 @@ class Asyncio:
         pid = os.getpid()
         if pid not in self._pools:
             self._pools = {pid: ThreadPoolExecutor(THREADS_MAX, "idemd")}
-        return self._pools[pid].submit(command)
+        try:
+            return self._pools[pid].submit(command)
+        except RuntimeError as error:
+            # All pools close when the main thread returns. After any other error, the command may be queued.
+            if "shutdown" not in str(error):
+                raise
+        return Blocking().start(command)
 
     async def wait(self, future: Future[Any], timeout: float | None = None) -> None:
         if future.done():

@@ -38,7 +38,7 @@ class Capture:
             raise ProblemError(self._result)
         assert self._result is not None
         # A mounted Starlette application sends its own 500 for an exception, and then raises it.
-        if self._result.status >= 500 and task.done() and (task.cancelled() or task.exception()):
+        if self._result.status == 500 and task.done() and (task.cancelled() or task.exception()):
             raise ProblemError(Problem.RAISED)
         return self._result
 

@@ -58,7 +58,7 @@ class IdempotencyMiddleware:
         )
 
     def _report_unknown_routes(self, scope: Scope) -> None:
-        """A misspelled route leaves the real one unprotected. Custom converters can mislead this check, so it only logs."""
+        """A misspelled route leaves the real one unprotected. This only logs, as custom converters mislead it."""
         known = getattr(scope.get("app", self.app), "routes", None)
         for route in self._routes or ():
             method, _, pattern = route.partition(" ")

@@ -1,0 +1,24 @@
+"""Builds a task's key from a format string and the task's arguments."""
+
+import re
+from collections.abc import Mapping, Sequence
+from datetime import date
+from inspect import Signature
+from string import Formatter
+from typing import Any
+from uuid import UUID
+
+
+class KeyFormatter(Formatter):
+    """Accepts only ids. `None` would merge operations, and the text of an object can contain its memory address."""
+
+    def check(self, key: str, signature: Signature) -> None:
+        for _, field, _, _ in self.parse(key):
+            if field is not None and re.split(r"[.\[]", field)[0] not in signature.parameters:
+                raise ValueError(f"the key {key!r} names {field!r}, but the task's parameters are {signature}")
+
+    def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
+        value, name = super().get_field(field_name, args, kwargs)
+        if not isinstance(value, str | int | UUID | date) or value == "":
+            raise TypeError(f"{field_name} in the key must be a non-empty str, an int, a UUID or a date")
+        return value, name
