@@ -131,7 +131,7 @@ class Executor {
         throw error;
       },
     );
-    finishing.catch(() => {});
+    this.#settler.track(finishing).catch(() => {});
     if ((await within(attempt.holdEnd - performance.now(), Promise.allSettled([working]))) !== TIMED_OUT) return finishing;
     hold.abort(new NotCompleted("hold_ended"));
     throw hold.signal.reason;

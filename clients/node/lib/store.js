@@ -16,8 +16,9 @@ class StoreError extends Error {
   constructor(cause, { sent }) {
     super(cause.message || cause.code, { cause });
     const isReply = cause.name === "ReplyError" || ["SimpleError", "BlobError"].includes(cause.constructor.name);
+    const isRefusedConnection = cause.message?.startsWith("ERR max number of clients");
     /** The first word of the server's error reply, if there was one. */
-    this.reply = sent && isReply ? cause.message.split(" ")[0] : undefined;
+    this.reply = sent && isReply && !isRefusedConnection ? cause.message.split(" ")[0] : undefined;
     this.mayHaveRun = sent && !isReply;
   }
 }

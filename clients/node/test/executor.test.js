@@ -112,10 +112,11 @@ both("work that outlives its hold is signalled, and settled only when it ends", 
     // On a slow machine, the hold can end before the work starts.
     const code = () => once.runOnce(key, work, { holdMs: 500, abortOnError: true }).catch((error) => error.code);
     await until(async () => (await code()) === "hold_ended");
-    await once.idle();
+    const idle = once.idle();
     assert.deepEqual([signal.aborted, await state(key)], [true, "pending"]);
     resume.open();
-    await until(async () => (await state(key)) === expected);
+    await idle;
+    assert.equal(await state(key), expected);
   };
   await Promise.all([check("returns", () => 1, "completed"), check("throws", fail, "missing")]);
 });
