@@ -44,6 +44,7 @@ impl Pause {
     pub fn blocks(&self, route: Route, session: &Session, now: UnixMs) -> bool {
         match self.0 {
             Some((end, scope)) if now < end => match scope {
+                // A link must be able to log in and start during a pause.
                 PauseScope::All => {
                     !controls_pause(route) && !matches!(route.spec.id, CommandId::Auth | CommandId::Idemrepl)
                 }

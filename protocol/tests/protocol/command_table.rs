@@ -163,10 +163,10 @@ fn rows_are_consistent() {
                     .map(|s| s.id),
                 Some(sub.id)
             );
-            // A subcommand's keys follow its name, and its arity covers them.
+            // A subcommand's keys follow its name or are the container's, and its arity covers them.
             if sub.keys.first != 0 {
                 assert!(
-                    sub.keys.first > u16::from(spec.subcommand_at),
+                    sub.keys.first > u16::from(spec.subcommand_at) || sub.keys.first == spec.keys.first,
                     "{}",
                     sub.full_name
                 );

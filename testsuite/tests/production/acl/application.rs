@@ -103,7 +103,7 @@ fn the_application_can_run_no_other_command_and_use_no_other_key() {
     let node = start(USERS);
     let [mut app, mut admin] = ["app", "admin"].map(|user| log_in(&node, user));
     check(&mut app, "IDEM payments:1 BEGIN f o 600000", "[acquired");
-    let before = ask(&mut admin, "IDEM payments:1 INSPECT; DBSIZE");
+    let before = ask(&mut admin, "GET payments:1; PEXPIRETIME payments:1; DBSIZE");
     for (name, call) in every_call("payments:1") {
         if name.starts_with("idem|") {
             check(
@@ -119,7 +119,10 @@ fn the_application_can_run_no_other_command_and_use_no_other_key() {
             assert!(reply.ends_with(&error), "{call}: {reply}");
         }
     }
-    assert_eq!(ask(&mut admin, "IDEM payments:1 INSPECT; DBSIZE"), before);
+    assert_eq!(
+        ask(&mut admin, "GET payments:1; PEXPIRETIME payments:1; DBSIZE"),
+        before
+    );
 }
 
 #[test]

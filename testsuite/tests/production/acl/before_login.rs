@@ -5,7 +5,7 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use idem_testsuite::hostile::{Probe, is_long};
+use idem_testsuite::hostile::Probe;
 use idem_testsuite::nodes::{receive, reserve_port};
 use idem_testsuite::process::Client;
 use idem_testsuite::wait::wait_until;
@@ -144,7 +144,8 @@ fn p99(client: &mut Client, is_done: impl Fn() -> bool) -> Duration {
 
 #[test]
 fn dropped_connections_leave_nothing_behind() {
-    let (node, count) = (start(USERS), if is_long() { 50_000 } else { 1500 });
+    let is_long = std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1");
+    let (node, count) = (start(USERS), if is_long { 50_000 } else { 1500 });
     let [mut app, mut admin] = ["app", "admin"].map(|user| log_in(&node, user));
     let (probe, address) = (Probe::new(node.server().pid()), node.address);
     let mut flood = |count: usize| {
@@ -201,5 +202,5 @@ fn dropped_connections_leave_nothing_behind() {
     assert!(lines as u64 <= 11 * (admin.info("uptime_in_seconds") + 3));
     assert_eq!(admin.ask("ACL LOG 1000").as_items().unwrap().len(), 128);
     // The default tier shares the machine with other tests, so its times mean nothing.
-    assert!(!is_long() || after < 3 * before + Duration::from_millis(10));
+    assert!(!is_long || after < 3 * before + Duration::from_millis(10));
 }
