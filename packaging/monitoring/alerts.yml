@@ -155,3 +155,18 @@ groups:
         annotations:
           summary: "{{ $labels.job }} had more than three elections in 15 minutes."
           description: Look for slow syncs, packet loss or restarts, and raise failover-timeout-ms if the pauses are normal.
+
+      - alert: IdemAccessDenied
+        expr: rate(idem_acl_denials_total[5m]) > 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps denying logins or commands."
+          description: Find the client with ACL LOG, then fix its password or rules, or block its address.
+
+      - alert: IdemCertificateExpiring
+        expr: idem_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a certificate that expires within 14 days."
+          description: Replace the certificate and key files, then send SIGHUP.

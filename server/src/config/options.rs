@@ -163,6 +163,8 @@ pub struct Options {
     pub snapshot_wal_bytes: u64,
     /// The HTTP port for metrics and health checks; 0 = any free port.
     pub metrics_port: Option<u16>,
+    /// The metrics port uses TLS.
+    pub tls_metrics: bool,
     /// A replica with older data is not ready.
     pub ready_max_lag_ms: u64,
     /// The lowest severity that is logged.
@@ -225,6 +227,7 @@ impl Default for Options {
             wal_keep_bytes: 1 << 30,
             snapshot_wal_bytes: 256 << 20,
             metrics_port: None,
+            tls_metrics: false,
             ready_max_lag_ms: 5000,
             log_level: LogLevel::Info,
             log_format: LogFormat::Text,
@@ -255,7 +258,7 @@ impl Options {
 
     /// Whether the server needs its certificate files.
     pub fn uses_tls(&self) -> bool {
-        self.tls_port.is_some() || self.tls_replication
+        self.tls_port.is_some() || self.tls_replication || self.tls_metrics
     }
 
     /// Whether every TCP client must present a certificate. Encryption alone keeps no client out.

@@ -39,22 +39,11 @@ pub fn check(options: &Options) -> Result<(), ConfigError> {
             options.failover_timeout_ms, options.member_timeout_ms,
         )));
     }
-    check_metrics_port(options)?;
     if !options.cluster_nodes.is_empty() {
         check_node_list(options)?;
         check_cluster_node(options)?;
     }
     Ok(())
-}
-
-fn check_metrics_port(options: &Options) -> Result<(), ConfigError> {
-    let problem = match options.metrics_port {
-        Some(port) if port != 0 && [options.port, options.tls_port].contains(&Some(port)) => {
-            "metrics-port is also a port for clients; choose another one"
-        }
-        _ => return Ok(()),
-    };
-    Err(ConfigError::new(problem.to_owned()))
 }
 
 fn check_node_list(options: &Options) -> Result<(), ConfigError> {

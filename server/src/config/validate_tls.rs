@@ -10,17 +10,26 @@ const PORT_ZERO: &str =
 
 pub(super) fn check(options: &Options) -> Result<(), ConfigError> {
     let (files, listens) = (&options.tls_files, options.tls_port.is_some());
+    let verifies_clients = (listens || options.tls_metrics) && options.tls_auth_clients != ClientAuth::Off;
     let problem = if options.port.is_none() && !listens {
         "port and tls-port are both off; set one of them"
     } else if options.port == options.tls_port && options.port != Some(0) {
         "port and tls-port are equal; change one of them, or set port to off"
+    } else if options.metrics_port.is_some_and(|port| port != 0)
+        && [options.port, options.tls_port].contains(&options.metrics_port)
+    {
+        "metrics-port is also a port for clients; choose another one"
     } else if means_port_off(options) && !options.bind.is_loopback() {
         PORT_ZERO
     } else if listens && (files.cert.is_none() || files.key.is_none()) {
         "tls-port needs tls-cert-file and tls-key-file; set both, or set tls-port to off"
+    } else if options.tls_metrics && options.metrics_port.is_none() {
+        "tls-metrics needs metrics-port; set the port, or remove tls-metrics"
+    } else if options.tls_metrics && files.cert.is_none() {
+        "tls-metrics needs tls-cert-file and tls-key-file; set both"
     } else if files.cert.is_some() != files.key.is_some() {
         "tls-cert-file and tls-key-file need each other; set both"
-    } else if listens && files.ca.is_none() && options.tls_auth_clients != ClientAuth::Off {
+    } else if verifies_clients && files.ca.is_none() {
         "tls-auth-clients needs tls-ca-cert-file to verify clients; set the file, or set tls-auth-clients to no"
     } else if options.tls_replication && files.ca.is_none() {
         "tls-replication needs tls-ca-cert-file to verify the other nodes"

@@ -8,13 +8,23 @@ use idem_engine::counters::ERROR_CODES;
 
 use super::page::Page;
 use super::readiness::{ROLES, role};
+use crate::acl::Reason;
 use crate::core::Core;
 use crate::replication::LinkState;
 use crate::replication::cluster::{ClusterState, NodeState};
 
 pub(super) fn collect(core: &Core) -> Page {
     let mut page = Page::default();
-    for section in [idempotency, clients, memory, log, snapshots, replication, cluster] {
+    for section in [
+        idempotency,
+        clients,
+        access,
+        memory,
+        log,
+        snapshots,
+        replication,
+        cluster,
+    ] {
         section(&mut page, core);
     }
     page
@@ -87,6 +97,13 @@ fn clients(page: &mut Page, core: &Core) {
     .set_by("buffer", drops);
     page.counter("idem_network_bytes_total", "Traffic of clients.")
         .set_by("direction", traffic);
+}
+
+fn access(page: &mut Page, core: &Core) {
+    let denials = [Reason::Auth, Reason::Command, Reason::Key, Reason::Channel]
+        .map(|reason| (reason.name(), core.state.acl.denials.total(reason)));
+    page.counter("idem_acl_denials_total", "Failed logins and denied commands.")
+        .set_by("reason", denials);
 }
 
 fn memory(page: &mut Page, core: &Core) {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Response, StatusCode, Uri};
+use idem_transport::Tls;
 use idem_wal::storage::Dir;
 use prometheus::TextEncoder;
 use rustix::fs::statvfs;
@@ -24,6 +25,7 @@ pub(super) struct Endpoints {
     pub(super) source: watch::Receiver<Source>,
     pub(super) histograms: Histograms,
     pub(super) liveness: Liveness,
+    pub(super) tls: Option<Tls>,
     pub(super) dir: PathBuf,
     pub(super) started: Instant,
 }
@@ -97,6 +99,13 @@ impl Endpoints {
             .set(user + system);
         page.gauge("idem_memory_resident_bytes", "Resident memory of the process.")
             .set(procfs::memory().resident);
+        if let Some(seconds) = self.tls.as_ref().and_then(Tls::expires_at) {
+            page.gauge(
+                "idem_tls_certificate_expiry_timestamp_seconds",
+                "Unix time at which the loaded certificate expires.",
+            )
+            .set(seconds);
+        }
         // `wal` may be a separate mount. It does not exist during a first copy.
         if let Ok(disk) = statvfs(self.dir.join(Dir::Wal.join("."))).or_else(|_| statvfs(&self.dir)) {
             page.gauge(

@@ -1,23 +1,26 @@
 //! The metrics thread. It serves one request per connection, and bounds the connections in count, rate, bytes and time.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::io;
+use std::net::SocketAddr;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
+use idem_transport::{AsyncStream, Tls};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Builder;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use super::endpoints::Endpoints;
+use crate::logging::{ClientLine, ClientLog};
 
 const CONNECTIONS_MAX: usize = 32;
 
@@ -33,12 +36,27 @@ const CONNECTION_TIME_MAX: Duration = Duration::from_secs(5);
 /// The pause after each `accept`. It bounds the CPU time that a flood takes from the shard.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(2);
 
+struct Server {
+    endpoints: Endpoints,
+    tls: Option<Tls>,
+    log: RefCell<ClientLog>,
+}
+
 struct Connection {
     task: JoinHandle<()>,
     has_request: Rc<Cell<bool>>,
 }
 
-pub(super) fn spawn(listener: std::net::TcpListener, endpoints: Endpoints) -> io::Result<()> {
+pub(super) fn spawn(
+    listener: std::net::TcpListener,
+    tls: Option<Tls>,
+    endpoints: Endpoints,
+) -> io::Result<()> {
+    let server = Server {
+        endpoints,
+        tls,
+        log: RefCell::default(),
+    };
     let (report, started) = std::sync::mpsc::channel();
     // The thread builds its own runtime, because dropping one inside the shard's runtime would panic.
     let run = move || {
@@ -54,7 +72,7 @@ pub(super) fn spawn(listener: std::net::TcpListener, endpoints: Endpoints) -> io
         match started {
             Ok((listener, runtime)) => {
                 let _ = report.send(Ok(()));
-                LocalSet::new().block_on(&runtime, accept(listener, Rc::new(endpoints)));
+                LocalSet::new().block_on(&runtime, accept(listener, Rc::new(server)));
             }
             Err(error) => drop(report.send(Err(error))),
         }
@@ -65,15 +83,15 @@ pub(super) fn spawn(listener: std::net::TcpListener, endpoints: Endpoints) -> io
     started.recv().map_err(io::Error::other)?
 }
 
-async fn accept(listener: TcpListener, endpoints: Rc<Endpoints>) {
+async fn accept(listener: TcpListener, server: Rc<Server>) {
     let mut connections = Vec::new();
     loop {
-        if let Ok((stream, _)) = listener.accept().await {
+        if let Ok((stream, address)) = listener.accept().await {
             make_room(&mut connections).await;
             let has_request = Rc::new(Cell::new(false));
-            let (endpoints, flag) = (Rc::clone(&endpoints), Rc::clone(&has_request));
+            let (server, flag) = (Rc::clone(&server), Rc::clone(&has_request));
             let task = spawn_local(async move {
-                let _ = timeout(CONNECTION_TIME_MAX, serve(stream, &endpoints, &flag)).await;
+                let _ = timeout(CONNECTION_TIME_MAX, server.serve(stream, address, &flag)).await;
             });
             connections.push(Connection { task, has_request });
         }
@@ -94,17 +112,52 @@ async fn make_room(connections: &mut Vec<Connection>) {
     }
 }
 
-async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, endpoints: &Endpoints, has_request: &Cell<bool>) {
-    let service = service_fn(|request: Request<Incoming>| async move {
-        has_request.set(true);
-        Ok::<_, Infallible>(endpoints.respond(request.method(), request.uri()).await)
-    });
-    let served = http1::Builder::new()
-        .keep_alive(false)
-        .half_close(true)
-        .max_buf_size(REQUEST_BYTES_MAX)
-        .serve_connection(TokioIo::new(stream), service);
-    if let Err(error) = served.await {
-        tracing::debug!("a request on the metrics port failed: {error}");
+impl Server {
+    async fn serve(
+        &self,
+        stream: TcpStream,
+        address: SocketAddr,
+        has_request: &Cell<bool>,
+    ) -> io::Result<()> {
+        let mut stream = AsyncStream::accept(stream, self.tls.as_ref())?;
+        match stream.handshake().await {
+            Ok(()) => self.answer(&mut stream, address, has_request).await,
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                self.log(ClientLine::Handshake, || {
+                    tracing::warn!(%address, "TLS handshake failed on the metrics port: {error}");
+                })
+            }
+            Err(error) => return Err(error),
+        }
+        has_request.set(false);
+        // Unread input causes a TCP reset, which could discard the response or the TLS alert.
+        let mut stream = stream.end_tls();
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream.take(REQUEST_BYTES_MAX as u64), &mut tokio::io::sink()).await?;
+        Ok(())
+    }
+
+    async fn answer(&self, stream: &mut AsyncStream, address: SocketAddr, has_request: &Cell<bool>) {
+        let service = service_fn(|request: Request<Incoming>| async move {
+            has_request.set(true);
+            Ok::<_, Infallible>(self.endpoints.respond(request.method(), request.uri()).await)
+        });
+        let served = http1::Builder::new()
+            .keep_alive(false)
+            .half_close(true)
+            .max_buf_size(REQUEST_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        if let Err(error) = served.await
+            && error.is_parse()
+        {
+            let expected = self.tls.as_ref().map_or("HTTP/1 without TLS", |_| "HTTP/1");
+            self.log(ClientLine::ProtocolError, || {
+                tracing::info!(%address, "closing client: {error}; the metrics port expects {expected}");
+            });
+        }
+    }
+
+    fn log(&self, kind: ClientLine, line: impl FnOnce()) {
+        self.log.borrow_mut().write(kind, Instant::now(), line);
     }
 }

@@ -23,6 +23,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use idem_transport::Tls;
 use tokio::sync::watch;
 
 use self::endpoints::Endpoints;
@@ -47,6 +48,7 @@ impl MetricsPort {
     pub(crate) fn open(
         address: SocketAddr,
         options: &Options,
+        tls: Option<Tls>,
         liveness: Liveness,
     ) -> io::Result<MetricsPort> {
         let bound = listener::bind(address)?;
@@ -59,10 +61,12 @@ impl MetricsPort {
             source: port.source.subscribe(),
             histograms: port.histograms.clone(),
             liveness,
+            tls: tls.clone(),
             dir: options.dir.clone(),
             started: std::time::Instant::now(),
         };
-        http::spawn(bound.listen()?.into_std()?, endpoints)?;
+        let https = tls.filter(|_| options.tls_metrics);
+        http::spawn(bound.listen()?.into_std()?, https, endpoints)?;
         tracing::info!("serving /metrics, /healthz and /readyz on {}", port.address);
         Ok(port)
     }

@@ -61,7 +61,7 @@ pub async fn run(
     let liveness = Liveness::default();
     let (lock, (bound, metrics), existed) = lock_and_bind(&options, || {
         let bound = Sockets::bind(&options)?;
-        Ok((bound, open_metrics(&options, &liveness)?))
+        Ok((bound, open_metrics(&options, &settings, &liveness)?))
     })?;
     let addresses = bound.addresses();
     let address = addresses.for_links(&options);
@@ -118,10 +118,14 @@ pub async fn run(
     }
 }
 
-fn open_metrics(options: &Options, liveness: &Liveness) -> Result<Option<MetricsPort>, StartError> {
+fn open_metrics(
+    options: &Options,
+    settings: &Settings,
+    liveness: &Liveness,
+) -> Result<Option<MetricsPort>, StartError> {
     let open = |port| {
         let address = SocketAddr::new(options.bind, port);
-        MetricsPort::open(address, options, liveness.clone()).map_err(|error| {
+        MetricsPort::open(address, options, settings.tls.clone(), liveness.clone()).map_err(|error| {
             StartError::failure(format!(
                 "cannot listen on {address}: {error}; check --metrics-port"
             ))

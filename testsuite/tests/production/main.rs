@@ -1,3 +1,4 @@
 //! The features that a production deployment needs, tested with real processes.
 
 mod acl;
+mod metrics;

@@ -1,7 +1,7 @@
 //! Options for the metrics port.
 
 use super::row::{Kind, OptionRow};
-use crate::config::values::set_number;
+use crate::config::values::{format_switch, set_number, set_switch};
 
 pub(super) const PORT: OptionRow = OptionRow {
     name: "metrics-port",
@@ -34,4 +34,15 @@ pub(super) const READY_MAX_LAG: OptionRow = OptionRow {
     at_run_time: true,
     set: |options, text| set_number(&mut options.ready_max_lag_ms, text, 500, 86_400_000),
     get: |options| options.ready_max_lag_ms.to_string(),
+};
+
+pub(super) const TLS: OptionRow = OptionRow {
+    name: "tls-metrics",
+    value: "YES|NO",
+    default: "no",
+    help: "Serve HTTPS on metrics-port; tls-auth-clients applies to it too",
+    kind: Kind::Switch,
+    at_run_time: false,
+    set: |options, text| set_switch(&mut options.tls_metrics, text),
+    get: |options| format_switch(options.tls_metrics),
 };

@@ -56,6 +56,7 @@ pub const OPTIONS: &[OptionRow] = &[
     wal::WAL_KEEP_BYTES,
     wal::SNAPSHOT_WAL_BYTES,
     metrics::PORT,
+    metrics::TLS,
     metrics::READY_MAX_LAG,
     diagnostics::LOG_LEVEL,
     diagnostics::LOG_FORMAT,

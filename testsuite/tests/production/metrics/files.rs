@@ -1,0 +1,147 @@
+//! The dashboard, the alert rules and the manual agree with the output of a real cluster. promtool checks the syntax.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::Command;
+
+use idem_testsuite::certificates::Authority;
+use idem_testsuite::cluster::Cluster;
+use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::testdir::TestDir;
+use serde_json::{Value, json};
+
+use super::probe::{Probe, parse, with_certificate};
+
+const ALERTS: &str = include_str!("../../../../packaging/monitoring/alerts.yml");
+const DASHBOARD: &str = include_str!("../../../../packaging/monitoring/dashboard.json");
+const MANUAL: &str = include_str!("../../../../docs/monitoring.md");
+
+/// The words of PromQL, of templates and of Prometheus itself. Any other word must be a metric or one of its labels.
+const BUILT_IN: &str = "and or unless on by sum min max rate increase min_over_time histogram_quantile time label_values \
+                        __rate_interval up job instance";
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| !letter.is_alphanumeric() && letter != '_')
+        .filter(|word| word.starts_with(|letter: char| !letter.is_numeric()))
+}
+
+/// The first metric, label or label value in `query` that no series has.
+fn unknown_name(query: &str, series: &BTreeSet<String>) -> Option<String> {
+    let parts: Vec<&str> = query.split('"').collect();
+    let names: Vec<&str> = parts.iter().copied().step_by(2).flat_map(words).collect();
+    let selected: Vec<&String> = series
+        .iter()
+        .filter(|one| words(one).next().is_some_and(|name| names.contains(&name)))
+        .collect();
+    let is_built_in = |name: &str| words(BUILT_IN).any(|word| word == name);
+    // No series has more than one label.
+    let exists = |name: &str| {
+        selected
+            .iter()
+            .any(|one| words(one).take(2).any(|word| word == name))
+    };
+    if let Some(name) = names.iter().find(|name| !is_built_in(name) && !exists(name)) {
+        return Some((*name).to_owned());
+    }
+    parts.chunks_exact(2).find_map(|pair| {
+        let label = words(pair[0]).last().filter(|label| !is_built_in(label))?;
+        let matcher = format!("{label}=\"{}\"", pair[1]);
+        (!selected.iter().any(|one| one.contains(&matcher))).then_some(matcher)
+    })
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn string(value: &Value) -> &str {
+    value.as_str().expect("the field is a string")
+}
+
+fn targets(dashboard: &Value) -> impl Iterator<Item = &Value> {
+    items(&dashboard["panels"]).flat_map(|panel| items(&panel["targets"]))
+}
+
+/// All expressions. The labels of a legend follow its expression.
+fn queries(dashboard: &Value) -> Vec<String> {
+    let mut queries = Vec::new();
+    for alert in ALERTS.split("- alert: ").skip(1) {
+        assert!(alert.contains("description: "), "{alert}");
+        let expression = alert.lines().find_map(|line| line.trim().strip_prefix("expr: "));
+        queries.push(expression.expect("an alert has an expression").to_owned());
+    }
+    for target in targets(dashboard) {
+        let legend = string(&target["legendFormat"]).split("{{").skip(1);
+        let labels: Vec<&str> = legend.filter_map(|rest| words(rest).next()).collect();
+        queries.push(format!("{} {}", string(&target["expr"]), labels.join(" ")));
+    }
+    let variables = items(&dashboard["templating"]["list"]).filter(|variable| variable["type"] == "query");
+    queries.extend(variables.map(|variable| string(&variable["query"]).to_owned()));
+    queries
+}
+
+fn promtool(dir: &Path, args: &[&str], input: &str) {
+    let path = dir.join("promtool-input");
+    let file = fs::write(&path, input)
+        .and_then(|()| File::open(&path))
+        .expect("the directory is writable");
+    let output = Command::new("promtool")
+        .args(args)
+        .stdin(file)
+        .output()
+        .expect("promtool starts");
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+fn the_files_name_only_what_a_cluster_exports() {
+    let dir = TestDir::new("metrics-files", 1);
+    let identity = Authority::new(dir.path(), "ca").issue("node");
+    let cluster = Cluster::with_witness(&with_certificate(&identity).option("tls-port", "0"));
+    cluster.settle();
+    let pages = cluster.nodes.each_ref().map(|node| Probe::of(node).text());
+    let series: BTreeSet<String> = pages.iter().flat_map(|page| parse(page).into_keys()).collect();
+    let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
+    assert!(targets(&dashboard).count() > 30);
+    for query in queries(&dashboard) {
+        assert_eq!(unknown_name(&query, &series), None, "{query}");
+    }
+    for wrong in [
+        "idem_key",
+        "sum by (role) (idem_keys)",
+        r#"idem_role{role="master"}"#,
+    ] {
+        assert!(unknown_name(wrong, &series).is_some(), "{wrong}");
+    }
+
+    let lines = pages.iter().flat_map(|page| page.lines());
+    let exported: BTreeSet<&str> = lines
+        .filter_map(|line| words(line.strip_prefix("# TYPE ")?).next())
+        .collect();
+    let rows = MANUAL.lines().filter(|line| line.starts_with('|'));
+    let documented: BTreeSet<&str> = rows
+        .flat_map(words)
+        .filter(|word| word.starts_with("idem_"))
+        .collect();
+    assert_eq!(exported, documented);
+    check_syntax(dir.path(), &pages, &dashboard);
+}
+
+fn check_syntax(dir: &Path, pages: &[String], dashboard: &Value) {
+    if !is_installed("promtool") {
+        return skip("the syntax of metrics and rules", "promtool is missing");
+    }
+    for page in pages {
+        promtool(dir, &["check", "metrics"], page);
+    }
+    let rule = |(index, target): (usize, &Value)| {
+        let expression = string(&target["expr"]).replace("$__rate_interval", "1m");
+        json!({ "record": format!("query_{index}"), "expr": expression })
+    };
+    let rules: Vec<Value> = targets(dashboard).enumerate().map(rule).collect();
+    let panels = json!({ "groups": [{ "name": "dashboard", "rules": rules }] });
+    for rules in [ALERTS, &panels.to_string()] {
+        promtool(dir, &["check", "rules", "/dev/stdin"], rules);
+    }
+}

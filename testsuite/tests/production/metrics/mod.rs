@@ -1,0 +1,8 @@
+//! The metrics port, the dashboard and the alert rules.
+
+mod files;
+mod health;
+mod hostile;
+mod https;
+mod probe;
+mod values;
