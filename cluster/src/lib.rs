@@ -10,7 +10,8 @@
 //! * A node stores its place in a cluster before it becomes a voter. A voter without that record is refused.
 //!
 //! This crate deliberately knows nothing about records, and does not reveal the leader: an isolated leader cannot know
-//! that it was replaced. Voters are not authenticated. The ids in a message protect against mistakes, not against attacks.
+//! that it was replaced. The server checks the login of an incoming link. The ids in a message protect against mistakes, not
+//! against a peer that has logged in.
 
 #![forbid(unsafe_code)]
 
@@ -21,6 +22,7 @@ use std::path::PathBuf;
 
 use idem_protocol::cluster::{NodeStatus, Register, Voter};
 use idem_protocol::{ClusterId, NodeId};
+use idem_transport::Dialer;
 
 pub use raft::{Consensus, read_identity};
 
@@ -77,6 +79,8 @@ pub struct Config {
     pub has_data: bool,
     /// The node has lost its place in a cluster. It can join one, but must not help to form one.
     pub must_join: bool,
+    /// The TLS settings and the credentials for the links to other nodes.
+    pub dialer: Dialer,
     /// Ends the process after a failed sync or a fatal error of Raft.
     pub on_fatal: fn(&str) -> !,
 }

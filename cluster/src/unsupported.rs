@@ -2,11 +2,11 @@
 
 #![expect(missing_docs, reason = "the build with the feature documents these items")]
 
-use std::net::TcpStream;
 use std::path::Path;
 
 use idem_protocol::NodeId;
 use idem_protocol::cluster::{NodeStatus, Register};
+use idem_transport::Stream;
 
 use crate::{Config, Done, Error, Event, FILE_NAME, Identity};
 
@@ -27,7 +27,7 @@ impl Consensus {
         Err(Error::Unsupported)
     }
     pub fn subscribe(&self, _: Box<dyn Fn(Event) + Send>) {}
-    pub fn accept(&self, _: TcpStream, _: Vec<u8>) {}
+    pub fn accept(&self, _: Stream, _: Vec<u8>) {}
     pub fn close_accepted(&self) {}
     pub fn propose(&self, _: Register) {}
     pub fn publish(&self, _: NodeStatus) {}

@@ -10,6 +10,7 @@ use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{RawRecord, scan, snapshot_name};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
+use idem_transport::Dialer;
 use idem_wal::batch::{NotReserved, Spare};
 use idem_wal::control::ControlFile;
 use idem_wal::reader::snapshot;
@@ -35,6 +36,8 @@ const SYNC_EVERY_BYTES: u64 = 64 << 20;
 pub struct CopyParams {
     /// The primary's address, for the control file.
     pub primary: Address,
+    /// The TLS settings and the credentials for the link.
+    pub dialer: Dialer,
     /// The copy ends at the primary's end or at this lsn, whichever is lower. It always includes the whole snapshot.
     pub until: Lsn,
     /// The id of a cluster node, which its copy keeps. Any other copy is a replica with a new id.
@@ -90,7 +93,12 @@ pub fn into_new_directory(
     mut params: CopyParams,
 ) -> Result<Lsn, LinkError> {
     let local = hello(NodeId((params.open.entropy)()), kind, address, None);
-    let mut receiver = Receiver::connect(&params.primary, Follower::new(local, false), LinkHandle::new()?)?;
+    let mut receiver = Receiver::connect(
+        &params.primary,
+        &params.dialer,
+        Follower::new(local, false),
+        LinkHandle::new()?,
+    )?;
     // Without a log, the follower accepts only a start over.
     receiver.next_step()?;
     let copied = receive(&mut receiver, dir, params)?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use idem_protocol::Lsn;
 use idem_protocol::repl::{self, Message};
-use rustix::buffer::spare_capacity;
+use idem_transport::{Dialer, Stream};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::Errno;
 
@@ -96,7 +96,7 @@ impl LinkHandle {
 
 /// A non-blocking socket with its two buffers.
 pub(crate) struct Link {
-    stream: TcpStream,
+    stream: Stream,
     pub(crate) handle: LinkHandle,
     input: Vec<u8>,
     consumed: usize,
@@ -105,9 +105,9 @@ pub(crate) struct Link {
 
 impl Link {
     /// `input` holds bytes that were already read from `stream`.
-    pub(crate) fn new(stream: TcpStream, input: Vec<u8>, handle: LinkHandle) -> io::Result<Link> {
-        stream.set_nonblocking(true)?;
-        stream.set_nodelay(true)?;
+    pub(crate) fn new(stream: Stream, input: Vec<u8>, handle: LinkHandle) -> io::Result<Link> {
+        stream.socket().set_nonblocking(true)?;
+        stream.socket().set_nodelay(true)?;
         Ok(Link {
             stream,
             handle,
@@ -117,16 +117,22 @@ impl Link {
         })
     }
 
-    /// Resolves `address` on every call, because a host name can move.
-    pub(crate) fn connect(address: &Address, handle: LinkHandle) -> io::Result<Link> {
-        let mut failure = io::ErrorKind::AddrNotAvailable.into();
-        for candidate in (address.host.as_str(), address.port).to_socket_addrs()? {
-            match TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT) {
-                Ok(stream) => return Link::new(stream, Vec::new(), handle),
-                Err(error) => failure = error,
+    /// Connects and logs in. `timeout` limits the wait for each reply.
+    pub(crate) fn connect(
+        address: &Address,
+        dialer: &Dialer,
+        timeout: Duration,
+        handle: LinkHandle,
+    ) -> Result<Link, LinkError> {
+        match dialer.open_link(connect_socket(address)?, &address.host, timeout, &|| {
+            handle.is_stopped()
+        }) {
+            _ if handle.is_stopped() => Err(LinkError::Stopped),
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                Err(LinkError::Refused(error.to_string()))
             }
+            opened => Ok(Link::new(opened?, Vec::new(), handle)?),
         }
-        Err(failure)
     }
 
     pub(crate) fn input(&self) -> &[u8] {
@@ -157,14 +163,12 @@ impl Link {
 
     /// Writes as much as the socket accepts. Returns true if no output is left.
     pub(crate) fn flush(&mut self) -> io::Result<bool> {
-        if !self.output.is_empty() {
+        // A TLS stream takes only a part of a large message, even if the socket has room.
+        while !self.output.is_empty() {
             match self.stream.write(&self.output) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => drop(self.output.drain(..count)),
-                Err(error)
-                    if matches!(
-                        error.kind(),
-                        io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-                    ) => {}
+                Err(error) if must_wait(&error) => break,
                 Err(error) => return Err(error),
             }
         }
@@ -184,6 +188,9 @@ impl Link {
     /// Waits for input if `read` is set, for room for pending output, for the owner, or for `timeout`. Returns true if
     /// input arrived.
     pub(crate) fn wait(&mut self, read: bool, timeout: Duration) -> Result<bool, LinkError> {
+        // The poll cannot see input that TLS has already decrypted.
+        let is_buffered = read && self.stream.has_buffered_input();
+        let timeout = if is_buffered { Duration::ZERO } else { timeout };
         let mut interest = PollFlags::empty();
         interest.set(PollFlags::IN, read);
         interest.set(PollFlags::OUT, !self.output.is_empty());
@@ -202,22 +209,41 @@ impl Link {
         if self.handle.is_stopped() {
             return Err(LinkError::Stopped);
         }
-        Ok(!(socket - PollFlags::OUT).is_empty() && self.read()?)
+        Ok((is_buffered || !(socket - PollFlags::OUT).is_empty()) && self.read()?)
     }
 
     fn read(&mut self) -> io::Result<bool> {
         self.input.drain(..std::mem::take(&mut self.consumed));
         self.input.reserve(READ_BYTES);
-        match rustix::io::read(&self.stream, spare_capacity(&mut self.input)) {
+        match self.stream.read_spare(&mut self.input) {
             Ok(0) => Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
                 "the other node closed the connection",
             )),
             Ok(_) => Ok(true),
-            Err(Errno::AGAIN | Errno::INTR) => Ok(false),
-            Err(errno) => Err(errno.into()),
+            Err(error) if must_wait(&error) => Ok(false),
+            Err(error) => Err(error),
         }
     }
+}
+
+/// Resolves `address` on every call, because a host name can move.
+fn connect_socket(address: &Address) -> io::Result<TcpStream> {
+    let mut failure = io::ErrorKind::AddrNotAvailable.into();
+    for candidate in (address.host.as_str(), address.port).to_socket_addrs()? {
+        match TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT) {
+            Ok(socket) => return Ok(socket),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+fn must_wait(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
+    )
 }
 
 /// The codes of a refuse message.

@@ -4,10 +4,11 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
 use idem_protocol::repl::{Hello, Message};
+use idem_transport::Dialer;
 
 use crate::address::Address;
 use crate::cluster::Progress;
-use crate::error::{LinkError, sanitize};
+use crate::error::LinkError;
 use crate::feeder::HEARTBEAT_EVERY;
 use crate::follower::{Follower, Step};
 use crate::link::{Link, LinkHandle, Refusal};
@@ -17,9 +18,6 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The receiver stops reading while this many bytes of whole records are unsynced. TCP then slows the primary's sender.
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
-
-/// The longest accepted reply to `IDEMREPL`.
-const REPLY_BYTES_MAX: usize = 1024;
 
 /// The delay before the next attempt when the link has been down for `down_for`: 100 ms at first, at most 30 s.
 pub fn reconnect_delay(down_for: Duration) -> Duration {
@@ -38,29 +36,22 @@ pub struct Receiver {
 
 impl Receiver {
     /// Connects and sends the hello. The log that the hello describes must be synced.
-    pub fn connect(primary: &Address, follower: Follower, handle: LinkHandle) -> Result<Receiver, LinkError> {
+    pub fn connect(
+        primary: &Address,
+        dialer: &Dialer,
+        follower: Follower,
+        handle: LinkHandle,
+    ) -> Result<Receiver, LinkError> {
         handle.advance(follower.local().durable);
-        let mut link = Link::connect(primary, handle)?;
-        link.queue_raw(b"*2\r\n$8\r\nIDEMREPL\r\n$1\r\n1\r\n");
-        let mut receiver = Receiver {
+        let mut link = Link::connect(primary, dialer, TIMEOUT, handle)?;
+        link.queue(&Message::Hello(follower.local().clone()));
+        Ok(Receiver {
             link,
             follower,
             is_copying: false,
             heard_at: Instant::now(),
             last_ack: None,
-        };
-        while !receiver.link.input().contains(&b'\n') && receiver.link.input().len() < REPLY_BYTES_MAX {
-            receiver.wait()?;
-        }
-        let link = &mut receiver.link;
-        if !link.input().starts_with(b"+OK\r\n") {
-            return Err(LinkError::Refused(sanitize(&String::from_utf8_lossy(
-                link.input(),
-            ))));
-        }
-        link.consume(5);
-        link.queue(&Message::Hello(receiver.follower.local().clone()));
-        Ok(receiver)
+        })
     }
 
     /// The primary's hello. It is valid after the first step.

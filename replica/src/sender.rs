@@ -2,12 +2,12 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use idem_protocol::repl::{Hello, LinkKind, Message};
 use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
+use idem_transport::Stream;
 use idem_wal::reader::LogTail;
 use idem_wal::storage::durable::read_exact_or_end;
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
@@ -66,13 +66,13 @@ pub enum SenderEvent {
 
 /// Serves a connection after `IDEMREPL 1` and its `+OK`. `input` holds the bytes after that command. Blocks until the link ends.
 pub fn serve(
-    stream: TcpStream,
+    stream: Stream,
     input: Vec<u8>,
     source: &Source,
     handle: LinkHandle,
     events: &dyn Fn(SenderEvent),
 ) -> Result<Infallible, LinkError> {
-    let peer = stream.peer_addr()?.ip().to_canonical();
+    let peer = stream.socket().peer_addr()?.ip().to_canonical();
     let mut link = Link::new(stream, input, handle)?;
     let replica = exchange_hellos(&mut link, source)?;
     let (tail, start_over) = choose_start(&replica, source).map_err(|error| unreadable(&mut link, &error))?;

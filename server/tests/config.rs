@@ -273,32 +273,6 @@ fn an_address_in_two_words_is_refused_with_the_right_form() {
 }
 
 #[test]
-fn unsupported_options_name_the_missing_feature() {
-    for (name, _) in config::unsupported::UNSUPPORTED {
-        check_refused(
-            None,
-            &[&format!("--{name}"), "1"],
-            &[name, "this version does not have"],
-        );
-        check_refused(
-            None,
-            &[&format!("--{name}")],
-            &[name, "this version does not have"],
-        );
-        check_refused(
-            None,
-            &[&format!("--{name}=x y")],
-            &[name, "this version does not have"],
-        );
-        check_refused(
-            Some(&format!("{name} = 1\n")),
-            &[],
-            &[name, "this version does not have", ":1:"],
-        );
-    }
-}
-
-#[test]
 fn cluster_options() {
     let load_line = |line: &str| load(None, &line.split(' ').collect::<Vec<_>>());
     assert!(
@@ -377,9 +351,6 @@ fn help_shows_every_option_with_its_default() {
             "{}",
             row.name
         );
-    }
-    for (name, _) in config::unsupported::UNSUPPORTED {
-        assert!(!help.contains(&format!("--{name} ")), "{name} is offered");
     }
 }
 

@@ -47,6 +47,7 @@ pub mod process;
 pub mod require;
 pub mod rng;
 pub mod sim;
+pub mod site;
 pub mod testdir;
 pub mod trace;
 pub mod transactions;

@@ -1,7 +1,8 @@
 //! Byte streams with optional TLS, for clients and for links between nodes.
 //!
 //! [`Tls`] holds the certificates. [`Stream`] serves a thread, and `AsyncStream` serves a tokio task. Each converts into the
-//! other in the middle of a TLS session, because `IDEMREPL` moves a connection to another thread.
+//! other in the middle of a TLS session, because `IDEMREPL` moves a connection to another thread. [`Dialer`] opens
+//! such a link from the other side.
 //!
 //! # Invariants
 //!
@@ -20,6 +21,7 @@
 #[cfg(feature = "tokio")]
 mod async_stream;
 mod certificates;
+mod dial;
 mod explain;
 mod session;
 mod stream;
@@ -27,5 +29,6 @@ mod stream;
 #[cfg(feature = "tokio")]
 pub use async_stream::AsyncStream;
 pub use certificates::{ClientAuth, Tls, TlsFiles};
+pub use dial::{Dialer, Login};
 pub use explain::looks_like_tls;
 pub use stream::Stream;

@@ -77,14 +77,6 @@ impl Stream {
         &self.socket
     }
 
-    /// The socket of a stream without TLS.
-    pub fn into_plain(self) -> io::Result<TcpStream> {
-        match self.session {
-            None => Ok(self.socket),
-            Some(_) => Err(ErrorKind::Unsupported.into()),
-        }
-    }
-
     /// Whether the stream is encrypted.
     pub fn is_tls(&self) -> bool {
         self.session.is_some()

@@ -25,6 +25,7 @@
 mod cli;
 mod cmd;
 mod compare;
+mod connect;
 mod exit;
 mod generate;
 mod line;

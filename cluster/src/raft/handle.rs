@@ -1,7 +1,6 @@
 //! The server's side of the Raft thread.
 
 use std::fmt;
-use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -9,6 +8,7 @@ use std::time::Instant;
 
 use idem_protocol::cluster::{NodeStatus, Register};
 use idem_protocol::{ClusterId, NodeId};
+use idem_transport::Stream;
 use tokio::task::LocalSet;
 
 use super::file::{self, RaftFile};
@@ -77,7 +77,7 @@ impl Consensus {
     }
 
     /// Takes a connection after `IDEMREPL 1` and its `+OK`. `input` begins with a whole hello of kind `Voter`.
-    pub fn accept(&self, stream: TcpStream, input: Vec<u8>) {
+    pub fn accept(&self, stream: Stream, input: Vec<u8>) {
         self.0.mailbox.post(|orders| {
             if orders.connections.len() < LINKS_MAX {
                 orders.connections.push((stream, input));

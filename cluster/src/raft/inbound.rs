@@ -2,11 +2,11 @@
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
-use std::net::TcpStream;
 use std::rc::Rc;
 use std::time::Duration;
 
 use idem_protocol::repl::{self, Message};
+use idem_transport::Stream;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -44,15 +44,11 @@ impl Inbound {
             .send_replace(frame(&Notice::Gossip(Box::new(gossip))).into());
     }
 
-    pub(super) fn accept(&mut self, stream: TcpStream, input: &[u8], image: &Image) {
+    pub(super) fn accept(&mut self, stream: Stream, input: &[u8], image: &Image) {
         let Ok(Some((Message::Hello(peer), size))) = repl::decode(input) else {
             return;
         };
-        let stream = stream
-            .set_nonblocking(true)
-            .and_then(|()| tokio::net::TcpStream::from_std(stream));
-        let Ok(link) = stream.and_then(|stream| Link::new(stream, input[size..].to_vec(), SILENCE_MAX))
-        else {
+        let Ok(link) = Link::new(stream, input[size..].to_vec(), SILENCE_MAX) else {
             return;
         };
         self.links.retain(|(_, task)| task.is_running());

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
 use idem_protocol::{ClusterId, Lsn, NodeId};
+use idem_transport::{AsyncStream, Stream};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::image::Image;
@@ -48,7 +48,7 @@ fn encode(message: &Message<'_>) -> Vec<u8> {
 }
 
 pub(super) struct Link {
-    stream: TcpStream,
+    stream: AsyncStream,
     input: Vec<u8>,
     /// The link fails after this time without a whole message. TCP would need minutes to notice a partition.
     silence_max: Duration,
@@ -56,29 +56,18 @@ pub(super) struct Link {
 }
 
 impl Link {
-    pub(super) fn new(stream: TcpStream, input: Vec<u8>, silence_max: Duration) -> io::Result<Link> {
-        stream.set_nodelay(true)?;
+    pub(super) fn new(stream: Stream, input: Vec<u8>, silence_max: Duration) -> io::Result<Link> {
+        stream.socket().set_nodelay(true)?;
         Ok(Link {
-            stream,
+            stream: AsyncStream::from_std(stream)?,
             input,
             silence_max,
             heard_at: Instant::now(),
         })
     }
 
-    /// The handshake of the connecting node.
+    /// Exchanges the hellos on the connecting node.
     pub(super) async fn greet(&mut self, hello: &[u8]) -> io::Result<()> {
-        self.send(b"*2\r\n$8\r\nIDEMREPL\r\n$1\r\n1\r\n").await?;
-        while !self.input.contains(&b'\n') {
-            self.fill().await?;
-        }
-        let Some(rest) = self.input.strip_prefix(b"+OK\r\n") else {
-            let reply = self.input[..self.input.len().min(120)]
-                .trim_ascii()
-                .escape_ascii();
-            return Err(io::Error::other(format!("it replied \"{reply}\"")));
-        };
-        self.input = rest.to_vec();
         self.send(hello).await?;
         self.next(|message| match message {
             Message::Hello(hello) if hello.kind == LinkKind::Voter => Ok(()),

@@ -1,10 +1,10 @@
 //! The inputs from the server's threads.
 
-use std::net::TcpStream;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use idem_protocol::cluster::{NodeStatus, Register};
+use idem_transport::Stream;
 use tokio::sync::Notify;
 
 use super::message::Change;
@@ -22,7 +22,7 @@ pub(super) struct Mailbox {
 #[derive(Default)]
 pub(super) struct Orders {
     pub subscriber: Option<Box<dyn Fn(Event) + Send>>,
-    pub connections: Vec<(TcpStream, Vec<u8>)>,
+    pub connections: Vec<(Stream, Vec<u8>)>,
     pub proposal: Option<Register>,
     pub changes: Vec<(Change, Done)>,
     pub must_close_accepted: bool,

@@ -68,7 +68,7 @@ impl Node {
             is_recognized: false,
             endpoint: image.endpoint,
             mailbox,
-            peers: Peers::new(store.clone(), gossip_sender),
+            peers: Peers::new(config.dialer.clone(), store.clone(), gossip_sender),
             store,
             inbound: Inbound::new(request_sender),
             received,

@@ -10,8 +10,10 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use idem_transport::{Dialer, Stream};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::link::{Link, frame, hello};
@@ -46,14 +48,16 @@ type Connection = Rc<RefCell<Result<Connected, String>>>;
 #[derive(Clone)]
 pub(super) struct Peers {
     links: Rc<RefCell<BTreeMap<String, (Connection, Task)>>>,
+    dialer: Dialer,
     store: Store,
     received: mpsc::Sender<Rc<Gossip>>,
 }
 
 impl Peers {
-    pub(super) fn new(store: Store, received: mpsc::Sender<Rc<Gossip>>) -> Peers {
+    pub(super) fn new(dialer: Dialer, store: Store, received: mpsc::Sender<Rc<Gossip>>) -> Peers {
         Peers {
             links: Rc::default(),
+            dialer,
             store,
             received,
         }
@@ -66,14 +70,16 @@ impl Peers {
         links.retain(|address, _| addresses.remove(address));
         for address in addresses {
             let connection = Rc::new(RefCell::new(Err("timed out".to_owned())));
-            let dialer = Dialer {
+            let outbound = Outbound {
+                dialer: self.dialer.clone(),
+                logged: None,
                 address: address.clone(),
                 resolved: Vec::new(),
                 connection: connection.clone(),
                 store: self.store.clone(),
                 received: self.received.clone(),
             };
-            links.insert(address, (connection, Task::spawn(dialer.run())));
+            links.insert(address, (connection, Task::spawn(outbound.run())));
         }
     }
 
@@ -111,7 +117,10 @@ impl Peers {
     }
 }
 
-struct Dialer {
+struct Outbound {
+    dialer: Dialer,
+    /// The last refusal that was logged since the link worked.
+    logged: Option<String>,
     address: String,
     /// The last successful lookup. It keeps the peer reachable while DNS is down.
     resolved: Vec<SocketAddr>,
@@ -120,7 +129,7 @@ struct Dialer {
     received: mpsc::Sender<Rc<Gossip>>,
 }
 
-impl Dialer {
+impl Outbound {
     async fn run(mut self) {
         loop {
             let Err(error) = self.exchange().await;
@@ -146,8 +155,31 @@ impl Dialer {
         Err(failure)
     }
 
+    async fn open(&mut self) -> io::Result<Stream> {
+        let (socket, dialer) = (self.connect().await?.into_std()?, self.dialer.clone());
+        let (host, _) = self.address.rsplit_once(':').unwrap_or_default();
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let opened = spawn_blocking(move || dialer.open_link(socket, &host, SILENCE_MAX, &|| false)).await?;
+        match &opened {
+            Ok(_) => self.logged = None,
+            // Unlike an outage, a wrong password or certificate does not end by itself.
+            Err(error)
+                if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidData)
+                    && self.logged != Some(error.to_string()) =>
+            {
+                tracing::warn!(
+                    "cannot open a link to the node {}: {error}; retrying",
+                    self.address
+                );
+                self.logged = Some(error.to_string());
+            }
+            Err(_) => {}
+        }
+        opened
+    }
+
     async fn exchange(&mut self) -> io::Result<Infallible> {
-        let mut link = Link::new(self.connect().await?, Vec::new(), SILENCE_MAX)?;
+        let mut link = Link::new(self.open().await?, Vec::new(), SILENCE_MAX)?;
         let hello = hello(&self.store.image());
         link.greet(&hello).await?;
         let (requests, mut queue) = mpsc::channel::<Pending>(QUEUED_MAX);

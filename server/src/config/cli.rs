@@ -5,14 +5,13 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::error::ErrorKind;
-use clap::{Arg, ArgAction, Command, value_parser};
+use clap::{Arg, Command, value_parser};
 use idem_replica::Address;
 
 use super::choices::{SuggestChoices, choices};
 use super::error::ConfigError;
 use super::options::Options;
 use super::table::{Kind, OPTIONS};
-use super::unsupported::UNSUPPORTED;
 
 /// An output of `--generate`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,16 +79,6 @@ pub fn command() -> Command {
                 .require_equals(false);
         }
         command = command.arg(arg);
-    }
-    for (name, _) in UNSUPPORTED {
-        // The parser accepts the flag with any values, so that `Flags::apply` can name the missing feature.
-        command = command.arg(
-            Arg::new(*name)
-                .long(*name)
-                .num_args(0..)
-                .action(ArgAction::Append)
-                .hide(true),
-        );
     }
     command.arg(
         Arg::new("generate")
@@ -174,15 +163,8 @@ impl Flags {
     /// Applies the flags to `options`.
     ///
     /// # Errors
-    /// A value is invalid, or an option is unsupported.
+    /// A value is invalid.
     pub fn apply(&self, options: &mut Options) -> Result<(), ConfigError> {
-        for (name, feature) in UNSUPPORTED {
-            if self.matches.contains_id(name) {
-                return Err(ConfigError::new(format!(
-                    "--{name}: this version does not have {feature}; remove the option"
-                )));
-            }
-        }
         for row in OPTIONS {
             if let Some(text) = self.matches.get_one::<String>(row.name) {
                 (row.set)(options, text)

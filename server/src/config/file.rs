@@ -16,7 +16,6 @@ use toml_edit::{Document, Item, Value};
 use super::error::ConfigError;
 use super::options::Options;
 use super::table::{Kind, OPTIONS, option};
-use super::unsupported::missing_feature;
 
 /// Size limit of a configuration file. A file with every option needs under 1% of it.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -24,7 +23,7 @@ pub const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Applies the file at `path` to `options`.
 ///
 /// # Errors
-/// The file is unreadable or invalid TOML, or an option is unknown, unsupported, repeated or invalid. The message names
+/// The file is unreadable or invalid TOML, or an option is unknown, repeated or invalid. The message names
 /// the file, line and option.
 pub fn load_file(path: &Path, options: &mut Options) -> Result<(), ConfigError> {
     let text =
@@ -79,11 +78,6 @@ pub fn apply_text(name: &str, text: &str, options: &mut Options) -> Result<(), C
             .and_then(toml_edit::Key::span)
             .map_or(1, |span| line_of(text, span.start));
         let error = |what: String| ConfigError::new(format!("{name}:{line}: {key}: {what}"));
-        if let Some(feature) = missing_feature(key) {
-            return Err(error(format!(
-                "this version does not have {feature}; remove the option"
-            )));
-        }
         let row = option(key).ok_or_else(|| error("unknown option".to_owned()))?;
         let value = value_text(item)
             .ok_or_else(|| error("the value must be a string, an integer or a boolean".to_owned()))?;

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use idem_protocol::command::errors::Text;
-use idem_transport::Tls;
+use idem_transport::{Dialer, Tls};
 
 use super::changes::Changes;
 use super::error::ConfigError;
@@ -18,7 +18,6 @@ use super::options::Options;
 use super::rewrite::rewrite;
 use super::settings::{fixed_option, settings};
 use super::table::{OptionRow, option};
-use super::unsupported::missing_feature;
 use super::validate::{check, check_cluster_node};
 
 /// No valid option value is longer.
@@ -64,6 +63,7 @@ pub struct Configuration {
     changed: BTreeSet<&'static str>,
     is_cluster_node: bool,
     tls: Option<Tls>,
+    dialer: Dialer,
 }
 
 impl Configuration {
@@ -71,6 +71,7 @@ impl Configuration {
     pub fn new(options: Options, file: Option<PathBuf>) -> Configuration {
         let options = Rc::new(options);
         Configuration {
+            dialer: Dialer::new(None, options.link_login()),
             shown: settings(&options),
             shared: SharedOptions::new(Rc::clone(&options)),
             options,
@@ -84,7 +85,9 @@ impl Configuration {
     /// Adds the certificates that the options name.
     #[must_use]
     pub fn with_tls(self, tls: Option<Tls>) -> Configuration {
-        Configuration { tls, ..self }
+        let for_links = tls.clone().filter(|_| self.options.tls_replication);
+        let dialer = Dialer::new(for_links, self.options.link_login());
+        Configuration { tls, dialer, ..self }
     }
 
     /// The certificates, if the server uses TLS.
@@ -92,9 +95,9 @@ impl Configuration {
         self.tls.as_ref()
     }
 
-    /// The certificates for connections to other nodes, with `tls-replication`.
-    pub fn link_tls(&self) -> Option<Tls> {
-        self.tls.clone().filter(|_| self.options.tls_replication)
+    /// The settings for links to other nodes. Clones see a later CONFIG SET.
+    pub fn dialer(&self) -> &Dialer {
+        &self.dialer
     }
 
     /// Makes CONFIG SET reject the values that a cluster does not allow.
@@ -154,8 +157,6 @@ impl Configuration {
                 if fixed_value.as_bytes() != *value {
                     return Err(failed(&typed, "can't set immutable config"));
                 }
-            } else if let Some(feature) = missing_feature(&lower) {
-                return Err(failed(&typed, &format!("this version does not have {feature}")));
             } else {
                 return Err(
                     format!("ERR Unknown option or number of arguments for CONFIG SET - '{typed}'").into(),
@@ -200,6 +201,7 @@ impl Configuration {
             (row.set)(&mut options, value).expect("the value was validated");
             self.changed.insert(name);
         }
+        self.dialer.set_login(options.link_login());
         self.shown = settings(&options);
         self.options = Rc::new(options);
         self.shared.replace(Rc::clone(&self.options));

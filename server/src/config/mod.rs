@@ -16,7 +16,6 @@ mod secret;
 pub mod settings;
 pub mod size;
 pub mod table;
-pub mod unsupported;
 mod validate;
 mod validate_tls;
 mod values;
@@ -33,7 +32,7 @@ pub use validate::{check, check_cluster_node, warnings};
 /// Builds the options from the flags and the `--config` file.
 ///
 /// # Errors
-/// An option is unknown, unsupported, invalid or contradicts another option.
+/// An option is unknown, invalid or contradicts another option.
 pub fn load(flags: &Flags) -> Result<Options, ConfigError> {
     let mut options = Options::default();
     if let Some(path) = flags.config() {

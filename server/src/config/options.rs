@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use idem_engine::{Durability, EvictionPolicy, MemoryLimit};
 use idem_replica::Address;
-use idem_transport::{ClientAuth, TlsFiles};
+use idem_transport::{ClientAuth, Login, TlsFiles};
 
 use super::secret::Secret;
 use crate::monitoring::Thresholds;
@@ -121,6 +121,10 @@ pub struct Options {
     pub replica_announce_ip: String,
     /// The port that the primary lists for this replica; 0 = the listening port.
     pub replica_announce_port: u16,
+    /// The user for outgoing links; empty = the default user.
+    pub primaryuser: String,
+    /// The password for outgoing links; empty = links do not log in.
+    pub primaryauth: Secret,
     /// The nodes of the cluster to form or join; empty = none.
     pub cluster_nodes: Vec<Address>,
     /// This node's address in the cluster.
@@ -206,6 +210,8 @@ impl Default for Options {
             replica_priority: 100,
             replica_announce_ip: String::new(),
             replica_announce_port: 0,
+            primaryuser: String::new(),
+            primaryauth: Secret::default(),
             cluster_nodes: Vec::new(),
             announce: None,
             witness: false,
@@ -274,6 +280,14 @@ impl Options {
     /// Whether `users-file` or `requirepass` is set. The server checks the file's users when it loads them.
     pub fn has_users(&self) -> bool {
         self.users_file.is_some() || !self.requirepass.expose().is_empty()
+    }
+
+    /// The credentials for outgoing links.
+    pub fn link_login(&self) -> Login {
+        Login {
+            user: self.primaryuser.clone(),
+            password: self.primaryauth.expose().to_owned(),
+        }
     }
 
     /// The settings of the slow log and the latency monitor.

@@ -15,7 +15,7 @@ use toml_edit::{DocumentMut, Item, Value};
 use super::file::{apply_text, read};
 use super::options::Options;
 use super::size::format_size;
-use super::table::{Kind, OptionRow};
+use super::table::{Kind, OPTIONS, OptionRow};
 
 /// The comment above appended options.
 const HEADING: &str = "# Written by CONFIG REWRITE:";
@@ -56,12 +56,23 @@ fn edit<'r>(
     // A second document, because toml_edit would insert new keys above the file's trailing comments.
     let mut appended = DocumentMut::new();
     for row in changed {
-        let mut value = to_toml(row.kind, &(row.get)(options));
-        if let Some(old) = document.get_mut(row.name).and_then(Item::as_value_mut) {
-            *value.decor_mut() = old.decor().clone();
-            *old = value;
-        } else {
-            appended.insert(row.name, value.into());
+        let (before, new) = (saved.clone(), (row.get)(options));
+        (row.set)(&mut saved, &new)?;
+        let mut is_written = saved == before;
+        // The file may set the option under its other name, or under both. The last line would win at the next start.
+        for name in OPTIONS
+            .iter()
+            .filter(|other| (other.get)(&saved) != (other.get)(&before))
+            .map(|other| other.name)
+        {
+            if let Some(old) = document.get_mut(name).and_then(Item::as_value_mut) {
+                let mut value = to_toml(row.kind, &new);
+                *value.decor_mut() = old.decor().clone();
+                (*old, is_written) = (value, true);
+            }
+        }
+        if !is_written {
+            appended.insert(row.name, to_toml(row.kind, &new).into());
         }
     }
 

@@ -32,13 +32,7 @@ pub(super) async fn start(shard: Weak<Shard>, mut socket: Socket, mut input: Vec
         };
         peer = Some(hello);
     }
-    if let (Some(shard), Ok(stream)) = (
-        shard.upgrade(),
-        socket
-            .stream
-            .into_std()
-            .and_then(idem_transport::Stream::into_plain),
-    ) {
+    if let (Some(shard), Ok(stream)) = (shard.upgrade(), socket.stream.into_std()) {
         shard
             .core
             .borrow_mut()

@@ -8,6 +8,7 @@
 //! | `client-output-buffer-limit` | immediately |
 //! | `client-buffers-total` | immediately; clients over the limit are dropped |
 //! | `maxclients` | for new connections |
+//! | `primaryuser`, `primaryauth` | for new links; a replica without a link retries immediately |
 //! | `timeout` | with the next sweep, within a second |
 //! | `wal-segment-bytes` | for new spare segments; existing spares are still used |
 //! | `wal-keep-bytes` | immediately; old segments are deleted |
@@ -76,6 +77,11 @@ impl Core {
             self.housekeeping.send(Task::Retain {
                 end: self.node.synced(),
             });
+        }
+        if new.link_login() != old.link_login()
+            && let Some(upstream) = &mut self.state.replication.upstream
+        {
+            upstream.retry_now(now);
         }
         if new.thresholds() != old.thresholds() {
             self.state.monitoring.set_thresholds(new.thresholds());

@@ -141,7 +141,6 @@ fn shortened(args: Args<'_>) -> Vec<Vec<u8>> {
 fn is_secret(args: Args<'_>, index: usize) -> bool {
     let named = |at: usize, word| args.get(at).is_some_and(|argument| is(argument, word));
     let after_auth = |from: usize| (index.saturating_sub(2).max(from)..index).any(|at| named(at, "AUTH"));
-    // A rejected CONFIG SET is logged too, so unsupported password options are included.
     let password = |at: usize| {
         ["requirepass", "masterauth", "primaryauth"]
             .iter()

@@ -1,11 +1,11 @@
 //! The core's part in serving replicas.
 
-use std::net::TcpStream;
 use std::time::Instant;
 
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_replica::sender::{self, SenderEvent, Source, SourceRole};
 use idem_replica::{LinkError, NodeList};
+use idem_transport::Stream;
 
 use super::state::Sender;
 use super::threads::{self, LinkEvent};
@@ -16,13 +16,7 @@ impl Core {
     /// Moves a connection to a sender thread after `IDEMREPL`. `input` holds the bytes after that command.
     ///
     /// A cluster node has already read the `peer`'s hello into `input`, because the hello decides how it serves the link.
-    pub(crate) fn accept_link(
-        &mut self,
-        stream: TcpStream,
-        input: Vec<u8>,
-        peer: Option<&Hello>,
-        user: &str,
-    ) {
+    pub(crate) fn accept_link(&mut self, stream: Stream, input: Vec<u8>, peer: Option<&Hello>, user: &str) {
         // The user may have changed since `IDEMREPL`.
         if !self.state.acl.users.may_link(user) {
             return;

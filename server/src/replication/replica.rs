@@ -75,7 +75,7 @@ impl Core {
     }
 
     fn connect(&mut self) -> Result<(), LinkError> {
-        let mut params = copy_params(&self.upstream().address.clone(), self.config.options());
+        let mut params = copy_params(&self.upstream().address.clone(), &self.config);
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
         let mut follower = match &self.state.replication.cluster {
             Some(cluster) => {
@@ -277,8 +277,12 @@ impl Core {
         upstream.has_diverged |= needs_operator;
         let text = error.to_string().replace(char::is_control, " ");
         // The steps of a search must neither flood the log nor hide the cause in INFO.
-        let is_search_step =
-            is_searching && matches!(error, LinkError::Network(_) | LinkError::Redirected { .. });
+        let is_search_step = is_searching
+            && match error {
+                // A failure of TLS needs an operator.
+                LinkError::Network(error) => error.kind() != std::io::ErrorKind::InvalidData,
+                other => matches!(other, LinkError::Redirected { .. }),
+            };
         if text == upstream.error || (is_search_step && !upstream.error.is_empty()) {
             return;
         }

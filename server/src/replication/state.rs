@@ -259,6 +259,11 @@ impl Upstream {
             && now - self.last_contact >= silence_max
     }
 
+    /// Ends the back-off, because the operator may have removed the cause of the failures.
+    pub(crate) fn retry_now(&mut self, now: Instant) {
+        (self.retry_at, self.failing_since) = (now, None);
+    }
+
     pub(crate) fn close_link(&mut self) {
         if let Some((_, handle)) = self.link.take() {
             handle.stop();

@@ -16,7 +16,7 @@ use idem_wal::storage::DiskStorage;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::clock::wall_time;
-use crate::config::Options;
+use crate::config::Configuration;
 use crate::core::events::Event;
 use crate::entropy::open_params;
 use crate::exit::end_at_once;
@@ -68,12 +68,13 @@ pub(super) fn spawn(
     Ok(handle)
 }
 
-pub(crate) fn copy_params(primary: &Address, options: &Options) -> CopyParams {
+pub(crate) fn copy_params(primary: &Address, config: &Configuration) -> CopyParams {
     CopyParams {
         primary: primary.clone(),
+        dialer: config.dialer().clone(),
         until: Lsn::MAX,
         cluster_node: None,
-        open: open_params(UnixMs::ZERO, options),
+        open: open_params(UnixMs::ZERO, config.options()),
         wall_time,
     }
 }
@@ -87,7 +88,7 @@ pub(super) fn receive(
     handle: &LinkHandle,
     report: &dyn Fn(LinkEvent),
 ) -> Result<LinkEvent, LinkError> {
-    let mut receiver = Receiver::connect(&params.primary, follower, handle.clone())?;
+    let mut receiver = Receiver::connect(&params.primary, &params.dialer, follower, handle.clone())?;
     let mut report_time_at = Instant::now();
     let reason = loop {
         report(match receiver.next_step()? {

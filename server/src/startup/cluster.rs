@@ -20,6 +20,7 @@ use idem_cluster::{Config, Consensus, FILE_NAME, Identity};
 use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_replica::{Address, install};
+use idem_transport::Dialer;
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::{LogReport, create_cluster_log, epoch_start_bytes};
 use idem_wal::storage::DiskStorage;
@@ -108,6 +109,7 @@ pub(super) fn start(
     storage: &DiskStorage,
     report: &LogReport,
     options: &Options,
+    dialer: &Dialer,
 ) -> Result<Start, StartError> {
     let (dir, control) = (storage.current_path(), report.control.as_ref());
     let raft = RaftFile::read(&dir, report)?;
@@ -150,6 +152,7 @@ pub(super) fn start(
         is_witness,
         has_data,
         must_join: knows_of_cluster(&control),
+        dialer: dialer.clone(),
         on_fatal: end_at_once,
     };
     let consensus = Consensus::start(config).map_err(|error| raft_error(&options.dir, &error))?;

@@ -14,7 +14,7 @@ use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use super::directory;
 use super::error::StartError;
-use crate::config::Options;
+use crate::config::Configuration;
 use crate::replication::{announced_address, copy_params, is_own_address};
 use crate::shutdown::exit_on_signal_during;
 
@@ -101,9 +101,10 @@ pub(super) fn discard_incomplete(dir: &Path) {
 pub(super) fn make_first(
     dir: &Path,
     primary: &Address,
-    options: &Options,
+    config: &Configuration,
     port: u16,
 ) -> Result<(), StartError> {
+    let options = config.options();
     if is_own_address(primary, options, port) {
         return Err(StartError::usage(format!(
             "replicaof: {primary} is this node; a node cannot replicate itself"
@@ -113,7 +114,7 @@ pub(super) fn make_first(
     let (began, mut last_errors) = (Instant::now(), BTreeMap::new());
     let (mut primary, mut nodes) = (primary.clone(), NodeList::default());
     let copy = || loop {
-        let (address, params) = (announced_address(options, port), copy_params(&primary, options));
+        let (address, params) = (announced_address(options, port), copy_params(&primary, config));
         let error = match first_copy::into_new_directory(dir, LinkKind::Replica, address, params) {
             Ok(_) => return Ok(()),
             Err(error @ (LinkError::Disk(_) | LinkError::Fatal(_))) => {

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use idem_transport::Tls;
 
-use crate::config::Options;
 use crate::logging::Levels;
 
 /// The bugs that a test build injects. The default injects no bug.
@@ -33,11 +32,4 @@ pub struct Settings {
     /// The injected bugs of a test build.
     #[cfg(feature = "sabotage")]
     pub sabotage: Sabotage,
-}
-
-impl Settings {
-    /// The certificates for connections to other nodes, with `tls-replication`.
-    pub fn link_tls(&self, options: &Options) -> Option<Tls> {
-        self.tls.clone().filter(|_| options.tls_replication)
-    }
 }

@@ -60,7 +60,7 @@ impl Process {
     ) -> Result<(CoreLoop, Ready), StartError> {
         let (began, options) = (Instant::now(), &*config.options().clone());
         let dir = options.dir.display();
-        let (storage, mut node, report) = self.recover(options)?;
+        let (storage, mut node, report) = self.recover(&config)?;
         let (records, clock) = (report.records, start_clock(&report));
         let snapshots = Snapshots::new(
             options.snapshot_wal_bytes,
@@ -172,29 +172,30 @@ impl Process {
     }
 
     /// Replays the log. A new replica first copies its primary, and a new cluster node first creates an empty log.
-    fn recover(&mut self, options: &Options) -> Result<(DiskStorage, Node, LogReport), StartError> {
+    fn recover(&mut self, config: &Configuration) -> Result<(DiskStorage, Node, LogReport), StartError> {
+        let options = config.options();
         let storage = self.storage(options)?;
         let path = storage.current_path();
         copy::install_committed(&path)?;
         copy::finish_rewind(&storage, &path)?;
         let (node, report) = recover::recover(&storage, options, self.node_config(options))?;
         if self.cluster.is_none() {
-            match cluster::start(&storage, &report, options)? {
+            match cluster::start(&storage, &report, options, config.dialer())? {
                 Start::NoCluster => {}
                 Start::Started(node) => self.cluster = Some(node),
                 Start::StartedEmpty(started) => {
                     self.cluster = Some(started);
                     drop(node);
-                    return self.recover(options);
+                    return self.recover(config);
                 }
             }
         }
         if report.verdict == Verdict::New {
             if let Some(primary) = &options.replicaof {
                 self.report(Phase::Copying);
-                copy::make_first(&path, primary, options, self.address.port())?;
+                copy::make_first(&path, primary, config, self.address.port())?;
                 self.report(Phase::Loading);
-                return self.recover(options);
+                return self.recover(config);
             } else if self.existed {
                 directory::warn_empty_log(&options.dir);
             }

@@ -9,9 +9,10 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use idem_transport::Tls;
 use rustix::process::Signal;
 
-use super::client::Client;
+use super::client::{Client, ClientError};
 use super::kill::{Process, read_lines};
 use super::ready::Ready;
 use crate::certificates::Identity;
@@ -52,6 +53,10 @@ pub struct IdemdOptions {
     args: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,
     port: Option<u16>,
+    /// The harness's certificates, if the port is a TLS port.
+    tls: Option<Tls>,
+    /// The harness's user and password.
+    login: Option<[&'static str; 2]>,
 }
 
 impl Default for IdemdOptions {
@@ -69,6 +74,8 @@ impl IdemdOptions {
             args: Vec::new(),
             environment: Vec::new(),
             port: Some(0),
+            tls: None,
+            login: None,
         }
     }
 
@@ -130,6 +137,35 @@ impl IdemdOptions {
         self
     }
 
+    /// Sets the certificate files and `tls-replication`.
+    #[must_use]
+    pub fn tls_links(self, identity: &Identity) -> Self {
+        self.identity(identity).option("tls-replication", "yes")
+    }
+
+    /// Makes the port a TLS port. [`IdemdOptions::connect`] then uses the certificates of `client`.
+    #[must_use]
+    pub fn tls_only(mut self, client: Tls) -> Self {
+        self.tls = Some(client);
+        self.option("port", "off")
+    }
+
+    /// Makes [`IdemdOptions::connect`] log in.
+    #[must_use]
+    pub fn login(mut self, user: &'static str, password: &'static str) -> Self {
+        self.login = Some([user, password]);
+        self
+    }
+
+    /// Connects to a server that runs with these options.
+    pub fn connect(&self, address: SocketAddr) -> Result<Client, ClientError> {
+        let mut client = Client::connect_with(address, self.tls.as_ref()).map_err(ClientError::Io)?;
+        if let Some([user, password]) = self.login {
+            client.call(&["AUTH", user, password].map(str::as_bytes))?;
+        }
+        Ok(client)
+    }
+
     fn command(&self, dir: &Path) -> Command {
         let mut words = self
             .prefix
@@ -139,7 +175,11 @@ impl IdemdOptions {
         let mut command = Command::new(words.next().expect("there is at least the binary"));
         command
             .args(words)
-            .arg("--port")
+            .arg(if self.tls.is_some() {
+                "--tls-port"
+            } else {
+                "--port"
+            })
             .arg(self.port.map_or("off".to_owned(), |port| port.to_string()))
             .arg("--dir")
             .arg(dir)

@@ -47,6 +47,10 @@ const TABLE: &[Row] = &[
         &[("everysec", "everysec"), ("no", "no"), ("always", "always")],
         &["", "ALWAYS", "yes", "1"],
     ),
+    ("primaryuser", &[("replica", "replica")], &["a b", "a\n"]),
+    ("masteruser", &[("replica", "replica")], &["a b"]),
+    ("primaryauth", &[("secret", "(redacted)")], &["(redacted)"]),
+    ("masterauth", &[("secret", "(redacted)")], &["(redacted)"]),
     ("replica-priority", &[("0", "0"), ("100", "100")], BAD_NUMBERS),
     (
         "replica-announce-ip",

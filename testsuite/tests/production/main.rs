@@ -1,4 +1,5 @@
 //! The features that a production deployment needs, tested with real processes.
 
 mod acl;
+mod links;
 mod metrics;

@@ -12,11 +12,13 @@ use idem_replica::follower::{Follower, Step};
 use idem_replica::history::{Relation, compare};
 use idem_replica::receiver::Receiver;
 use idem_replica::{Address, LinkError, LinkHandle, NodeList, install};
+use idem_transport::Dialer;
 use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use idem_wal::recovery::{self, NullSink, OpenParams, Verdict, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
+use crate::connect::ConnectArgs;
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::{Output, note, object};
 use crate::source::Source;
@@ -31,8 +33,9 @@ reconnects when an established link fails, and follows a primary that has become
 walctl never removes or replaces data in DIR. It exits with 6 if the primary belongs to another cluster, and with 7 if \
 the primary cannot continue DIR's log. Every walctl command reads DIR, and idemd starts on it as a replica.
 
-Example:
-  walctl fetch 10.0.0.1:6379 --into /backup/idemd";
+Examples:
+  walctl fetch 10.0.0.1:6379 --into /backup/idemd
+  walctl fetch idem-1:6380 --into /backup/idemd --user replica --password-file replica.pass --tls --cacert ca.crt";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -45,17 +48,20 @@ pub(crate) struct Args {
     /// Exit when DIR has reached this lsn. A first copy always includes the whole snapshot.
     #[arg(long, value_name = "LSN", value_parser = parse::lsn)]
     until_lsn: Option<Lsn>,
+    #[command(flatten)]
+    connect: ConnectArgs,
 }
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let (dir, until) = (args.into.display(), args.until_lsn.unwrap_or(Lsn::MAX));
+    let mut dialer = args.connect.dialer()?;
     DiskStorage::create(&output_guard::check_outside_data_directories(&args.into)?).context(&dir)?;
     let lock = DirLock::exclusive(&args.into, LOCK_WAIT).context(&dir)?;
-    let mut log = open(args, &lock, until)?;
+    let mut log = open(args, &dialer, &lock, until)?;
     let (mut last_up, mut noted) = (None, BTreeSet::new());
     let (mut primary, mut nodes) = (args.addr.clone(), NodeList::default());
     while log.end() < until {
-        let Err(error) = follow(&primary, &mut nodes, &mut log, until, &mut last_up) else {
+        let Err(error) = follow(&primary, &dialer, &mut nodes, &mut log, until, &mut last_up) else {
             continue;
         };
         match (error, last_up) {
@@ -79,6 +85,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 };
                 log.seal().context(&dir)?;
                 std::thread::sleep(nodes.retry_delay(at.elapsed()));
+                // A fetch can outlive its password and its certificate.
+                dialer = args.connect.dialer().unwrap_or(dialer);
             }
             (Stop::Link(ref error), None)
                 if primary == args.addr
@@ -110,7 +118,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
 }
 
 /// Opens the log in the target directory. Makes the first copy if the directory has no log.
-fn open(args: &Args, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
+fn open(args: &Args, dialer: &Dialer, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
     let dir = args.into.display();
     if Source::directory(&args.into)?
         .control()
@@ -133,6 +141,7 @@ fn open(args: &Args, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
             let params = CopyParams {
                 cluster_node: None,
                 primary: primary.clone(),
+                dialer: dialer.clone(),
                 until,
                 open: open_params(),
                 wall_time: || UnixMs::new(now_ms()),
@@ -142,7 +151,7 @@ fn open(args: &Args, lock: &DirLock, until: Lsn) -> Result<LocalLog> {
         copy(&args.addr)
             .or_else(|error| cluster_primary(&error).map(copy).unwrap_or(Err(error)))
             .context(&args.addr)?;
-        return open(args, lock, until);
+        return open(args, dialer, lock, until);
     }
     if !report.verdict.starts() {
         let message = format!(
@@ -214,13 +223,19 @@ impl From<LinkError> for Stop {
 /// Runs one link. Sets `last_up` with each message of the stream, and `nodes` if the primary leads a cluster.
 fn follow(
     primary: &Address,
+    dialer: &Dialer,
     nodes: &mut NodeList,
     log: &mut LocalLog,
     until: Lsn,
     last_up: &mut Option<Instant>,
 ) -> Result<(), Stop> {
     let (handle, local) = (LinkHandle::new().map_err(LinkError::from)?, log.observer_hello());
-    let mut receiver = Receiver::connect(primary, Follower::new(local.clone(), true), handle.clone())?;
+    let mut receiver = Receiver::connect(
+        primary,
+        dialer,
+        Follower::new(local.clone(), true),
+        handle.clone(),
+    )?;
     while log.end() < until {
         match receiver.next_step()? {
             Step::StartOver(reason) => {

@@ -101,6 +101,7 @@ impl Cluster {
             is_witness: false,
             has_data: false,
             must_join: false,
+            dialer: idem_transport::Dialer::default(),
             on_fatal: |text| {
                 let _ = writeln!(io::stderr(), "fatal: {text}");
                 std::process::abort()
@@ -210,7 +211,7 @@ impl Cluster {
             ..Image::at_start(&self.nodes[node].config, None)
         };
         self.handle(node)
-            .accept(listener.accept().unwrap().0, link::hello(&stranger));
+            .accept(listener.accept().unwrap().0.into(), link::hello(&stranger));
         read_frame(&mut stream).unwrap();
         stream
     }

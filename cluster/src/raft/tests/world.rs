@@ -67,7 +67,7 @@ impl World {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let inner = TcpStream::connect(listener.local_addr()?)?;
         if let Some(consensus) = self.running.lock().unwrap().get(&address) {
-            consensus.accept(listener.accept()?.0, input);
+            consensus.accept(listener.accept()?.0.into(), input);
         }
         for (source, target) in [(outer.try_clone()?, inner.try_clone()?), (inner, outer)] {
             let (world, pair) = (self.clone(), (hello.address.clone(), address.clone()));

@@ -1,11 +1,11 @@
 //! The option table: one row per option, with its name, default, help, setter and getter.
 //!
-//! Flags, the configuration file, CONFIG, `--help`, completions and the man page all use these rows. Options of missing
-//! features are in [`unsupported`](super::unsupported).
+//! Flags, the configuration file, CONFIG, `--help`, completions and the man page all use these rows.
 
 mod clients;
 mod cluster;
 mod diagnostics;
+mod links;
 mod memory;
 mod metrics;
 mod replication;
@@ -27,6 +27,10 @@ pub const OPTIONS: &[OptionRow] = &[
     replication::PRIORITY,
     replication::ANNOUNCE_IP,
     replication::ANNOUNCE_PORT,
+    links::PRIMARYUSER,
+    links::PRIMARYAUTH,
+    links::MASTERUSER,
+    links::MASTERAUTH,
     cluster::NODES,
     cluster::ANNOUNCE,
     cluster::WITNESS,
@@ -80,7 +84,6 @@ pub fn option(name: &str) -> Option<&'static OptionRow> {
 mod tests {
     use super::{OPTIONS, option};
     use crate::config::Options;
-    use crate::config::unsupported::UNSUPPORTED;
 
     #[test]
     fn documented_defaults_match_the_real_defaults() {
@@ -119,11 +122,7 @@ mod tests {
 
     #[test]
     fn option_names_are_unique() {
-        let mut names: Vec<&str> = OPTIONS
-            .iter()
-            .map(|row| row.name)
-            .chain(UNSUPPORTED.iter().map(|row| row.0))
-            .collect();
+        let mut names: Vec<&str> = OPTIONS.iter().map(|row| row.name).collect();
         let count = names.len();
         names.sort_unstable();
         names.dedup();

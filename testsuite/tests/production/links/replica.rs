@@ -1,0 +1,214 @@
+//! The link of a replica.
+
+use std::time::Duration;
+
+use idem_testsuite::certificates::{Authority, Identity};
+use idem_testsuite::nodes::{Node, options, reserve_port, stop_and_compare, text, write_kib};
+use idem_testsuite::rng::Rng;
+use idem_testsuite::site::Site;
+use idem_testsuite::wait::wait_until;
+
+#[track_caller]
+fn wait_for_line(node: &Node, words: &str) {
+    wait_until(&format!("the log says `{words}`"), || {
+        node.server().stderr().contains(words)
+    });
+}
+
+#[test]
+fn a_replica_copies_and_follows_with_only_the_right_to_replicate() {
+    let site = Site::create();
+    let primary = Node::primary(site.options());
+    write_kib(&primary, 256);
+    assert_eq!(primary.ask("SAVE"), "OK");
+    let replica = Node::replica(primary.address, site.options());
+    replica.catch_up(&primary);
+    // The backlog fills the socket, so the sender must resume a blocked TLS write.
+    replica.pause();
+    write_kib(&primary, 6 << 10);
+    replica.resume();
+    assert_eq!(primary.ask("ACL LOG"), "[]");
+    stop_and_compare(&primary, &replica);
+}
+
+#[test]
+fn a_replica_needs_no_certificate_if_the_primary_asks_for_none() {
+    let site = Site::create();
+    let primary = Node::primary(site.options().option("tls-auth-clients", "no"));
+    assert_eq!(primary.ask("SET k v"), "OK");
+    let trusting = options()
+        .option("tls-replication", "yes")
+        .option("tls-ca-cert-file", &site.identity.ca);
+    stop_and_compare(
+        &primary,
+        &Node::replica(primary.address, site.with_users(trusting)),
+    );
+}
+
+#[test]
+fn a_replica_with_both_ports_is_known_by_its_tls_port() {
+    let (site, (_reserved, secure)) = (Site::create(), reserve_port());
+    let (primary, port) = (Node::primary(site.options()), secure.port());
+    let both = site
+        .with_users(options())
+        .tls_links(&site.identity)
+        .option("tls-port", port.to_string());
+    let replica = Node::replica(primary.address, both);
+    replica.wait_for("master_link_status", "up");
+    assert!(primary.info("slave0").contains(&format!(",port={port},")));
+    wait_until("ROLE lists the TLS port", || {
+        primary.ask("ROLE").contains(&format!("[127.0.0.1 {port} "))
+    });
+    assert!(
+        replica
+            .ask(&format!("REPLICAOF 127.0.0.1 {port}"))
+            .starts_with("-ERR")
+    );
+}
+
+#[test]
+fn both_sides_name_a_bad_certificate() {
+    let site = Site::create();
+    let good = &site.identity;
+    let expired = &site.authority.issue_expired("expired");
+    let misnamed = &site.authority.issue_for("misnamed", &["elsewhere.example"]);
+    let foreign = &Identity {
+        ca: good.ca.clone(),
+        ..Authority::new(site.dir.path(), "other-ca").issue("foreign")
+    };
+    let with = |identity| options().tls_links(identity);
+    let without = options()
+        .option("tls-replication", "yes")
+        .option("tls-ca-cert-file", &good.ca);
+    for (server, client, on_primary, on_replica) in [
+        (
+            good,
+            with(expired),
+            "certificate has expired",
+            "our certificate, which has expired",
+        ),
+        (
+            good,
+            with(foreign),
+            "not signed by a trusted CA",
+            "our certificate, which is not signed",
+        ),
+        (
+            good,
+            without,
+            "sent no certificate",
+            "requires a client certificate",
+        ),
+        (good, options(), "does not use TLS", "set tls-replication"),
+        (
+            expired,
+            with(good),
+            "our certificate, which has expired",
+            "server's certificate has expired",
+        ),
+        (
+            foreign,
+            with(good),
+            "our certificate, which is not signed",
+            "not signed by a trusted CA",
+        ),
+        (
+            misnamed,
+            with(good),
+            "rejected our certificate",
+            "is not valid for 127.0.0.1",
+        ),
+    ] {
+        let (primary, replica) = (
+            Node::primary(with(server).tls_only(good.tls())),
+            Node::primary(client),
+        );
+        replica.follow(primary.address);
+        replica.wait_for_link_error(on_replica);
+        wait_for_line(&primary, on_primary);
+    }
+    let (plain, replica) = (Node::primary(options()), Node::primary(with(good)));
+    replica.follow(plain.address);
+    replica.wait_for_link_error("does not use TLS");
+}
+
+#[test]
+fn credentials_change_at_run_time_and_stay_secret() {
+    let site = Site::create();
+    let primary = Node::primary(site.with_users(options()));
+    let file = site.dir.path().join("replica.toml");
+    std::fs::write(
+        &file,
+        "primaryauth = \"\"\nmasterauth = \"\"\nslowlog-log-slower-than = 0\n",
+    )
+    .unwrap();
+    let mut replica = Node::primary(options().option("config", &file));
+    replica.follow(primary.address);
+    replica.wait_for_link_error("NOAUTH");
+    for (settings, error) in [
+        ("masteruser replica primaryauth CHANGE-wrong", "WRONGPASS"),
+        (
+            "primaryuser payments primaryauth CHANGE-payments",
+            "needs a user with +idemrepl",
+        ),
+    ] {
+        assert_eq!(replica.ask(&format!("CONFIG SET {settings}")), "OK");
+        replica.wait_for_link_error(error);
+    }
+    wait_for_line(&primary, "login failed");
+    assert!(primary.ask("ACL LOG").contains("username replica"));
+    assert!(
+        !replica
+            .ask("SLOWLOG GET 128; INFO; CONFIG GET *; CONFIG GET masterauth")
+            .contains("CHANGE-")
+    );
+
+    let password = "CHANGE- \"ü\"\\\r\n#";
+    let added = primary
+        .client()
+        .call(&[b"ACL", b"SETUSER", b"replica", format!(">{password}").as_bytes()]);
+    assert_eq!(text(&added.unwrap()), "OK");
+    let words = ["CONFIG", "SET", "primaryuser", "replica", "primaryauth", password];
+    assert_eq!(
+        text(&replica.client().call(&words.map(str::as_bytes)).unwrap()),
+        "OK"
+    );
+    // The replica starts over, so the credentials must also survive a restart inside the process.
+    replica.catch_up(&primary);
+    assert_eq!(replica.ask("CONFIG REWRITE"), "OK");
+    assert!(!(replica.server().stderr() + &primary.server().stderr()).contains("CHANGE-"));
+    replica.kill_and_start();
+    stop_and_compare(&primary, &replica);
+}
+
+/// Each round makes a replica start over from one of two primaries, and ends the link at a random moment.
+#[test]
+fn links_can_end_at_any_moment_of_a_full_copy() {
+    let site = Site::create();
+    let first = Node::primary(site.options());
+    write_kib(&first, 256);
+    assert_eq!(first.ask("SAVE"), "OK");
+    let [second, replica] = [(); 2].map(|()| Node::replica(first.address, site.options()));
+    second.promote();
+    let (mut primaries, mut rng) = ([first, second], Rng::new(site.dir.seed()));
+    primaries.iter().for_each(|primary| write_kib(primary, 256));
+    let follow = |primary: &Node| {
+        let command = format!("REPLICAOF 127.0.0.1 {}", primary.address.port());
+        wait_until("the replica accepts REPLICAOF", || {
+            replica
+                .try_ask(&command)
+                .is_some_and(|reply| reply.starts_with("OK"))
+        });
+    };
+    let is_long = std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1");
+    for round in 0..if is_long { 1000 } else { 8 } {
+        let primary = &mut primaries[round % 2];
+        follow(primary);
+        std::thread::sleep(Duration::from_millis(rng.below(60)));
+        if rng.chance(25) {
+            primary.kill_and_start();
+        }
+    }
+    follow(&primaries[0]);
+    stop_and_compare(&primaries[0], &replica);
+}
