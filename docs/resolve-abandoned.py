@@ -22,6 +22,7 @@ import redis
 
 PARALLEL_CALLS = 8
 TIMEOUT_SECONDS = 30
+PASSWORD_VARIABLE = "REDISCLI_AUTH"
 
 
 def unescape(text):
@@ -67,10 +68,15 @@ def resolve(operation, server, options):
         return "unknown"
 
 
-def main():
+def parse_options():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--host", default="127.0.0.1", help="the primary's host (default: %(default)s)")
     parser.add_argument("--port", type=int, default=6379, help="the primary's port (default: %(default)s)")
+    parser.add_argument("--user", help=f"log in as this user, with the password in {PASSWORD_VARIABLE}")
+    parser.add_argument("--tls", action="store_true", help="connect with TLS")
+    parser.add_argument("--cacert", metavar="FILE", help="the CA that signed the server's certificate")
+    parser.add_argument("--cert", metavar="FILE", help="the client certificate")
+    parser.add_argument("--key", metavar="FILE", help="the private key of --cert")
     parser.add_argument(
         "--abort",
         action="store_true",
@@ -81,9 +87,30 @@ def main():
     parser.add_argument("--raw", action="store_true", help="accept results that are not JSON, for another codec")
     parser.add_argument("provider", metavar="PROVIDER", nargs="+", help="a program and its arguments")
     options = parser.parse_args()
+    if not options.tls and (options.cacert or options.cert or options.key):
+        parser.error("--cacert, --cert and --key need --tls")
+    return options
+
+
+def main():
+    options = parse_options()
+    # The provider must not inherit the password.
+    password = os.environ.pop(PASSWORD_VARIABLE, None)
 
     def connect(db):
-        return redis.Redis(options.host, options.port, db, socket_timeout=TIMEOUT_SECONDS)
+        return redis.Redis(
+            options.host,
+            options.port,
+            db,
+            socket_timeout=TIMEOUT_SECONDS,
+            username=options.user,
+            password=password,
+            ssl=options.tls,
+            ssl_check_hostname=True,
+            ssl_ca_certs=options.cacert,
+            ssl_certfile=options.cert,
+            ssl_keyfile=options.key,
+        )
 
     pending = [json.loads(line) for line in sys.stdin.buffer]
     pending = [op for op in pending if unescape(op["key"]).startswith(options.prefix)]

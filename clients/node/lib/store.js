@@ -6,8 +6,8 @@ const { TIMED_OUT, within } = require("./timeout.js");
 
 /** The store closes a connection that was unused for this time, so applications need not close it. */
 const UNUSED_MS = 10_000;
-/** After these error replies, another node may be the primary. */
-const WRONG_NODE = ["READONLY", "NOREPLICAS", "LOADING"];
+/** After these error replies, another node may be the primary, or only a new connection can log in. */
+const RECONNECT_AFTER = ["READONLY", "NOREPLICAS", "LOADING", "NOAUTH"];
 const BEGIN_REPLY_LENGTHS = { acquired: 1, pending: 1, conflict: 1, completed: 2, abandoned: 3 };
 
 class StoreError extends Error {
@@ -63,7 +63,7 @@ class Store {
       return await this.#inTime("reply", connection.driver.send(command));
     } catch (cause) {
       const error = new StoreError(cause, { sent });
-      if (connection === this.#current && (!error.reply || WRONG_NODE.includes(error.reply))) this.disconnect();
+      if (connection === this.#current && (!error.reply || RECONNECT_AFTER.includes(error.reply))) this.disconnect();
       throw error;
     } finally {
       connection.commands--;

@@ -43,7 +43,11 @@ export class Server {
   port = nextPort++;
   address = `${this.host}:${this.port}`;
   #dir = mkdtempSync(join(tmpdir(), "idemd-"));
-  #store = new Store(LIBRARIES.ioredis(this), 30_000);
+  #store;
+
+  constructor(login) {
+    this.#store = new Store(LIBRARIES.ioredis(this, login), 30_000);
+  }
 
   /** By default the server does not sync. Its replies still survive SIGKILL, and a busy disk causes no timeouts. */
   async start(options = ["--appendfsync", "no"]) {

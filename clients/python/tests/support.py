@@ -62,11 +62,11 @@ def example(name, url, broker_url=""):
 
 
 class Server:
-    def __init__(self, directory, *options, port=None):
+    def __init__(self, directory, *options, port=None, **login):
         self.port = port or free_port()
         self.url = f"redis://127.0.0.1:{self.port}"
         self.redis = redis.Redis(
-            "127.0.0.1", self.port, protocol=2, socket_timeout=PATIENCE, retry=Retry(NoBackoff(), 0)
+            "127.0.0.1", self.port, protocol=2, socket_timeout=PATIENCE, retry=Retry(NoBackoff(), 0), **login
         )
         self._command = [os.environ["IDEMD"], "--dir", directory, "--port", str(self.port), *options]
         self._command += ["--wal-segment-bytes", "8mb", "--log-level", "error"]

@@ -3,12 +3,13 @@
 import shutil
 import signal
 import socket
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 import redis
-from support import LONG, PATIENCE, Server, example, free_port, never, until
+from support import LONG, PATIENCE, ROOT, Server, example, free_port, never, until
 
 from idemd import Executed, Executor, Store, StoreError
 
@@ -75,3 +76,36 @@ def test_the_result_survives_a_failover_during_the_work(tmp_path, how):
         once = Executor([node.url for node in nodes], prefix="t:")
         assert until(lambda: once.execute_once("k", work), StoreError) == Executed(1, stored=True)
         assert until(lambda: once.run_once("k", never), StoreError) == 1
+
+
+def test_complete_outlasts_a_failover_and_a_failed_login_over_tls(tmp_path):
+    subprocess.run([ROOT / "testsuite/clients/make-site", tmp_path, "127.0.0.1"], check=True)
+    ports = [str(free_port()) for _ in range(3)]
+    options = ["--config", tmp_path / "idemd.toml", "--cluster-nodes", ",".join(f"127.0.0.1:{port}" for port in ports)]
+    urls = [f"rediss://payments:CHANGE-payments@127.0.0.1:{port}" for port in ports]
+    login = {"username": "tester", "password": "tester"}
+    nodes = []
+
+    def ask_all(*command):
+        return until(lambda: [node.redis.execute_command(*command) for node in nodes], redis.ConnectionError)
+
+    def work():
+        primary = until(lambda: [node for node in nodes if node.redis.info()["role"] == "master"])[0]
+        until(lambda: primary.redis.execute_command("FAILOVER"), redis.ResponseError)
+        ask_all("ACL", "SETUSER", "payments", "off")
+        return 1
+
+    with ExitStack() as cleanup, ThreadPoolExecutor() as pool:
+        cleanup.callback(shutil.rmtree, tmp_path)
+        for port in ports:
+            nodes.append(Server(tmp_path / port, *options, "--tls-port", port, **login))
+            cleanup.callback(nodes[-1].stop)
+        until(lambda: all(info["cluster_state"] == "ok" for info in ask_all("INFO")))
+        once = Executor(Store(urls, ssl_ca_certs=tmp_path / "ca.crt"), prefix="payments:", settle_for=PATIENCE)
+        call = pool.submit(until, lambda: once.execute_once("k", work), StoreError)
+        refusals = until(lambda: sum(ask_all("ACL", "LOG"), []))
+        ask_all("ACL", "SETUSER", "payments", "on")
+        assert call.result() == Executed(1, stored=True)
+        assert all(b"auth" in refusal for refusal in refusals)
+        with pytest.raises(StoreError, match="certificate verify failed"):
+            Executor(urls[0], prefix="payments:").run_once("k", never)

@@ -5,6 +5,7 @@
 //!
 //! Safety does not depend on the result: a replaced primary cannot acknowledge a command.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
@@ -28,24 +29,38 @@ enum Primary {
 
 /// Waits at most `limit` for a primary. `nodes` must not be empty.
 pub(crate) async fn find_primary(nodes: &[Client], limit: Duration) -> RedisResult<Client> {
-    let searches = nodes.iter().map(|node| poll(node).boxed());
-    match timeout(limit, select_ok(searches)).await {
-        Ok(found) => found.map(|(primary, _)| primary),
-        Err(_) => {
-            let text = "found no primary that accepts commands; check the addresses, and NODES on a node";
-            Err(io::Error::new(io::ErrorKind::TimedOut, text).into())
-        }
+    let mut failures = vec![None; nodes.len()];
+    let searches = nodes
+        .iter()
+        .zip(&mut failures)
+        .map(|(node, failure)| poll(node, failure).boxed());
+    if let Ok(found) = timeout(limit, select_ok(searches)).await {
+        return found.map(|(primary, _)| primary);
     }
+    let mut text =
+        "found no primary that accepts commands; check the addresses, and NODES on a node".to_owned();
+    // A rejected certificate or password would otherwise look like a slow failover.
+    for failure in failures.iter().flatten().collect::<BTreeSet<_>>() {
+        text = format!("{text}; {failure}");
+    }
+    Err(io::Error::new(io::ErrorKind::TimedOut, text).into())
 }
 
-/// Ends only with a primary or a permanent error.
-async fn poll(node: &Client) -> RedisResult<Client> {
+/// Ends only with a primary or a permanent error. Keeps the message of the last error in `failure`.
+async fn poll(node: &Client, failure: &mut Option<String>) -> RedisResult<Client> {
     loop {
         match resolve(node).await {
             Ok(Some(primary)) => return Ok(primary),
-            Err(error) if !Error::from(error.clone()).is_transient() => return Err(error),
-            Ok(None) | Err(_) => sleep(POLL_INTERVAL).await,
+            Ok(None) => *failure = None,
+            Err(error) => {
+                let classified = Error::from(error.clone());
+                *failure = Some(classified.to_string());
+                if !classified.is_transient() {
+                    return Err(error);
+                }
+            }
         }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

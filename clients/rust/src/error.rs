@@ -16,6 +16,8 @@ pub struct Error {
     kind: ErrorKind,
     message: Cow<'static, str>,
     may_have_run: bool,
+    /// The server denied the connection, not the command.
+    pub(crate) is_failed_login: bool,
     #[source]
     pub(crate) source: Option<redis::RedisError>,
 }
@@ -59,6 +61,7 @@ impl Error {
             kind,
             message: message.into(),
             may_have_run,
+            is_failed_login: false,
             source: None,
         }
     }
@@ -68,9 +71,10 @@ impl Error {
         Error::new(ErrorKind::InvalidArgument, message, false)
     }
 
-    /// Whether a COMPLETE or ABORT with this error must be repeated.
+    /// Whether a COMPLETE or ABORT with this error must be repeated. The same credentials were valid for the BEGIN, so a
+    /// failed login usually means that a restarted or promoted node lacks the user until the operator adds it.
     pub(crate) fn is_unanswered(&self) -> bool {
-        self.is_transient() || self.may_have_run
+        self.is_transient() || self.may_have_run || self.is_failed_login
     }
 
     /// Another copy of a repeated command may have run, or may still run.

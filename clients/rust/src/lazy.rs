@@ -115,7 +115,7 @@ impl LazyConnection {
             let error = "timeouts must be greater than zero";
             return Err((ErrorKind::InvalidClientConfig, error).into());
         }
-        let target = Target::Server(Box::new(with_resp3(client)?));
+        let target = Target::Server(Box::new(with_resp3_and_nodelay(client)?));
         Ok(LazyConnection::build(
             target,
             (connect_timeout, response_timeout),
@@ -134,7 +134,12 @@ impl LazyConnection {
             let error = "list at least one node, and the same database for all nodes";
             return Err((ErrorKind::InvalidClientConfig, error).into());
         }
-        let target = Target::Cluster(nodes.iter().map(with_resp3).collect::<RedisResult<_>>()?);
+        let target = Target::Cluster(
+            nodes
+                .iter()
+                .map(with_resp3_and_nodelay)
+                .collect::<RedisResult<_>>()?,
+        );
         Ok(LazyConnection::build(
             target,
             (CLUSTER_CONNECT_TIMEOUT, RESPONSE_TIMEOUT),
@@ -220,10 +225,12 @@ impl LazyConnection {
     }
 }
 
-fn with_resp3(client: &Client) -> RedisResult<Client> {
+/// Without `TCP_NODELAY`, a command waits until the server has acknowledged the previous segment, for up to 40 ms.
+fn with_resp3_and_nodelay(client: &Client) -> RedisResult<Client> {
     let info = client.get_connection_info().clone();
     let redis = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
-    Client::open(info.set_redis_settings(redis))
+    let tcp = info.tcp_settings().clone().set_nodelay(true);
+    Client::open(info.set_redis_settings(redis).set_tcp_settings(tcp))
 }
 
 /// Stops retransmissions after `timeout`. Otherwise the kernel could deliver a BEGIN after the last ABORT for it.

@@ -83,6 +83,10 @@ class Store:
             if demoted:
                 self.close()
             raise StoreError(f"the server refused {action}: {error}", transient=demoted or full) from error
+        except redis.AuthenticationError as error:
+            # redis-py counts NOAUTH as a connection error, but the command did not run. Only a new connection logs in.
+            connection.disconnect()
+            raise StoreError(f"the server refused {action}: {error}") from error
         except (RedisError, OSError) as error:
             # The idle connections lead to the same server, and each would cost another timeout.
             connection.disconnect()

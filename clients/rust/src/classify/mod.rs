@@ -112,6 +112,9 @@ impl Error {
             message(kind, &error, reply.map(|(_, reply)| reply)),
             may_have_run,
         );
+        classified.is_failed_login = error.kind() == redis::ErrorKind::AuthenticationFailed
+            || NotSent::in_error(&error).is_some_and(|marker| marker.kind == ErrorKind::Denied)
+            || reply.is_some_and(|(_, reply)| matches!(reply.code(), "NOAUTH" | "WRONGPASS"));
         // Error replies can quote arguments, and unexpected replies can contain user data. Keep both out of logs.
         classified.source = (replies.is_none() && kind != ErrorKind::Protocol).then_some(error);
         classified

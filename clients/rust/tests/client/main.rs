@@ -17,5 +17,6 @@ mod hold;
 mod instrumentation;
 mod recording;
 mod restarts;
+mod security;
 mod settling;
 mod support;

@@ -1,0 +1,49 @@
+// The application user of docs/security.md, and TLS with a private CA.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { Executor } from "idemd";
+import { LIBRARIES, Server, mustNotRun, require, treePath, until } from "./support.js";
+
+test("COMPLETE outlasts a failover and a failed login over TLS", async () => {
+  const nodes = [1, 2, 3].map(() => new Server({ username: "tester", password: "tester" }));
+  const sentinels = nodes.map(({ host, port }) => ({ host, port: port + 1000 }));
+  const dir = mkdtempSync(join(tmpdir(), "site-"));
+  execFileSync(treePath("testsuite/clients/make-site"), [dir, nodes[0].host], { stdio: "pipe" });
+  const flags = ["--config", join(dir, "idemd.toml"), "--cluster-nodes", sentinels.map(({ host, port }) => `${host}:${port}`).join()];
+  await Promise.all(nodes.map((node, index) => node.start([...flags, "--tls-port", sentinels[index].port])));
+  const askAll = (...command) => Promise.all(nodes.map((node) => until(() => node.send(...command).then((reply) => ` ${reply}`, () => false))));
+  const findPrimary = async () => nodes[(await askAll("INFO")).findIndex((info) => info.includes("role:master") && info.includes("cluster_members:3"))];
+
+  const [username, password, tls] = ["payments", "CHANGE-payments", { ca: readFileSync(join(dir, "ca.crt")) }];
+  const forNodeRedis = { username, password, socket: { tls: true, ...tls } };
+  const forSentinels = { sentinelUsername: username, sentinelPassword: password, sentinelTLS: tls, enableTLSForSentinelMode: true };
+  const clients = [
+    LIBRARIES.ioredis({}, { name: "idem", sentinels, username, password, tls, ...forSentinels }),
+    require("redis").createSentinel({ name: "idem", sentinelRootNodes: sentinels, nodeClientOptions: forNodeRedis, sentinelClientOptions: forNodeRedis }),
+  ];
+  for (const [index, client] of clients.entries()) {
+    const once = new Executor(client, { prefix: `payments:${index}:`, settleForMs: 60_000 });
+    const run = (work) => until(() => once.runOnce("k", work).catch(({ code }) => assert.match(code, /unavailable|pending/)));
+    await until(findPrimary);
+    await askAll("ACL", "LOG", "RESET");
+    const stored = run(async () => {
+      const primary = await until(findPrimary);
+      await until(() => primary.send("FAILOVER").catch(() => false));
+      await askAll("ACL", "SETUSER", username, "off");
+      await askAll("CLIENT", "KILL", "USER", username);
+      return "paid";
+    });
+    await until(async () => {
+      const log = String(await askAll("ACL", "LOG"));
+      assert.doesNotMatch(log, /reason,(command|channel|key)/);
+      return log.includes("reason,auth");
+    });
+    await askAll("ACL", "SETUSER", username, "on");
+    assert.deepEqual([await stored, await run(mustNotRun)], ["paid", "paid"]);
+    await once.idle();
+  }
+});

@@ -1,0 +1,94 @@
+//! The application user of `docs/security.md`, and TLS with a private CA.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use idem_client::{ErrorKind, IdempotentExecutor, RedisStore, Store};
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::site::Site;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+
+use crate::support::can_start;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn complete_is_repeated_until_the_login_works_again() {
+    if !can_start("complete_is_repeated_until_the_login_works_again") {
+        return;
+    }
+    let site = Site::create();
+    let node = Node::primary(site.with_users(options()));
+    let store = RedisStore::open(format!("redis://payments:CHANGE-payments@{}", node.address)).unwrap();
+    let store = store.with_connect_timeout(TIMEOUT).unwrap();
+    let once = IdempotentExecutor::builder(store.clone(), "payments:")
+        .settle_for(Duration::from_millis(200))
+        .build()
+        .unwrap();
+    let work = || async {
+        assert_eq!(
+            node.ask("ACL SETUSER payments off; CLIENT KILL USER payments"),
+            "OK; :1"
+        );
+        Ok::<_, Infallible>(7)
+    };
+    assert!(once.execute_once("k", None, None, work).await.is_err());
+    let error = store
+        .begin(b"payments:new", b"f", b"o", TIMEOUT)
+        .await
+        .unwrap_err();
+    assert_eq!((error.kind(), error.may_have_run()), (ErrorKind::Denied, false));
+
+    assert_eq!(node.ask("ACL SETUSER payments on"), "OK");
+    wait_until("the result is stored", || {
+        node.ask("IDEM payments:k INSPECT").contains("state completed")
+    });
+}
+
+#[cfg(feature = "tls")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_store_follows_a_failover_over_tls() {
+    use idem_client::redis::{Client, ClientTlsConfig, TlsCertificates};
+    use idem_testsuite::cluster::{Cluster, Timeouts};
+
+    if !can_start("the_store_follows_a_failover_over_tls") {
+        return;
+    }
+    let site = Site::create();
+    let cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.options()));
+    let read = |path| std::fs::read(path).unwrap();
+    let certificates = TlsCertificates {
+        root_cert: Some(read(&site.identity.ca)),
+        client_tls: Some(ClientTlsConfig {
+            client_cert: read(&site.identity.cert),
+            client_key: read(&site.identity.key),
+        }),
+    };
+    let node = |index: usize| {
+        let url = format!("rediss://payments:CHANGE-payments@{}", cluster[index].address);
+        Client::build_with_tls(url, certificates.clone())
+            .unwrap()
+            .get_connection_info()
+            .clone()
+    };
+    let executor = |store: RedisStore| {
+        IdempotentExecutor::builder(store.with_connect_timeout(TIMEOUT).unwrap(), "payments:")
+            .build()
+            .unwrap()
+    };
+    // The list omits the primary, so the settings must also apply to the address in a referral.
+    let old = cluster.primary();
+    let once = executor(RedisStore::open_cluster(cluster.others(old).map(node)).unwrap());
+    let work = || async {
+        cluster[old].kill();
+        Ok::<_, Infallible>(cluster.allow_failover(old))
+    };
+    let new = once.run_once("k", None, None, work).await.unwrap();
+    let direct = executor(RedisStore::open(node(cluster.primary())).unwrap());
+    assert_eq!(
+        direct
+            .run_once("k", None, None, || async { Ok::<_, Infallible>(old) })
+            .await
+            .unwrap(),
+        new
+    );
+    assert_eq!(cluster[new].ask("ACL LOG"), "[]");
+}
