@@ -3,3 +3,4 @@
 mod acl;
 mod links;
 mod metrics;
+mod tls;

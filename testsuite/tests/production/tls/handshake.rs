@@ -1,0 +1,233 @@
+//! Which clients get in, and what both sides report about the others.
+
+use std::io::Read;
+use std::net::TcpStream;
+use std::process::Command;
+
+use idem_testsuite::certificates::{Authority, Identity};
+use idem_testsuite::clients::Library;
+use idem_testsuite::process::Idemd;
+use idem_testsuite::require::skip;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_transport::{ClientAuth, Tls, TlsFiles};
+
+use super::support::{Setup, assert_contains, logged, ok, ping, tls_address};
+
+/// Sends PING, and returns the reply or the error.
+type Ping = fn(&Idemd, &TlsFiles) -> String;
+
+fn ping_with_transport(server: &Idemd, files: &TlsFiles) -> String {
+    ping(
+        tls_address(server),
+        Some(&Tls::load(files.clone(), ClientAuth::Off).expect("the files are valid")),
+    )
+}
+
+/// `names` are the program's prefixes for the certificate, key and CA files.
+fn run(command: &mut Command, files: &TlsFiles, names: [&str; 3], last: &str) -> String {
+    for (name, path) in names.into_iter().zip([&files.cert, &files.key, &files.ca]) {
+        if let Some(path) = path {
+            command.arg(name).arg(path);
+        }
+    }
+    let output = command.arg(last).output().expect("the client starts");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+/// A valid, a missing, an expired and a foreign client certificate.
+fn client_files(setup: &Setup) -> [TlsFiles; 4] {
+    let foreign = Authority::new(setup.dir.path(), "other").issue("foreign");
+    [
+        setup.client.files(),
+        TlsFiles {
+            cert: None,
+            key: None,
+            ..setup.client.files()
+        },
+        setup.ca.issue_expired("expired").files(),
+        Identity {
+            ca: setup.ca.ca_file.clone(),
+            ..foreign
+        }
+        .files(),
+    ]
+}
+
+/// `expected` follows the order of [`client_files`].
+fn check_clients(ping: Ping, mode: &str, expected: &[&str]) {
+    let setup = Setup::new();
+    let server = setup.start(&[("tls-auth-clients", mode)]);
+    let lines = [
+        "",
+        "the client sent no certificate",
+        "the client's certificate has expired",
+        "the client's certificate is not signed by a trusted CA",
+    ];
+    for ((files, expected), line) in client_files(&setup).iter().zip(expected).zip(lines) {
+        assert_contains(&ping(&server, files), expected);
+        if *expected != "PONG" {
+            logged(&server, line, 1);
+        }
+    }
+}
+
+#[test]
+fn tls_auth_clients_decides_which_certificates_pass() {
+    let (expired, foreign) = ("which has expired", "not signed by a CA that it trusts");
+    check_clients(
+        ping_with_transport,
+        "yes",
+        &["PONG", "requires a client certificate", expired, foreign],
+    );
+    check_clients(
+        ping_with_transport,
+        "optional",
+        &["PONG", "PONG", expired, foreign],
+    );
+    check_clients(ping_with_transport, "no", &["PONG"; 4]);
+}
+
+#[test]
+fn redis_cli_connects_with_and_without_a_certificate() {
+    if !Command::new("redis-cli")
+        .args(["--tls", "--version"])
+        .output()
+        .is_ok_and(|output| output.status.success())
+    {
+        return skip("redis-cli over TLS", "no redis-cli with TLS is installed");
+    }
+    let ping: Ping = |server, files| {
+        let port = tls_address(server).port().to_string();
+        run(
+            Command::new("redis-cli").args(["--tls", "-p", &port]),
+            files,
+            ["--cert", "--key", "--cacert"],
+            "PING",
+        )
+    };
+    // redis-cli does not print an alert that arrives after its side of the handshake.
+    check_clients(ping, "yes", &["PONG", "rror", "rror", "rror"]);
+    check_clients(ping, "no", &["PONG"; 2]);
+}
+
+#[test]
+fn redis_py_connects_with_and_without_a_certificate() {
+    const SCRIPT: &str = "
+import sys, redis, redis.retry, redis.backoff
+files = dict(zip(sys.argv[1::2], sys.argv[2::2]))
+once = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
+print(redis.Redis('127.0.0.1', int(sys.argv[-1]), ssl=True, retry=once, **files).echo('pong').upper())";
+    if let Some(reason) = Library::RedisPy.missing() {
+        return skip("redis-py over TLS", &reason);
+    }
+    let ping: Ping = |server, files| {
+        let port = tls_address(server).port().to_string();
+        run(
+            Library::RedisPy.interpreter().args(["-c", SCRIPT]),
+            files,
+            ["ssl_certfile", "ssl_keyfile", "ssl_ca_certs"],
+            &port,
+        )
+    };
+    check_clients(ping, "yes", &["PONG", "certificate required"]);
+    check_clients(
+        ping,
+        "optional",
+        &["PONG", "PONG", "certificate expired", "unknown ca"],
+    );
+}
+
+#[test]
+fn both_sides_explain_a_bad_server_certificate() {
+    let mut setup = Setup::new();
+    let foreign = Authority::new(setup.dir.path(), "other").issue("foreign");
+    for (identity, error, line) in [
+        (
+            setup.ca.issue_expired("expired"),
+            "the server's certificate has expired",
+            "our certificate, which has expired",
+        ),
+        (
+            foreign,
+            "is not signed by a trusted CA",
+            "not signed by a CA that it trusts",
+        ),
+        (
+            setup.ca.issue_for("far", &["far.example"]),
+            "is not valid for 127.0.0.1",
+            "check its names",
+        ),
+    ] {
+        setup.server = identity;
+        let server = setup.start(&[]);
+        assert_contains(&ping_with_transport(&server, &setup.client.files()), error);
+        logged(&server, line, 1);
+        logged(
+            &server,
+            "tls-cert-file has expired",
+            usize::from(error.contains("expired")),
+        );
+        server.stop();
+    }
+}
+
+#[test]
+fn the_wrong_port_gives_one_line_and_a_flood_is_summarized() {
+    let setup = Setup::new();
+    let server = setup.start(&[]);
+    // A health check is not logged.
+    drop(TcpStream::connect(tls_address(&server)));
+    assert_contains(
+        &ping(server.address(), Some(&setup.client.tls())),
+        "the server does not use TLS",
+    );
+    logged(&server, "the client uses TLS on a plaintext port", 1);
+    assert_contains(&ping(tls_address(&server), None), "ERR this port requires TLS");
+    logged(&server, "the client does not use TLS", 1);
+    logged(&server, "TLS handshake failed", 1);
+    for _ in 0..100 {
+        ping(tls_address(&server), None);
+    }
+    server.sigterm();
+    server.wait_exit(TIMEOUT);
+    assert_contains(&server.stderr(), "TLS handshake failed: … ");
+}
+
+#[test]
+fn a_silent_handshake_counts_toward_maxclients_until_its_timeout() {
+    let setup = Setup::new();
+    let server = setup.start(&[("maxclients", "2")]);
+    let (mut operator, address) = (setup.connect(&server), tls_address(&server));
+    let mut silent = TcpStream::connect(address).unwrap();
+    wait_until("the refusal arrives over TLS", || {
+        ping(address, Some(&setup.client.tls())).contains("max number of clients reached")
+    });
+    logged(&server, "TLS handshake failed: the client did not finish", 1);
+    assert_eq!(silent.read(&mut [0]).unwrap(), 0);
+
+    let _silent = TcpStream::connect(address).unwrap();
+    wait_until("the handshake begins", || operator.info("connected_clients") == 2);
+    server.sigterm();
+    assert!(server.wait_exit(TIMEOUT).success());
+    // The shutdown did not wait for a second timeout.
+    logged(&server, "TLS handshake failed", 1);
+}
+
+#[test]
+fn a_full_cluster_node_admits_a_link_over_tls() {
+    let setup = Setup::new();
+    let server = setup.start(&[
+        ("maxclients", "1"),
+        ("tls-replication", "yes"),
+        ("announce", "127.0.0.1:1"),
+        ("cluster-nodes", "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"),
+    ]);
+    let _only_client = setup.connect(&server);
+    // A slow machine can make a request late.
+    wait_until("the link is admitted", || {
+        setup.connect(&server).call(&[b"IDEMREPL", b"1"]).ok() == Some(ok())
+    });
+    wait_until("a client is refused", || {
+        ping_with_transport(&server, &setup.client.files()).contains("max number")
+    });
+}

@@ -1,0 +1,93 @@
+//! A server with a plaintext port, a TLS port and a Unix socket.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use idem_protocol::resp::value::Value;
+use idem_testsuite::certificates::{Authority, Identity};
+use idem_testsuite::process::{Client, Idemd, IdemdOptions};
+use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::wait_until;
+use idem_transport::Tls;
+
+pub(super) struct Setup {
+    pub(super) dir: TestDir,
+    pub(super) ca: Authority,
+    pub(super) server: Identity,
+    pub(super) client: Identity,
+    pub(super) socket: PathBuf,
+    /// The path of `dir` can be too long for a socket.
+    _socket_dir: tempfile::TempDir,
+}
+
+impl Setup {
+    pub(super) fn new() -> Setup {
+        let (dir, socket_dir) = (
+            TestDir::new("tls", 1),
+            tempfile::tempdir().expect("a temporary directory"),
+        );
+        let ca = Authority::new(dir.path(), "ca");
+        Setup {
+            server: ca.issue("server"),
+            client: ca.issue("client"),
+            socket: socket_dir.path().join("s"),
+            _socket_dir: socket_dir,
+            dir,
+            ca,
+        }
+    }
+
+    pub(super) fn options(&self) -> IdemdOptions {
+        IdemdOptions::default()
+            .identity(&self.server)
+            .option("tls-port", "0")
+            .option("unixsocket", &self.socket)
+            .option("wal-segment-bytes", "1mb")
+    }
+
+    pub(super) fn start(&self, options: &[(&str, &str)]) -> Idemd {
+        let options = options
+            .iter()
+            .fold(self.options(), |all, (name, value)| all.option(name, value));
+        Idemd::start(&self.dir.data(), &options)
+    }
+
+    pub(super) fn connect(&self, server: &Idemd) -> Client {
+        Client::connect_with(tls_address(server), Some(&self.client.tls())).expect("the handshake succeeds")
+    }
+
+    pub(super) fn connect_unix(&self) -> Client {
+        Client::connect_unix(&self.socket).expect("the server listens")
+    }
+}
+
+pub(super) fn tls_address(server: &Idemd) -> SocketAddr {
+    server.ready().tls.expect("the ready line has the TLS address")
+}
+
+/// The reply to PING on a new connection, or the client's error.
+pub(super) fn ping(address: SocketAddr, tls: Option<&Tls>) -> String {
+    match Client::connect_with(address, tls).map(|mut client| client.call(&[b"PING"])) {
+        Ok(Ok(reply)) => format!("{reply:?}"),
+        Ok(Err(error)) => error.to_string(),
+        Err(error) => error.to_string(),
+    }
+}
+
+pub(super) fn ok() -> Value {
+    Value::Simple("OK".to_owned())
+}
+
+#[track_caller]
+pub(super) fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "`{part}` is missing in: {text}");
+}
+
+/// Waits until the log has `part` exactly `count` times.
+#[track_caller]
+pub(super) fn logged(server: &Idemd, part: &str, count: usize) {
+    wait_until(
+        &format!("{count} × `{part}` in the log, so far:\n{}", server.stderr()),
+        || server.stderr().matches(part).count() == count,
+    );
+}
