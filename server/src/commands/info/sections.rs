@@ -82,8 +82,8 @@ pub(super) fn memory(page: &mut Page, context: &Context<'_>, node: &Node) {
         "mem_fragmentation_bytes",
         i128::from(process.resident) - i128::from(node.used_bytes()),
     );
-    page.line("mem_clients_normal", context.clients.buffers_bytes());
     page.line("mem_not_counted_for_evict", node.uncounted_bytes());
+    page.line("mem_clients_normal", context.clients.buffers_bytes());
     page.line("idem_evictable", u8::from(limit.idem_evictable));
 }
 
