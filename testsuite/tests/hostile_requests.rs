@@ -321,7 +321,9 @@ fn a_million_arguments() {
 #[test]
 fn every_command_with_a_million_arguments() {
     const COUNT: usize = 1_048_576;
-    const BOUNDED: [&str; 6] = [
+    const BOUNDED: [&str; 8] = [
+        "acl|deluser",
+        "acl|setuser",
         "client|list id",
         "command|docs",
         "command|info",

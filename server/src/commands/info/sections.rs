@@ -136,11 +136,6 @@ pub(super) fn stats(page: &mut Page, context: &Context<'_>, node: &Node) {
     page.line("pubsub_channels", context.state.pubsub.channel_count());
     page.line("pubsub_patterns", context.state.pubsub.pattern_count());
     page.line("total_error_replies", node.counters().errors.total());
-    let denials = &context.state.acl.denials;
-    page.line("acl_access_denied_auth", denials.total(Reason::Auth));
-    page.line("acl_access_denied_cmd", denials.total(Reason::Command));
-    page.line("acl_access_denied_key", denials.total(Reason::Key));
-    page.line("acl_access_denied_channel", denials.total(Reason::Channel));
     page.line(
         "client_query_buffer_limit_disconnections",
         stats.query_limit_drops,
@@ -149,6 +144,11 @@ pub(super) fn stats(page: &mut Page, context: &Context<'_>, node: &Node) {
         "client_output_buffer_limit_disconnections",
         stats.output_limit_drops,
     );
+    let denials = &context.state.acl.denials;
+    page.line("acl_access_denied_auth", denials.total(Reason::Auth));
+    page.line("acl_access_denied_cmd", denials.total(Reason::Command));
+    page.line("acl_access_denied_key", denials.total(Reason::Key));
+    page.line("acl_access_denied_channel", denials.total(Reason::Channel));
 }
 
 /// Failover tools pick the highest offset, so a later epoch must compare higher regardless of the lsn.
