@@ -21,7 +21,7 @@
 //!
 //! * Data commands (`idem_engine`), byte formats (`idem_protocol`) and recovery (`idem_wal`).
 //! * Locks and globals. A second shard would be a second thread.
-//! * Environment variables. All options come from flags and one file.
+//! * Environment variables, except those that systemd sets. All options come from flags and one file.
 
 #![forbid(unsafe_code)]
 
@@ -57,5 +57,6 @@ pub mod socket;
 pub mod startup;
 pub mod stats;
 pub mod stopwatch;
+mod systemd;
 pub mod time_slice;
 mod unix_socket;

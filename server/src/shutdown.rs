@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 use crate::client::DropReason;
 use crate::core::CoreLoop;
 use crate::exit::Exit;
+use crate::systemd;
 
 /// The time that clients get to read their last replies.
 const GRACE: Duration = Duration::from_secs(5);
@@ -33,6 +34,28 @@ const REPLICATE_WITHIN: Duration = Duration::from_secs(2);
 
 /// The timeout for closing the log. The wal thread retries a write on a full disk without limit.
 const CLOSE_WITHIN: Duration = Duration::from_secs(30);
+
+/// The arguments of `SHUTDOWN`. No argument skips the sync of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShutdownOptions {
+    /// Write a snapshot first.
+    pub save: bool,
+    /// Wait neither for a switchover nor for replicas.
+    pub now: bool,
+    /// Stop even if the snapshot fails.
+    pub force: bool,
+}
+
+/// The state that `SHUTDOWN` shares with the core loop.
+#[derive(Debug, Default)]
+pub struct ShutdownState {
+    /// `SHUTDOWN SAVE` waits for its snapshot, so `SHUTDOWN ABORT` can still cancel it.
+    pub saving: bool,
+    /// The process will exit.
+    pub begun: bool,
+    /// See [`ShutdownOptions::now`].
+    pub now: bool,
+}
 
 /// SIGTERM and SIGINT.
 pub struct Signals {
@@ -115,7 +138,11 @@ fn watch(report: &mpsc::Sender<io::Result<()>>, is_done: oneshot::Receiver<()>) 
 
 /// Shuts the shard down and returns the exit code.
 pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
+    let waits_for_nodes = !core_loop.shard.core.borrow().state.shutdown.now;
     if core_loop.signalled {
+        systemd::stopping();
+    }
+    if core_loop.signalled && waits_for_nodes {
         switch_over(core_loop).await;
     }
     tracing::info!("stopping: answering commands in flight");
@@ -144,7 +171,10 @@ pub async fn stop(core_loop: &mut CoreLoop) -> Exit {
 
     let deadline = Instant::now() + REPLICATE_WITHIN;
     core_loop.shard.core.borrow_mut().set_shutdown_deadline(deadline);
-    while !core_loop.shard.core.borrow().replicas_are_current() && Instant::now() < deadline {
+    while waits_for_nodes
+        && !core_loop.shard.core.borrow().replicas_are_current()
+        && Instant::now() < deadline
+    {
         core_loop.turn().await;
     }
     core_loop.shard.core.borrow_mut().state.replication.stop_senders();

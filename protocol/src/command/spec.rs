@@ -92,6 +92,7 @@ pub enum CommandId {
     Latency,
     Role,
     Save,
+    Shutdown,
     Slowlog,
     Time,
     Idemrepl,

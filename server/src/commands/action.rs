@@ -8,6 +8,7 @@ use super::wait::Wait;
 use crate::config::Changes;
 use crate::pubsub::Publication;
 use crate::replication::cluster::Change;
+use crate::shutdown::ShutdownOptions;
 
 /// Work that the connection performs before any other command runs. An action cannot fail: its command has validated it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +35,8 @@ pub enum ServerAction {
     Save,
     /// Start a snapshot, or schedule one after the running one.
     BackgroundSave,
+    /// Stop the server.
+    Shutdown(ShutdownOptions),
     /// Follow this primary, or become one.
     SetPrimary(Option<Address>),
     /// Change the primary or the voters of the cluster, and reply with the outcome.

@@ -11,6 +11,7 @@ use crate::pause::Pause;
 use crate::pubsub::PubSub;
 use crate::replication::Replication;
 use crate::replication::cluster::Overview;
+use crate::shutdown::ShutdownState;
 use crate::snapshotter::Snapshots;
 use crate::stats::Stats;
 
@@ -28,6 +29,8 @@ pub struct ServerState {
     pub replication: Replication,
     /// `CLIENT PAUSE`.
     pub pause: Pause,
+    /// `SHUTDOWN`.
+    pub shutdown: ShutdownState,
     /// The slow log and the latency history.
     pub monitoring: Monitoring,
     /// The last command's actions, in order. The caller of [`execute`](super::execute) must take and perform them.

@@ -26,6 +26,7 @@ mod replication;
 mod reply;
 mod save;
 mod sentinel;
+mod shutdown;
 mod slowlog;
 mod timing;
 mod wait;
@@ -198,6 +199,7 @@ fn dispatch<'a>(
         // The only subcommand besides HELP is KILL.
         CommandId::Script => Err("NOTBUSY No scripts in execution right now.".into()),
         CommandId::Sentinel => sentinel::execute(request, context, node),
+        CommandId::Shutdown => shutdown::execute(request, context),
         CommandId::Slowlog => slowlog::execute(request, &mut context.state.monitoring.slowlog),
         CommandId::Subscribe => pubsub::subscribe(request, context, Topic::Channel),
         CommandId::Time => Ok(introspect::time(request.now)),

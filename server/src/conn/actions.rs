@@ -56,6 +56,7 @@ impl Connection {
                     core.snapshots.request(None);
                     self.shard.wake_core.notify_one();
                 }
+                ServerAction::Shutdown(options) => result = Err(self.request_shutdown(core, options)),
                 ServerAction::SetPrimary(primary) => {
                     core.set_primary(primary);
                     self.shard.wake_core.notify_one();

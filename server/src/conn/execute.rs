@@ -246,13 +246,18 @@ impl Connection {
         Stopped::Closing
     }
 
-    /// Replies to SAVE, FAILOVER or NODES once the work is done.
+    /// Replies to SAVE, SHUTDOWN SAVE, FAILOVER or NODES once the work is done.
     fn finish_deferred(&mut self) -> Result<(), Stopped> {
-        let reply = match self.client.take_deferred_result().ok_or(Stopped::Blocked)? {
+        let mut result = self.client.take_deferred_result().ok_or(Stopped::Blocked)?;
+        self.awaits_result = false;
+        if let Some(options) = self.shutdown_after_save.take() {
+            self.continue_shutdown(options, result.is_ok())?;
+            result = Err("Errors trying to SHUTDOWN. Check logs.".to_owned());
+        }
+        let reply = match result {
             Ok(()) => Reply::Ok,
             Err(reason) => Reply::error(format!("ERR {reason}")),
         };
-        self.awaits_result = false;
         self.append_deferred(&reply);
         Ok(())
     }

@@ -21,6 +21,7 @@ mod link;
 mod link_request;
 mod overflow;
 mod replicas;
+mod shutdown;
 mod tls;
 
 use std::cell::Cell;
@@ -45,6 +46,7 @@ use crate::connection_limits::Socket;
 use crate::core::Shard;
 use crate::output_buffer::OutputBuffer;
 use crate::query_buffer::QueryBuffer;
+use crate::shutdown::ShutdownOptions;
 use crate::socket;
 use crate::time_slice::TimeSlice;
 
@@ -76,6 +78,10 @@ struct Connection {
     becomes_link: bool,
     /// The last command waits for its [`DeferredResult`](crate::client::DeferredResult).
     awaits_result: bool,
+    /// That command is `SHUTDOWN SAVE`.
+    shutdown_after_save: Option<ShutdownOptions>,
+    /// This client has stopped the server.
+    closes_at_exit: bool,
     /// After a PUBLISH, execution resumes when the wake list reaches this position.
     wake_position: Option<u64>,
     /// The next command is blocked by `CLIENT PAUSE`.
@@ -106,6 +112,8 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         replica_waits: ReplicaWaits::default(),
         becomes_link: false,
         awaits_result: false,
+        shutdown_after_save: None,
+        closes_at_exit: false,
         wake_position: None,
         paused: false,
         eof: false,
@@ -146,6 +154,10 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         return;
     }
     connection.shard.wake_core.notify_one();
+    if connection.closes_at_exit {
+        // As with Redis, `redis-cli SHUTDOWN` returns when the process exits. A script can then use the directory.
+        return std::mem::forget(connection.socket);
+    }
     let Connection {
         shard,
         socket,

@@ -30,7 +30,7 @@ pub struct CoreLoop {
     pub events: UnboundedReceiver<Event>,
     /// Process signals.
     pub signals: Signals,
-    /// A signal has arrived.
+    /// A signal or SHUTDOWN has arrived.
     pub signalled: bool,
     /// The timer for the next deadline. It is reused, because creating one makes the runtime wake itself with a system
     /// call.
@@ -80,10 +80,13 @@ impl CoreLoop {
         if matches!(event, Event::Timer) {
             self.liveness.beat();
         }
-        let signalled = matches!(event, Event::Signal);
-        self.signalled |= signalled;
+        let mut signalled = matches!(event, Event::Signal);
         let can_submit = {
             let mut core = self.shard.core.borrow_mut();
+            // SHUTDOWN acts as the first signal, but never as the second one, which drops clients.
+            signalled |= core.state.shutdown.begun && !self.signalled;
+            self.signalled |= signalled;
+            core.state.shutdown.begun = self.signalled;
             core.handle(event);
             while let Ok(event) = self.events.try_recv() {
                 core.handle(event);

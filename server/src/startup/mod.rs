@@ -45,8 +45,9 @@ use crate::metrics::{MetricsPort, Phase};
 use crate::replication::Replication;
 use crate::shutdown::{self, Signals};
 use crate::stats::run_id;
+use crate::systemd;
 
-/// Runs the server until SIGTERM or SIGINT, inside the shard's runtime. Calls `on_ready` when clients can first connect.
+/// Runs the server until a signal or SHUTDOWN, inside the shard's runtime. Calls `on_ready` when clients can first connect.
 ///
 /// # Errors
 /// Returns the error of the first start step that fails.
@@ -79,6 +80,9 @@ pub async fn run(
         acl,
         cluster: None,
     };
+    systemd::feed_watchdog(process.liveness.clone())
+        .map_err(|error| StartError::failure(format!("cannot start the watchdog thread: {error}")))?;
+    systemd::loading();
     let (mut core_loop, mut ready) = process.start_shard(config, signals)?;
     let mut listener = bound.listen(process.settings.tls.as_ref())?;
     on_ready(&ready);
@@ -87,6 +91,7 @@ pub async fn run(
         let subscribers = tokio::task::spawn_local(Rc::clone(&shard).wake_subscribers());
         let acceptor = tokio::task::spawn_local(listener::accept(Rc::clone(&shard), listener));
         tracing::info!("{ready}");
+        systemd::ready(ready.address);
 
         while !core_loop.turn().await && !must_stop(&shard.core.borrow().state.replication) {}
         process.report(if core_loop.signalled {
@@ -106,6 +111,7 @@ pub async fn run(
             return refusal.map_or(Ok(exit), |reason| Err(StartError::usage(reason)));
         }
         process.liveness.suspend();
+        systemd::loading();
         // Both tasks hold the old keyspace, which must be freed before the new one is loaded.
         subscribers.abort();
         let (_, kept) = tokio::join!(subscribers, acceptor);

@@ -107,6 +107,7 @@ static TABLE: [CommandSpec; COUNT] = [
     monitoring::LATENCY,
     server::ROLE,
     server::SAVE,
+    server::SHUTDOWN,
     monitoring::SLOWLOG,
     server::TIME,
     replication::IDEMREPL,

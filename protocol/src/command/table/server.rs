@@ -333,6 +333,22 @@ pub(super) const SAVE: CommandSpec = CommandSpec {
     ..BASE
 };
 
+pub(super) const SHUTDOWN: CommandSpec = CommandSpec {
+    id: CommandId::Shutdown,
+    name: "shutdown",
+    arity: -1,
+    flags: ANYTIME
+        .with(Flags::ADMIN)
+        .with(Flags::NOSCRIPT)
+        .with(Flags::NO_MULTI)
+        .with(Flags::ALLOW_BUSY),
+    categories: ADMIN_ONLY.with(Categories::SLOW),
+    summary: "Syncs the log and stops the server.",
+    group: "server",
+    syntax: "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
+    ..BASE
+};
+
 pub(super) const TIME: CommandSpec = CommandSpec {
     id: CommandId::Time,
     name: "time",
