@@ -1,4 +1,4 @@
-//! `cargo xtask ci`: runs `.ci/run` locally. The long tier raises the iteration counts.
+//! `cargo xtask ci`: runs `.ci/run` locally. The long tier raises the iteration counts and checks the packages.
 
 use std::process::Command;
 
@@ -6,6 +6,7 @@ use clap::ValueEnum;
 
 use crate::binaries::workspace;
 use crate::failure::Failure;
+use crate::package;
 
 /// How thorough the run is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -35,21 +36,23 @@ const LONG: &[(&str, &str)] = &[
     ("IDEM_LONG", "1"),
 ];
 
-/// Runs `.ci/run` and waits for it.
+/// Runs the checks of `tier` and waits for them.
 pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
-    let mut command = Command::new(workspace().join(".ci/run"));
-    command.current_dir(workspace());
-    if tier == Tier::Long {
-        for (name, value) in LONG {
-            if std::env::var_os(name).is_none() {
-                command.env(name, value);
-            }
-        }
+    if tier == Tier::Quick {
+        return run_script(".ci/run", |command| command);
     }
-    let status = command.status().map_err(Failure::io("starting .ci/run"))?;
+    let unset = LONG.iter().filter(|(name, _)| std::env::var_os(name).is_none());
+    run_script(".ci/run", |command| command.envs(unset.copied()))?;
+    let artifacts = package::run(&package::Options::default())?;
+    run_script("packaging/check/run", |command| command.args(artifacts))
+}
+
+fn run_script(script: &str, configure: impl FnOnce(&mut Command) -> &mut Command) -> Result<(), Failure> {
+    let status = configure(Command::new(workspace().join(script)).current_dir(workspace())).status();
+    let status = status.map_err(Failure::io(format!("starting {script}")))?;
     if status.success() {
         Ok(())
     } else {
-        Err(Failure::new(format!(".ci/run failed: {status}")))
+        Err(Failure::new(format!("{script} failed: {status}")))
     }
 }

@@ -11,6 +11,7 @@ mod binaries;
 mod ci;
 mod demo;
 mod failure;
+mod package;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -24,6 +25,7 @@ const EXAMPLES: &str = "\
 Examples:
   cargo xtask demo
   cargo xtask bench --only rates,always
+  cargo xtask package --only deb
   cargo xtask ci
   IDEM_KILL_CYCLES=1000 cargo xtask ci long";
 
@@ -47,6 +49,8 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<OsString>,
     },
+    /// Build the Debian package and an archive with static binaries into target/package.
+    Package(package::Options),
     /// Run the checks of continuous integration.
     Ci {
         /// `quick` takes minutes. `long` adds hundreds of kill cycles and thousands of crash histories.
@@ -59,6 +63,7 @@ fn main() -> ExitCode {
     let done = match Cli::parse().task {
         Some(Task::Demo) => demo::run(),
         Some(Task::Bench { arguments }) => bench::run(&arguments),
+        Some(Task::Package(options)) => package::run(&options).map(drop),
         Some(Task::Ci { tier }) => ci::run(tier),
         None => Cli::command()
             .print_help()

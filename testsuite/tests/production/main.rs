@@ -3,4 +3,5 @@
 mod acl;
 mod links;
 mod metrics;
+mod service;
 mod tls;

@@ -1,0 +1,144 @@
+# shellcheck shell=bash
+# The cases, in the order in which they run. Each one continues from the state that the previous one leaves.
+
+unit_has() { prints "$1" on 1 systemctl show idemd --property "${1%%=*}"; }
+server_pid() { on 1 systemctl show idemd --value --property MainPID; }
+has_the_record() { prints receipt on 1 redis-cli IDEM order:1 BEGIN request worker-2 86400000; }
+
+installation() {
+    on 1 "$(block install)"
+    unit_has ActiveState=inactive
+    # Unknown settings are only warnings, so the output must be empty too.
+    on 1 'systemd-analyze verify /usr/lib/systemd/system/idemd* 2>&1 | tee warnings; test ! -s warnings'
+    on 1 'man -w idemd walctl walctl-restore; source /usr/share/bash-completion/completions/walctl'
+    prints /etc/idemd/idemd.toml on 1 cat /var/lib/dpkg/info/idemd.conffiles
+    on 1 "$(block single)"
+    unit_has "StatusText=Listening on 127.0.0.1:6379"
+    prints ok in_network curl --noproxy '*' -sSf http://127.0.0.1:9379/readyz
+    on 1 'redis-cli IDEM order:1 BEGIN request worker-1 86400000; redis-cli IDEM order:1 COMPLETE request worker-1 receipt'
+}
+
+hardening() {
+    local pid
+    pid=$(server_pid)
+    on 1 'systemd-analyze security --threshold=20 idemd | tail -1'
+    prints idemd on 1 stat -c %U "/proc/$pid"
+    prints $'Seccomp:\t2' on 1 cat "/proc/$pid/status"
+    prints $'CapBnd:\t0000000000000000' on 1 cat "/proc/$pid/status"
+    prints "Read-only file system" on 1 nsenter --mount --target "$pid" touch /var/backups/idemd/file
+}
+
+saved_configuration() {
+    on 1 "runuser -u idemd -- sh -c 'echo \"user default on nopass ~* &* +@all\" >/etc/idemd/users.acl'
+        sed -i -E 's/^# ([a-z-]+ = )/\1/' /etc/idemd/idemd.toml
+        systemctl restart idemd
+        redis-cli -e CONFIG SET timeout 777; redis-cli -e CONFIG REWRITE
+        redis-cli -e ACL SETUSER saved; redis-cli -e ACL SAVE
+        redis-cli -e SAVE
+        systemctl restart idemd"
+    prints 777 on 1 redis-cli CONFIG GET timeout
+    prints saved on 1 redis-cli -s /run/idemd/idemd.sock ACL USERS
+    has_the_record
+}
+
+restarts() {
+    local pid
+    pid=$(server_pid)
+    on 1 systemctl reload idemd
+    wait_until prints SIGHUP on 1 journalctl --unit idemd
+    unit_has "MainPID=$pid"
+    on 1 kill -KILL "$pid"
+    wait_until unit_has NRestarts=1
+    wait_until has_the_record
+    on 1 redis-cli -e SHUTDOWN
+    wait_until unit_has ActiveState=inactive
+    prints "CLEAN (row A)" on 1 walctl verify /var/lib/idemd
+}
+
+# A unit that waits for its restart is `activating`, not `failed`.
+fails_with() { unit_has "ExecMainStatus=$1"; unit_has ActiveState=failed; }
+
+no_restart_loop() {
+    on 1 "echo 'typo = 1' >>/etc/idemd/idemd.toml; ! systemctl start idemd"
+    fails_with 2
+    on 1 'sed -i /^typo/d /etc/idemd/idemd.toml; mv /var/lib/idemd/control .; ! systemctl start idemd'
+    fails_with 3
+    on 1 'mv control /var/lib/idemd/; ! flock /var/lib/idemd systemctl start idemd'
+    fails_with 4
+}
+
+# DEBUG SLEEP blocks only the core loop, so the watchdog thread must notice it.
+watchdog() {
+    on 1 "mkdir /run/systemd/system/idemd.service.d
+        printf '[Service]\nWatchdogSec=3\n' >/run/systemd/system/idemd.service.d/short.conf
+        echo 'enable-debug-command = \"yes\"' >>/etc/idemd/idemd.toml
+        systemctl daemon-reload; systemctl reset-failed; systemctl start idemd; sleep 7"
+    unit_has NRestarts=0
+    on 1 '! redis-cli DEBUG SLEEP 30'
+    wait_until prints "Watchdog timeout" on 1 journalctl --unit idemd
+    wait_until has_the_record
+    on 1 'rm -r /run/systemd/system/idemd.service.d; systemctl daemon-reload; systemctl restart idemd'
+}
+
+backup_and_restore() {
+    on 1 "$(block backup)"
+    prints idemd on 1 stat -c %U /var/backups/idemd/current/control
+    on 1 'systemctl stop idemd-archive.timer idemd-archive; redis-cli FLUSHALL'
+    on 1 "$(block restore)"
+    has_the_record
+}
+
+upgrade_and_purge() {
+    local pid
+    pid=$(server_pid)
+    prints "still runs the previous version" on 1 'dpkg --install idemd_*.deb'
+    unit_has "MainPID=$pid"
+    on 1 "$(block upgrade)"
+    prints 777 on 1 redis-cli CONFIG GET timeout
+    on 1 'redis-cli -e CONFIG SET timeout 0; redis-cli -e CONFIG REWRITE'
+    on 1 'dpkg --purge idemd; test ! -e /etc/idemd/idemd.toml; test -e /var/backups/idemd/current/control; ! redis-cli PING'
+    on 1 "$(block install; block single)"
+    has_the_record
+    on 1 'dpkg --purge idemd; rm -r /var/lib/idemd /var/backups/idemd /etc/idemd'
+}
+
+issue_certificates() {
+    local n new=(openssl req -x509 -newkey ed25519 -nodes)
+    "${new[@]}" -subj /CN=ca -keyout "$work/ca.key" -out "$work/ca.crt"
+    for n in 1 2 3; do
+        "${new[@]}" -subj "/CN=node-$n" -CA "$work/ca.crt" -CAkey "$work/ca.key" -addext basicConstraints=CA:FALSE \
+            -addext "subjectAltName=IP:10.0.0.$n" -keyout "$work/$n/root/node.key" -out "$work/$n/root/node.crt"
+        cp "$work/ca.crt" "$work/$n/root/"
+    done
+}
+
+cluster() {
+    local n
+    issue_certificates
+    for n in 1 2 3; do on $n "$(block install)"; done
+    on 1 "$(block users)"
+    for n in 2 3; do cp "$work"/1/root/{users.acl,replica.password} "$work/$n/root/"; done
+    for n in 1 2 3; do on $n "$(block addresses); SELF=10.0.0.$n; $(block node)"; done
+    on 1 "$(block addresses; block connect; block drill)" | tee "$work/drill.log"
+    prints $'completed\nreceipt\nOK' cat "$work/drill.log"
+    for n in 2 3 1; do
+        on $n "$(block backup; block upgrade); systemctl reload idemd"
+        wait_until in_network curl --noproxy '*' -sSf "http://10.0.0.$n:9379/readyz"
+    done
+}
+
+# Like the container image, the tree has no libraries. A replica must still resolve its primary's name.
+static_binaries() {
+    local image=$work/image
+    local run=(in_network chroot --userspec 65532:65532 "$image")
+    mkdir -p "$image/etc"
+    tar -xf "$static" -C "$image" --strip-components=1
+    install -d -o 65532 "$image/data"
+    echo "127.0.0.1 primary.test" >"$image/etc/hosts"
+    "${run[@]}" /idemd --dir /data/a --port 7001 &
+    "${run[@]}" /idemd --dir /data/b --port 7002 --replicaof primary.test:7001 &
+    wait_until on 1 redis-cli -e -p 7001 SET greeting hello
+    wait_until prints hello on 1 redis-cli -p 7002 GET greeting
+    on 1 'redis-cli -p 7002 SHUTDOWN; redis-cli -p 7001 SHUTDOWN'
+    prints "CLEAN (row A)" "${run[@]}" /walctl verify /data/b
+}

@@ -1,0 +1,148 @@
+//! Starts the files of `packaging/examples` with the users of `docs/security.md`. Only paths and addresses are replaced.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use idem_testsuite::certificates::{Authority, Identity};
+use idem_testsuite::nodes::{reserve_port, text};
+use idem_testsuite::process::kill::Process;
+use idem_testsuite::process::{Client, binaries};
+use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::wait_until;
+use socket2::Socket;
+
+const BEGIN: &str = "IDEM payments:1 BEGIN request worker 600000";
+/// The index of Sentinel's address. The nodes have 0 to 2.
+const SENTINEL: usize = 3;
+
+fn read(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).expect(path)
+}
+
+struct Site {
+    processes: Vec<Process>,
+    ports: [(Socket, SocketAddr); 4],
+    identity: Identity,
+    dir: TestDir,
+}
+
+impl Site {
+    fn new() -> Site {
+        let dir = TestDir::in_memory("examples", 1, 1 << 30);
+        let page = read("docs/security.md");
+        let users: Vec<_> = page.lines().filter(|line| line.starts_with("user ")).collect();
+        fs::write(dir.path().join("users.acl"), users.join("\n")).expect("the directory is writable");
+        Site {
+            processes: Vec::new(),
+            ports: [(); 4].map(|()| reserve_port()),
+            identity: Authority::new(dir.path(), "ca").issue("node"),
+            dir,
+        }
+    }
+
+    /// Writes the copy of `example` for the process `index`.
+    fn configure(&self, example: &str, index: usize) -> PathBuf {
+        let mut config = read(&format!("packaging/examples/{example}"));
+        if index > 0 {
+            config = config.replace("# replicaof", "replicaof");
+        }
+        for (host, (_, address)) in (1..).zip(&self.ports) {
+            for separator in [':', ' '] {
+                let local = format!("127.0.0.1{separator}{}", address.port());
+                config = config.replace(&format!("10.0.0.{host}{separator}6380"), &local);
+            }
+        }
+        for port in [6379, 6380, 26379] {
+            config = config.replace(
+                &format!(" {port}\n"),
+                &format!(" {}\n", self.ports[index].1.port()),
+            );
+        }
+        let config = config
+            .replace("10.0.0.1", "127.0.0.1")
+            .replace("= 9379", "= 0")
+            .replace("/var/lib/idemd", &format!("data-{index}"))
+            .replace("/etc/idemd", ".")
+            .replace("/etc/redis", ".");
+        let path = self.dir.path().join(format!("{index}-{example}"));
+        fs::write(&path, config).expect("the directory is writable");
+        path
+    }
+
+    fn spawn(&mut self, command: &mut Command) {
+        let log = self.dir.path().join(format!("{}.log", self.processes.len()));
+        let log = fs::File::create(log).expect("the directory is writable");
+        let child = command
+            .current_dir(self.dir.path())
+            .stdout(Stdio::null())
+            .stderr(log)
+            .spawn();
+        self.processes
+            .push(Process::new(child.expect("the program starts")));
+    }
+
+    fn with_nodes(example: &str, count: usize) -> Site {
+        let mut site = Site::new();
+        for index in 0..count {
+            let config = site.configure(example, index);
+            site.spawn(
+                Command::new(binaries::idemd())
+                    .args(["--wal-segment-bytes", "1mb", "--config"])
+                    .arg(config),
+            );
+        }
+        site
+    }
+
+    /// Repeats `command` as the application until its reply contains `expected`.
+    #[track_caller]
+    fn wait_for(&self, index: usize, command: &str, expected: &str) {
+        let tls = self.identity.tls();
+        let words: Vec<_> = command.split(' ').map(str::as_bytes).collect();
+        let ask = || {
+            let mut client = Client::connect_with(self.ports[index].1, Some(&tls)).ok()?;
+            client.call(&[b"AUTH", b"payments", b"CHANGE-payments"]).ok()?;
+            client.call(&words).ok()
+        };
+        wait_until(
+            &format!("process {index} replies {expected} to {command}"),
+            || ask().is_some_and(|reply| text(&reply).contains(expected)),
+        );
+    }
+}
+
+#[test]
+fn the_single_node_serves() {
+    let site = Site::with_nodes("single.toml", 1);
+    let address = site.ports[0].1;
+    wait_until("the server listens", || Client::connect(address).is_ok());
+    assert!(text(&Client::connect(address).unwrap().ask(BEGIN)).contains("acquired"));
+}
+
+#[test]
+fn the_cluster_forms() {
+    let site = Site::with_nodes("cluster.toml", 3);
+    for index in 0..3 {
+        site.wait_for(index, "INFO replication", "cluster_state:ok");
+    }
+}
+
+#[test]
+fn sentinel_finds_the_replicas() {
+    let mut site = Site::with_nodes("sentinel-node.toml", 3);
+    site.wait_for(0, BEGIN, "acquired");
+    for index in 1..3 {
+        site.wait_for(index, "INFO replication", "master_link_status:up");
+        site.wait_for(index, "IDEM payments:1 INSPECT", "pending");
+    }
+    if !is_installed("redis-server") {
+        return skip("sentinel_finds_the_replicas", "redis-server is missing");
+    }
+    let config = site.configure("sentinel.conf", SENTINEL);
+    site.spawn(Command::new("redis-server").arg(config).arg("--sentinel"));
+    site.wait_for(SENTINEL, "SENTINEL MASTER idem", "num-slaves 2");
+    site.wait_for(SENTINEL, "SENTINEL FAILOVER idem", "NOPERM");
+}

@@ -1,0 +1,145 @@
+//! `cargo xtask package`: builds the Debian package and the static archive into `target/package`.
+
+use std::env::consts::ARCH;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use clap::{Args, ValueEnum};
+
+use crate::binaries::{build, workspace};
+use crate::failure::Failure;
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+const PROGRAMS: [&str; 2] = ["idemd", "walctl"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Artifact {
+    /// The Debian package, linked with this machine's glibc. Needs cargo-deb and dpkg-dev.
+    Deb,
+    /// A tar archive with static binaries. Needs Rust's musl target and musl-gcc.
+    Static,
+}
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct Options {
+    /// Build one artifact instead of both.
+    #[arg(long, value_enum)]
+    only: Option<Artifact>,
+    /// Package development builds, to try a change to the packaging.
+    #[arg(long)]
+    debug: bool,
+}
+
+/// Builds the artifacts. Prints and returns their paths.
+pub(crate) fn run(options: &Options) -> Result<Vec<PathBuf>, Failure> {
+    let out = workspace().join("target/package");
+    fs::create_dir_all(&out).map_err(Failure::io(out.display()))?;
+    let scratch = tempfile::tempdir_in(&out).map_err(Failure::io(out.display()))?;
+    let profile = if options.debug {
+        "--profile=dev"
+    } else {
+        "--release"
+    };
+    let mut artifacts = Vec::new();
+    if options.only != Some(Artifact::Static) {
+        artifacts.push(debian_package(profile, scratch.path(), &out)?);
+    }
+    if options.only != Some(Artifact::Deb) {
+        artifacts.push(static_archive(profile, scratch.path(), &out)?);
+    }
+    for artifact in &artifacts {
+        println!("{}", artifact.display());
+    }
+    Ok(artifacts)
+}
+
+fn debian_package(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, Failure> {
+    require("cargo-deb", "cargo install --locked cargo-deb")?;
+    // cargo-deb looks for the `target/release` assets of server/Cargo.toml below CARGO_TARGET_DIR.
+    stage(&["--locked", profile], &scratch.join("release"))?;
+    let path = stdout_of(
+        Command::new("cargo-deb")
+            .args(["--package=idem-server", "--no-build", "--no-strip", "--output"])
+            .arg(out)
+            .env("CARGO_TARGET_DIR", scratch),
+    )?;
+    Ok(path.trim().into())
+}
+
+fn static_archive(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, Failure> {
+    require("musl-gcc", "apt-get install musl-tools")?;
+    let target = format!("{ARCH}-unknown-linux-musl");
+    let name = format!("idemd-{VERSION}-{target}");
+    let dir = scratch.join(&name);
+    stage(&["--locked", profile, "--target", &target], &dir)?;
+    let files = [
+        "LICENSE-APACHE",
+        "LICENSE-MIT",
+        "packaging/examples",
+        "packaging/systemd",
+    ];
+    stdout_of(Command::new("cp").arg("-r").args(files).arg(&dir))?;
+    let archive = out.join(format!("{name}.tar.gz"));
+    stdout_of(
+        Command::new("tar")
+            .args(["--owner=0", "--group=0", "-czf"])
+            .arg(&archive)
+            .arg("-C")
+            .arg(scratch)
+            .arg(name),
+    )?;
+    Ok(archive)
+}
+
+/// Builds the programs, and puts them into `dir` with their man pages and completions.
+fn stage(flags: &[&str], dir: &Path) -> Result<(), Failure> {
+    let binaries = build(flags, &["idem-server", "walctl"], PROGRAMS)?;
+    for child in ["man", "completions"] {
+        fs::create_dir_all(dir.join(child)).map_err(Failure::io(dir.display()))?;
+    }
+    for (name, binary) in PROGRAMS.into_iter().zip(binaries) {
+        // The symbols stay, so that backtraces and profiles name functions.
+        stdout_of(
+            Command::new("strip")
+                .args(["--strip-debug", "-o"])
+                .arg(dir.join(name))
+                .arg(&binary),
+        )?;
+        let generate = |what: &str, file: String| {
+            let text = stdout_of(Command::new(&binary).args(["--generate", what]))?;
+            fs::write(dir.join(&file), &text).map_err(Failure::io(file))?;
+            Ok::<_, Failure>(text)
+        };
+        generate("completions-bash", format!("completions/{name}"))?;
+        generate("completions-fish", format!("completions/{name}.fish"))?;
+        generate("completions-zsh", format!("completions/_{name}"))?;
+        // The main page refers to the page of each subcommand, as in `walctl\-verify(1)`.
+        let page = generate("man", format!("man/{name}.1"))?;
+        let references = page
+            .lines()
+            .filter_map(|line| line.strip_prefix(name)?.strip_prefix("\\-")?.strip_suffix("(1)"));
+        for command in references {
+            generate(&format!("man-{command}"), format!("man/{name}-{command}.1"))?;
+        }
+    }
+    stdout_of(Command::new("gzip").arg("-9nr").arg(dir.join("man"))).map(drop)
+}
+
+/// Reports a missing tool before the build that needs it.
+fn require(tool: &str, install: &str) -> Result<(), Failure> {
+    match stdout_of(Command::new(tool).arg("--version")) {
+        Ok(_) => Ok(()),
+        Err(_) => Err(Failure::new(format!("{tool} is missing; run `{install}`"))),
+    }
+}
+
+fn stdout_of(command: &mut Command) -> Result<String, Failure> {
+    let program = command.get_program().display().to_string();
+    let output = command.current_dir(workspace()).stderr(Stdio::inherit()).output();
+    let output = output.map_err(Failure::io(format!("starting {program}")))?;
+    if !output.status.success() {
+        return Err(Failure::new(format!("{program} failed: {}", output.status)));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
