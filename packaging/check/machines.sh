@@ -31,6 +31,7 @@ boot() {
     ) &
     wait_until test -s "$work/$1.pid"
     init_pid[$1]=$(<"$work/$1.pid")
+    # Until the marker is visible, the process still has the real root, and `on` would run commands there.
     wait_until test -S "/proc/${init_pid[$1]}/root/run/dbus/system_bus_socket" -a -e "/proc/${init_pid[$1]}/root/run/is-test-machine"
     wait_until on "$1" systemctl --quiet is-active basic.target
 }
@@ -89,6 +90,6 @@ show_journals() {
     local n
     for n in "${!init_pid[@]}"; do
         echo "-- the journal of machine $n"
-        on "$n" journalctl --lines 25 --no-pager --output cat || true
+        on "$n" journalctl --unit idemd --unit idemd-archive --lines 25 --no-pager --output cat || true
     done >&2
 }
