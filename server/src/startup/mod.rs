@@ -68,7 +68,7 @@ pub async fn run(
     let address = addresses.for_links(&options);
     let signals = Signals::register().map_err(StartError::signals)?;
     let config = Configuration::new(options, settings.config_file.clone()).with_tls(settings.tls.clone());
-    let mut process = Process {
+    let process = Process {
         settings,
         lock,
         existed,
@@ -82,6 +82,17 @@ pub async fn run(
     };
     systemd::feed_watchdog(process.liveness.clone())
         .map_err(|error| StartError::failure(format!("cannot start the watchdog thread: {error}")))?;
+    serve(process, config, signals, bound, on_ready).await
+}
+
+/// Runs the shard, and starts it again after each restart inside the process.
+async fn serve(
+    mut process: Process,
+    config: Configuration,
+    signals: Signals,
+    bound: Sockets,
+    on_ready: impl FnOnce(&Ready),
+) -> Result<Exit, StartError> {
     systemd::loading();
     let (mut core_loop, mut ready) = process.start_shard(config, signals)?;
     let mut listener = bound.listen(process.settings.tls.as_ref())?;

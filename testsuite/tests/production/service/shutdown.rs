@@ -3,7 +3,7 @@
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::{Node, options, receive, send};
 use idem_testsuite::process::ClientError;
-use idem_testsuite::wait::TIMEOUT;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
 
 /// Sends `commands`, and expects `replies`, a closed connection and exit code 0.
 #[track_caller]
@@ -73,5 +73,10 @@ fn a_cluster_continues_after_the_shutdown_of_its_primary() {
     let cluster = Cluster::three(&options());
     let old = cluster.wait_until_whole();
     assert_stops(&cluster.nodes[old], "SET a 1; SHUTDOWN", &["OK"]);
-    assert_eq!(cluster.nodes[cluster.successor_of(old)].ask("GET a"), "1");
+    wait_until("the successor has the write", || {
+        cluster.nodes[cluster.successor_of(old)]
+            .try_ask("GET a")
+            .as_deref()
+            == Some("1")
+    });
 }
