@@ -91,9 +91,13 @@ backup_and_restore() {
 upgrade_and_purge() {
     local pid
     pid=$(server_pid)
-    prints "still runs the previous version" on 1 'dpkg --install idemd_*.deb'
+    # The newer package has the same programs, but another default configuration.
+    on 1 "dpkg-deb --raw-extract idemd_*.deb newer
+        sed -i '/^Version:/s/$/+newer/' newer/DEBIAN/control; echo '# newer' >>newer/etc/idemd/idemd.toml
+        dpkg-deb -Znone --build newer /srv"
+    prints "still runs the previous version" on 1 "cd /srv; $(block upgrade | grep -v restart)"
     unit_has "MainPID=$pid"
-    on 1 "$(block upgrade)"
+    prints DOWNGRADED on 1 "$(block upgrade)"
     prints 777 on 1 redis-cli CONFIG GET timeout
     on 1 'redis-cli -e CONFIG SET timeout 0; redis-cli -e CONFIG REWRITE'
     on 1 'dpkg --purge idemd; test ! -e /etc/idemd/idemd.toml; test -e /var/backups/idemd/current/control; ! redis-cli PING'
