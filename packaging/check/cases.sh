@@ -26,6 +26,10 @@ hardening() {
     prints $'Seccomp:\t2' on 1 cat "/proc/$pid/status"
     prints $'CapBnd:\t0000000000000000' on 1 cat "/proc/$pid/status"
     prints "Read-only file system" on 1 nsenter --mount --target "$pid" touch /var/backups/idemd/file
+    # The unit forbids netlink sockets, which glibc's resolver tries to open.
+    on 1 "echo '10.0.0.2 primary.test' >>/etc/hosts; redis-cli -e REPLICAOF primary.test 1"
+    wait_until prints "Connection refused" on 1 redis-cli INFO replication
+    on 1 redis-cli -e REPLICAOF NO ONE
 }
 
 saved_configuration() {
