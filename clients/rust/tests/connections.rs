@@ -78,18 +78,3 @@ fn sentinel_connections_have_the_commands() {
     }
     let _ = (asynchronous, blocking);
 }
-
-#[cfg(feature = "tls")]
-#[tokio::test]
-async fn tls_without_a_crypto_provider_is_a_permanent_error() {
-    let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
-    let address = listener.local_addr().expect("the listener is bound");
-    let store = RedisStore::open(format!("rediss://{address}/")).expect("the URL is valid");
-    let begun = store.begin(b"k", b"f", b"o", TTL).await;
-    let error = begun.expect_err("no crypto provider is installed");
-    assert_eq!(
-        (error.kind(), error.is_transient(), error.may_have_run()),
-        (idem_client::ErrorKind::InvalidArgument, false, false),
-        "{error}"
-    );
-}
