@@ -43,7 +43,7 @@ fn a_tls_only_cluster_with_users_fails_over_and_replaces_a_node() {
 fn assert_refuses_outsiders(node: &Node) {
     for kind in [LinkKind::Voter, LinkKind::Replica, LinkKind::Observer] {
         for user in [None, Some("replica"), Some("payments")] {
-            let mut client = Client::connect(node.address).unwrap();
+            let mut client = Client::connect(node.address).expect("the node listens");
             if let Some(user) = user {
                 let _ = client.call(&[b"AUTH", user.as_bytes(), b"CHANGE-payments"]);
             }
