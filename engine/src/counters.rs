@@ -43,13 +43,15 @@ pub(crate) struct Lookups {
 }
 
 /// The error codes in INFO order. Unknown codes count as `ERR`, so clients cannot grow the set.
-pub const ERROR_CODES: [&str; 11] = [
+pub const ERROR_CODES: [&str; 13] = [
     "ERR",
     "EXECABORT",
+    "LOADING",
     "MISCONF",
     "NOAUTH",
     "NOPERM",
     "NOPROTO",
+    "NOREPLICAS",
     "NOTBUSY",
     "OOM",
     "READONLY",
