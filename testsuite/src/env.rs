@@ -1,4 +1,9 @@
-//! Numeric settings from environment variables.
+//! Settings from environment variables.
+
+/// Whether `IDEM_LONG` is 1, which selects the long variants of tests.
+pub fn is_long() -> bool {
+    number("IDEM_LONG", 0) == 1
+}
 
 /// The value of the variable `name`, or `default` when it is unset. Panics when the value is not a number.
 pub(crate) fn number(name: &str, default: u64) -> u64 {

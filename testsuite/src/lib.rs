@@ -33,7 +33,7 @@ pub mod certificates;
 pub mod clients;
 pub mod cluster;
 pub mod contract;
-mod env;
+pub mod env;
 pub mod faults;
 pub mod files;
 pub mod fuzz;

@@ -1,4 +1,4 @@
-//! `maxmemory` on the real server. One client pipelines a million keys into a limit of 64 MiB.
+//! `maxmemory` on the real server. One client pipelines more keys than fit into 64 MiB.
 //!
 //! The server stays within the limit and counts rejected and evicted keys. It also recovers a log that exceeds the
 //! limit.
@@ -6,16 +6,20 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::resp::value::Value;
+use idem_testsuite::env::is_long;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy};
 use idem_testsuite::testdir::TestDir;
 use idem_testsuite::walctl;
 
-const KEYS: u64 = 1_000_000;
 const DEPTH: u64 = 500;
 const LIMIT: u64 = 64 << 20;
 /// The most that one command may add beyond the limit, including table growth.
 const ONE_COMMAND: u64 = 1 << 20;
+
+fn keys() -> u64 {
+    if is_long() { 1_000_000 } else { 500_000 }
+}
 
 fn options(policy: &str) -> IdemdOptions {
     IdemdOptions::default()
@@ -27,7 +31,7 @@ fn options(policy: &str) -> IdemdOptions {
 /// Sends one command per key and counts each distinct reply.
 fn write_all(client: &mut Client, command: impl Fn(&[u8]) -> Vec<Vec<u8>>) -> BTreeMap<String, u64> {
     let mut replies = BTreeMap::new();
-    for first in (0..KEYS).step_by(usize::try_from(DEPTH).expect("the number is small")) {
+    for first in (0..keys()).step_by(usize::try_from(DEPTH).expect("the number is small")) {
         let mut batch = Vec::new();
         for key in first..first + DEPTH {
             let words = command(format!("key:{key:012}").as_bytes());
@@ -67,7 +71,7 @@ fn idem_records_are_not_evicted_at_the_limit() {
         let [(_, refused)] = oom[..] else {
             panic!("{policy}: {replies:?}");
         };
-        let acquired = KEYS - refused;
+        let acquired = keys() - refused;
         assert_eq!(replies.len(), 2, "{policy}: {replies:?}");
         // A record takes 160 bytes plus its index entries.
         assert!(
@@ -117,15 +121,16 @@ fn plain_keys_are_evicted_at_the_limit() {
     let replies = write_all(&mut client, |key| {
         vec![b"SET".to_vec(), key.to_vec(), value.clone()]
     });
-    assert_eq!(replies, BTreeMap::from([("OK".to_owned(), KEYS)]));
+    assert_eq!(replies, BTreeMap::from([("OK".to_owned(), keys())]));
     let (used, evicted) = (client.info("used_memory"), client.info("evicted_keys"));
+    assert!(evicted > 0);
     assert!((LIMIT * 9 / 10..LIMIT + ONE_COMMAND).contains(&used), "{used}");
     let resident = client.info("used_memory_rss");
     assert!(resident < 2 * LIMIT, "{resident} bytes resident");
     let Value::Int(left) = client.ask("DBSIZE") else {
         panic!("DBSIZE is a number");
     };
-    assert_eq!(u64::try_from(left).unwrap() + evicted, KEYS + 1);
+    assert_eq!(u64::try_from(left).unwrap() + evicted, keys() + 1);
     assert_eq!(
         client.ask(&format!("IDEM operation BEGIN {fingerprint} other 1000")),
         Value::Array(vec![Value::Bulk(b"pending".to_vec())])

@@ -154,7 +154,7 @@ async fn restarts_under_load_leave_no_key_pending() {
     let Some((mut store, payments)) = start("restarts_under_load", &[]) else {
         return;
     };
-    let is_long = std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1");
+    let is_long = idem_testsuite::env::is_long();
     let (rounds, downtime_ms_max) = if is_long { (10, 2000) } else { (1, 200) };
     let (payments, progress) = (Arc::new(payments), Arc::new(Progress::default()));
     let mut rng = Rng::new(seed(1));

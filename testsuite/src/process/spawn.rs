@@ -57,11 +57,16 @@ pub struct IdemdOptions {
     tls: Option<Tls>,
     /// The harness's user and password.
     login: Option<[&'static str; 2]>,
+    /// Segments have 8 MiB unless the test configures them. Otherwise each start would zero-fill 192 MiB.
+    has_small_segments: bool,
 }
 
 impl Default for IdemdOptions {
     fn default() -> Self {
-        IdemdOptions::for_binary(super::binaries::idemd())
+        IdemdOptions {
+            has_small_segments: !crate::env::is_long(),
+            ..IdemdOptions::for_binary(super::binaries::idemd())
+        }
     }
 }
 
@@ -76,6 +81,7 @@ impl IdemdOptions {
             port: Some(0),
             tls: None,
             login: None,
+            has_small_segments: false,
         }
     }
 
@@ -184,6 +190,10 @@ impl IdemdOptions {
             .arg("--dir")
             .arg(dir)
             .args(&self.args);
+        let configures_segments = |arg: &OsString| arg == "--wal-segment-bytes" || arg == "--config";
+        if self.has_small_segments && !self.args.iter().any(configures_segments) {
+            command.args(["--wal-segment-bytes", "8mb"]);
+        }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command
     }

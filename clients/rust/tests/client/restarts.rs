@@ -63,7 +63,7 @@ async fn forty_clients_leave_no_key_pending_across_restarts() {
     let Some(mut server) = Server::start("forty_clients") else {
         return;
     };
-    let is_long = std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1");
+    let is_long = idem_testsuite::env::is_long();
     let (restarts, response_ms, freeze_ms) = if is_long {
         (10, 6_000, 7_000)
     } else {

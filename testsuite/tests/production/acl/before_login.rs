@@ -144,7 +144,7 @@ fn p99(client: &mut Client, is_done: impl Fn() -> bool) -> Duration {
 
 #[test]
 fn dropped_connections_leave_nothing_behind() {
-    let is_long = std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1");
+    let is_long = idem_testsuite::env::is_long();
     let (node, count) = (start(USERS), if is_long { 50_000 } else { 1500 });
     let [mut app, mut admin] = ["app", "admin"].map(|user| log_in(&node, user));
     let (probe, address) = (Probe::new(node.server().pid()), node.address);

@@ -200,7 +200,7 @@ fn links_can_end_at_any_moment_of_a_full_copy() {
                 .is_some_and(|reply| reply.starts_with("OK"))
         });
     };
-    let is_long = std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1");
+    let is_long = idem_testsuite::env::is_long();
     for round in 0..if is_long { 1000 } else { 8 } {
         let primary = &mut primaries[round % 2];
         follow(primary);
