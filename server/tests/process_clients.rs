@@ -10,6 +10,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use support::{Client, Server, TIMEOUT, encode};
 
 fn server(extra: &[&str]) -> (tempfile::TempDir, Server) {
@@ -355,5 +356,48 @@ fn a_client_may_write_a_whole_pipeline_before_it_reads() {
     let reply = [b"$10000\r\n", value.as_slice(), b"\r\n"].concat();
     for _ in 0..10_000 {
         client.expect(&reply);
+    }
+}
+
+/// A pipeline of `count` INCRs. Each comes with 100 kB of request and of reply, to fill the socket buffers.
+fn increments(count: usize) -> Vec<u8> {
+    [encode(&[b"INCR", b"n"]), encode(&[b"ECHO", &vec![b'v'; 100_000]])]
+        .concat()
+        .repeat(count)
+}
+
+/// Reads to the end and counts the INCR replies. A TCP reset fails the test.
+fn answered_increments(mut client: Client) -> usize {
+    let mut replies = String::new();
+    client.0.read_to_string(&mut replies).unwrap();
+    replies.lines().filter(|line| line.starts_with(':')).count()
+}
+
+#[test]
+fn a_pipeline_gets_its_replies_when_a_request_in_its_middle_closes_the_connection() {
+    let (_dir, server) = server(&[]);
+    for last in ["*x\r\n", "QUIT\r\n"] {
+        let mut client = server.connect();
+        client.send(&[increments(150), last.into(), increments(400)].concat());
+        assert_eq!(answered_increments(client), 150);
+    }
+}
+
+/// The replies wait in the kernel, in the output buffer, or at the output limit.
+#[test]
+fn shutdown_in_the_middle_of_a_pipeline_answers_every_executed_command() {
+    for (count, limit) in [(5, "64mb"), (150, "64mb"), (150, "1mb")] {
+        let (dir, mut server) = server(&["--client-output-buffer-limit", limit]);
+        let (mut client, pipeline) = (server.connect(), increments(count + 400));
+        client.check("INCR n", ":1\r\n");
+        let (before, after) = pipeline.split_at(count * 100_000);
+        client.send(before);
+        server.signal(Signal::TERM);
+        server.logged("stopping");
+        client.send(after);
+        let answered = answered_increments(client);
+        server.wait().check(0, &["the log is clean"]);
+        let server = Server::start(dir.path(), &[]);
+        server.connect().check("DECR n", &format!(":{answered}\r\n"));
     }
 }

@@ -15,6 +15,7 @@
 
 mod actions;
 mod backpressure;
+mod closing;
 mod execute;
 mod limits;
 mod link;
@@ -123,6 +124,11 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
     let (id, address) = (connection.client.id, connection.client.address);
     tracing::debug!(id, %address, "client connected");
     match connection.run().await {
+        Ok(None) if connection.delays_shutdown() => {
+            connection.socket = connection.socket.end_tls();
+            // The socket closes next, so errors do not matter.
+            let _ = Box::pin(connection.discard_until_quiet()).await;
+        }
         Ok(None) => tracing::debug!(id, %address, "client closed"),
         Ok(Some(reason)) => {
             let mut core = connection.shard.core.borrow_mut();
@@ -192,7 +198,7 @@ impl Connection {
             }
             self.limits
                 .refresh(&self.shard.options, &self.client.login, self.input_needed <= 1);
-            if self.shard.is_stopping() && self.stopped == Stopped::NeedsInput {
+            if self.has_input_in_flight() {
                 self.read_in_flight().await?;
             }
             self.execute();
@@ -216,7 +222,7 @@ impl Connection {
                 // The client left during a pause, so its blocked command is discarded.
                 Stopped::Blocked if self.paused && self.eof && self.output.is_empty() => return Ok(None),
                 // Shutdown has more input to read, and no event would wake this task for it.
-                Stopped::NeedsInput if self.shard.is_stopping() && self.arrived != Some(0) => continue,
+                _ if self.has_input_in_flight() => continue,
                 _ => {}
             }
             if self.slice.has_read_enough() {
@@ -231,6 +237,7 @@ impl Connection {
                     .unwrap_or(Ok(Ready::Woken)),
             };
             match ready? {
+                Ready::Readable if self.discards_input() => self.discard().await?,
                 Ready::Readable if !self.over_buffer_limit() => self.read().await?,
                 Ready::Readable | Ready::Writable | Ready::Woken => {}
             }
@@ -256,12 +263,6 @@ impl Connection {
     async fn yield_now(&mut self) {
         self.slice.begin();
         tokio::task::yield_now().await;
-    }
-
-    /// Whether the connection accepts no further input.
-    fn ends(&self) -> bool {
-        let stops = self.shard.is_stopping() && self.arrived == Some(0);
-        self.eof || self.stopped == Stopped::Closing || stops
     }
 
     /// Sends the replies that the barrier has released.
@@ -344,6 +345,7 @@ impl Connection {
         let may_read = !self.eof && !self.shard.is_stopping();
         let reads_ahead = may_read && self.input.bytes().len() < self.limits.query_bytes;
         let reads = match self.stopped {
+            _ if self.discards_input() => true,
             Stopped::NeedsInput => may_read,
             // The client may be unable to read before it has written its whole pipeline.
             Stopped::Backpressure => reads_ahead,
@@ -369,26 +371,6 @@ impl Connection {
             Poll::Pending
         })
         .await
-    }
-
-    /// Reads the input that had arrived when shutdown began. Those commands are answered; later ones are not.
-    async fn read_in_flight(&mut self) -> io::Result<()> {
-        if self.arrived.is_none() {
-            self.arrived = Some(self.socket.stream.arrived_bytes()?);
-        }
-        let left = self.arrived.unwrap_or(0);
-        if left == 0 {
-            return Ok(());
-        }
-        let before = self.input.bytes().len();
-        self.read().await?;
-        let count = self.input.bytes().len() - before;
-        // An empty read means that the count was too high, as it is with TLS.
-        self.arrived = Some(if count == 0 { 0 } else { left.saturating_sub(count) });
-        if self.slice.has_read_enough() {
-            self.yield_now().await;
-        }
-        Ok(())
     }
 
     /// Reads once without waiting.

@@ -1,0 +1,100 @@
+//! Ends a connection without losing the replies of executed commands.
+//!
+//! A closing connection discards further input, for two reasons:
+//!
+//! * A client that writes its whole pipeline first cannot read before the server has taken all of it.
+//! * Closing a socket with unread input causes a TCP reset, which drops the replies in the kernel's send buffer.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
+use tokio::time::timeout;
+
+use super::Connection;
+use super::execute::Stopped;
+
+/// During shutdown, a client that is silent for this long has written its whole pipeline.
+const QUIET: Duration = Duration::from_secs(1);
+
+impl Connection {
+    /// Whether the connection accepts no further input.
+    pub(super) fn ends(&self) -> bool {
+        let stops = self.shard.is_stopping() && self.arrived == Some(0);
+        self.eof || self.stopped == Stopped::Closing || stops
+    }
+
+    /// Whether shutdown needs another [`Connection::read_in_flight`].
+    pub(super) fn has_input_in_flight(&self) -> bool {
+        self.shard.is_stopping()
+            && self.arrived != Some(0)
+            && matches!(self.stopped, Stopped::NeedsInput | Stopped::Backpressure)
+    }
+
+    /// Reads the input that had arrived when shutdown began. Those commands are answered; later ones are not.
+    pub(super) async fn read_in_flight(&mut self) -> io::Result<()> {
+        if self.arrived.is_none() {
+            self.arrived = Some(self.socket.stream.arrived_bytes()?);
+        }
+        let left = self.arrived.unwrap_or(0);
+        // These are the signs of a pipeline that may have more commands on their way.
+        self.lingers |= left > 0 || !self.input.bytes().is_empty() || !self.output.sendable().is_empty();
+        if left == 0 {
+            return Ok(());
+        }
+        let before = self.input.bytes().len();
+        self.read().await?;
+        let count = self.input.bytes().len() - before;
+        // An empty read means that the count was too high, as it is with TLS.
+        self.arrived = Some(if count == 0 { 0 } else { left.saturating_sub(count) });
+        if self.slice.has_read_enough() {
+            self.yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Whether input can still arrive that nothing will use.
+    pub(super) fn discards_input(&self) -> bool {
+        self.ends() && !self.eof && !self.becomes_link
+    }
+
+    /// Reads once without waiting, and drops the bytes.
+    pub(super) async fn discard(&mut self) -> io::Result<()> {
+        poll_fn(|context| {
+            let mut scratch = [0; 16 << 10];
+            let mut buffer = ReadBuf::new(&mut scratch);
+            if Pin::new(&mut self.socket.stream)
+                .poll_read(context, &mut buffer)?
+                .is_ready()
+            {
+                (self.eof, self.lingers) = (buffer.filled().is_empty(), true);
+                self.slice.note_read(buffer.filled().len());
+            }
+            Poll::Ready(Ok(()))
+        })
+        .await
+    }
+
+    /// Whether shutdown must wait for the rest of this client's pipeline. An idle client causes no delay.
+    pub(super) fn delays_shutdown(&self) -> bool {
+        self.shard.is_stopping() && self.lingers && self.discards_input() && !self.closes_at_exit
+    }
+
+    /// Closes the sending side. Then discards input until the client closes, is silent for [`QUIET`], or is dropped.
+    ///
+    /// The client stays registered meanwhile, because shutdown does not wait for lingering sockets.
+    pub(super) async fn discard_until_quiet(&mut self) -> io::Result<()> {
+        self.socket.stream.shutdown().await?;
+        while !self.eof && self.client.dropped().is_none() {
+            timeout(QUIET, self.ready()).await??;
+            self.discard().await?;
+            if self.slice.has_read_enough() {
+                self.yield_now().await;
+            }
+        }
+        Ok(())
+    }
+}
