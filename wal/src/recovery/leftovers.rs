@@ -12,7 +12,7 @@ use crate::control::CONTROL_TEMPORARY;
 use crate::error::FatalError;
 use crate::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX, spare_name};
 use crate::snapshot::SNAPSHOT_TEMPORARY_SUFFIX;
-use crate::storage::durable::{sync_file, zero_fill};
+use crate::storage::durable::{sync_directory, sync_file, zero_fill};
 use crate::storage::{Dir, Storage, StorageFile};
 
 /// Spares with higher numbers are not reused, so that the numbering cannot overflow.
@@ -42,7 +42,10 @@ pub(super) fn clean_up<S: Storage>(
 ) -> Result<Vec<Spare>, OpenError> {
     let mut found = list(storage).map_err(|error| OpenError::io("listing the data directory", error))?;
     let spares = match spare_bytes {
-        Some(bytes) => reuse_spares(storage, &found, bytes)?,
+        Some(bytes) => {
+            reclaim_spare(storage, &mut found, bytes)?;
+            reuse_spares(storage, &found, bytes)?
+        }
         None => Vec::new(),
     };
     found.retain(|(_, name)| spares.iter().all(|spare| spare_name(spare.number) != *name));
@@ -62,6 +65,26 @@ pub(super) fn clean_up<S: Storage>(
         }
     }
     Ok(spares)
+}
+
+/// Renames the file of an interrupted rotation back to a spare, on disk and in `found`.
+fn reclaim_spare<S: Storage>(
+    storage: &S,
+    found: &mut [(Dir, String)],
+    regular_bytes: u64,
+) -> Result<(), FatalError> {
+    let is_unused = |name: &String| found.iter().all(|(_, other)| other != name);
+    if let Some(unused) = (0..=SPARE_NUMBER_MAX).map(spare_name).find(is_unused)
+        && let Some((_, name)) = found.iter_mut().find(|(_, name)| name == NEW_SEGMENT_TEMPORARY)
+        && unshared_bytes(storage, name).is_some_and(|bytes| bytes >= regular_bytes)
+    {
+        // After this sync, a power loss can give the file only these two names. Neither is a segment, so zeroing is safe.
+        sync_directory(storage, Dir::Wal)?;
+        if storage.rename(Dir::Wal, name, &unused).is_ok() {
+            *name = unused;
+        }
+    }
+    Ok(())
 }
 
 /// Zeroes and syncs the spares to keep. Skips those that cannot be written.
@@ -95,12 +118,19 @@ fn reuse_spares<S: Storage>(
 /// Returns `None` unless `wal/<name>` is a spare that is safe to overwrite.
 fn inspect_spare<S: Storage>(storage: &S, name: &str) -> Option<Spare> {
     let number = name.strip_prefix(SPARE_PREFIX)?.parse().ok()?;
-    // Zeroing through a symlink or a hard link would destroy another file, possibly a segment.
-    if number > SPARE_NUMBER_MAX || spare_name(number) != name || !storage.is_unshared(Dir::Wal, name).ok()? {
+    if number > SPARE_NUMBER_MAX || spare_name(number) != name {
         return None;
     }
-    let bytes = storage.open(Dir::Wal, name).ok()?.len().ok()?;
+    let bytes = unshared_bytes(storage, name)?;
     Some(Spare { number, bytes })
+}
+
+/// The length of `wal/<name>`, or `None` for a link. Zeroing through a link would destroy another file, possibly a segment.
+fn unshared_bytes<S: Storage>(storage: &S, name: &str) -> Option<u64> {
+    if !storage.is_unshared(Dir::Wal, name).ok()? {
+        return None;
+    }
+    storage.open(Dir::Wal, name).ok()?.len().ok()
 }
 
 /// Returns a warning for each leftover that [`clean_up`] would fail to remove.

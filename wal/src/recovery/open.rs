@@ -26,12 +26,15 @@ use super::{cut, leftovers, prepare};
 use crate::batch::{Position, Spare};
 use crate::control::ControlFile;
 use crate::segment::{create_segment, spare_name};
-use crate::storage::durable::sync_directory;
-use crate::storage::{Dir, Storage};
+use crate::storage::durable::{sync_directory, sync_file};
+use crate::storage::{Dir, Storage, StorageFile};
 use crate::writer::WriterPosition;
 
 /// The file length of an empty log's segment. A witness never writes to it, and a first copy replaces it.
 const EMPTY_SEGMENT_BYTES: u64 = 1 << 20;
+
+/// The space that a new file may need beyond its length, for partial blocks and metadata.
+const FILE_OVERHEAD_BYTES: u64 = 64 << 10;
 
 /// Applies the verdict and, if the control file names the role primary, begins a new epoch.
 ///
@@ -192,7 +195,7 @@ fn recover_log<S: Storage>(
     // The steps that need space come first, so that a full disk leaves the log unchanged.
     let mut spares = leftovers::clean_up(storage, Some(params.segment_bytes), notes)?;
     let epoch_number = (control.role == Role::Primary).then(|| next_epoch(&control, report));
-    let reserved = match epoch_number {
+    let mut reserved = match epoch_number {
         Some(_) => reserve_epoch_start(storage, writer.position, params.segment_bytes, &mut spares)?,
         None => None,
     };
@@ -206,7 +209,7 @@ fn recover_log<S: Storage>(
             predecessor: None,
         };
         let save = || cut::save_tail(storage, &header, tail, end.offset, params.now);
-        let copy = retry_freeing_spares(storage, &mut spares, save)?;
+        let copy = retry_freeing_spares(storage, &mut spares, reserved.as_mut(), save)?;
         notes.push(format!(
             "truncated the log at lsn {lsn}; the removed bytes are in wal/{copy}"
         ));
@@ -277,17 +280,37 @@ fn writer_position(report: &LogReport, end: &LogEnd) -> WriterPosition {
 }
 
 /// Runs `step`. While the disk is full, removes one spare and retries: a start without spares can still serve reads.
+/// The last retry takes the space from the end of `reserved`, the spare for EpochStart.
 fn retry_freeing_spares<S: Storage, T>(
     storage: &S,
     spares: &mut Vec<Spare>,
+    mut reserved: Option<&mut Spare>,
     step: impl Fn() -> Result<T, OpenError>,
 ) -> Result<T, OpenError> {
     loop {
         let result = step();
-        let disk_full = matches!(result, Err(OpenError::NoSpace { .. }));
-        match spares.pop_if(|_| disk_full) {
-            Some(spare) if storage.remove(Dir::Wal, &spare_name(spare.number)).is_ok() => {}
-            _ => return result,
+        let Err(OpenError::NoSpace { bytes, .. }) = result else {
+            return result;
+        };
+        let needed = bytes.next_multiple_of(FILE_OVERHEAD_BYTES) + FILE_OVERHEAD_BYTES;
+        if let Some(spare) = spares.pop() {
+            if storage.remove(Dir::Wal, &spare_name(spare.number)).is_err() {
+                return result;
+            }
+        } else if let Some(spare) = reserved.take_if(|spare| needed <= spare.bytes / 2) {
+            shorten(storage, spare, needed)?;
+        } else {
+            return result;
         }
     }
+}
+
+fn shorten<S: Storage>(storage: &S, spare: &mut Spare, by_bytes: u64) -> Result<(), OpenError> {
+    let name = spare_name(spare.number);
+    spare.bytes -= by_bytes;
+    let file = storage
+        .open_write(Dir::Wal, &name)
+        .and_then(|file| file.set_len(spare.bytes).map(|()| file))
+        .map_err(|error| OpenError::io(format!("shortening wal/{name}"), error))?;
+    Ok(sync_file(storage, &file, Dir::Wal, &name)?)
 }

@@ -9,7 +9,7 @@ use crate::error::WriteError;
 use crate::storage::durable::{sync_directory, sync_file, widen, write_all_at, zero_fill};
 use crate::storage::{Dir, Storage, StorageFile};
 
-/// The name of a segment until its header is synced. A start removes this file.
+/// The name of a segment until its header is synced. A start removes this file or reuses it as a spare.
 pub const NEW_SEGMENT_TEMPORARY: &str = "new.tmp";
 
 /// Durably creates a zero-filled segment of length `bytes` without using a spare. Used for the first segment of a log.

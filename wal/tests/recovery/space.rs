@@ -113,6 +113,46 @@ fn a_start_on_a_full_disk_reuses_its_spares() {
     }
 }
 
+/// EpochStart rotates into the only spare. Another program would take the space of any removed file.
+#[test]
+fn a_crash_at_any_step_of_a_rotation_keeps_the_spare() {
+    let disk = full_log(0);
+    disk.put(
+        Dir::Wal,
+        "spare-7",
+        &vec![0xA5; usize::try_from(crate::node::SEGMENT_BYTES).unwrap()],
+    );
+    let (image, end) = (
+        disk.image(),
+        verify_disk(&disk, &mut Recovered::default()).end_lsn,
+    );
+    let mut interrupted = 0;
+    for (step, loses_power) in (0..).flat_map(|step| [(step, false), (step, true)]) {
+        let disk = SimDisk::from_image(&image);
+        disk.crash_after(step);
+        if open_disk(&disk).is_ok() {
+            break;
+        }
+        if loses_power {
+            disk.power_loss_seeded(step);
+        } else {
+            disk.kill();
+        }
+        interrupted += usize::from(disk.bytes(Dir::Wal, "new.tmp").is_some());
+        disk.start_trace();
+        open_disk(&disk).unwrap();
+        let trace = disk.trace();
+        assert!(
+            !trace.iter().any(|line| line.starts_with("create wal/spare")),
+            "{trace:?}"
+        );
+        disk.power_loss(&mut |_| 0);
+        let report = verify_disk(&disk, &mut Recovered::default());
+        assert!(report.row == Row::B && report.end_lsn > end, "step {step}");
+    }
+    assert!(interrupted > 0);
+}
+
 #[test]
 fn a_start_gives_up_the_completion_spare_last() {
     let disk = full_log(100);
