@@ -23,8 +23,8 @@ pub trait Log {
     /// reservation replaces the rest of the previous one.
     fn reserve(&mut self, record_bytes: u64) -> Reservation;
 
-    /// Like [`Log::reserve`], but may use the space that the log keeps for COMPLETE and ABORT. An EpochStart and a
-    /// replica's records may use it too, because no completion can commit without them.
+    /// Like [`Log::reserve`], but may use the space that the log keeps for COMPLETE and ABORT. An EpochStart, a
+    /// replica's records and the Clock record that ends a hold may use it too, because completions depend on them.
     fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {
         self.reserve(record_bytes)
     }

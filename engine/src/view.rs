@@ -34,17 +34,21 @@ pub(crate) struct Dependency {
     pub(crate) lsn: Lsn,
     /// The reply reveals an expiry or the end of a hold after the log time. A record must advance the log time.
     pub(crate) needs_clock: bool,
+    /// That record ends a hold. It may use the space for completions, because each hold needs at most one.
+    pub(crate) ends_hold: bool,
 }
 
 impl Dependency {
     pub(crate) const NONE: Dependency = Dependency {
         lsn: Lsn::ZERO,
         needs_clock: false,
+        ends_hold: false,
     };
 
     pub(crate) fn merge(&mut self, other: Dependency) {
         self.lsn = self.lsn.max(other.lsn);
         self.needs_clock |= other.needs_clock;
+        self.ends_hold |= other.ends_hold;
     }
 }
 
@@ -218,9 +222,15 @@ impl<'k> View<'k> {
         true
     }
 
+    /// Makes the reply wait for a record that proves the end of a hold at `time_ms`.
+    pub(crate) fn depend_on_hold_end(&mut self, time_ms: u64) {
+        self.depend_on_time(time_ms);
+        self.dependency.ends_hold |= time_ms > self.state.barrier.log_time().get();
+    }
+
     /// Makes the reply wait for a record at or after `time_ms`, which must have passed. Without that record, a restart
     /// with an earlier wall clock could take the reply back.
-    pub(crate) fn depend_on_time(&mut self, time_ms: u64) {
+    fn depend_on_time(&mut self, time_ms: u64) {
         if time_ms <= self.state.barrier.log_time().get() {
             self.depend_on(self.state.barrier.of_time(time_ms));
         } else {

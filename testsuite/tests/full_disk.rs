@@ -8,6 +8,7 @@ use std::io::Write;
 use std::path::Path;
 
 use idem_protocol::resp::value::Value;
+use idem_testsuite::files;
 use idem_testsuite::ledger::{Ledger, StepError};
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions};
@@ -70,7 +71,7 @@ impl Fixture {
     }
 
     fn files(&self) -> std::collections::BTreeMap<std::path::PathBuf, Vec<u8>> {
-        let mut files = idem_testsuite::files::tree(&self.disk.host_path());
+        let mut files = files::tree(&self.disk.host_path());
         files.retain(|path, _| path.file_name() != Some(Path::new("filler").as_os_str()));
         files
     }
@@ -102,6 +103,18 @@ fn acquire(client: &mut Client, count: usize) {
     for key in 0..count {
         let reply = client.ask(&format!("IDEM {key} BEGIN f o 3600000"));
         assert_eq!(reply, Value::Array(vec![Value::Bulk(b"acquired".to_vec())]));
+    }
+}
+
+/// Uses all log space but the completion spare.
+fn set_until_refused(client: &mut Client) {
+    for value in [vec![b'v'; LARGE], vec![b'v'; 1000], vec![]] {
+        while client
+            .call(&[b"SET", b"k", &value])
+            .expect("the server replies")
+            .as_error()
+            .is_none()
+        {}
     }
 }
 
@@ -141,9 +154,7 @@ fn acquired_operations_complete_on_a_full_disk() {
         acquire(&mut client, 100);
         fixture.wait_for_log_bytes(log_bytes);
         fixture.fill();
-        for value in [vec![b'v'; LARGE], vec![b'v'; 1000], vec![]] {
-            while client.call(&[b"SET", b"k", &value]).unwrap().as_error().is_none() {}
-        }
+        set_until_refused(&mut client);
         for (key, result_bytes) in [10, 10, 4 << 20].into_iter().enumerate() {
             if key == 1 {
                 server.stop();
@@ -174,6 +185,57 @@ fn acquired_operations_complete_on_a_full_disk() {
         });
         server.stop();
     }
+}
+
+#[test]
+fn holds_end_on_a_full_disk() {
+    let Some(fixture) = Fixture::new("full-hold", 12 * MIB) else {
+        return;
+    };
+    let server = fixture.start();
+    let mut client = server.client();
+    acquire(&mut client, 1);
+    fixture.wait_for_log_bytes(8 * MIB);
+    fixture.fill();
+    let begins = [
+        "IDEM 1 BEGIN f o 3600000 HOLD 1000",
+        "IDEM 2 BEGIN f o 3600000 HOLD 1500",
+    ];
+    exec(&mut client, &begins);
+    // This result fits only the completion spare.
+    assert_eq!(complete(&mut client, 0, 1 << 20), Value::Int(1));
+    assert_refused(&client.ask("SET k v"));
+    let is_abandoned = |reply: &Value| matches!(reply, Value::Array(items) if items[0] == Value::Bulk(b"abandoned".to_vec()));
+    wait_until("the first hold ends", || is_abandoned(&client.ask(begins[0])));
+    wait_until(
+        "a transaction sees the second hold end",
+        || matches!(exec(&mut client, &begins[1..]), Value::Array(replies) if is_abandoned(&replies[0])),
+    );
+    server.stop();
+}
+
+/// Both EpochStart and the cut file need space from the completion spare.
+#[test]
+fn a_start_truncates_the_tail_of_a_full_segment_on_a_full_disk() {
+    let Some(fixture) = Fixture::new("full-torn", 12 * MIB) else {
+        return;
+    };
+    let server = fixture.start();
+    acquire(&mut server.client(), 1);
+    fixture.wait_for_log_bytes(8 * MIB);
+    fixture.fill();
+    set_until_refused(&mut server.client());
+    server.sigkill();
+    drop(server);
+    let newest = files::segments(&fixture.disk.host_path().join("data"))
+        .pop()
+        .unwrap();
+    files::overwrite(&newest, MIB - 4, b"torn");
+    let server = fixture.start();
+    assert!(server.stderr().contains("truncated the log"));
+    assert_eq!(complete(&mut server.client(), 0, 4 << 20), Value::Int(1));
+    server.stop();
+    fixture.start().stop();
 }
 
 #[test]

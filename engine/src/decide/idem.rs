@@ -63,7 +63,7 @@ fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
                 && let Some(record) = live
                 && let Some(since_ms) = transition::abandoned_since(record, now_ms)
             {
-                view.depend_on_time(since_ms);
+                view.depend_on_hold_end(since_ms);
                 let since = call.scratch.digits(since_ms.cast_signed());
                 Decision::reply(Reply::Bulks(smallvec![
                     b"abandoned".as_slice(),

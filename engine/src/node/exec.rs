@@ -112,6 +112,7 @@ impl Node {
             } else {
                 // Any read may find an expired key. Only a transaction that writes starts its own commit group.
                 let may_need_clock = attempt.now > self.barrier.log_time();
+                let is_completion = is_completion || (bound.bytes == 0 && view.dependency().ends_hold);
                 reserve(log, bound.bytes, may_need_clock, bound.bytes == 0, is_completion)?;
                 return Ok(self.run_transaction(session, request, attempt.now, log, host, out));
             }

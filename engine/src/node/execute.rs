@@ -149,7 +149,7 @@ impl Node {
             bytes,
             dependency.needs_clock,
             group::eligible(session, request.route.spec),
-            request.is_completion(),
+            request.is_completion() || dependency.ends_hold,
         )?;
 
         // The reply borrows from the keyspace, so it is encoded before the record is applied.
