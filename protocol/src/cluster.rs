@@ -82,6 +82,8 @@ pub struct NodeStatus {
     pub is_primary: bool,
     /// Its disk is neither stalled nor full.
     pub is_healthy: bool,
+    /// It cannot allocate a spare, so it is using up its remaining log space.
+    pub lacks_space: bool,
     /// The node has led or caught up since its start, so its clock and its log come from the cluster.
     pub is_established: bool,
     /// The number of the last epoch in its log.

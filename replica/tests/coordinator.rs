@@ -124,6 +124,7 @@ impl Node {
             version: 1,
             is_primary: false,
             is_healthy: true,
+            lacks_space: false,
             is_established: self.coordinator.status().is_established,
             log_epoch: 1,
             durable: Lsn::new(end),

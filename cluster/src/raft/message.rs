@@ -119,6 +119,9 @@ pub(super) struct Status {
     pub version: u64,
     pub is_primary: bool,
     is_healthy: bool,
+    /// Older nodes do not send this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    lacks_space: bool,
     is_established: bool,
     log_epoch: u64,
     durable: u64,
@@ -130,6 +133,7 @@ impl From<NodeStatus> for Status {
             version: status.version,
             is_primary: status.is_primary,
             is_healthy: status.is_healthy,
+            lacks_space: status.lacks_space,
             is_established: status.is_established,
             log_epoch: status.log_epoch,
             durable: status.durable.get(),
@@ -143,6 +147,7 @@ impl From<Status> for NodeStatus {
             version: status.version,
             is_primary: status.is_primary,
             is_healthy: status.is_healthy,
+            lacks_space: status.lacks_space,
             is_established: status.is_established,
             log_epoch: status.log_epoch,
             durable: Lsn::new(status.durable),

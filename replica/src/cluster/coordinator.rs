@@ -128,6 +128,7 @@ impl Coordinator {
             version: self.rules.register().version,
             is_primary: self.rules.is_primary(),
             is_healthy: !self.log.is_full && self.now - self.disk_progress_at < self.timeouts.member,
+            lacks_space: self.log.lacks_space,
             is_established: self.is_established,
             log_epoch: self.log.epoch,
             durable: self.log.synced,
@@ -192,6 +193,19 @@ impl Coordinator {
         self.supervisor
             .as_ref()
             .map(|supervisor| supervisor.service(&self.rules))
+    }
+
+    /// Whether this primary cannot commit without a member that lacks space. It must then append only completions.
+    pub fn members_lack_space(&self) -> bool {
+        let lacks_space = |node: &NodeId| {
+            self.status_of(*node)
+                .is_some_and(|(status, age)| status.lacks_space && age < self.timeouts.failover)
+        };
+        self.supervisor.as_ref().is_some_and(|supervisor| {
+            let members = || supervisor.members_in_reach(&self.rules);
+            let lacking = members().filter(lacks_space).count();
+            lacking > 0 && members().count() - lacking < self.rules.minimum()
+        })
     }
 
     /// Begins to move the primary to `target`, or to the most current member, and returns that node. The switchover has

@@ -26,4 +26,6 @@ pub struct LogState {
     pub synced: Lsn,
     /// The disk has no room for further records.
     pub is_full: bool,
+    /// The disk has no room for another spare. This comes before `is_full`.
+    pub lacks_space: bool,
 }

@@ -170,7 +170,7 @@ impl Supervisor {
             && self.probes.get(&node).is_none_or(|probe| !probe.is_disconnected)
     }
 
-    fn members_in_reach(&self, rules: &Rules) -> impl Iterator<Item = NodeId> {
+    pub(super) fn members_in_reach(&self, rules: &Rules) -> impl Iterator<Item = NodeId> {
         rules
             .register()
             .members

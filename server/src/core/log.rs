@@ -29,6 +29,8 @@ pub struct ShardLog {
     pub space: Space,
     /// Groups that were closed early and are not submitted yet.
     pub closed: Vec<Group>,
+    /// This primary depends on a member whose disk is full. That member's remaining space is kept for completions.
+    pub members_lack_space: bool,
 }
 
 impl ShardLog {
@@ -46,6 +48,12 @@ impl ShardLog {
     pub fn is_disk_full(&self) -> bool {
         self.space
             .has_failed_up_to(self.batch.segment_bytes_for(0).max(COMPLETION_BYTES))
+    }
+
+    /// Whether a used spare cannot be replaced. The log may still have room for many records.
+    pub fn lacks_space(&self) -> bool {
+        self.wants_spare()
+            .is_some_and(|bytes| self.space.has_failed_up_to(bytes))
     }
 
     /// Whether the last reservation leaves enough space for completions.
@@ -82,6 +90,9 @@ impl ShardLog {
 
 impl Log for ShardLog {
     fn reserve(&mut self, record_bytes: u64) -> Reservation {
+        if self.members_lack_space {
+            return Reservation::NoSpace;
+        }
         match self.reserve_anywhere(record_bytes) {
             Reservation::Granted if !self.has_headroom() => match self.batch.wants_completion_spare() {
                 Some(bytes) => self.space.need(bytes),

@@ -138,6 +138,7 @@ impl Core {
                 batch: parts.batch,
                 space: Space::default(),
                 closed: Vec::new(),
+                members_lack_space: false,
             },
             clock: parts.clock,
             commit: parts.commit,

@@ -120,6 +120,44 @@ fn a_member_with_a_full_disk_is_removed_and_returns() {
 }
 
 #[test]
+fn full_disks_on_both_members_refuse_begin_before_complete() {
+    let mut nodes = Cluster::nodes(&patient());
+    let mut disks = Vec::new();
+    for node in &mut nodes[1..] {
+        let disk = match SmallDisk::mount(node.dir.path(), 24 << 20) {
+            Ok(disk) => disk,
+            Err(reason) => return not_permitted("cluster-full-members", &reason),
+        };
+        node.options = node.options.clone().through(disk.enter());
+        disks.push(disk);
+    }
+    let cluster = Cluster::of(nodes).start();
+    switch_to(&cluster, 0);
+    assert_eq!(cluster[0].ask("IDEM a BEGIN f o 600000"), "[acquired]");
+    for disk in &disks {
+        wait_until("the spares exist", || {
+            disk.host_path().join("data/wal/spare-2").exists()
+        });
+        fs::write(disk.host_path().join("filler"), vec![0; 24 << 20]).unwrap_err();
+    }
+    // The second value makes each member take a spare that it cannot replace.
+    let mut client = cluster[0].client();
+    for _ in 0..2 {
+        client.call(&[b"SET", b"k", &vec![0; 600_000]]).unwrap();
+    }
+    wait_until("the primary refuses writes", || {
+        cluster[0].ask("SET k v").starts_with("-MISCONF")
+    });
+    assert!(cluster[0].ask("IDEM b BEGIN f o 1000").starts_with("-MISCONF"));
+    let reply = client.call(&[b"IDEM", b"a", b"COMPLETE", b"f", b"o", &vec![0; 4 << 20]]);
+    assert_eq!(reply.unwrap().as_int(), Some(1));
+    fs::remove_file(disks[0].host_path().join("filler")).unwrap();
+    wait_until("one member with space is enough", || {
+        cluster[0].ask("IDEM b BEGIN f o 1000") == "[acquired]"
+    });
+}
+
+#[test]
 fn a_node_with_a_full_disk_waits_for_space_to_truncate_its_tail() {
     let mut nodes = Cluster::nodes(&patient());
     let disk = match SmallDisk::mount(nodes[0].dir.path(), 24 << 20) {

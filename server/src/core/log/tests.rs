@@ -25,6 +25,7 @@ fn log(segment: u64, free: u64, spares: &[u64]) -> ShardLog {
         batch: Batch::new(position, GROUP_BYTES_MAX),
         space: Space::default(),
         closed: Vec::new(),
+        members_lack_space: false,
     };
     log.batch.set_segment_bytes(segment * MIB);
     spares.iter().for_each(|size| add_spare(&mut log, size * MIB));

@@ -169,6 +169,7 @@ impl Core {
             written: self.node.written(),
             synced: self.node.synced(),
             is_full: self.is_disk_full(),
+            lacks_space: self.log.lacks_space(),
         };
         let (timeouts, is_closing) = (timeouts(self.config.options()), self.is_closing());
         let cluster = self.cluster();
@@ -191,6 +192,7 @@ impl Core {
             self.advance_links();
         }
         self.update_service();
+        self.update_member_space();
         self.check_changes(now);
         self.announce_primary();
     }
@@ -263,6 +265,20 @@ impl Core {
         self.drop_stranded_clients(new);
         if old == Some(Service::Paused) {
             self.clients.resume();
+        }
+    }
+
+    fn update_member_space(&mut self) {
+        let lack_space = self.cluster().coordinator.members_lack_space();
+        match (
+            std::mem::replace(&mut self.log.members_lack_space, lack_space),
+            lack_space,
+        ) {
+            (false, true) => tracing::error!(
+                "too few members have free disk space; writes other than COMPLETE and ABORT get MISCONF"
+            ),
+            (true, false) => tracing::info!("the members' disk space no longer limits writes"),
+            _ => {}
         }
     }
 

@@ -106,6 +106,7 @@ impl Process {
             written: self.engine.written(),
             synced: self.engine.synced(),
             is_full: false,
+            lacks_space: false,
         };
         if let Some(proposal) = self.coordinator.tick(env.boot_time() - self.started, log) {
             self.proposal = Some(proposal);
