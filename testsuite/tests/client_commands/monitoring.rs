@@ -158,7 +158,10 @@ fn info_has_the_same_order_as_in_redis() {
                 .iter()
                 .filter(|field| fields.contains(field))
                 .collect();
-            assert_eq!(mine, expected, "{command}: {name}");
+            // Redis lists commands in the order of a randomly seeded hash table.
+            if name != "Commandstats" {
+                assert_eq!(mine, expected, "{command}: {name}");
+            }
             assert!(
                 !mine.is_empty(),
                 "{command}: section {name} has no field in common with Redis"
