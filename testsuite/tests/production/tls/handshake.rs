@@ -194,14 +194,23 @@ fn the_wrong_port_gives_one_line_and_a_flood_is_summarized() {
 }
 
 #[test]
-fn a_silent_handshake_counts_toward_maxclients_until_its_timeout() {
+fn a_silent_handshake_is_displaced_at_maxclients_or_times_out() {
     let setup = Setup::new();
     let server = setup.start(&[("maxclients", "2")]);
     let (mut operator, address) = (setup.connect(&server), tls_address(&server));
     let mut silent = TcpStream::connect(address).unwrap();
+    let mut second = setup.connect(&server);
+    second.ask("PING");
+    assert_eq!(silent.read(&mut [0]).unwrap(), 0);
     wait_until("the refusal arrives over TLS", || {
         ping(address, Some(&setup.client.tls())).contains("max number of clients reached")
     });
+    drop(second);
+    wait_until("the second client is gone", || {
+        operator.info("connected_clients") == 1
+    });
+
+    let mut silent = TcpStream::connect(address).unwrap();
     logged(&server, "TLS handshake failed: the client did not finish", 1);
     assert_eq!(silent.read(&mut [0]).unwrap(), 0);
 
