@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::certificates::Tls;
-use crate::session::{Direct, Session};
+use crate::session::Session;
 use crate::stream::Stream;
 
 /// The largest TLS record. A session can hold one that is incomplete.
@@ -102,11 +102,6 @@ impl AsyncStream {
     /// Whether the stream is encrypted.
     pub fn is_tls(&self) -> bool {
         matches!(self.0, Kind::Tls(..))
-    }
-
-    /// Disables Nagle's algorithm on a TCP socket.
-    pub fn set_nodelay(&self) -> io::Result<()> {
-        self.tcp().map_or(Ok(()), |socket| socket.set_nodelay(true))
     }
 
     /// The bytes in the TLS session's queues, without an incomplete record.
@@ -265,5 +260,22 @@ fn to_poll<T>(result: io::Result<T>) -> Poll<io::Result<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
         result => Poll::Ready(result),
+    }
+}
+
+/// Writes to a socket without asking a runtime whether it is writable.
+struct Direct<'a>(BorrowedFd<'a>);
+
+impl Write for Direct<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        Ok(rustix::io::write(self.0, bytes)?)
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        Ok(rustix::io::writev(self.0, slices)?)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }

@@ -1,7 +1,6 @@
 //! One TLS session, separate from its socket. A method returns `WouldBlock` only if the socket has just done so.
 
-use std::io::{self, BufRead, ErrorKind, IoSlice, Read, Write};
-use std::os::fd::BorrowedFd;
+use std::io::{self, BufRead, ErrorKind, Read, Write};
 
 use rustls::Connection;
 
@@ -113,6 +112,7 @@ impl Session {
     }
 
     /// Sends `close_notify`, unless a write is incomplete.
+    #[cfg(feature = "tokio")]
     pub(crate) fn close(&mut self, socket: &mut impl Write) -> io::Result<()> {
         if !self.is_closed && self.unreported_bytes == 0 && !self.connection.is_handshaking() {
             self.connection.send_close_notify();
@@ -161,22 +161,5 @@ impl Session {
             Connection::Client(_) => "server",
             Connection::Server(_) => "client",
         }
-    }
-}
-
-/// Writes to a socket without asking a runtime whether it is writable.
-pub(crate) struct Direct<'a>(pub(crate) BorrowedFd<'a>);
-
-impl Write for Direct<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(rustix::io::write(self.0, bytes)?)
-    }
-
-    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        Ok(rustix::io::writev(self.0, slices)?)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

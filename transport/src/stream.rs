@@ -10,7 +10,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 use crate::certificates::Tls;
-use crate::session::{Direct, Session};
+use crate::session::Session;
 
 /// A TCP connection with or without TLS. It blocks if its socket does.
 #[derive(Debug)]
@@ -96,13 +96,6 @@ impl Stream {
             None => Ok(rustix::io::read(&self.socket, spare_capacity(buffer))?),
             Some(session) => session.read(&mut self.socket, room, |bytes| buffer.extend_from_slice(bytes)),
         }
-    }
-
-    /// Sends `close_notify` if the stream has TLS. The stream can still be read.
-    pub fn notify_close(&mut self) -> io::Result<()> {
-        self.session
-            .as_mut()
-            .map_or(Ok(()), |session| session.close(&mut Direct(self.socket.as_fd())))
     }
 }
 
