@@ -19,6 +19,20 @@ pub(crate) fn workspace() -> PathBuf {
         .to_owned()
 }
 
+/// A command without the variables of `cargo run`. ring's build script watches them, so they would cause a rebuild.
+pub(crate) fn build_command(program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os() {
+        if name
+            .to_str()
+            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+        {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
 /// Builds `packages` with the cargo `flags` and returns the paths of the executables `names`.
 pub(crate) fn build<const N: usize>(
     flags: &[&str],
@@ -26,7 +40,7 @@ pub(crate) fn build<const N: usize>(
     names: [&str; N],
 ) -> Result<[PathBuf; N], Failure> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
-    let output = Command::new(cargo)
+    let output = build_command(cargo)
         .current_dir(workspace())
         .args(["build", "--bins"])
         .args(flags)

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use clap::ValueEnum;
 
-use crate::binaries::workspace;
+use crate::binaries::{build_command, workspace};
 use crate::failure::Failure;
 use crate::package;
 
@@ -48,7 +48,7 @@ pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
 }
 
 fn run_script(script: &str, configure: impl FnOnce(&mut Command) -> &mut Command) -> Result<(), Failure> {
-    let status = configure(Command::new(workspace().join(script)).current_dir(workspace())).status();
+    let status = configure(build_command(workspace().join(script)).current_dir(workspace())).status();
     let status = status.map_err(Failure::io(format!("starting {script}")))?;
     if status.success() {
         Ok(())

@@ -112,6 +112,15 @@ fn profile() -> &'static str {
 
 fn cargo_build(cargo: &OsString) -> Command {
     let mut command = Command::new(cargo);
+    // ring's build script watches these variables. Inheriting them would rebuild ring and the server on every run.
+    for (name, _) in std::env::vars_os() {
+        if name
+            .to_str()
+            .is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_"))
+        {
+            command.env_remove(name);
+        }
+    }
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .expect("this crate is in the workspace");
