@@ -48,9 +48,15 @@ impl Connection {
         let before = self.input.bytes().len();
         self.read().await?;
         let count = self.input.bytes().len() - before;
-        // An empty read means that the count was too high, as it is with TLS.
-        self.arrived = Some(if count == 0 { 0 } else { left.saturating_sub(count) });
-        if self.slice.has_read_enough() {
+        // The runtime may not have polled the socket since the bytes arrived. It does so during a yield.
+        let retries = count == 0 && self.socket.stream.arrived_bytes()? > 0;
+        // The count can be too high, as it is with TLS. Each retry uses up one byte, so that the retries end.
+        self.arrived = Some(if count > 0 || retries {
+            left.saturating_sub(count.max(1))
+        } else {
+            0
+        });
+        if retries || self.slice.has_read_enough() {
             self.yield_now().await;
         }
         Ok(())
