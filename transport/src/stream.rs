@@ -77,11 +77,6 @@ impl Stream {
         &self.socket
     }
 
-    /// Whether the stream is encrypted.
-    pub fn is_tls(&self) -> bool {
-        self.session.is_some()
-    }
-
     /// Whether a read succeeds without the socket. The caller must check this before it polls for input.
     pub fn has_buffered_input(&self) -> bool {
         self.session
