@@ -76,7 +76,9 @@ fn static_archive(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, 
     let files = [
         "LICENSE-APACHE",
         "LICENSE-MIT",
+        "docs",
         "packaging/examples",
+        "packaging/monitoring",
         "packaging/systemd",
     ];
     stdout_of(Command::new("cp").arg("-r").args(files).arg(&dir))?;
