@@ -35,7 +35,8 @@ the primary cannot continue DIR's log. Every walctl command reads DIR, and idemd
 
 Examples:
   walctl fetch 10.0.0.1:6379 --into /backup/idemd
-  walctl fetch idem-1:6380 --into /backup/idemd --user replica --password-file replica.pass --tls --cacert ca.crt";
+  walctl fetch idem-1:6380 --into /backup/idemd --user replica --password-file replica.pass \\
+      --tls --cacert ca.crt --cert backup.crt --key backup.key";
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
