@@ -41,6 +41,8 @@ pub(crate) fn run() -> Result<(), Failure> {
     let target = target.ancestors().nth(2).expect("xtask is in target/debug");
     let flags = [
         "--no-default-features",
+        // No other build shares this variant of the server, and optimizing it takes longer than the demo.
+        "--config=profile.dev.package.idem-server.opt-level=0",
         &format!("--target-dir={}", target.join("demo").display()),
         &format!(
             "--config=build.build-dir={}",
