@@ -11,6 +11,8 @@ use idem_protocol::lsn::Lsn;
 use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
 use idem_transport::AsyncStream;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::connection_limits::Socket;
@@ -55,6 +57,24 @@ fn send_with(
         }
     }
     Ok(sent)
+}
+
+/// Whether the kernel holds bytes that it has not transmitted. Call it only after the last reply: it slows down writes.
+pub fn has_untransmitted(stream: &AsyncStream) -> bool {
+    // With this option, a socket is writable only without such bytes. The direct query, an ioctl, needs `unsafe`.
+    stream.tcp().is_some()
+        && SockRef::from(stream).set_tcp_notsent_lowat(1).is_ok()
+        && !has_event(stream, PollFlags::OUT)
+}
+
+/// Whether the client has closed its sending side or reset the connection, even behind unread input.
+pub fn has_hung_up(stream: &AsyncStream) -> bool {
+    has_event(stream, PollFlags::RDHUP)
+}
+
+/// Asks the kernel without waiting. A broken connection has every event.
+fn has_event(stream: &AsyncStream, event: PollFlags) -> bool {
+    poll(&mut [PollFd::new(stream, event)], Some(&Timespec::default())) == Ok(1)
 }
 
 /// Appends a reply that reveals no data. It still waits for earlier replies.

@@ -401,3 +401,18 @@ fn shutdown_in_the_middle_of_a_pipeline_answers_every_executed_command() {
         server.connect().check("DECR n", &format!(":{answered}\r\n"));
     }
 }
+
+#[test]
+fn a_late_command_during_shutdown_does_not_drop_the_replies_in_the_kernel() {
+    let (_dir, mut server) = server(&[]);
+    let (mut client, mut idle) = (server.connect(), server.connect());
+    idle.check("SUBSCRIBE c", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
+    client.send(&[increments(5), "PUBLISH c m\r\n".into()].concat());
+    idle.expect(b"*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$1\r\nm\r\n");
+    server.signal(Signal::TERM);
+    assert_eq!(answered_increments(idle), 0);
+    client.send(b"PING\r\n");
+    // The reply to PUBLISH is an integer too.
+    assert_eq!(answered_increments(client), 6);
+    server.wait().check(0, &["the log is clean"]);
+}

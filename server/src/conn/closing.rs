@@ -9,18 +9,41 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::timeout;
 
 use super::Connection;
 use super::execute::Stopped;
+use crate::client::DropReason;
+use crate::socket;
 
 /// During shutdown, a client that is silent for this long has written its whole pipeline.
 const QUIET: Duration = Duration::from_secs(1);
 
+/// During shutdown, a connection checks the kernel's send buffer at this interval.
+const TRANSMIT_CHECK_EVERY: Duration = Duration::from_millis(20);
+
+/// A connection that cannot read checks for a disconnect at this interval.
+const HANG_UP_CHECK_EVERY: Duration = Duration::from_secs(1);
+
 impl Connection {
+    /// Whether the connection may wait forever, while a full query buffer keeps it from reading up to the end of input.
+    fn waits_without_reading(&self) -> bool {
+        self.input.bytes().len() >= self.limits.query_bytes && (self.paused || !self.replica_waits.is_empty())
+    }
+
+    /// Whether a waiting client has closed its sending side.
+    pub(super) fn has_left(&self) -> bool {
+        self.eof || (self.waits_without_reading() && socket::has_hung_up(&self.socket.stream))
+    }
+
+    /// The latest time for the next [`Connection::has_left`].
+    pub(super) fn hang_up_deadline(&self) -> Option<Instant> {
+        self.waits_without_reading().then(|| Instant::now() + HANG_UP_CHECK_EVERY)
+    }
+
     /// Whether the connection accepts no further input.
     pub(super) fn ends(&self) -> bool {
         let stops = self.shard.is_stopping() && self.arrived == Some(0);
@@ -82,6 +105,24 @@ impl Connection {
             Poll::Ready(Ok(()))
         })
         .await
+    }
+
+    /// During shutdown, waits until the kernel has transmitted all replies. After the close, one late command would drop
+    /// them. Returns the reason if the server drops the client first.
+    pub(super) async fn finish_transmitting(&mut self) -> io::Result<Option<DropReason>> {
+        while self.shard.is_stopping() && self.discards_input() && socket::has_untransmitted(&self.socket.stream) {
+            if let Some(reason) = self.client.dropped() {
+                return Ok(Some(reason));
+            }
+            if let Ok(ready) = timeout(TRANSMIT_CHECK_EVERY, self.ready()).await {
+                ready?;
+                self.discard().await?;
+            }
+            if self.slice.has_read_enough() {
+                self.yield_now().await;
+            }
+        }
+        Ok(None)
     }
 
     /// Whether shutdown must wait for the rest of this client's pipeline. An idle client causes no delay.

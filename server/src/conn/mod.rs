@@ -217,10 +217,10 @@ impl Connection {
                 }
                 Stopped::Backpressure if self.has_room() => continue,
                 Stopped::NeedsInput | Stopped::Closing if self.ends() && self.output.is_empty() => {
-                    return Ok(None);
+                    return Box::pin(self.finish_transmitting()).await;
                 }
                 // The client left during a pause, so its blocked command is discarded.
-                Stopped::Blocked if self.paused && self.eof && self.output.is_empty() => return Ok(None),
+                Stopped::Blocked if self.paused && self.has_left() && self.output.is_empty() => return Ok(None),
                 // Shutdown has more input to read, and no event would wake this task for it.
                 _ if self.has_input_in_flight() => continue,
                 _ => {}
@@ -228,7 +228,7 @@ impl Connection {
             if self.slice.has_read_enough() {
                 self.yield_now().await;
             }
-            let deadlines = [self.replica_waits.deadline(), self.backpressure.deadline()];
+            let deadlines = [self.replica_waits.deadline(), self.backpressure.deadline(), self.hang_up_deadline()];
             let ready = match deadlines.into_iter().flatten().min() {
                 None => self.ready().await,
                 // The box keeps the timer out of the memory of every other connection.
@@ -283,7 +283,7 @@ impl Connection {
             let core = &mut *self.shard.core.borrow_mut();
             self.replica_waits
                 .release(&core.state.replication, &mut self.output);
-            if self.eof {
+            if self.has_left() {
                 self.replica_waits.note_eof();
             }
             if self.replica_waits.has_failed(core.node.is_replica()) {

@@ -94,6 +94,26 @@ fn a_disconnect_during_a_pause_drops_the_paused_commands() {
     assert_eq!(operator.ask("EXISTS left killed"), Value::Int(0));
 }
 
+#[test]
+fn a_full_query_buffer_does_not_hide_the_disconnect_of_a_waiting_client() {
+    let dir = TestDir::new("client-full-leave", 1);
+    let options = options()
+        .option("client-query-buffer-limit", "1mb")
+        .option("proto-max-bulk-len", "64kb");
+    let server = Idemd::start(&dir.data(), &options);
+    let mut operator = server.client();
+    assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS} WRITE")), ok());
+    let leavers = ["WAIT 1 0", "SET k v"].map(|command| {
+        let mut leaver = server.client();
+        send(&mut leaver, command);
+        leaver.send_raw(&vec![b'\n'; 1 << 20]).unwrap();
+        leaver
+    });
+    wait_for_info(&mut operator, "connected_clients", 3);
+    drop(leavers);
+    wait_for_info(&mut operator, "connected_clients", 1);
+}
+
 /// A shutdown does not wait for the pause to end. The server answers the paused commands.
 #[test]
 fn a_shutdown_ends_a_pause() {
