@@ -147,6 +147,7 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         core.clients.remove(&connection.client);
         core.state.replication.waiters.remove(&id);
     }
+    connection.detach_shutdown();
     if connection.becomes_link
         && connection.output.is_empty()
         && let Some(user) = connection.client.login.user()

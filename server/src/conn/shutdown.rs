@@ -1,17 +1,20 @@
 //! The connection's part of `SHUTDOWN`: waits for the optional snapshot, and then asks the core loop to stop.
 
+use std::future::poll_fn;
 use std::rc::Rc;
 
 use super::Connection;
 use super::execute::Stopped;
-use crate::core::Core;
+use crate::core::{Core, Shard};
 use crate::shutdown::ShutdownOptions;
 
 impl Connection {
     pub(super) fn request_shutdown(&mut self, core: &mut Core, options: ShutdownOptions) -> Stopped {
         tracing::info!(id = self.client.id, address = %self.client.address, "a client sent SHUTDOWN");
         if !options.save {
-            return self.begin_shutdown(core, options);
+            begin(&self.shard, core, options);
+            self.closes_at_exit = true;
+            return Stopped::Closing;
         }
         core.state.shutdown.saving = true;
         core.snapshots.request(Some(Rc::clone(&self.client)));
@@ -23,20 +26,48 @@ impl Connection {
 
     /// Continues `SHUTDOWN SAVE` after its snapshot. Returns `Ok` if the server keeps running.
     pub(super) fn continue_shutdown(&mut self, options: ShutdownOptions, saved: bool) -> Result<(), Stopped> {
-        let shard = Rc::clone(&self.shard);
-        let core = &mut *shard.core.borrow_mut();
-        if std::mem::take(&mut core.state.shutdown.saving) && (saved || options.force) {
-            return Err(self.begin_shutdown(core, options));
+        if !begin_after_save(&self.shard, options, saved) {
+            return Ok(());
         }
-        tracing::warn!("SHUTDOWN SAVE is cancelled: the snapshot failed, or a client sent SHUTDOWN ABORT");
-        Ok(())
+        self.closes_at_exit = true;
+        Err(Stopped::Closing)
     }
 
-    fn begin_shutdown(&mut self, core: &mut Core, options: ShutdownOptions) -> Stopped {
-        core.state.shutdown.begun = true;
-        core.state.shutdown.now |= options.now;
-        self.shard.wake_core.notify_one();
-        self.closes_at_exit = true;
-        Stopped::Closing
+    /// Lets a pending `SHUTDOWN SAVE` continue after its connection has ended.
+    pub(super) fn detach_shutdown(&mut self) {
+        let Some(options) = self.shutdown_after_save.take() else {
+            return;
+        };
+        // The task must not keep the keyspace alive across a restart inside the process.
+        let (shard, client) = (Rc::downgrade(&self.shard), Rc::clone(&self.client));
+        tokio::task::spawn_local(async move {
+            let result = loop {
+                match client.take_deferred_result() {
+                    Some(result) => break result,
+                    None => poll_fn(|context| client.poll_woken(context)).await,
+                }
+            };
+            if let Some(shard) = shard.upgrade() {
+                begin_after_save(&shard, options, result.is_ok());
+            }
+        });
     }
+}
+
+/// Returns false if the shutdown is cancelled.
+fn begin_after_save(shard: &Shard, options: ShutdownOptions, saved: bool) -> bool {
+    let core = &mut *shard.core.borrow_mut();
+    let begins = std::mem::take(&mut core.state.shutdown.saving) && (saved || options.force);
+    if begins {
+        begin(shard, core, options);
+    } else {
+        tracing::warn!("SHUTDOWN SAVE is cancelled: the snapshot failed, or a client sent SHUTDOWN ABORT");
+    }
+    begins
+}
+
+fn begin(shard: &Shard, core: &mut Core, options: ShutdownOptions) {
+    core.state.shutdown.begun = true;
+    core.state.shutdown.now |= options.now;
+    shard.wake_core.notify_one();
 }

@@ -69,6 +69,21 @@ fn abort_cancels_a_shutdown_that_waits_for_its_snapshot() {
 }
 
 #[test]
+fn a_shutdown_that_waits_for_its_snapshot_outlives_its_connection() {
+    let node = Node::primary(options());
+    let mut clients = [node.client(), node.client()];
+    let id = clients[0].ask("CLIENT ID").as_int().unwrap();
+    assert_eq!(node.ask("CLIENT PAUSE 600000 WRITE"), "OK");
+    send(&mut clients[0], "DEL a; SHUTDOWN SAVE");
+    node.wait_for("blocked_clients", "1");
+    send(&mut clients[1], &format!("DEL a; CLIENT KILL ID {id}"));
+    node.wait_for("blocked_clients", "2");
+    assert_eq!(node.ask("CLIENT UNPAUSE"), "OK");
+    assert_eq!(receive(&mut clients[1], 2), ":0; :1");
+    assert_eq!(node.server().wait_exit(TIMEOUT).code(), Some(0));
+}
+
+#[test]
 fn a_cluster_continues_after_the_shutdown_of_its_primary() {
     let cluster = Cluster::three(&options());
     let old = cluster.wait_until_whole();
