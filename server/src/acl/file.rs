@@ -9,7 +9,7 @@ use crate::config::Options;
 use crate::config::file::{FILE_BYTES_MAX, read};
 use crate::config::rewrite::replace_file;
 
-/// Reads all users. The error names the file and its first invalid line.
+/// Reads all users, and warns about unprotected ones. The error names the file and its first invalid line.
 pub(crate) fn load(path: &Path, options: &Options) -> Result<Users, String> {
     let file = path.display();
     let text = read(path).map_err(|error| format!("{file}: {error}"))?;
@@ -29,7 +29,21 @@ pub(crate) fn load(path: &Path, options: &Options) -> Result<Users, String> {
     if let Some(user) = users.automatic() {
         check_protected_mode(&user, options).map_err(|error| format!("{file}: {error}"))?;
     }
+    warn_if_unprotected(&users);
     Ok(users)
+}
+
+fn warn_if_unprotected(users: &Users) {
+    if users.iter().any(|user| user.is_unprotected_default()) {
+        tracing::warn!(
+            "users-file: clients need no password to act as the user `default`; `user default off` prevents that"
+        );
+    }
+    let exposed = users.iter().filter(|user| user.has_placeholder_password());
+    let names = Vec::from_iter(exposed.map(|user| user.name())).join(", ");
+    if !names.is_empty() {
+        tracing::warn!("users-file: replace the published placeholder passwords of these users: {names:.512}");
+    }
 }
 
 fn parse_line(line: &str) -> Result<User, String> {

@@ -48,11 +48,6 @@ impl Acl {
         let mut acl = Acl::default();
         if let Some(path) = &options.users_file {
             acl.users = load(path, options).map_err(|error| format!("users-file: {error}"))?;
-            if acl.users.automatic().is_some() {
-                tracing::warn!(
-                    "users-file: clients need no password to act as the user `default`; `user default off` prevents that"
-                );
-            }
         } else {
             acl.users.set_default_password(options.requirepass.expose());
         }

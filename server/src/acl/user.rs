@@ -7,6 +7,7 @@ use super::command_set::CommandSet;
 use super::denials::{Denial, Reason};
 use super::passwords::{Digest, Passwords};
 use super::patterns::{Access, Patterns, SYNTAX_ERROR, word};
+use super::users::DEFAULT_USER;
 use crate::pubsub::Topic;
 
 const NAME_BYTES_MAX: usize = 256;
@@ -117,6 +118,16 @@ impl User {
     /// Whether a login succeeds with any password.
     pub(super) fn is_open(&self) -> bool {
         self.is_enabled && self.passwords.accepts_any
+    }
+
+    /// Whether this is `default`, and a login succeeds without a password or with the empty one.
+    pub(super) fn is_unprotected_default(&self) -> bool {
+        self.name == DEFAULT_USER && self.accepts(Digest::of(b""))
+    }
+
+    /// Whether the user has the password that the examples in the documentation give it.
+    pub(super) fn has_placeholder_password(&self) -> bool {
+        !self.is_open() && self.accepts(Digest::of(format!("CHANGE-{}", self.name).as_bytes()))
     }
 
     /// If true, [`User::check`] accepts every call.

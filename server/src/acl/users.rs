@@ -89,7 +89,7 @@ impl Users {
 
 /// Rejects a user that would open the server to other machines.
 pub(super) fn check_protected_mode(user: &User, options: &Options) -> Result<(), &'static str> {
-    if user.name() == DEFAULT_USER && user.is_open() && options.needs_password() {
+    if user.is_unprotected_default() && options.needs_password() {
         return Err(
             "The user 'default' would need no password, and other machines can reach this server (bind). Switch it off \
              with 'user default off', give it a password, or start with --protected-mode no",

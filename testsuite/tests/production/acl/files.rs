@@ -51,6 +51,7 @@ fn a_bad_file_stops_a_start_and_changes_no_user() {
         ("user a off", "Duplicate user 'a'"),
         ("user b (+get ~*)", "Selectors are not supported"),
         ("user default on nopass +ping", "--protected-mode no"),
+        ("user default on >hunter2 >", "--protected-mode no"),
         ("", "--protected-mode no"),
     ] {
         fs::write(users_file(&node), format!("user a on >hunter2\n{line}")).unwrap();
@@ -68,6 +69,7 @@ fn a_bad_file_stops_a_start_and_changes_no_user() {
         "ACL SETUSER default on nopass; ACL SETUSER app +get +nosuch; CONFIG SET requirepass x",
         "-ERR; -ERR; -ERR",
     );
+    check(&mut admin, "ACL SETUSER default on >", "-ERR");
     check(&mut admin, "CONFIG SET requirepass ''", "OK");
     assert_eq!(ask(&mut admin, "ACL LIST"), users);
 }
@@ -96,4 +98,16 @@ fn requirepass_protects_the_default_user_and_is_never_shown() {
         !shown.contains("hunter") && !node.server().stderr().contains("hunter"),
         "{shown}"
     );
+}
+
+#[test]
+fn a_start_and_a_load_warn_about_unprotected_users() {
+    let node = start(USERS);
+    let logged = |words: &str| wait_until(words, || node.server().stderr().contains(words));
+    logged("placeholder passwords of these users: admin, app");
+    assert!(!node.server().stderr().contains("need no password"));
+    fs::write(users_file(&node), "user admin on >secret +@all\nuser b on >CHANGE-b").unwrap();
+    check(&mut log_in(&node, "admin"), "ACL LOAD", "OK");
+    logged("need no password");
+    logged("placeholder passwords of these users: b");
 }
