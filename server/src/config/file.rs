@@ -15,7 +15,7 @@ use toml_edit::{Document, Item, Value};
 
 use super::error::ConfigError;
 use super::options::Options;
-use super::table::{Kind, OPTIONS, option};
+use super::table::option;
 
 /// Size limit of a configuration file. A file with every option needs under 1% of it.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -62,12 +62,11 @@ pub fn apply_text(name: &str, text: &str, options: &mut Options) -> Result<(), C
         // The parser's own diagram has several lines, which an error reply cannot hold.
         let line = error.span().map_or(1, |span| line_of(text, span.start));
         let source = text.lines().nth(line - 1).unwrap_or_default().trim();
-        let secret = OPTIONS
-            .iter()
-            .find(|row| row.kind == Kind::Secret && source.contains(row.name));
-        let source = secret.map_or(source, |row| row.name);
+        // Any other part of a mistyped line can be a password.
+        let row = source.split([' ', '\t', '=', ':']).next().and_then(option);
+        let hint = row.map(|row| format!(" (`{}`)", row.name)).unwrap_or_default();
         ConfigError::new(format!(
-            "{name}: invalid TOML at line {line} (`{source:.80}`): {}",
+            "{name}: invalid TOML at line {line}{hint}: {}",
             error.message()
         ))
     })?;
@@ -112,8 +111,23 @@ mod tests {
 
     use rustix::fs::{CWD, FileType, Mode, mknodat};
 
-    use super::{FILE_BYTES_MAX, load_file};
+    use super::{FILE_BYTES_MAX, apply_text, load_file};
     use crate::config::Options;
+
+    #[test]
+    fn an_error_does_not_quote_a_mistyped_password() {
+        for line in [
+            "primary-auth hunter2",
+            "primary-auth = 'hunter2'",
+            "REQUIREPASS hunter2",
+            "requirepass = hunter2",
+            "user a on >hunter2",
+            "hunter2",
+        ] {
+            let error = apply_text("f", line, &mut Options::default()).unwrap_err();
+            assert!(!error.to_string().contains("hunter2"), "{error}");
+        }
+    }
 
     #[test]
     fn only_a_regular_file_of_bounded_length_is_read() {

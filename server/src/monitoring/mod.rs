@@ -60,7 +60,8 @@ impl Monitoring {
 
     /// Records a command that took `usec` microseconds. `address` and `name` identify its client.
     pub fn record_command(&mut self, args: Args<'_>, usec: u64, now: UnixMs, address: String, name: &[u8]) {
-        if self.thresholds.slowlog_usec.is_some_and(|min| usec >= min) {
+        // As in Redis, an unknown command gets no entry. Any of its words can be a password.
+        if self.thresholds.slowlog_usec.is_some_and(|min| usec >= min) && command::resolve(args).is_ok() {
             let (seconds, entries_max) = (now.get() / 1000, self.thresholds.slowlog_entries);
             self.slowlog.push(args, usec, seconds, address, name, entries_max);
         }

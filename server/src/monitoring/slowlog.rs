@@ -8,6 +8,8 @@ use std::collections::VecDeque;
 use idem_protocol::command::args::is;
 use idem_protocol::resp::Args;
 
+use crate::config::table::{Kind, OPTIONS};
+
 /// Maximum arguments per entry. If there are more, the last one states how many were omitted.
 const ARGS_MAX: usize = 32;
 /// Maximum bytes per argument.
@@ -137,19 +139,21 @@ fn shortened(args: Args<'_>) -> Vec<Vec<u8>> {
     shown
 }
 
-/// Whether an argument may be a credential of AUTH, HELLO, ACL or CONFIG SET.
+/// Whether an argument may be a credential. A mistyped call can have one anywhere, so only known words are shown.
 fn is_secret(args: Args<'_>, index: usize) -> bool {
     let named = |at: usize, word| args.get(at).is_some_and(|argument| is(argument, word));
-    let after_auth = |from: usize| (index.saturating_sub(2).max(from)..index).any(|at| named(at, "AUTH"));
-    let password = |at: usize| {
-        ["requirepass", "masterauth", "primaryauth"]
-            .iter()
-            .any(|word| named(at, word))
-    };
-    let option = named(0, "CONFIG") && named(1, "SET") && index > 2 && password(index - 1);
-    // A misspelled SETUSER is logged too, and DRYRUN can contain any command.
-    let rule = named(0, "ACL") && index > 1;
-    rule || (named(0, "AUTH") && index > 0) || (named(0, "HELLO") && after_auth(1)) || option
+    let option = |at: usize| OPTIONS.iter().find(|row| named(at, row.name));
+    match index {
+        0 => false,
+        1 => named(0, "AUTH") || (named(0, "HELLO") && !named(1, "2") && !named(1, "3")),
+        _ if named(0, "HELLO") => !named(index, "AUTH") && !named(index, "SETNAME"),
+        _ if named(0, "CONFIG") && named(1, "SET") => match index % 2 {
+            0 => option(index).is_none(),
+            _ => option(index - 1).is_none_or(|row| row.kind == Kind::Secret),
+        },
+        // COMMAND GETKEYS can contain any command.
+        _ => ["AUTH", "ACL", "COMMAND", "SENTINEL"].iter().any(|word| named(0, word)),
+    }
 }
 
 #[cfg(test)]
@@ -212,17 +216,22 @@ mod tests {
             ("auth me hunter2", "auth (redacted) (redacted)"),
             (
                 "HELLO 3 AUTH me hunter2 SETNAME x",
-                "HELLO 3 AUTH (redacted) (redacted) SETNAME x",
+                "HELLO 3 AUTH (redacted) (redacted) SETNAME (redacted)",
             ),
             (
                 "hello 3 SETNAME x auth me hunter2",
-                "hello 3 SETNAME x auth (redacted) (redacted)",
+                "hello 3 SETNAME (redacted) auth (redacted) (redacted)",
             ),
             (
                 "config set timeout 1 RequirePass hunter2",
                 "config set timeout 1 RequirePass (redacted)",
             ),
             ("ACL SETUSER me >hunter2", "ACL SETUSER (redacted) (redacted)"),
+            ("HELLO 3 me hunter2", "HELLO 3 (redacted) (redacted)"),
+            ("HELLO hunter2", "HELLO (redacted)"),
+            ("CONFIG SET primary-auth hunter2", "CONFIG SET (redacted) (redacted)"),
+            ("CONFIG SET timeout requirepass hunter2", "CONFIG SET timeout requirepass (redacted)"),
+            ("COMMAND GETKEYS AUTH hunter2", "COMMAND GETKEYS (redacted) (redacted)"),
             ("SET AUTH me", "SET AUTH me"),
         ] {
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

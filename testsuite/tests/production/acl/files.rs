@@ -87,6 +87,7 @@ fn requirepass_protects_the_default_user_and_is_never_shown() {
         "-NOAUTH; OK; -ERR; OK",
     );
     check(&mut node.client(), "AUTH hunter1; AUTH hunter2", "-WRONGPASS; OK");
+    check(&mut client, "hunter2; AUHT hunter2; CONFIG SEET requirepass hunter2", "-ERR; -ERR; -ERR");
     let shown = ask(
         &mut client,
         "ACL SETUSER u <hunter4; ACL SETUSER u >hunter3; CONFIG GET *; SLOWLOG GET 99; ACL LOG; ACL LIST; INFO all",
