@@ -262,6 +262,11 @@ impl Options {
         })
     }
 
+    /// Whether clients can connect over TCP. A replica needs that, because its address identifies it.
+    pub fn has_tcp_port(&self) -> bool {
+        self.port.is_some() || self.tls_port.is_some()
+    }
+
     /// Whether the server needs its certificate files.
     pub fn uses_tls(&self) -> bool {
         self.tls_port.is_some() || self.tls_replication || self.tls_metrics

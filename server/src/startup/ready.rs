@@ -9,7 +9,7 @@ use idem_protocol::{Epoch, Lsn};
 /// The line that the server prints on stdout when it accepts connections.
 #[derive(Clone, Debug)]
 pub struct Ready {
-    /// The plaintext address, or the TLS address with `port off`.
+    /// The plaintext address, or the TLS address with `port off`. Without either, its port is 0.
     pub address: SocketAddr,
     /// The TLS address.
     pub tls: Option<SocketAddr>,

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use idem_transport::Tls;
 
 use super::error::StartError;
+use crate::client::UNIX_ADDRESS;
 use crate::config::Options;
 use crate::listener::{self, Bound, Listener};
 use crate::reload;
@@ -29,7 +30,7 @@ pub(super) fn load_tls(options: &Options) -> Result<Option<Tls>, StartError> {
     Ok(Some(tls))
 }
 
-/// The TCP addresses, with the ports chosen for port 0. At least one is present.
+/// The TCP addresses, with the ports chosen for port 0.
 #[derive(Clone, Copy)]
 pub(super) struct Addresses {
     plain: Option<SocketAddr>,
@@ -37,9 +38,9 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    /// The plaintext address, or else the TLS address.
+    /// The plaintext address, or else the TLS address, or else [`UNIX_ADDRESS`].
     pub(super) fn first(self) -> SocketAddr {
-        self.plain.or(self.tls).expect("validation requires a port")
+        self.plain.or(self.tls).unwrap_or(UNIX_ADDRESS)
     }
 
     /// The address that other nodes connect to.

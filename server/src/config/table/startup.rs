@@ -25,7 +25,7 @@ pub(super) const PORT: OptionRow = OptionRow {
     name: "port",
     value: "PORT",
     default: "6379",
-    help: "Plaintext TCP port, or off for TLS only; 0 picks a free port and prints it in the ready line",
+    help: "Plaintext TCP port, or off; 0 picks a free port and prints it in the ready line",
     kind: Kind::Text,
     at_run_time: false,
     set: |options, text| set_port(&mut options.port, text),

@@ -14,6 +14,9 @@ use super::support::{Setup, assert_contains, logged, ok, ping, tls_address};
 fn contradictory_or_exposed_options_are_refused() {
     for (line, expected) in [
         ("--port off", "both off"),
+        ("--port off --unixsocket s", "valid []"),
+        ("--port off --unixsocket s --replicaof a:1", "needs port or tls-port"),
+        ("--port 0 --unixsocket s", "valid [\"port 0 opens a plaintext port"),
         ("--tls-port 7", "needs tls-cert-file"),
         ("--tls-key-file k", "need each other"),
         ("--tls-replication", "needs tls-ca-cert-file"),
@@ -72,6 +75,24 @@ fn port_off_leaves_only_tls_and_a_missing_key_stops_the_start() {
     server.stop();
     fs::remove_file(&setup.server.key).unwrap();
     check_refused(&setup, 2, "server.key: No such file");
+}
+
+#[test]
+fn only_a_single_node_runs_without_tcp() {
+    let (setup, tcp) = (Setup::new(), IdemdOptions::default().small_files());
+    let options = tcp.clone().port_off().option("unixsocket", &setup.socket);
+    let server = Idemd::start(&setup.dir.data(), &options);
+    let mut client = setup.connect_unix();
+    assert_eq!((server.address().port(), client.info("tcp_port")), (0, 0));
+    assert_eq!(client.ask("SET k v"), ok());
+    assert_contains(&format!("{:?}", client.ask("REPLICAOF 127.0.0.1 1")), "needs port");
+    server.stop();
+
+    let server = Idemd::start(&setup.dir.data(), &tcp);
+    assert_eq!(server.client().ask("REPLICAOF 127.0.0.1 1"), ok());
+    server.stop();
+    let failure = Idemd::try_start(&setup.dir.data(), &options).unwrap_err();
+    assert_contains(&failure.stderr, "needs port");
 }
 
 #[test]
