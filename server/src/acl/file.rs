@@ -42,7 +42,9 @@ fn warn_if_unprotected(users: &Users) {
     let exposed = users.iter().filter(|user| user.has_placeholder_password());
     let names = Vec::from_iter(exposed.map(|user| user.name())).join(", ");
     if !names.is_empty() {
-        tracing::warn!("users-file: replace the published placeholder passwords of these users: {names:.512}");
+        tracing::warn!(
+            "users-file: replace the published placeholder passwords of these users: {names:.512}"
+        );
     }
 }
 

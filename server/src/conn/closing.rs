@@ -41,7 +41,8 @@ impl Connection {
 
     /// The latest time for the next [`Connection::has_left`].
     pub(super) fn hang_up_deadline(&self) -> Option<Instant> {
-        self.waits_without_reading().then(|| Instant::now() + HANG_UP_CHECK_EVERY)
+        self.waits_without_reading()
+            .then(|| Instant::now() + HANG_UP_CHECK_EVERY)
     }
 
     /// Whether the connection accepts no further input.
@@ -110,7 +111,10 @@ impl Connection {
     /// During shutdown, waits until the kernel has transmitted all replies. After the close, one late command would drop
     /// them. Returns the reason if the server drops the client first.
     pub(super) async fn finish_transmitting(&mut self) -> io::Result<Option<DropReason>> {
-        while self.shard.is_stopping() && self.discards_input() && socket::has_untransmitted(&self.socket.stream) {
+        while self.shard.is_stopping()
+            && self.discards_input()
+            && socket::has_untransmitted(&self.socket.stream)
+        {
             if let Some(reason) = self.client.dropped() {
                 return Ok(Some(reason));
             }

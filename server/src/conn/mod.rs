@@ -221,7 +221,9 @@ impl Connection {
                     return Box::pin(self.finish_transmitting()).await;
                 }
                 // The client left during a pause, so its blocked command is discarded.
-                Stopped::Blocked if self.paused && self.has_left() && self.output.is_empty() => return Ok(None),
+                Stopped::Blocked if self.paused && self.has_left() && self.output.is_empty() => {
+                    return Ok(None);
+                }
                 // Shutdown has more input to read, and no event would wake this task for it.
                 _ if self.has_input_in_flight() => continue,
                 _ => {}
@@ -229,7 +231,11 @@ impl Connection {
             if self.slice.has_read_enough() {
                 self.yield_now().await;
             }
-            let deadlines = [self.replica_waits.deadline(), self.backpressure.deadline(), self.hang_up_deadline()];
+            let deadlines = [
+                self.replica_waits.deadline(),
+                self.backpressure.deadline(),
+                self.hang_up_deadline(),
+            ];
             let ready = match deadlines.into_iter().flatten().min() {
                 None => self.ready().await,
                 // The box keeps the timer out of the memory of every other connection.

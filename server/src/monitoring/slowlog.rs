@@ -152,7 +152,9 @@ fn is_secret(args: Args<'_>, index: usize) -> bool {
             _ => option(index - 1).is_none_or(|row| row.kind == Kind::Secret),
         },
         // COMMAND GETKEYS can contain any command.
-        _ => ["AUTH", "ACL", "COMMAND", "SENTINEL"].iter().any(|word| named(0, word)),
+        _ => ["AUTH", "ACL", "COMMAND", "SENTINEL"]
+            .iter()
+            .any(|word| named(0, word)),
     }
 }
 
@@ -229,9 +231,18 @@ mod tests {
             ("ACL SETUSER me >hunter2", "ACL SETUSER (redacted) (redacted)"),
             ("HELLO 3 me hunter2", "HELLO 3 (redacted) (redacted)"),
             ("HELLO hunter2", "HELLO (redacted)"),
-            ("CONFIG SET primary-auth hunter2", "CONFIG SET (redacted) (redacted)"),
-            ("CONFIG SET timeout requirepass hunter2", "CONFIG SET timeout requirepass (redacted)"),
-            ("COMMAND GETKEYS AUTH hunter2", "COMMAND GETKEYS (redacted) (redacted)"),
+            (
+                "CONFIG SET primary-auth hunter2",
+                "CONFIG SET (redacted) (redacted)",
+            ),
+            (
+                "CONFIG SET timeout requirepass hunter2",
+                "CONFIG SET timeout requirepass (redacted)",
+            ),
+            (
+                "COMMAND GETKEYS AUTH hunter2",
+                "COMMAND GETKEYS (redacted) (redacted)",
+            ),
             ("SET AUTH me", "SET AUTH me"),
         ] {
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

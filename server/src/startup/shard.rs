@@ -75,7 +75,9 @@ impl Process {
             StartError::usage(format!("cannot use the role that is stored in {dir}: {error}"))
         })?;
         if replication.upstream.is_some() && !options.has_tcp_port() {
-            return Err(StartError::usage(format!("the replica in {dir} needs port or tls-port")));
+            return Err(StartError::usage(format!(
+                "the replica in {dir} needs port or tls-port"
+            )));
         }
         node.open(opened.end_lsn, opened.log_time, opened.epoch);
         limit_memory(&mut node, options);

@@ -87,7 +87,11 @@ fn requirepass_protects_the_default_user_and_is_never_shown() {
         "-NOAUTH; OK; -ERR; OK",
     );
     check(&mut node.client(), "AUTH hunter1; AUTH hunter2", "-WRONGPASS; OK");
-    check(&mut client, "hunter2; AUHT hunter2; CONFIG SEET requirepass hunter2", "-ERR; -ERR; -ERR");
+    check(
+        &mut client,
+        "hunter2; AUHT hunter2; CONFIG SEET requirepass hunter2",
+        "-ERR; -ERR; -ERR",
+    );
     let shown = ask(
         &mut client,
         "ACL SETUSER u <hunter4; ACL SETUSER u >hunter3; CONFIG GET *; SLOWLOG GET 99; ACL LOG; ACL LIST; INFO all",
@@ -107,7 +111,11 @@ fn a_start_and_a_load_warn_about_unprotected_users() {
     let logged = |words: &str| wait_until(words, || node.server().stderr().contains(words));
     logged("placeholder passwords of these users: admin, app");
     assert!(!node.server().stderr().contains("need no password"));
-    fs::write(users_file(&node), "user admin on >secret +@all\nuser b on >CHANGE-b").unwrap();
+    fs::write(
+        users_file(&node),
+        "user admin on >secret +@all\nuser b on >CHANGE-b",
+    )
+    .unwrap();
     check(&mut log_in(&node, "admin"), "ACL LOAD", "OK");
     logged("need no password");
     logged("placeholder passwords of these users: b");

@@ -15,8 +15,14 @@ fn contradictory_or_exposed_options_are_refused() {
     for (line, expected) in [
         ("--port off", "both off"),
         ("--port off --unixsocket s", "valid []"),
-        ("--port off --unixsocket s --replicaof a:1", "needs port or tls-port"),
-        ("--port 0 --unixsocket s", "valid [\"port 0 opens a plaintext port"),
+        (
+            "--port off --unixsocket s --replicaof a:1",
+            "needs port or tls-port",
+        ),
+        (
+            "--port 0 --unixsocket s",
+            "valid [\"port 0 opens a plaintext port",
+        ),
         ("--tls-port 7", "needs tls-cert-file"),
         ("--tls-key-file k", "need each other"),
         ("--tls-replication", "needs tls-ca-cert-file"),
@@ -85,7 +91,10 @@ fn only_a_single_node_runs_without_tcp() {
     let mut client = setup.connect_unix();
     assert_eq!((server.address().port(), client.info("tcp_port")), (0, 0));
     assert_eq!(client.ask("SET k v"), ok());
-    assert_contains(&format!("{:?}", client.ask("REPLICAOF 127.0.0.1 1")), "needs port");
+    assert_contains(
+        &format!("{:?}", client.ask("REPLICAOF 127.0.0.1 1")),
+        "needs port",
+    );
     server.stop();
 
     let server = Idemd::start(&setup.dir.data(), &tcp);
