@@ -121,7 +121,7 @@ impl Node {
     /// `node` reports that it is a healthy replica whose log ends at `end`.
     fn report(&mut self, node: NodeId, end: u64) {
         let status = NodeStatus {
-            version: 1,
+            version: self.coordinator.status().version,
             is_primary: false,
             is_healthy: true,
             lacks_space: false,
@@ -188,6 +188,29 @@ fn a_member_asks_exactly_at_the_failover_timeout_after_the_last_heartbeat() {
     let mut node = Node::replica();
     assert_eq!(node.run(FAILOVER_MS - 1, |node| node.report(C, END)), None);
     node.coordinator.receive_heartbeat();
+    assert_eq!(
+        node.run(9000, |node| node.report(C, END)),
+        Some((FAILOVER_MS, A, vec![A, C]))
+    );
+}
+
+#[test]
+fn silence_before_the_addition_does_not_count() {
+    let mut node = Node::new(B, &[B, C], false);
+    assert_eq!(node.run(9000, |node| node.report(C, END)), None);
+    let mut register = node.coordinator.rules().register().successor();
+    register.members.insert(A);
+    assert!(!node.coordinator.learn(&register, &[A, B, C].map(voter)));
+    assert_eq!(
+        node.run(9000, |node| node.report(C, END)),
+        Some((FAILOVER_MS, A, vec![A, C]))
+    );
+}
+
+#[test]
+fn silence_before_the_first_report_does_not_count() {
+    let mut node = Node::replica();
+    assert_eq!(node.run(9000, |_| ()), None);
     assert_eq!(
         node.run(9000, |node| node.report(C, END)),
         Some((FAILOVER_MS, A, vec![A, C]))

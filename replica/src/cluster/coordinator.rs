@@ -96,6 +96,10 @@ impl Coordinator {
             .reports
             .retain(|node, _| voters.iter().any(|voter| voter.id == *node));
         self.propose_at = self.now;
+        // The primary can add a node before that node has counted a heartbeat. Earlier silence says nothing about it.
+        if !self.rules.register().members.contains(&self.rules.id()) {
+            self.election.heard_at = self.now;
+        }
         let is_new_epoch = self.rules.learn(register, self.may_lead);
         if is_new_epoch {
             (self.supervisor, self.election.heard_at) = (None, self.now);
@@ -111,6 +115,10 @@ impl Coordinator {
 
     /// Takes the status report of another node.
     pub fn receive_status(&mut self, node: NodeId, status: NodeStatus) {
+        // A node opens no link before its first report, so it could not have heard the primary.
+        if self.election.reports.is_empty() {
+            self.election.heard_at = self.now;
+        }
         self.election.reports.insert(node, (status, self.now));
     }
 

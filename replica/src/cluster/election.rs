@@ -13,7 +13,7 @@ const STATUS_AGE_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Election {
-    /// The time of the last heartbeat, of the last new epoch, or of the start.
+    /// The time of the last heartbeat or new epoch, of this node's addition, or of the first report.
     pub(super) heard_at: Duration,
     /// A start truncated bytes that may have been acknowledged.
     pub(super) has_unproven_tail: bool,
