@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use idem_transport::{ClientAuth, Tls, TlsFiles};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, date_time_ymd,
 };
 
 /// The expiry of valid certificates in Unix seconds: the start of the year 2100.
@@ -31,7 +32,7 @@ pub struct Identity {
 impl Authority {
     /// Creates a CA and writes `NAME.crt` in `dir`.
     pub fn new(dir: &Path, name: &str) -> Authority {
-        let (mut params, key) = request(name, Vec::new(), 2100);
+        let (mut params, key) = request(name, Vec::new());
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let certificate = params.self_signed(&key).expect("the parameters are valid");
@@ -43,21 +44,38 @@ impl Authority {
 
     /// Writes `NAME.crt` and `NAME.key`, valid for localhost, ::1 and 127.0.0.1 to 127.0.0.9.
     pub fn issue(&self, name: &str) -> Identity {
-        self.sign(name, local_hosts(), 2100)
+        self.sign(name, local_hosts(), |_| ())
     }
 
     /// Like [`Authority::issue`], but the certificate has expired.
     pub fn issue_expired(&self, name: &str) -> Identity {
-        self.sign(name, local_hosts(), 2001)
+        self.sign(name, local_hosts(), |params| {
+            params.not_after = date_time_ymd(2001, 1, 1)
+        })
     }
 
     /// Like [`Authority::issue`], for other host names or addresses.
     pub fn issue_for(&self, name: &str, hosts: &[&str]) -> Identity {
-        self.sign(name, hosts.iter().map(|&host| host.to_owned()).collect(), 2100)
+        self.sign(name, hosts.iter().map(|&host| host.to_owned()).collect(), |_| ())
     }
 
-    fn sign(&self, name: &str, hosts: Vec<String>, expiry_year: i32) -> Identity {
-        let (mut params, key) = request(name, hosts, expiry_year);
+    /// Like [`Authority::issue`], but the certificate is not valid yet.
+    pub fn issue_future(&self, name: &str) -> Identity {
+        self.sign(name, local_hosts(), |params| {
+            params.not_before = date_time_ymd(2099, 1, 1)
+        })
+    }
+
+    /// Like [`Authority::issue`], with a single extended key usage.
+    pub fn issue_only(&self, name: &str, usage: ExtendedKeyUsagePurpose) -> Identity {
+        self.sign(name, local_hosts(), |params| {
+            params.extended_key_usages = vec![usage]
+        })
+    }
+
+    fn sign(&self, name: &str, hosts: Vec<String>, change: impl FnOnce(&mut CertificateParams)) -> Identity {
+        let (mut params, key) = request(name, hosts);
+        change(&mut params);
         params.use_authority_key_identifier_extension = true;
         let certificate = params
             .signed_by(&key, &self.issuer)
@@ -107,10 +125,10 @@ fn local_hosts() -> Vec<String> {
         .collect()
 }
 
-fn request(name: &str, hosts: Vec<String>, expiry_year: i32) -> (CertificateParams, KeyPair) {
+fn request(name: &str, hosts: Vec<String>) -> (CertificateParams, KeyPair) {
     let mut params = CertificateParams::new(hosts).expect("the host names are ASCII");
     params.distinguished_name.push(DnType::CommonName, name);
-    params.not_after = date_time_ymd(expiry_year, 1, 1);
+    params.not_after = date_time_ymd(2100, 1, 1);
     (
         params,
         KeyPair::generate().expect("the system has random numbers"),

@@ -15,6 +15,7 @@ use rustls::{CertificateError, ClientConfig, ClientConnection, Error, RootCertSt
 
 use crate::explain::certificate_problem;
 use crate::session::Session;
+use crate::uses::Uses;
 
 /// A bundle of all public CAs has about 200 KiB.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -49,6 +50,7 @@ struct Shared {
     files: TlsFiles,
     auth: ClientAuth,
     loaded: Mutex<Loaded>,
+    uses: Mutex<Uses>,
 }
 
 struct Loaded {
@@ -56,6 +58,8 @@ struct Loaded {
     server: Option<Arc<ServerConfig>>,
     client: Arc<ClientConfig>,
     expires_at: Option<u64>,
+    chain: Vec<CertificateDer<'static>>,
+    roots: Arc<RootCertStore>,
 }
 
 impl fmt::Debug for Tls {
@@ -65,23 +69,31 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files. An expired certificate is accepted; see [`Tls::has_expired`].
+    /// Reads the files. A certificate that other sides would reject is accepted; see [`Tls::problem`].
     ///
     /// # Errors
     /// A file is unreadable or invalid, or the key does not match the certificate. The message names the file.
     pub fn load(files: TlsFiles, auth: ClientAuth) -> io::Result<Tls> {
         let loaded = Mutex::new(Loaded::read(&files, auth)?);
-        Ok(Tls(Arc::new(Shared { files, auth, loaded })))
+        Ok(Tls(Arc::new(Shared {
+            files,
+            auth,
+            loaded,
+            uses: Mutex::default(),
+        })))
     }
 
     /// Reads the files again. Only new connections use the result.
     ///
     /// # Errors
-    /// As for [`Tls::load`], or the new certificate has expired. All old certificates then stay in use.
+    /// As for [`Tls::load`], or the new certificate has a [`Tls::problem`]. All old certificates then stay in use.
     pub fn reload(&self) -> io::Result<()> {
         let loaded = Loaded::read(&self.0.files, self.0.auth)?;
-        if let Some(path) = self.0.files.cert.as_ref().filter(|_| loaded.has_expired()) {
-            return Err(file_error(path, "the certificate has expired"));
+        let uses = self.uses().clone();
+        if let Some(path) = &self.0.files.cert
+            && let Some(problem) = uses.problem(&loaded.chain, &loaded.roots)
+        {
+            return Err(file_error(path, format!("the certificate {problem}")));
         }
         *self.loaded() = loaded;
         Ok(())
@@ -92,9 +104,15 @@ impl Tls {
         self.loaded().expires_at
     }
 
-    /// Whether the wall clock has passed [`Tls::expires_at`].
-    pub fn has_expired(&self) -> bool {
-        self.loaded().has_expired()
+    /// Changes what [`Tls::problem`] and [`Tls::reload`] require of this side's certificate.
+    pub fn set_uses(&self, uses: Uses) {
+        *self.uses() = uses;
+    }
+
+    /// The reason why other sides reject this side's certificate now, such as "has expired; renew it".
+    pub fn problem(&self) -> Option<String> {
+        let loaded = self.loaded();
+        self.uses().problem(&loaded.chain, &loaded.roots)
     }
 
     pub(crate) fn client_session(&self, host: &str) -> io::Result<Box<Session>> {
@@ -117,6 +135,10 @@ impl Tls {
                 .map_err(io::Error::other)?
                 .into(),
         ))
+    }
+
+    fn uses(&self) -> MutexGuard<'_, Uses> {
+        self.0.uses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn loaded(&self) -> MutexGuard<'_, Loaded> {
@@ -142,9 +164,9 @@ impl Loaded {
                 ));
             }
         };
-        let expires_at = identity
+        let chain = identity
             .as_ref()
-            .and_then(|identity| expiry(identity.cert.first()?));
+            .map_or_else(Vec::new, |identity| identity.cert.clone());
         let identity = identity.map(|identity| Arc::new(SingleCertAndKey::from(identity)));
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
@@ -157,15 +179,13 @@ impl Loaded {
         client.resumption = Resumption::disabled();
         Ok(Loaded {
             server: identity
-                .map(|identity| server_config(identity, roots, auth, provider))
+                .map(|identity| server_config(identity, Arc::clone(&roots), auth, provider))
                 .transpose()?,
             client: Arc::new(client),
-            expires_at,
+            expires_at: chain.first().and_then(expiry),
+            chain,
+            roots,
         })
-    }
-
-    fn has_expired(&self) -> bool {
-        self.expires_at.is_some_and(|at| at < UnixTime::now().as_secs())
     }
 }
 

@@ -25,6 +25,7 @@ mod dial;
 mod explain;
 mod session;
 mod stream;
+mod uses;
 
 #[cfg(feature = "tokio")]
 pub use async_stream::AsyncStream;
@@ -32,3 +33,4 @@ pub use certificates::{ClientAuth, Tls, TlsFiles};
 pub use dial::{Dialer, Login};
 pub use explain::looks_like_tls;
 pub use stream::Stream;
+pub use uses::Uses;

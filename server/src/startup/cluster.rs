@@ -20,7 +20,6 @@ use idem_cluster::{Config, Consensus, FILE_NAME, Identity};
 use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_replica::{Address, install};
-use idem_transport::Dialer;
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::{LogReport, create_cluster_log, epoch_start_bytes};
 use idem_wal::storage::DiskStorage;
@@ -28,7 +27,8 @@ use idem_wal::storage::DiskStorage;
 use super::directory;
 use super::error::StartError;
 use super::settings::Settings;
-use crate::config::{Options, check_cluster_node};
+use super::sockets::check_certificate;
+use crate::config::{Configuration, Options, check_cluster_node};
 use crate::core::Core;
 use crate::entropy::open_params;
 use crate::exit::end_at_once;
@@ -109,7 +109,7 @@ pub(super) fn start(
     storage: &DiskStorage,
     report: &LogReport,
     options: &Options,
-    dialer: &Dialer,
+    live: &Configuration,
 ) -> Result<Start, StartError> {
     let (dir, control) = (storage.current_path(), report.control.as_ref());
     let raft = RaftFile::read(&dir, report)?;
@@ -135,6 +135,9 @@ pub(super) fn start(
         )));
     }
     warn_if_unreachable(&address, options);
+    if let Some(tls) = live.tls() {
+        check_certificate(tls, options, Some(&address.host));
+    }
     let kept = control.filter(|_| stored.is_some() || has_data);
     let control = match kept {
         Some(control) => control.clone(),
@@ -152,7 +155,7 @@ pub(super) fn start(
         is_witness,
         has_data,
         must_join: knows_of_cluster(&control),
-        dialer: dialer.clone(),
+        dialer: live.dialer().clone(),
         on_fatal: end_at_once,
     };
     let consensus = Consensus::start(config).map_err(|error| raft_error(&options.dir, &error))?;

@@ -185,7 +185,7 @@ impl Process {
         copy::finish_rewind(&storage, &path)?;
         let (node, report) = recover::recover(&storage, options, self.node_config(options))?;
         if self.cluster.is_none() {
-            match cluster::start(&storage, &report, options, config.dialer())? {
+            match cluster::start(&storage, &report, options, config)? {
                 Start::NoCluster => {}
                 Start::Started(node) => self.cluster = Some(node),
                 Start::StartedEmpty(started) => {

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-use idem_transport::Tls;
+use idem_transport::{ClientAuth, Tls, Uses};
 
 use super::error::StartError;
 use crate::client::UNIX_ADDRESS;
@@ -20,14 +20,30 @@ pub(super) fn load_tls(options: &Options) -> Result<Option<Tls>, StartError> {
     }
     let tls = Tls::load(options.tls_files.clone(), options.tls_auth_clients)
         .map_err(|error| StartError::usage(format!("cannot load the TLS certificates: {error}")))?;
-    // The start continues, because the other sockets work and SIGHUP repairs this one.
-    if tls.has_expired() {
-        tracing::error!(
-            "the certificate in tls-cert-file has expired, so clients will reject it; renew it and send SIGHUP"
-        );
-    }
+    check_certificate(&tls, options, None);
     reload::register_certificates(tls.clone());
     Ok(Some(tls))
+}
+
+/// Sets what a reload requires of the certificate. `cluster_host` is the name that other cluster nodes dial.
+///
+/// A problem only logs an error, because the other sockets work and SIGHUP repairs this one.
+pub(super) fn check_certificate(tls: &Tls, options: &Options, cluster_host: Option<&str>) {
+    // A cluster node's first check came before it knew its address.
+    let logged = cluster_host.and_then(|_| tls.problem());
+    tls.set_uses(Uses {
+        is_server: options.tls_port.is_some() || options.tls_metrics,
+        // The other nodes are assumed to have the same options.
+        is_client: options.tls_replication && options.tls_auth_clients != ClientAuth::Off,
+        host: cluster_host
+            .filter(|_| options.tls_replication)
+            .map(str::to_owned),
+    });
+    if let Some(problem) = tls.problem().filter(|problem| Some(problem) != logged.as_ref()) {
+        tracing::error!(
+            "TLS connections will fail: the certificate in tls-cert-file {problem}. SIGHUP reloads the files"
+        );
+    }
 }
 
 /// The TCP addresses, with the ports chosen for port 0.

@@ -3,6 +3,9 @@
 use std::fs;
 
 use idem_testsuite::certificates::{Authority, EXPIRES_AT};
+use idem_testsuite::cluster::{Cluster, Timeouts};
+use idem_testsuite::site::Site;
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rustix::process::Signal;
 
 use super::support::{Setup, assert_contains, logged, ok, ping, tls_address};
@@ -42,6 +45,10 @@ fn a_failed_reload_keeps_the_old_certificates() {
     };
     setup.ca.issue_expired("server");
     check("server.crt: the certificate has expired");
+    setup.ca.issue_future("server");
+    check("server.crt: the certificate is not valid yet");
+    setup.ca.issue_only("server", ClientAuth);
+    check("server.crt: the certificate does not allow serverAuth");
     let key = fs::read_to_string(&setup.client.key).unwrap();
     fs::write(&setup.server.key, &key).unwrap();
     check("server.key: the key does not match");
@@ -52,4 +59,36 @@ fn a_failed_reload_keeps_the_old_certificates() {
     fs::remove_file(&setup.server.cert).unwrap();
     check("server.crt: No such file");
     assert!(!server.stderr().contains(key.lines().nth(1).unwrap()));
+}
+
+#[test]
+fn a_server_without_links_needs_neither_client_usage_nor_its_own_ca() {
+    let setup = Setup::new();
+    let server = setup.start(&[]);
+    Authority::new(setup.dir.path(), "public").issue_only("server", ServerAuth);
+    server.signal(Signal::HUP);
+    logged(&server, "reloaded the TLS certificates", 1);
+}
+
+#[test]
+fn a_cluster_node_detects_a_certificate_that_the_other_nodes_would_reject() {
+    let site = Site::create();
+    let (ca, foreign) = (&site.authority, Authority::new(site.dir.path(), "foreign"));
+    let mut cluster = Cluster::of(Cluster::nodes(&Timeouts::PATIENT.add_to(site.options())));
+    let node = &mut cluster[0];
+    node.start();
+    let mut check = |_, problem: &str| {
+        node.server().signal(Signal::HUP);
+        logged(node.server(), &format!("node.crt: the certificate {problem}"), 1);
+        assert_eq!(node.ask("PING"), "PONG");
+        node.kill_and_start();
+        logged(node.server(), &format!("tls-cert-file {problem}"), 1);
+        ca.issue("node");
+        node.server().signal(Signal::HUP);
+        logged(node.server(), "reloaded the TLS certificates", 1);
+    };
+    check(ca.issue_future("node"), "is not valid yet");
+    check(ca.issue_for("node", &["elsewhere"]), "is not valid for 127.0.0.1");
+    check(ca.issue_only("node", ServerAuth), "does not allow clientAuth");
+    check(foreign.issue("node"), "is not signed by a trusted CA");
 }
