@@ -10,10 +10,12 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use idem_protocol::lsn::Lsn;
+use idem_protocol::resp::Protocol;
 
 use crate::acl::User;
 use crate::client::{Client, DropReason, Endpoint};
 use crate::login::PendingLogins;
+use crate::pubsub::Publication;
 use crate::pubsub::queue::{PubSubQueue, WakeList};
 
 /// All connections of a shard.
@@ -184,7 +186,7 @@ impl Clients {
 
     /// Queues a message for a subscriber and schedules its wake-up. Returns the bytes charged. A subscriber whose queue
     /// exceeds `bytes_max` is disconnected.
-    pub fn deliver(&mut self, client: &Client, frame: &Rc<[u8]>, lsn: Lsn, bytes_max: usize) -> usize {
+    fn deliver(&mut self, client: &Client, frame: &Rc<[u8]>, lsn: Lsn, bytes_max: usize) -> usize {
         if client.dropped().is_some() {
             return 0;
         }
@@ -200,6 +202,35 @@ impl Clients {
             self.wake_list.push(client.id);
         }
         cost
+    }
+
+    /// Queues a message for the client ids of each pattern. Returns the newly scheduled subscribers and the queued bytes.
+    pub fn publish<'p>(
+        &mut self,
+        publication: &Publication,
+        receivers: impl Iterator<Item = (Option<&'p [u8]>, &'p [u64])>,
+        lsn: Lsn,
+        bytes_max: usize,
+    ) -> (usize, usize) {
+        let (mut subscribers, mut message_bytes) = (0, 0);
+        for (pattern, ids) in receivers {
+            // Encode the message at most once per protocol.
+            let (mut resp2, mut resp3) = (None, None);
+            for id in ids {
+                let Some(client) = self.get(*id).map(Rc::clone) else {
+                    continue;
+                };
+                let protocol = client.session.borrow().protocol;
+                let frame = match protocol {
+                    Protocol::Resp2 => &mut resp2,
+                    Protocol::Resp3 => &mut resp3,
+                };
+                let frame = frame.get_or_insert_with(|| Rc::from(publication.encode(pattern, protocol)));
+                subscribers += usize::from(!client.wake_scheduled.get());
+                message_bytes += self.deliver(&client, frame, lsn, bytes_max);
+            }
+        }
+        (subscribers, message_bytes)
     }
 
     /// Wakes one batch of subscribers. Returns true if more remain.

@@ -113,6 +113,15 @@ pub struct Publication {
 }
 
 impl Publication {
+    /// A message for [`PubSub::event_receivers`].
+    pub fn event(channel: &str, message: &str) -> Publication {
+        Publication {
+            channel: channel.as_bytes().into(),
+            message: message.as_bytes().into(),
+            patterns: Vec::new(),
+        }
+    }
+
     /// Encodes a `pmessage` for subscribers of `pattern`, or a `message` for `None`.
     pub fn encode(&self, pattern: Option<&[u8]>, protocol: Protocol) -> Vec<u8> {
         let (channel, message) = (Reply::Bulk(&self.channel), Reply::Bulk(&self.message));
@@ -211,6 +220,29 @@ impl PubSub {
             Some((Some(name.as_ref()), pattern.ids.0.as_slice()))
         });
         by_name.into_iter().chain(by_pattern)
+    }
+
+    /// Like [`PubSub::receivers`], but only the first matching pattern of each client counts.
+    ///
+    /// The server cannot reject or delay its own events. A client must not multiply their cost by adding patterns.
+    pub fn event_receivers(&self, channel: &[u8]) -> Vec<(Option<&[u8]>, Vec<u64>)> {
+        let by_name = self.channels.get(channel).map(|ids| (None, ids.0.to_vec()));
+        let mut seen = BTreeSet::new();
+        let matching = self
+            .patterns
+            .iter()
+            .filter(|(_, pattern)| pattern.glob.matches(channel));
+        let by_pattern = matching.filter_map(|(name, pattern)| {
+            let ids: Vec<u64> = pattern
+                .ids
+                .0
+                .iter()
+                .copied()
+                .filter(|id| seen.insert(*id))
+                .collect();
+            (!ids.is_empty()).then_some((Some(&**name), ids))
+        });
+        by_name.into_iter().chain(by_pattern).collect()
     }
 
     /// Removes all subscriptions of a client.

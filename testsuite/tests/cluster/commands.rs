@@ -165,6 +165,10 @@ fn every_node_describes_the_cluster_and_announces_a_switchover() {
         .nodes
         .each_ref()
         .map(|node| connect_with(node, "SUBSCRIBE +switch-master"));
+    // More patterns must not multiply the work of a failover, or take the events from another client.
+    let mut greedy = connect_with(new, "PSUBSCRIBE +sw* +swi*");
+    receive(&mut greedy, 1);
+    let mut modest = connect_with(new, "PSUBSCRIBE +swi*");
     let mut ioredis = connect_with(old, "CLIENT SETINFO LIB-NAME ioredis");
     assert_contains(
         &old.ask(&format!("SET k 1; FAILOVER TO {to}; SET k 2")),
@@ -179,6 +183,10 @@ fn every_node_describes_the_cluster_and_announces_a_switchover() {
                 format!("[message +switch-master {name} {from} {to}]")
             );
         }
+    }
+    for name in ["mymaster", "shop"] {
+        assert_contains(&receive(&mut greedy, 1), &format!("+sw* +switch-master {name}"));
+        assert_contains(&receive(&mut modest, 1), &format!("+swi* +switch-master {name}"));
     }
     assert_replica_of(old, &to);
 }

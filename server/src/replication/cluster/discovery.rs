@@ -6,6 +6,7 @@ use idem_replica::cluster::Service;
 
 use crate::client::DropReason;
 use crate::core::Core;
+use crate::pubsub::Publication;
 
 /// The subject of the last event.
 #[derive(Debug)]
@@ -48,14 +49,12 @@ impl Core {
     /// Publishes one message per service name, because some clients ignore the events of other services.
     fn publish_event(&mut self, channel: &str, message: impl Fn(&str) -> String) {
         let configured = &self.config.options().sentinel_names;
+        let limit = self.config.options().client_output_buffer_limit;
+        let receivers = self.state.pubsub.event_receivers(channel.as_bytes());
         for name in self.overview().cluster.service_names.with(configured) {
-            if let (Some(publication), _) = self
-                .state
-                .pubsub
-                .publication(channel.as_bytes(), message(&name).as_bytes())
-            {
-                self.deliver(&publication, Lsn::ZERO);
-            }
+            let event = Publication::event(channel, &message(&name));
+            let receivers = receivers.iter().map(|(pattern, ids)| (*pattern, ids.as_slice()));
+            self.clients.publish(&event, receivers, Lsn::ZERO, limit);
         }
         while self.clients.wake_subscribers() {}
     }

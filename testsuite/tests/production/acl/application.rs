@@ -132,6 +132,14 @@ fn the_documented_rules_allow_each_job_and_protect_the_records() {
         .unwrap();
     let node = start(block.split_once("```").unwrap().0);
     check(&mut node.client(), "PING", "-NOAUTH");
+    // The subscriptions of node-redis and of go-redis.
+    for call in [
+        "PSUBSCRIBE switch-master [-+]sdown +slave +sentinel [-+]odown +slave-reconf-done",
+        "SUBSCRIBE +switch-master +replica-reconf-done",
+    ] {
+        assert_eq!(log_in(&node, "payments").ask(call).as_error(), None);
+    }
+    check(&mut log_in(&node, "payments"), "PSUBSCRIBE +s*", "-NOPERM");
     for (user, allowed, denied) in [
         (
             "payments",
