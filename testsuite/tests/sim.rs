@@ -56,8 +56,8 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
     const LOSS: &str = "acked_is_durable";
     match rule {
         Rule::AckAfterSync => (0, LOSS),
-        Rule::Fence => (90, LOSS),
-        Rule::StoreEpoch => (2, LOSS),
+        Rule::Fence => (165, LOSS),
+        Rule::StoreEpoch => (287, LOSS),
         Rule::FreshEpoch => (4, LOSS),
         Rule::WaitUntilRemoved => (1, LOSS),
         Rule::WaitBeforeAdded => (6, LOSS),
@@ -68,11 +68,11 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
         Rule::KeepMembers => (17, "liveness"),
         Rule::KeepMinimum => (87, "liveness"),
         Rule::ReplyWithMinimum => (17, LOSS),
-        Rule::NewId => (3, LOSS),
+        Rule::NewId => (6, LOSS),
         Rule::KeepLog => (17, LOSS),
         Rule::ConfirmReads => (26, "no_stale_read"),
-        Rule::CompareFailovers => (172, LOSS),
-        Rule::DiscardOldCopy => (10, LOSS),
+        Rule::CompareFailovers => (618, LOSS),
+        Rule::DiscardOldCopy => (29, LOSS),
     }
 }
 
