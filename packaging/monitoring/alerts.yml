@@ -2,6 +2,7 @@
 # Each cluster, or primary with its replicas, needs its own job whose name begins with `idemd`.
 groups:
   - name: idemd
+    interval: 15s
     rules:
       - alert: IdemDown
         expr: up{job=~"idemd.*"} == 0
@@ -28,7 +29,7 @@ groups:
           description: Request /readyz and look up its reason in docs/monitoring.md.
 
       - alert: IdemNoPrimary
-        expr: max by (job) (idem_ready) unless on (job) (idem_ready == 1 and on (job, instance) idem_role{role="primary"} == 1)
+        expr: max by (job) (up{job=~"idemd.*"}) unless on (job) (idem_ready == 1 and on (job, instance) idem_role{role="primary"} == 1)
         for: 30s
         labels: { severity: critical }
         annotations:
