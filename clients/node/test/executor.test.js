@@ -32,7 +32,7 @@ both("a run takes two commands and a repeat takes one", async ({ once, proxy, ou
   assert.deepEqual(outcomes, ["executed", "replayed"]);
 });
 
-both("runOnce throws unless the work has run (own-11, idem-4, idem-58)", async ({ once, abandon }) => {
+both("runOnce throws unless the work has run", async ({ once, abandon }) => {
   await once.runOnce("k", async () => {
     await assert.rejects(once.runOnce("k", mustNotRun), { code: "pending" });
     await assert.rejects(once.runOnce("k", mustNotRun, { fingerprint: "other" }), { code: "conflict" });
@@ -43,7 +43,7 @@ both("runOnce throws unless the work has run (own-11, idem-4, idem-58)", async (
   assert.deepEqual([error.code, error.owner], ["abandoned", Buffer.from([255, 0])]);
 });
 
-both("the first call and the replay return the same value (idem-29)", async ({ once, executor }) => {
+both("the first call and the replay return the same value", async ({ once, executor }) => {
   const check = async (executor, key, value, expected = value) => {
     for (const work of [() => value, mustNotRun]) assert.deepEqual(await executor.runOnce(key, work), expected);
   };
@@ -62,7 +62,7 @@ both("an unstorable value is returned in the error and never aborted", async ({ 
   }
 });
 
-both("failed work stays pending, unless abortOnError is set (idem-56)", async ({ once, state, outcomes, proxy }) => {
+both("failed work stays pending, unless abortOnError is set", async ({ once, state, outcomes, proxy }) => {
   await assert.rejects(once.runOnce("kept", fail), failure);
   await assert.rejects(once.runOnce("freed", fail, { abortOnError: true }), failure);
   assert.deepEqual([await state("kept"), await state("freed"), outcomes], ["pending", "missing", ["aborted"]]);
@@ -81,7 +81,7 @@ both("a lost record gives stored: false, and a permanent error ends the repeats"
   assert.deepEqual(proxy.actions, ["BEGIN", "COMPLETE", "BEGIN", "COMPLETE", "BEGIN"]);
 });
 
-both("the prefix separates applications, whatever the client's options (own-3)", async ({ client, server, prefix, state }) => {
+both("the prefix separates applications, whatever the client's options", async ({ client, server, prefix, state }) => {
   for (const app of ["a:", "b:"]) {
     const options = { keyPrefix: "ignored:", RESP: 2, protocol: 2, stringNumbers: true, enableAutoPipelining: true };
     assert.equal(await new Executor(client(server, options), { prefix: prefix + app }).runOnce("k", () => app), app);
@@ -142,7 +142,7 @@ both("of several resolvers, one succeeds", async ({ once, abandon }) => {
   assert.equal(runs, 1);
 });
 
-both("an unanswered BEGIN is aborted and never resent (own-1)", async ({ once, proxy, state }) => {
+both("an unanswered BEGIN is aborted and never resent", async ({ once, proxy, state }) => {
   proxy.faults.BEGIN = "reply";
   await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable" });
   await once.idle();
@@ -161,7 +161,7 @@ for (const retry of [false, true]) {
   });
 }
 
-both("an unanswered COMPLETE is repeated and never aborted (idem-35)", async ({ once, proxy }) => {
+both("an unanswered COMPLETE is repeated and never aborted", async ({ once, proxy }) => {
   for (const fault of ["request", "reply"]) {
     proxy.faults.COMPLETE = fault;
     assert.equal((await once.executeOnce(fault, () => 1, { abortOnError: true })).stored, true);
@@ -169,7 +169,7 @@ both("an unanswered COMPLETE is repeated and never aborted (idem-35)", async ({ 
   }
 });
 
-both("COMPLETE outlives its caller, and an offline BEGIN is not queued (own-2)", async ({ executor, server, state }) => {
+both("COMPLETE outlives its caller, and an offline BEGIN is not queued", async ({ executor, server, state }) => {
   const once = executor({ settleForMs: 50 });
   await assert.rejects(once.runOnce("k", () => server.stop().then(() => 7)), { code: "unsettled", value: 7 });
   await until(() => once.settling.operations === 1);
@@ -180,7 +180,7 @@ both("COMPLETE outlives its caller, and an offline BEGIN is not queued (own-2)",
   assert.deepEqual([await state("offline"), once.settling], ["missing", { operations: 0, bytes: 0 }]);
 }, { ownServer: true });
 
-both("a frozen server causes a timeout, and the retry runs (own-1)", async ({ executor, server }) => {
+both("a frozen server causes a timeout, and the retry runs", async ({ executor, server }) => {
   const once = executor({ commandTimeoutMs: 1000 });
   const run = (key) => until(() => once.runOnce(key, () => 1).catch((error) => assert.match(error.code, /unavailable|pending/)));
   await run("warm");

@@ -41,7 +41,7 @@ function check(response, status, text) {
   return response.headers;
 }
 
-both("a replay has the stored headers and the outer headers only (idem-38)", async (start) => {
+both("a replay has the stored headers and the outer headers only", async (start) => {
   const outer = (_req, res, next) => ((res.set("x-outer", "1").locals.id = 7), next());
   const headers = { "content-language": "en", location: "/7", "set-cookie": ["a=1", "b=2"], "idempotent-replayed": "true" };
   const app = await start((req, res) => res.set(headers).json([req.body, res.locals.id]), { before: [outer] });
@@ -69,7 +69,7 @@ both("a mounted route replays a record of the Rust layer, and rejects a newer en
   }
 });
 
-both("another request conflicts, and another caller has its own keys (idem-46, idem-47, idem-50)", async (start) => {
+both("another request conflicts, and another caller has its own keys", async (start) => {
   for (const [profile, status] of [["standard", 409], ["ietf", 422]]) {
     const app = await start(echo, { profile });
     check(await app.post(), 201);
@@ -134,7 +134,7 @@ const RESPONSES = {
   error: [(res) => res.sendStatus(503), 503, "Service Unavailable"],
 };
 
-both("each way to respond is stored, also after a disconnect (idem-32, idem-34, idem-41, idem-44)", async (start) => {
+both("each way to respond is stored, also after a disconnect", async (start) => {
   for (const [respond, status, text] of Object.values(RESPONSES)) {
     const client = new AbortController();
     const returned = gate();
@@ -166,7 +166,7 @@ const FAILURES = [
   [(res) => res.set("etag", "e".repeat(8193)).end(), /exceed 8192/],
 ];
 
-both("a failed handler or an unstorable response leaves the record pending (idem-31, idem-43, idem-55)", async (start) => {
+both("a failed handler or an unstorable response leaves the record pending", async (start) => {
   const app = await start((req, res, next) => FAILURES[req.get("idempotency-key")][0](res.cookie("a", "1"), next));
   for (const [key, [, text]] of FAILURES.entries()) {
     assert.equal(check(await app.post({ key }), 500, text)["set-cookie"], undefined);
@@ -206,7 +206,7 @@ both("an abandoned request is a 409 until the callback resolves it", async (star
   }
 });
 
-both("authorization runs on replays, and compression works on both sides (idem-49)", async (start, express) => {
+both("authorization runs on replays, and compression works on both sides", async (start, express) => {
   const compress = require("compression")({ threshold: 0 });
   const authorize = (req, res, next) => (req.get("revoked") ? res.sendStatus(403) : next());
   const gzip = { headers: { "accept-encoding": "gzip" } };
@@ -218,7 +218,7 @@ both("authorization runs on replays, and compression works on both sides (idem-4
   for (const request of [gzip, {}]) check(await inside.post(request), 201, "{}");
 });
 
-both("the request after a lost BEGIN runs (own-1)", async (start) => {
+both("the request after a lost BEGIN runs", async (start) => {
   const app = await start(echo);
   app.proxy.faults = { BEGIN: "reply", COMPLETE: "request" };
   check(await app.post(), 503, /did not run/);
@@ -226,7 +226,7 @@ both("the request after a lost BEGIN runs (own-1)", async (start) => {
   assert.deepEqual([app.runs, await app.state()], [1, "completed"]);
 });
 
-both("a response is withheld while the store is down, and replayed afterwards (own-2)", async (start) => {
+both("a response is withheld while the store is down, and replayed afterwards", async (start) => {
   const server = await new Server().start();
   const app = await start(echo, { server, responseTimeoutMs: 50, storeStatus: stopStore });
   let stopped;

@@ -37,7 +37,7 @@ chargesOnce("the worker charges once and exits by itself", async () => {
   for (const _ of ["first", "replay"]) assert.equal(await run(`${examples[0]} console.log(receipt)`), "receipt");
 });
 
-chargesOnce("the next worker completes the operation of a killed worker (idem-7)", async () => {
+chargesOnce("the next worker completes the operation of a killed worker", async () => {
   const dying = `globalThis.dieAfterCharge = true; ${examples[1].replace("prefix:", "holdMs: 1000, prefix:")}`;
   // On a slow machine, the hold can end before the charge.
   await until(() => run(dying).catch((error) => error.signal === "SIGKILL"));

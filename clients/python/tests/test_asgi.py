@@ -113,7 +113,7 @@ FULL += [(b"content-language", b"de"), (b"content-type", b"application/json")]
         ("bytes", raw(599, [(b"content-type", b"text/csv; charset=iso-8859-1")], b"\0\xff\r\n")),
     ],
 )
-def test_golden_envelopes(server, name, app):  # idem-40, idem-41, idem-44
+def test_golden_envelopes(server, name, app):
     states = []
     first = call(layer(server, app), sent=lambda: states.append(server.state(KEY)))
     assert set(states) == {"completed"}
@@ -171,7 +171,7 @@ def test_invalid_options(server):
             IdempotencyMiddleware(never, policy(server), routes)
 
 
-def test_another_request_conflicts_and_another_caller_does_not(server):  # idem-46, idem-47, idem-49, idem-50
+def test_another_request_conflicts_and_another_caller_does_not(server):
     call(layer(server, raw(200)), "/a/b")
     for other in [{"target": "/a%2Fb"}, {"target": "/a/b?x"}, {"method": "PUT"}, {"chunks": [bytes(65536)]}]:
         check(call(layer(server, never), **{"target": "/a/b", **other}), Problem.REUSED)
@@ -180,7 +180,7 @@ def test_another_request_conflicts_and_another_caller_does_not(server):  # idem-
     assert call(layer(server, raw(201), scope=lambda _: "other"), "/a/b").status == 201
 
 
-def test_other_headers_are_not_replayed(server):  # idem-38
+def test_other_headers_are_not_replayed(server):
     outcomes = []
     response = Response(headers={"set-cookie": "a", "location": "/", "idempotent-replayed": "true"})
     app = layer(server, response, on_outcome=outcomes.append)
@@ -219,13 +219,13 @@ async def raises(*_):
         (Problem.HEADER_BYTES, raw(200, [(b"etag", b"x" * 8193)])),
     ],
 )
-def test_an_unstorable_response_stays_pending(server, problem, app):  # idem-31
+def test_an_unstorable_response_stays_pending(server, problem, app):
     response = call(layer(server, app, response_timeout=0.05 if problem is Problem.TIMEOUT else 30))
     check(response, problem)
     assert bool(response.error) == (problem in (Problem.RAISED, Problem.RESPONSE_BROKEN))
     retry = call(layer(server, never))
     check(retry, Problem.PENDING)
-    assert retry.headers["retry-after"] == "1"  # idem-55
+    assert retry.headers["retry-after"] == "1"
 
 
 @pytest.mark.parametrize(
@@ -237,7 +237,7 @@ def test_an_unreadable_envelope_does_not_run_the_handler(server, envelope):
     check(call(layer(server, never)), Problem.ENVELOPE_VERSION if envelope == "02" else Problem.ENVELOPE_MALFORMED)
 
 
-def test_files_streams_and_compression(server, tmp_path):  # idem-32, idem-43
+def test_files_streams_and_compression(server, tmp_path):
     body = bytes(65536)
     (tmp_path / "file").write_bytes(body)
     apps = [FileResponse(tmp_path / "file"), StreamingResponse([body[:1], body[1:]]), GZipMiddleware(Response(body))]
@@ -285,7 +285,7 @@ def test_an_excluded_status_frees_the_key(server):
     assert server.state(KEY) == "missing"
 
 
-def test_a_response_is_not_sent_unless_it_is_stored(server, proxy):  # idem-35
+def test_a_response_is_not_sent_unless_it_is_stored(server, proxy):
     proxy.once("COMPLETE", lambda forward: server.redis.delete(KEY) and forward())
     check(call(layer(proxy, raw(201))), Problem.COMPLETION_REFUSED)
     proxy.faults["COMPLETE"] = lose_command

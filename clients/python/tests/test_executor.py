@@ -25,7 +25,7 @@ def test_a_run_takes_two_commands_and_a_repeat_one(executor, proxy, server):
     assert server.inspect("t:k")["fingerprint"] == b"-"
 
 
-def test_run_once_raises_unless_the_work_is_done(executor, server):  # own-11
+def test_run_once_raises_unless_the_work_is_done(executor, server):
     once = executor(server.url)
     with pytest.raises(ZeroDivisionError):
         once.run_once("failed", lambda: 1 / 0)
@@ -43,7 +43,7 @@ def test_run_once_raises_unless_the_work_is_done(executor, server):  # own-11
     assert once.idle(0)
 
 
-def test_prefixes_separate_applications_and_each_call_has_an_owner(executor, server):  # own-3
+def test_prefixes_separate_applications_and_each_call_has_an_owner(executor, server):
     first, second = executor(server.url, "a:"), executor(server.url, "b:")
     assert [first.run_once("1", lambda: 1), first.run_once("2", lambda: 2), second.run_once("1", lambda: 3)] == [
         1,
@@ -53,7 +53,7 @@ def test_prefixes_separate_applications_and_each_call_has_an_owner(executor, ser
     assert len({server.inspect(key)["owner"] for key in ["a:1", "a:2", "b:1"]}) == 3
 
 
-def test_the_first_value_equals_the_replay(executor, server):  # idem-29
+def test_the_first_value_equals_the_replay(executor, server):
     once = executor(server.url + "?decode_responses=True")
     unchanged = [(value, value) for value in [None, 0, False, "", [], "None", "\0\r\né\ud800", 2**70]]
     for value, expected in [*unchanged, ((1, 2), [1, 2]), ({1: 2}, {"1": 2})]:
@@ -82,7 +82,7 @@ def test_a_removed_record_and_a_failing_hook_do_not_hide_the_value(executor, ser
 
 
 @pytest.mark.parametrize("error", [TimeoutError, KeyboardInterrupt])
-def test_abort_on_error_lets_the_retry_run(executor, server, error):  # idem-56
+def test_abort_on_error_lets_the_retry_run(executor, server, error):
     outcomes = []
     once = executor(server.url, abort_on_error=True, on_outcome=outcomes.append)
     with pytest.raises(error):
@@ -161,7 +161,7 @@ def test_a_late_resolver_gets_the_first_result(executor, server, decision):
     assert executor(server.url, resolve_abandoned=resolve).run_once("k", never) == 1
 
 
-def test_one_of_many_concurrent_calls_runs(server):  # idem-1
+def test_one_of_many_concurrent_calls_runs(server):
     async def main():
         once = AsyncExecutor(server.url, prefix="t:", resolve_abandoned=lambda *_: asyncio.sleep(0, RunAgain()))
         return await asyncio.gather(*(once.execute_once("k", lambda: asyncio.sleep(0)) for _ in range(100)))

@@ -25,7 +25,7 @@ from idemd import (
 )
 
 
-def test_a_lost_begin_is_given_back_and_never_resent(executor, proxy):  # own-1
+def test_a_lost_begin_is_given_back_and_never_resent(executor, proxy):
     once = executor(proxy.url + "?retry_on_timeout=true")
     proxy.once("BEGIN", lose_reply)
     proxy.once("ABORT", lose_command)
@@ -55,7 +55,7 @@ def test_a_begin_that_arrives_after_its_abort_is_given_back(proxy, server, retry
         until(lambda: server.state("t:k") == "missing")
 
 
-def test_a_call_to_a_frozen_server_times_out_and_its_retry_runs(executor, server):  # own-1
+def test_a_call_to_a_frozen_server_times_out_and_its_retry_runs(executor, server):
     once = executor(Store(server.url, timeout=0.3))
     until(lambda: once.run_once("warm", lambda: 1), NotCompleted)
     server.process.send_signal(signal.SIGSTOP)
@@ -69,7 +69,7 @@ def test_a_call_to_a_frozen_server_times_out_and_its_retry_runs(executor, server
 @pytest.mark.parametrize(
     "fault", [lose_command, lose_reply, b"READONLY", b"OOM", b"MISCONF", b"NOREPLICAS", b"LOADING"]
 )
-def test_complete_is_repeated(executor, proxy, fault):  # idem-35
+def test_complete_is_repeated(executor, proxy, fault):
     proxy.once("COMPLETE", fault if callable(fault) else lambda _: b"-%s refused\r\n" % fault)
     assert executor(proxy.url, abort_on_error=True).execute_once("k", lambda: 1) == Executed(1, stored=True)
     assert proxy.actions == ["BEGIN", "COMPLETE", "COMPLETE"]
@@ -104,7 +104,7 @@ def test_a_failed_abort_warns_once_and_does_not_hide_the_error(executor, proxy, 
 
 
 @pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
-def test_the_result_survives_a_restart_during_the_work(executor, server, how):  # own-2
+def test_the_result_survives_a_restart_during_the_work(executor, server, how):
     once = executor(server.url, settle_for=0.01)
     with pytest.raises(UnsettledError) as raised:
         once.run_once("k", lambda: server.stop(how) or 7)

@@ -61,7 +61,7 @@ def test_async_worker(server):
         assert asyncio.run(module["handle"]({"id": "a"})) == "receipt"
 
 
-def test_a_worker_is_killed_after_the_charge(server, spawn, charges):  # idem-7
+def test_a_worker_is_killed_after_the_charge(server, spawn, charges):
     code = example("resolving_worker.py", server.url)
     die = """
 import contextlib, idemd, os, shop
@@ -165,7 +165,7 @@ def test_uvicorn(server, proxy, spawn, charges, tmp_path):
     (tmp_path / "api.py").write_text(example("api.py", proxy.url))
     port = free_port()
     uvicorn = spawn(sys.executable, "-m", "uvicorn", "api:app", "--port", port)
-    proxy.once("BEGIN", lose_reply)  # own-1
+    proxy.once("BEGIN", lose_reply)
     assert until(lambda: post("a"), ConnectionRefusedError).getresponse().status == 503
     for marker in (None, "true"):
         response = post("a").getresponse()
@@ -174,7 +174,7 @@ def test_uvicorn(server, proxy, spawn, charges, tmp_path):
     assert post("a", cents=6).getresponse().status == 409
     assert post("large", body=bytes(4 << 20)).getresponse().status == 413
 
-    proxy.faults["COMPLETE"] = lose_command  # own-2, idem-34
+    proxy.faults["COMPLETE"] = lose_command
     client = post("b")
     until(lambda: len(charges()) == 2)
     client.close()
