@@ -190,6 +190,21 @@ both("a frozen server causes a timeout, and the retry runs", async ({ executor, 
   await run("k");
 }, { ownServer: true });
 
+both("COMPLETE is repeated while the server is at maxclients", async ({ client, server, prefix }) => {
+  // Without a handshake, the server's refusal arrives as the reply to COMPLETE.
+  const noHandshake = { protocol: 2, RESP: 2, enableReadyCheck: false, disableClientInfo: true };
+  const once = new Executor(client(server, noHandshake), { prefix });
+  const call = once.executeOnce("k", async () => {
+    await server.send("CONFIG", "SET", "maxclients", "1");
+    await server.send("CLIENT", "KILL", "TYPE", "normal");
+    return 7;
+  });
+  const rejected = async () => Number(/rejected_connections:(\d+)/.exec(await server.send("INFO"))[1]);
+  await Promise.race([call, until(async () => (await rejected()) >= 2)]);
+  await server.send("CONFIG", "SET", "maxclients", "10");
+  assert.deepEqual(await call, { outcome: "executed", value: 7, stored: true });
+}, { ownServer: true });
+
 describe("the executor", { concurrency: 4 }, () => {
   for (const [library, client] of Object.entries(LIBRARIES)) {
     for (const [index, { name, body, ownServer }] of cases.entries()) {

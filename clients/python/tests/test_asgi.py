@@ -257,6 +257,13 @@ def test_a_background_task_does_not_delay_or_fail_the_response(server):
     assert (response.status, bool(response.error), server.state(KEY)) == (200, True, "completed")
 
 
+def test_a_502_is_stored_although_its_background_task_fails_at_once(server):
+    first = call(layer(server, Response(b"bank is down", 502, background=BackgroundTask(raises))))
+    assert (first.status, bool(first.error)) == (502, True)
+    replay = call(layer(server, never))
+    assert (replay.status, replay.body) == (502, b"bank is down")
+
+
 def test_routes_are_opt_in(server):
     async def echo(request):
         assert operation_key(request).storage_key == KEY
