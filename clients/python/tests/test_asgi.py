@@ -292,12 +292,13 @@ def test_an_excluded_status_frees_the_key(server):
     assert server.state(KEY) == "missing"
 
 
-def test_a_response_is_not_sent_unless_it_is_stored(server, proxy):
+def test_a_response_is_not_sent_unless_it_is_stored(server, proxy, caplog):
     proxy.once("COMPLETE", lambda forward: server.redis.delete(KEY) and forward())
     check(call(layer(proxy, raw(201))), Problem.COMPLETION_REFUSED)
     proxy.faults["COMPLETE"] = lose_command
     shared = policy(proxy, response_timeout=0.05)
     check(call(IdempotencyMiddleware(raw(201), shared)), Problem.COMPLETION_UNKNOWN)
+    assert "the handler ran, but the operation is not settled" in caplog.text
     proxy.faults.clear()
     assert asyncio.run(shared.idle(PATIENCE))
     assert call(layer(server, never)).status == 201

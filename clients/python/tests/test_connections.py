@@ -35,24 +35,6 @@ def test_sockets_have_timeouts(server):
     assert connection._sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 6000
 
 
-def test_credentials_pass_through_and_stay_out_of_errors(redis_url):
-    redis.from_url(redis_url).execute_command("ACL", "SETUSER", "ada", "on", ">s@cret", "+@all")
-    for password, expected in [("s%40cret", "unknown command"), ("secret", "not sent: .*password")]:
-        with pytest.raises(StoreError, match=expected) as raised:
-            Executor(redis_url.replace("//", f"//ada:{password}@"), prefix="t:").run_once("k", never)
-        assert "cret" not in str(raised.value)
-
-
-def test_rediss_starts_a_tls_handshake():
-    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
-        listener.settimeout(PATIENCE)
-        once = Executor(f"rediss://127.0.0.1:{listener.getsockname()[1]}", prefix="t:")
-        call = pool.submit(once.run_once, "k", never)
-        with listener.accept()[0] as client:
-            assert client.recv(2) == b"\x16\x03"
-        assert isinstance(call.exception(), StoreError)
-
-
 @pytest.mark.parametrize("how", ["SIGKILL", "SIGSTOP", "FAILOVER"] if LONG else ["SIGKILL"])
 def test_the_result_survives_a_failover_during_the_work(tmp_path, how):
     addresses = {port: f"127.0.0.1:{port}" for port in (free_port(), free_port(), free_port())}
@@ -103,7 +85,7 @@ def test_complete_outlasts_a_failover_and_a_failed_login_over_tls(tmp_path):
         until(lambda: all(info["cluster_state"] == "ok" for info in ask_all("INFO")))
         once = Executor(Store(urls, ssl_ca_certs=tmp_path / "ca.crt"), prefix="payments:", settle_for=PATIENCE)
         call = pool.submit(until, lambda: once.execute_once("k", work), StoreError)
-        refusals = until(lambda: sum(ask_all("ACL", "LOG"), []))
+        refusals = until(lambda: [entry for log in ask_all("ACL", "LOG") for entry in log])
         ask_all("ACL", "SETUSER", "payments", "on")
         assert call.result() == Executed(1, stored=True)
         assert all(b"auth" in refusal for refusal in refusals)

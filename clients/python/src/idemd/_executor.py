@@ -110,9 +110,8 @@ class _BaseExecutor:
         try:
             stored = await self._operations.complete(attempt, result)
         except StoreError as error:
-            raise NotStoredError(f"the work ran, but {error}", value) from error
-        if stored is None:
-            raise UnsettledError("the work ran, but COMPLETE has no reply yet; retry with the same key", value)
+            error_class = UnsettledError if error.transient else NotStoredError
+            raise error_class(f"the work ran, but {error}", value) from error
         self._operations.count("executed")
         return Executed(decoded, stored)
 

@@ -71,26 +71,25 @@ class Operations:
             case None:
                 return reply
             case Completed(result):
-                if applied := await self.complete(abandoned, result):
+                if await self.complete(abandoned, result, own_result=False):
                     return Completed(result)
             case RunAgain():
-                applied = await self._settle(self._abort_command(abandoned), wait_for_repeats=False)
+                await self._settle(self._abort_command(abandoned), wait_for_repeats=False)
             case _:
                 raise TypeError("resolve_abandoned must return Completed(value), RunAgain() or None")
-        if applied is None:
-            raise StoreError("the server has not yet confirmed the resolution of the operation; retry later")
         # Another caller may have resolved the operation first.
         return await self._begin(attempt)
 
-    async def complete(self, attempt: Attempt, result: bytes) -> bool | None:
-        """Returns the reply, or `None` after `settle_for`. Raises `StoreError` if a repeat cannot succeed."""
+    async def complete(self, attempt: Attempt, result: bytes, *, own_result: bool = True) -> bool:
+        """Returns the reply, or raises `StoreError`. After a transient error, the repeats continue."""
         command = partial(self._store.complete, attempt.key, attempt.fingerprint, attempt.owner, result)
-        return await self._settle(Settlement(attempt.key, command, len(attempt.key) + len(result), attempt.deadline))
+        size_bytes = len(attempt.key) + len(result)
+        return await self._settle(Settlement(attempt.key, command, size_bytes, attempt.deadline, own_result=own_result))
 
     async def abort(self, attempt: Attempt) -> bool:
         """Waits only for the first try, and returns whether that try removed the record."""
         with suppress(StoreError):
-            return bool(await self._settle(self._abort_command(attempt), wait_for_repeats=False))
+            return await self._settle(self._abort_command(attempt), wait_for_repeats=False)
         return False
 
     async def idle(self, timeout: float | None, busy: Callable[[], bool] = lambda: False) -> bool:
@@ -102,7 +101,7 @@ class Operations:
             await asyncio.sleep(0.02)
         return True
 
-    async def _settle(self, settlement: Settlement, *, wait_for_repeats: bool = True) -> bool | None:
+    async def _settle(self, settlement: Settlement, *, wait_for_repeats: bool = True) -> bool:
         until = monotonic() + self.settle_for
         self.settler.open(settlement)
         first_try = self.runtime.start(partial(self.settler.send, settlement))
@@ -111,7 +110,10 @@ class Operations:
             first_try.result()
         if wait_for_repeats:
             await self.runtime.wait(settlement.reply, until - monotonic())
-        return settlement.reply.result() if settlement.reply.done() else None
+        if not settlement.reply.done():
+            reason = settlement.error or "no reply"
+            raise StoreError(f"the operation is not settled yet ({reason}); retry with the same key", reply_lost=True)
+        return settlement.reply.result()
 
     async def _begin(self, attempt: Attempt) -> Begin:
         self.settler.check_capacity()

@@ -35,6 +35,10 @@ class Settlement:
     deadline: float
     rechecks: list[float] = field(default_factory=list)
     """The pauses before further repeats after a reply of 0."""
+    own_result: bool = False
+    """The command carries the result of this process's work. Dropping it is always logged."""
+    error: StoreError | None = None
+    """The error of the last try."""
     answered: bool = False
     backoff: float = BACKOFF_MIN
     reply: Future[bool] = field(default_factory=Future)
@@ -91,20 +95,28 @@ class Settler:
                 return
             self._open.remove(settlement)
             self._due.pop(settlement, None)
+            # The process may exit as soon as `idle` returns, so the warning comes first.
+            self._report(settlement, reply)
             self._changed.notify_all()
         if isinstance(reply, StoreError):
-            if not self._warned:
-                self._warned = True
-                log.warning("A record may stay pending, because %s. This warning is not repeated.", reply)
             settlement.reply.set_exception(reply)
         else:
             settlement.reply.set_result(reply)
+
+    def _report(self, settlement: Settlement, reply: bool | StoreError) -> None:
+        if settlement.own_result and reply is not True:
+            reason = settlement.error or "the record has expired, or was deleted or resolved"
+            log.warning("The work ran, but its result was dropped: %s", reason)
+        elif isinstance(reply, StoreError) and not self._warned:
+            self._warned = True
+            log.warning("A record may stay pending, because %s. This warning is not repeated.", reply)
 
     def send(self, settlement: Settlement) -> None:
         """Sends the command once in the calling thread, and schedules a repeat if one is needed."""
         try:
             reply = settlement.command()
         except StoreError as error:
+            settlement.error = error
             if error.transient:
                 self._back_off(settlement)
             else:
@@ -114,6 +126,7 @@ class Settler:
             self._back_off(settlement)
             raise
         else:
+            settlement.error = None
             if not reply and settlement.rechecks:
                 settlement.answered = True
                 self.schedule(settlement, settlement.rechecks.pop(0))

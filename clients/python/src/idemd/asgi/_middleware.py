@@ -129,10 +129,11 @@ class IdempotencyMiddleware:
             return response
         try:
             stored = await self._operations.complete(attempt, response.encode())
-        except StoreError:
-            stored = None
+        except StoreError as error:
+            log.warning("Replying 503: the handler ran, but %s", error)
+            return self._problem(Problem.COMPLETION_UNKNOWN)
         if not stored:
-            return self._problem(Problem.COMPLETION_UNKNOWN if stored is None else Problem.COMPLETION_REFUSED)
+            return self._problem(Problem.COMPLETION_REFUSED)
         self._operations.count("executed")
         return response
 

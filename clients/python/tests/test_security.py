@@ -1,0 +1,92 @@
+"""One server with TLS and the application user of docs/security.md, whose login or rights change during the work."""
+
+import shutil
+import subprocess
+import traceback
+
+import pytest
+from support import PATIENCE, ROOT, Server, free_port, never
+
+from idemd import Executor, NotStoredError, Store, StoreError, UnsettledError
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    directory, tls_port = tmp_path_factory.mktemp("site"), str(free_port())
+    subprocess.run([ROOT / "testsuite/clients/make-site", directory, "127.0.0.1"], check=True)
+    options = ["--config", directory / "idemd.toml", "--tls-port", tls_port]
+    server = Server(directory / "data", *options, username="tester", password="tester")
+    server.tls = Store(f"rediss://payments:CHANGE-payments@127.0.0.1:{tls_port}", ssl_ca_certs=directory / "ca.crt")
+    yield server
+    server.stop()
+    shutil.rmtree(directory)
+
+
+@pytest.fixture
+def server(site):
+    site.redis.flushall()
+    site.redis.acl_load()
+    return site
+
+
+def set_user(server, user, *rules):
+    server.redis.execute_command("ACL", "SETUSER", user, *rules)
+
+
+def lock_out_during_work(server, store, user="payments", reason="invalid username-password"):
+    """Returns an executor that repeats the COMPLETE of `payments:k`."""
+    once = Executor(store, prefix="payments:", settle_for=0.001)
+
+    def work():
+        set_user(server, user, "resetpass", ">new")
+        store.close()
+        return 7
+
+    with pytest.raises(UnsettledError, match=reason) as raised:
+        once.run_once("k", work)
+    assert raised.value.value == 7
+    return once
+
+
+def test_complete_is_repeated_after_wrongpass(server, caplog):
+    once = lock_out_during_work(server, server.tls)
+    with pytest.raises(StoreError, match="BEGIN was not sent") as raised:
+        once.run_once("other", never)
+    assert "CHANGE" not in "".join(traceback.format_exception(raised.value))
+    set_user(server, "payments", ">CHANGE-payments")
+    assert once.idle(PATIENCE)
+    assert (once.run_once("k", never), caplog.text) == (7, "")
+
+
+def test_complete_is_repeated_after_noauth(server):
+    set_user(server, "default", "on", "nopass", "+idem", "~payments:*")
+    once = lock_out_during_work(server, Store(server.url), "default", "Authentication required")
+    set_user(server, "default", "nopass")
+    assert once.idle(PATIENCE)
+    assert once.run_once("k", never) == 7
+
+
+def test_noperm_is_final_and_each_dropped_result_is_logged(server, caplog):
+    once = lock_out_during_work(server, server.tls)
+    set_user(server, "payments", ">CHANGE-payments", "-idem")
+    assert once.idle(PATIENCE)
+    set_user(server, "payments", "+idem")
+    with pytest.raises(NotStoredError, match="no permissions") as raised:
+        once.run_once("other", lambda: set_user(server, "payments", "-idem") or 7)
+    assert (raised.type, raised.value.value) == (NotStoredError, 7)
+    assert caplog.text.count("dropped: the server refused COMPLETE") == 2
+
+
+def test_a_result_whose_record_was_deleted_is_logged(server, caplog):
+    once = lock_out_during_work(server, server.tls)
+    server.redis.delete("payments:k")
+    set_user(server, "payments", ">CHANGE-payments")
+    assert once.idle(PATIENCE)
+    assert "dropped: the record has expired, or was deleted" in caplog.text
+
+
+def test_a_result_that_expires_without_a_login_is_logged(server, caplog):
+    once = lock_out_during_work(server, server.tls)
+    once._operations.settler.waiting()[0].deadline = 0
+    assert once.idle(PATIENCE)
+    assert "dropped: COMPLETE was not sent" in caplog.text
