@@ -15,6 +15,8 @@ class StoreError extends Error {
 
   constructor(cause, { sent }) {
     super(cause.message || cause.code, { cause });
+    // ioredis attaches the command's arguments. Logging the error would print a password, a key or a result.
+    delete cause.command;
     const isReply = cause.name === "ReplyError" || ["SimpleError", "BlobError"].includes(cause.constructor.name);
     const isRefusedConnection = cause.message?.startsWith("ERR max number of clients");
     /** The first word of the server's error reply, if there was one. */

@@ -5,20 +5,51 @@ import { mkdtempSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { inspect } from "node:util";
 import { Executor } from "idemd";
 import { LIBRARIES, Server, mustNotRun, require, treePath, until } from "./support.js";
 
+const tester = { username: "tester", password: "tester" };
+const server = new Server(tester);
+const dir = mkdtempSync(join(tmpdir(), "site-"));
+execFileSync(treePath("testsuite/clients/make-site"), [dir, server.host], { stdio: "pipe" });
+const config = ["--config", join(dir, "idemd.toml")];
+const [username, password, tls] = ["payments", "CHANGE-payments", { ca: readFileSync(join(dir, "ca.crt")) }];
+await server.start([...config, "--tls-port", server.port + 1000, "--appendfsync", "no"]);
+
+const url = `rediss://${username}:${password}@${server.host}:${server.port + 1000}`;
+const TLS_CLIENTS = {
+  ioredis: new (require("ioredis"))(url, { lazyConnect: true, tls }),
+  "node-redis": require("redis").createClient({ url, socket: { tls: true, ...tls } }),
+};
+const setUser = (...rules) => server.send("ACL", "SETUSER", ...rules);
+
+/** Defines a test for both libraries, against the single server. */
+function both(name, body) {
+  for (const [library, client] of Object.entries(TLS_CLIENTS)) {
+    test(`${library}: ${name}`, async (t) => {
+      await server.send("FLUSHALL");
+      await server.send("ACL", "LOAD");
+      await body({ t, library, client });
+    });
+  }
+}
+
+both("an error does not contain the password", async ({ client }) => {
+  await setUser(username, "off");
+  const error = await new Executor(client, { prefix: "payments:" }).runOnce("k", mustNotRun).catch((error) => error);
+  assert.match(error.message, /WRONGPASS/);
+  assert.doesNotMatch(inspect(error, { depth: null }), /CHANGE/);
+});
+
 test("COMPLETE outlasts a failover and a failed login over TLS", async () => {
-  const nodes = [1, 2, 3].map(() => new Server({ username: "tester", password: "tester" }));
+  const nodes = [1, 2, 3].map(() => new Server(tester));
   const sentinels = nodes.map(({ host, port }) => ({ host, port: port + 1000 }));
-  const dir = mkdtempSync(join(tmpdir(), "site-"));
-  execFileSync(treePath("testsuite/clients/make-site"), [dir, nodes[0].host], { stdio: "pipe" });
-  const flags = ["--config", join(dir, "idemd.toml"), "--cluster-nodes", sentinels.map(({ host, port }) => `${host}:${port}`).join()];
+  const flags = [...config, "--cluster-nodes", sentinels.map(({ host, port }) => `${host}:${port}`).join()];
   await Promise.all(nodes.map((node, index) => node.start([...flags, "--tls-port", sentinels[index].port])));
   const askAll = (...command) => Promise.all(nodes.map((node) => until(() => node.send(...command).then((reply) => ` ${reply}`, () => false))));
   const findPrimary = async () => nodes[(await askAll("INFO")).findIndex((info) => info.includes("role:master") && info.includes("cluster_members:3"))];
 
-  const [username, password, tls] = ["payments", "CHANGE-payments", { ca: readFileSync(join(dir, "ca.crt")) }];
   const forNodeRedis = { username, password, socket: { tls: true, ...tls } };
   const forSentinels = { sentinelUsername: username, sentinelPassword: password, sentinelTLS: tls, enableTLSForSentinelMode: true };
   const clients = [
