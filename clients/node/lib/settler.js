@@ -18,6 +18,12 @@ const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTE
 const LATE_BEGIN_PAUSES_MS = [1000, 2000, 7000];
 const RETRY_MS_MIN = 25;
 const RETRY_MS_MAX = 500;
+const WARNINGS_MAX = 100;
+
+/** The caller may have stopped waiting, so a rejection alone would hide the loss. */
+function warnDropped(reason) {
+  process.emitWarning(`idemd: the work ran, but its result was dropped: ${reason}`);
+}
 
 class Settler {
   #store;
@@ -26,6 +32,7 @@ class Settler {
   #waiting = new Set();
   #waitingBytes = 0;
   #tasks = new Set();
+  #warned = new Set();
 
   constructor(client, { commandTimeoutMs, settleForMs }) {
     this.#store = new Store(client, commandTimeoutMs);
@@ -71,15 +78,29 @@ class Settler {
   async resolve(operation, owner, result) {
     const attempt = { ...operation, owner, deadline: performance.now() + operation.retentionMs };
     if (result === undefined) await this.abort(attempt);
-    else if (await this.complete(attempt, result)) return { state: "completed", result };
+    else if (await this.complete(attempt, result, () => {})) return { state: "completed", result };
     return this.begin(operation);
   }
 
-  /** Resolves to whether the result is stored. After `settleForMs` it rejects, and the repeats continue. */
-  async complete(attempt, result) {
-    const repeating = this.#repeat(attempt, () => this.#store.complete(attempt, result), result.length, []);
+  /**
+   * Resolves to whether the result is stored. After `settleForMs` it rejects, and the repeats continue.
+   * `onDropped` gets the reason when the repeats end without success.
+   */
+  async complete(attempt, result, onDropped = warnDropped) {
+    let reason = "no reply";
+    const command = () =>
+      this.#store.complete(attempt, result).catch((error) => {
+        reason = error.message;
+        this.#warnOnce(`COMPLETE failed: ${reason}`);
+        throw error;
+      });
+    const repeating = this.#repeat(attempt, command, result.length, []);
+    repeating.then(
+      (stored) => stored || onDropped("the record has expired, or was deleted or resolved"),
+      (error) => onDropped(error.message),
+    );
     const stored = await within(this.#settleForMs, this.track(repeating));
-    if (stored === TIMED_OUT) throw new Error(`no reply to COMPLETE within ${this.#settleForMs} ms`);
+    if (stored === TIMED_OUT) throw new Error(`COMPLETE did not succeed within ${this.#settleForMs} ms: ${reason}`);
     return stored;
   }
 
@@ -91,7 +112,9 @@ class Settler {
         resolve(reply.catch(() => false));
         return reply;
       };
-      this.track(this.#repeat(attempt, command, 0, [...pausesAfterZeroMs])).catch((error) => this.#warnOnce(error));
+      this.track(this.#repeat(attempt, command, 0, [...pausesAfterZeroMs])).catch((error) => {
+        this.#warnOnce(`ABORT failed, so its record stays pending until the deadline: ${error.message}`);
+      });
     });
   }
 
@@ -134,10 +157,12 @@ class Settler {
     this.#waiting.add(job);
   }
 
-  #warnOnce = (error) => {
-    process.emitWarning(`idemd: ABORT failed, so its record stays pending until the deadline: ${error.message}`);
-    this.#warnOnce = () => {};
-  };
+  /** Emits each distinct message once, because repeats would flood the log. */
+  #warnOnce(message) {
+    if (this.#warned.has(message) || this.#warned.size >= WARNINGS_MAX) return;
+    this.#warned.add(message);
+    process.emitWarning(`idemd: ${message}`);
+  }
 }
 
 /** A repeatable command. Concurrent senders share one try. The reply `true` is final and ends a pause. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import v8 from "node:v8";
 import { Executor, NotCompleted } from "idemd";
-import { LIBRARIES, Server, gate, mustNotRun, startProxy, until } from "./support.js";
+import { LIBRARIES, NO_HANDSHAKE, Server, gate, mustNotRun, recordWarnings, startProxy, until } from "./support.js";
 
 const shared = await new Server().start();
 const failure = new Error("declined");
@@ -191,9 +191,7 @@ both("a frozen server causes a timeout, and the retry runs", async ({ executor, 
 }, { ownServer: true });
 
 both("COMPLETE is repeated while the server is at maxclients", async ({ client, server, prefix }) => {
-  // Without a handshake, the server's refusal arrives as the reply to COMPLETE.
-  const noHandshake = { protocol: 2, RESP: 2, enableReadyCheck: false, disableClientInfo: true };
-  const once = new Executor(client(server, noHandshake), { prefix });
+  const once = new Executor(client(server, NO_HANDSHAKE), { prefix });
   const call = once.executeOnce("k", async () => {
     await server.send("CONFIG", "SET", "maxclients", "1");
     await server.send("CLIENT", "KILL", "TYPE", "normal");
@@ -226,6 +224,7 @@ for (const [count, bytes] of [[1024, 1], [16, 4 * 1024 * 1024]]) {
     const server = await new Server().start();
     const codec = { encode: () => Buffer.alloc(bytes), decode: () => 0 };
     const once = new Executor(LIBRARIES.ioredis(server), { prefix: "p", codec, settleForMs: 1, commandTimeoutMs: 60_000 });
+    const warnings = recordWarnings(t);
     const stopped = gate();
     let started = 0;
     const work = () => (++started === count && stopped.open(server.stop()), stopped);
@@ -236,6 +235,7 @@ for (const [count, bytes] of [[1024, 1], [16, 4 * 1024 * 1024]]) {
     performance.now = () => tomorrow;
     t.after(() => delete performance.now);
     await once.idle();
+    assert.equal(warnings().match(/dropped/g).length, count);
     await assert.rejects(once.runOnce("next", mustNotRun), /ECONNREFUSED/);
   });
 }

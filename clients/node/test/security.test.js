@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { Executor } from "idemd";
-import { LIBRARIES, Server, mustNotRun, require, treePath, until } from "./support.js";
+import { LIBRARIES, NO_HANDSHAKE, Server, mustNotRun, recordWarnings, require, treePath, until } from "./support.js";
 
 const tester = { username: "tester", password: "tester" };
 const server = new Server(tester);
@@ -30,7 +30,7 @@ function both(name, body) {
     test(`${library}: ${name}`, async (t) => {
       await server.send("FLUSHALL");
       await server.send("ACL", "LOAD");
-      await body({ t, library, client });
+      await body({ library, client, warnings: recordWarnings(t) });
     });
   }
 }
@@ -40,6 +40,51 @@ both("an error does not contain the password", async ({ client }) => {
   const error = await new Executor(client, { prefix: "payments:" }).runOnce("k", mustNotRun).catch((error) => error);
   assert.match(error.message, /WRONGPASS/);
   assert.doesNotMatch(inspect(error, { depth: null }), /CHANGE/);
+});
+
+/** Returns an executor that repeats the COMPLETE of `payments:k`. */
+async function lockOutDuringWork(client, user) {
+  const once = new Executor(client, { prefix: "payments:", settleForMs: 1 });
+  const work = async () => {
+    await setUser(user, "resetpass", ">new");
+    await server.send("CLIENT", "KILL", "USER", user);
+    return 7;
+  };
+  await assert.rejects(once.runOnce("k", work), { code: "unsettled", value: 7 });
+  return once;
+}
+
+both("COMPLETE is repeated after WRONGPASS", async ({ client, warnings }) => {
+  const once = await lockOutDuringWork(client, username);
+  await until(() => warnings().includes("COMPLETE failed: WRONGPASS"));
+  await setUser(username, `>${password}`);
+  await once.idle();
+  assert.equal(await server.state("payments:k"), "completed");
+  assert.doesNotMatch(warnings(), /dropped/);
+});
+
+both("COMPLETE is repeated after NOAUTH", async ({ library, warnings }) => {
+  await setUser("default", "on", "nopass", "+idem", "~payments:*");
+  const once = await lockOutDuringWork(LIBRARIES[library](server, NO_HANDSHAKE), "default");
+  await until(() => warnings().includes("COMPLETE failed: NOAUTH"));
+  await setUser("default", "nopass");
+  await once.idle();
+  assert.equal(await server.state("payments:k"), "completed");
+});
+
+both("NOPERM ends the repeats with a warning", async ({ client, warnings }) => {
+  const once = await lockOutDuringWork(client, username);
+  await setUser(username, `>${password}`, "-idem");
+  await once.idle();
+  assert.match(warnings(), /dropped: NOPERM/);
+});
+
+both("a deleted record ends the repeats with a warning", async ({ client, warnings }) => {
+  const once = await lockOutDuringWork(client, username);
+  await server.send("DEL", "payments:k");
+  await setUser(username, `>${password}`);
+  await once.idle();
+  assert.match(warnings(), /dropped: the record has expired, or was deleted/);
 });
 
 test("COMPLETE outlasts a failover and a failed login over TLS", async () => {

@@ -31,6 +31,9 @@ export const LIBRARIES = {
       .duplicate({ url: `redis://${host}:${port}`, ...options }),
 };
 
+/** With these options, a refusal of the connection arrives as the reply to the first IDEM command. */
+export const NO_HANDSHAKE = { protocol: 2, RESP: 2, enableReadyCheck: false, disableClientInfo: true };
+
 /** Each process has its own loopback address, so no other test can take the port of a stopped server. */
 const HOST = `127.${100 + (process.pid >> 16)}.${(process.pid >> 8) & 255}.${process.pid & 255}`;
 let nextPort = 21_000;
@@ -115,6 +118,12 @@ export async function until(condition) {
 export function gate() {
   let open;
   return Object.assign(new Promise((resolve) => (open = resolve)), { open });
+}
+
+/** Returns a function that returns the process warnings of test `t`, one per line. */
+export function recordWarnings(t) {
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  return () => mock.calls.map((call) => call.arguments[0]).join("\n");
 }
 
 export const mustNotRun = () => assert.fail("the work ran");
