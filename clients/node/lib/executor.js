@@ -1,7 +1,7 @@
 // Runs work once per key. index.d.ts documents the API.
 "use strict";
 
-const { Settler } = require("./settler.js");
+const { Settler, warnDropped } = require("./settler.js");
 const { TIMED_OUT, within } = require("./timeout.js");
 const validate = require("./validate.js");
 
@@ -133,6 +133,7 @@ class Executor {
     );
     this.#settler.track(finishing).catch(() => {});
     if ((await within(attempt.holdEnd - performance.now(), Promise.allSettled([working]))) !== TIMED_OUT) return finishing;
+    finishing.catch((error) => error?.code === "unstorable" && warnDropped(error.cause?.message));
     hold.abort(new NotCompleted("hold_ended"));
     throw hold.signal.reason;
   }

@@ -200,4 +200,4 @@ class Job {
   }
 }
 
-module.exports = { Settler };
+module.exports = { Settler, warnDropped };

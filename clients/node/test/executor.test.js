@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import v8 from "node:v8";
 import { Executor, NotCompleted } from "idemd";
-import { LIBRARIES, NO_HANDSHAKE, Server, gate, mustNotRun, recordWarnings, startProxy, until } from "./support.js";
+import { LIBRARIES, NO_HANDSHAKE, Server, gate, mustNotRun, nextWarning, recordWarnings, startProxy, until } from "./support.js";
 
 const shared = await new Server().start();
 const failure = new Error("declined");
@@ -118,7 +118,8 @@ both("work that outlives its hold is signalled, and settled only when it ends", 
     await idle;
     assert.equal(await state(key), expected);
   };
-  await Promise.all([check("returns", () => 1, "completed"), check("throws", fail, "missing")]);
+  const unstorable = [nextWarning(/dropped: .*BigInt/), check("unstorable", () => 1n, "pending")];
+  await Promise.all([check("returns", () => 1, "completed"), check("throws", fail, "missing"), ...unstorable]);
 });
 
 both("the work does not start when BEGIN takes longer than the hold", async ({ once, state }) => {

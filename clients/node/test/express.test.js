@@ -5,7 +5,7 @@ import { pipeline } from "node:stream/promises";
 import { describe, test } from "node:test";
 import { gunzipSync } from "node:zlib";
 import { idempotency, keepBody, storageKey } from "idemd/express";
-import { LIBRARIES, Server, gate, mustNotRun, readTree, require, serve, startProxy, until } from "./support.js";
+import { LIBRARIES, Server, gate, mustNotRun, nextWarning, readTree, require, serve, startProxy, until } from "./support.js";
 
 const shared = await new Server().start();
 const FILE = require.resolve("./package.json");
@@ -183,6 +183,14 @@ both("a slow handler keeps its permit, and its late response is stored", async (
   resume.open();
   await app.idempotent.idle();
   check(await app.post(), 200, "true");
+});
+
+both("a handler that fails after its timeout causes a warning", async (start) => {
+  const resume = gate();
+  const app = await start(() => resume.then(() => assert.fail("declined")), { responseTimeoutMs: 1 });
+  check(await app.post(), 500, /response timeout/);
+  resume.open();
+  await nextWarning(/after its timeout: .*declined/);
 });
 
 both("storeStatus releases the key, and a deleted record withholds the response", async (start) => {

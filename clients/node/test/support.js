@@ -1,7 +1,7 @@
 // Servers, clients and a faulty proxy for the tests.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { once } from "node:events";
+import { on, once } from "node:events";
 import { mkdtempSync, readFileSync } from "node:fs";
 import http from "node:http";
 import { createRequire } from "node:module";
@@ -124,6 +124,11 @@ export function gate() {
 export function recordWarnings(t) {
   const { mock } = t.mock.method(process, "emitWarning", () => {});
   return () => mock.calls.map((call) => call.arguments[0]).join("\n");
+}
+
+/** Resolves at the next process warning that matches `pattern`. Concurrent tests can use it. */
+export async function nextWarning(pattern) {
+  for await (const [{ message }] of on(process, "warning")) if (pattern.test(message)) return;
 }
 
 export const mustNotRun = () => assert.fail("the work ran");

@@ -86,7 +86,9 @@ class Layer {
     const response = await within(holdEndsFirst ? holdLeftMs() : responseTimeoutMs, capturing);
     if (response !== TIMED_OUT) return this.#store(attempt, response);
     // JavaScript cannot stop the handler, so its late response is stored for the retry.
-    const storing = capturing.then((late) => this.#store(attempt, late)).catch(() => {});
+    const storing = capturing.then((late) => this.#store(attempt, late)).catch((error) => {
+      process.emitWarning(`idemd: a request failed after its timeout: ${error?.stack ?? error}`);
+    });
     this.#settler.track(this.#counted(within(holdLeftMs(), storing)));
     cancel.abort();
     throw new Problem(holdEndsFirst ? "holdEnded" : "timeout");
