@@ -18,8 +18,8 @@ from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resol
 from ._capture import Capture
 from ._keys import OPERATION
 from ._policy import Policy
-from ._problems import Problem, ProblemError
-from ._request import METHODS, accept
+from ._problems import METHODS, Problem, ProblemError
+from ._request import accept
 from ._response import Response
 
 log = logging.getLogger("idemd")

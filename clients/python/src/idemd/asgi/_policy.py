@@ -13,7 +13,7 @@ from .._operations import Operations, StoreLike
 from .._outcomes import Abandoned, Resolution
 from .._runtime import Asyncio
 from ._keys import FIELD_BYTES_MAX, Principal
-from ._problems import Problem
+from ._problems import METHODS, Problem
 from ._response import BODY_BYTES_MAX, Response
 
 T = TypeVar("T")
@@ -93,7 +93,7 @@ class Policy:
         status = 422 if problem is Problem.REUSED and self.profile == "ietf" else problem.status
         headers = [(b"content-type", b"application/problem+json")]
         if problem is Problem.METHOD:
-            headers.append((b"allow", b"POST, PUT, PATCH, DELETE"))
+            headers.append((b"allow", ", ".join(METHODS).encode()))
         if problem is Problem.UNAUTHENTICATED and self.challenge:
             headers.append((b"www-authenticate", self.challenge.encode()))
         if problem is Problem.PENDING or status == 503:

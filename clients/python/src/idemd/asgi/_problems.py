@@ -3,6 +3,8 @@
 import json
 from enum import Enum
 
+METHODS = ("POST", "PUT", "PATCH", "DELETE")
+
 # Python's reason phrases differ between its versions.
 _TITLES = {
     400: "Bad Request",

@@ -10,9 +10,8 @@ from starlette.types import Receive, Scope
 
 from ._keys import FIELD_BYTES_MAX, OPERATION, OperationKey, Principal, hash_fields, storage_key
 from ._policy import Policy
-from ._problems import Problem, ProblemError
+from ._problems import METHODS, Problem, ProblemError
 
-METHODS = ("POST", "PUT", "PATCH", "DELETE")
 DRAIN_BYTES_MAX = 16 * 1024 * 1024
 DRAIN_SECONDS_MAX = 2
 
