@@ -199,7 +199,7 @@ both("COMPLETE is repeated while the server is at maxclients", async ({ client, 
     return 7;
   });
   const rejected = async () => Number(/rejected_connections:(\d+)/.exec(await server.send("INFO"))[1]);
-  await Promise.race([call, until(async () => (await rejected()) >= 2)]);
+  await until(async () => (await Promise.race([call, rejected()])) >= 2);
   await server.send("CONFIG", "SET", "maxclients", "10");
   assert.deepEqual(await call, { outcome: "executed", value: 7, stored: true });
 }, { ownServer: true });

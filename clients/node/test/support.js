@@ -1,7 +1,7 @@
 // Servers, clients and a faulty proxy for the tests.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { on, once } from "node:events";
+import { once } from "node:events";
 import { mkdtempSync, readFileSync } from "node:fs";
 import http from "node:http";
 import { createRequire } from "node:module";
@@ -128,7 +128,10 @@ export function recordWarnings(t) {
 
 /** Resolves at the next process warning that matches `pattern`. Concurrent tests can use it. */
 export async function nextWarning(pattern) {
-  for await (const [{ message }] of on(process, "warning")) if (pattern.test(message)) return;
+  const messages = [];
+  const listener = ({ message }) => messages.push(message);
+  process.on("warning", listener);
+  await until(() => messages.some((message) => pattern.test(message))).finally(() => process.off("warning", listener));
 }
 
 export const mustNotRun = () => assert.fail("the work ran");
