@@ -176,7 +176,8 @@ both("COMPLETE outlives its caller, and an offline BEGIN is not queued", async (
   await until(() => once.settling.operations === 1);
   await assert.rejects(once.runOnce("offline", mustNotRun), { code: "unavailable" });
   await server.start();
-  assert.equal(await once.runOnce("k", mustNotRun), 7);
+  // A call can share a connection attempt that began before the start.
+  assert.equal(await until(() => once.runOnce("k", mustNotRun).catch(({ code }) => assert.equal(code, "unavailable"))), 7);
   await once.idle();
   assert.deepEqual([await state("offline"), once.settling], ["missing", { operations: 0, bytes: 0 }]);
 }, { ownServer: true });
