@@ -245,6 +245,7 @@ both("a response is withheld while the store is down, and replayed afterwards", 
   check(await app.post(), 503, /unclear whether/);
   await stopped;
   await server.start();
+  await app.idempotent.idle();
   check(await app.post(), 201, "{}");
   assert.equal(app.runs, 1);
 });
