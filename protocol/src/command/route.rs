@@ -32,9 +32,8 @@ impl Route {
     /// 0 for the command itself, or the subcommand's number from 1.
     #[inline]
     pub fn position(&self) -> usize {
-        let mut subcommands = self.spec.subcommands.iter();
         self.subcommand
-            .and_then(|sub| subcommands.position(|other| std::ptr::eq(sub, other)))
+            .and_then(|sub| self.spec.subcommands.element_offset(sub))
             .map_or(0, |index| index + 1)
     }
 

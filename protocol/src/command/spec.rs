@@ -338,9 +338,7 @@ impl CommandSpec {
 
     /// Looks up a subcommand by name, ignoring case.
     pub fn subcommand(&self, name: &[u8]) -> Option<&'static SubcommandSpec> {
-        self.subcommands
-            .iter()
-            .find(|sub| sub.name.as_bytes().eq_ignore_ascii_case(name))
+        self.subcommands.iter().find(|sub| is_named(sub.name, name))
     }
 
     /// The key positions of this command, or of its subcommand `sub`.
@@ -359,6 +357,12 @@ impl CommandSpec {
             None
         }
     }
+}
+
+/// Compares a name of the table, which is in lower case, with a client's word in any case.
+#[inline]
+pub(super) fn is_named(name: &str, word: &[u8]) -> bool {
+    name.len() == word.len() && name.bytes().zip(word).all(|(a, b)| a == b.to_ascii_lowercase())
 }
 
 impl SubcommandSpec {

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The caller owns the bytes, and the decoder stores its position in them. Each [`Decoder::step`] receives all bytes of
-//! the current command so far and resumes at that position. A fragmented command is therefore scanned only once.
+//! the current command so far and resumes at that position. A fragmented command therefore costs linear time.
 //!
 //! The decoder reuses its list of argument ranges, so it normally does not allocate. The list grows when a complete
 //! argument arrives, never from a declared count.
@@ -149,6 +149,11 @@ impl Decoder {
                 State::Start => match input.first() {
                     None => return Ok(Step::NeedMore { at_least: 1 }),
                     Some(b'*') => {
+                        if let Some(consumed) = self.whole_command(input, limits) {
+                            self.state = State::Done;
+                            return Ok(Step::Command { consumed });
+                        }
+                        self.ranges.clear();
                         self.position = 1;
                         self.state = State::Count;
                     }
@@ -232,6 +237,26 @@ impl Decoder {
         }
     }
 
+    /// The fast path for a valid command that has arrived completely and has only short arguments. Returns its length.
+    /// The state machine handles all other input and reports all errors.
+    fn whole_command(&mut self, input: &[u8], limits: &Limits) -> Option<usize> {
+        let (count, mut rest) = short_header(b'*', input)?;
+        if !(1..=limits.array_count).contains(&count) || limits.inline_bytes < "$999".len() {
+            return None;
+        }
+        for _ in 0..count {
+            let (length, body) =
+                short_header(b'$', rest).filter(|&(length, _)| length <= limits.bulk_bytes)?;
+            rest = body.get(length..)?.strip_prefix(b"\r\n")?;
+            let start = input.len() - body.len();
+            self.ranges.push(Range {
+                start: u32::try_from(start).ok()?,
+                end: u32::try_from(start + length).ok()?,
+            });
+        }
+        Some(input.len() - rest.len())
+    }
+
     /// Resets the state for the next command and releases excess capacity.
     fn begin(&mut self) {
         self.state = State::Start;
@@ -308,6 +333,19 @@ impl Decoder {
         } else {
             Ok(None)
         }
+    }
+}
+
+/// Parses a line of `kind` and a number below 1000. Returns the number and the bytes after the line.
+#[inline]
+fn short_header(kind: u8, input: &[u8]) -> Option<(usize, &[u8])> {
+    let digit = |byte: &u8| byte.is_ascii_digit().then(|| usize::from(byte - b'0'));
+    match input.strip_prefix(&[kind])? {
+        [a, b'\r', b'\n', rest @ ..] => Some((digit(a)?, rest)),
+        [b'0', ..] => None,
+        [a, b, b'\r', b'\n', rest @ ..] => Some((digit(a)? * 10 + digit(b)?, rest)),
+        [a, b, c, b'\r', b'\n', rest @ ..] => Some((digit(a)? * 100 + digit(b)? * 10 + digit(c)?, rest)),
+        _ => None,
     }
 }
 

@@ -6,7 +6,7 @@
 //! Simple strings and errors can quote client input. The encoder replaces their line ends with spaces, so that a client
 //! cannot inject a second reply.
 //!
-//! `Ok`, `Pong`, `Simple`, `Int`, `Bulk`, `Null` and `Bulks` with up to two elements allocate only to grow the output
+//! `Ok`, `Pong`, `Simple`, `Int`, `Bulk`, `Null` and `Bulks` with up to three elements allocate only to grow the output
 //! buffer.
 
 use std::borrow::Cow;
@@ -80,6 +80,12 @@ impl<'a> Reply<'a> {
         Reply::Error(text.into())
     }
 
+    /// An array of binary strings.
+    #[inline]
+    pub fn bulks(strings: &[&'a [u8]]) -> Reply<'a> {
+        Reply::Bulks(SmallVec::from_slice(strings))
+    }
+
     /// A bulk string from text.
     pub const fn text(text: &'a str) -> Reply<'a> {
         Reply::Bulk(text.as_bytes())
@@ -94,11 +100,7 @@ pub fn encode(reply: &Reply<'_>, protocol: Protocol, out: &mut Vec<u8>) {
         Reply::Pong => out.extend_from_slice(b"+PONG\r\n"),
         Reply::Simple(text) => line(b'+', text, out),
         Reply::Error(text) => line(b'-', text, out),
-        Reply::Int(value) => {
-            out.push(b':');
-            out.extend_from_slice(itoa::Buffer::new().format(*value).as_bytes());
-            out.extend_from_slice(b"\r\n");
-        }
+        Reply::Int(value) => number_line(b':', *value, out),
         Reply::Bulk(bytes) => bulk(bytes, out),
         Reply::Owned(bytes) => bulk(bytes, out),
         Reply::Null | Reply::NullArray if resp3 => out.extend_from_slice(b"_\r\n"),
@@ -161,9 +163,21 @@ fn sequence(kind: u8, items: &[Reply<'_>], protocol: Protocol, out: &mut Vec<u8>
     }
 }
 
+#[inline(always)]
 fn header(kind: u8, count: usize, out: &mut Vec<u8>) {
+    // A copy of a fixed size needs no call of `memcpy`.
+    let digit = |place: usize| b"0123456789"[count / place % 10];
+    match count {
+        0..10 => out.extend_from_slice(&[kind, digit(1), b'\r', b'\n']),
+        10..100 => out.extend_from_slice(&[kind, digit(10), digit(1), b'\r', b'\n']),
+        100..1000 => out.extend_from_slice(&[kind, digit(100), digit(10), digit(1), b'\r', b'\n']),
+        _ => number_line(kind, count, out),
+    }
+}
+
+fn number_line(kind: u8, number: impl itoa::Integer, out: &mut Vec<u8>) {
     out.push(kind);
-    out.extend_from_slice(itoa::Buffer::new().format(count).as_bytes());
+    out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
     out.extend_from_slice(b"\r\n");
 }
 

@@ -389,6 +389,49 @@ fn encode(arguments: &[Vec<u8>]) -> Vec<u8> {
     out
 }
 
+/// Whole input takes the decoder's fast path, and fragmented input takes its state machine.
+#[test]
+fn every_short_header_has_one_meaning() {
+    const SYMBOLS: &[u8; 8] = b"019/:-\r\n";
+    for length in 0..=4 {
+        for number in 0..1 << (3 * length) {
+            let text: String = (0..length)
+                .map(|at| char::from(SYMBOLS[number >> (3 * at) & 7]))
+                .collect();
+            // The body fits even an invalid number, so that a lenient parser would accept the command.
+            let value = text
+                .bytes()
+                .fold(0, |value, byte| {
+                    value * 10 + usize::from(byte.saturating_sub(b'0'))
+                })
+                .min(1001);
+            let array = format!("*{text}\r\n{}", "$0\r\n\r\n".repeat(value));
+            let bulk = format!("*1\r\n${text}\r\n{}\r\n", "x".repeat(value));
+            for input in [array.as_bytes(), bulk.as_bytes()] {
+                let tight = Limits {
+                    bulk_bytes: 10,
+                    array_count: 10,
+                    inline_bytes: 4,
+                };
+                for limits in [
+                    LIMITS,
+                    tight,
+                    Limits {
+                        inline_bytes: 3,
+                        ..LIMITS
+                    },
+                ] {
+                    assert_eq!(
+                        decode(input, [], &limits),
+                        decode(input, [1], &limits),
+                        "{text:?}"
+                    );
+                }
+            }
+        }
+    }
+}
+
 /// Small enough that noise reaches every limit.
 const SMALL: Limits = Limits {
     bulk_bytes: 50,

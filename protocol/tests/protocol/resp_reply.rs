@@ -74,6 +74,15 @@ fn every_reply_in_both_versions() {
 }
 
 #[test]
+fn lengths_of_one_to_four_digits() {
+    for length in 0..=1001 {
+        let text = "x".repeat(length);
+        let encoded = format!("${length}\r\n{text}\r\n");
+        check(Reply::text(&text), &encoded, &encoded);
+    }
+}
+
+#[test]
 fn doubles_are_short_and_exact() {
     let texts = [
         (0.0, "0"),

@@ -19,7 +19,7 @@ mod server;
 mod string;
 mod transactions;
 
-use super::spec::{CommandId, CommandSpec};
+use super::spec::{CommandId, CommandSpec, is_named};
 
 /// Every row, in the order of [`CommandId`].
 static TABLE: [CommandSpec; COUNT] = [
@@ -190,7 +190,7 @@ pub fn lookup(name: &[u8]) -> Option<&'static CommandSpec> {
     let mut slot = slot_of(name);
     // The loop terminates because at least three quarters of the slots are empty.
     while let Some(spec) = TABLE.get(usize::from(INDEX[slot])) {
-        if spec.name.as_bytes().eq_ignore_ascii_case(name) {
+        if is_named(spec.name, name) {
             return Some(spec);
         }
         slot = (slot + 1) % SLOTS;
