@@ -12,7 +12,7 @@ use idem_protocol::resp::encode::{Reply, encode};
 use idem_protocol::wal::{Record, SubRecords};
 use smallvec::SmallVec;
 
-use crate::counters::{ErrorCode, IdemMetric, Lookups};
+use crate::counters::{ErrorCode, IdemMetric};
 use crate::session::SessionChange;
 
 /// A command's reply and effects. The reply borrows from the keyspace (`'k`). The effects borrow only from the command
@@ -31,7 +31,6 @@ pub(crate) struct Effects<'c> {
     pub(crate) record: Option<(u8, Record<'c>)>,
     pub(crate) session: Option<SessionChange>,
     pub(crate) metric: IdemMetric,
-    pub(crate) lookups: Lookups,
 }
 
 impl<'c, 'k> Decision<'c, 'k> {
@@ -87,7 +86,7 @@ impl<'c, 'k> Decision<'c, 'k> {
     }
 
     /// Encodes the reply, which ends the borrow of the keyspace. Returns the effects and the reply's error code.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn encode(self, protocol: Protocol, out: &mut Vec<u8>) -> (Effects<'c>, Option<ErrorCode>) {
         encode(&self.reply, protocol, out);
         (self.effects, ErrorCode::of_reply(&self.reply))

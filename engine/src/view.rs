@@ -100,22 +100,24 @@ impl<'k> View<'k> {
         self.lookups = Some(Lookups::default());
     }
 
-    /// Stops counting and returns the counts.
-    pub(crate) fn take_lookups(&mut self) -> Lookups {
-        self.lookups.take().unwrap_or_default()
+    /// The counted lookups.
+    pub(crate) fn lookups(&self) -> Lookups {
+        self.lookups.unwrap_or_default()
     }
 
     /// The key's entry, unless it is missing or expired.
+    #[inline]
     pub(crate) fn live(&mut self, db: u8, key: &[u8]) -> Option<EntryRef<'k>> {
         self.live_hashed(db, key).0
     }
 
     /// Like [`View::live`], and also returns the key's seeded hash.
+    #[inline(always)]
     pub(crate) fn live_hashed(&mut self, db: u8, key: &[u8]) -> (Option<EntryRef<'k>>, u64) {
         let keyspace = self.state.keyspace;
         let hash = keyspace.key_hash(key);
         self.depend_on(self.state.barrier.of_key(db, hash));
-        let entry = keyspace.get(db, key);
+        let entry = keyspace.get_hashed(db, hash, key);
         let entry = entry.filter(|entry| !self.is_expired(entry.deadline()));
         if let Some(lookups) = &mut self.lookups {
             lookups.hits += u32::from(entry.is_some());
@@ -141,6 +143,7 @@ impl<'k> View<'k> {
     }
 
     /// The key's string and deadline, or WRONGTYPE.
+    #[inline(always)]
     pub(crate) fn string_with_deadline(
         &mut self,
         db: u8,
@@ -163,6 +166,7 @@ impl<'k> View<'k> {
     }
 
     /// The key's IDEM record and deadline. A malformed record is WRONGTYPE, even if its deadline is missing too.
+    #[inline(always)]
     pub(crate) fn idem(&mut self, db: u8, key: &[u8]) -> Result<Option<(IdemRecord<'k>, Deadline)>, Text> {
         let Some((bytes, deadline)) = self.string_with_deadline(db, key)? else {
             return Ok(None);

@@ -49,6 +49,7 @@ pub struct OutputBuffer {
 
 impl OutputBuffer {
     /// The buffer for the next reply. The caller may only append, and must call [`OutputBuffer::mark`] afterwards.
+    #[inline]
     pub fn buffer(&mut self) -> &mut Vec<u8> {
         if self.tail.len() > CHUNK_BYTES {
             self.chunks_bytes += self.tail.len();
@@ -58,6 +59,7 @@ impl OutputBuffer {
     }
 
     /// Marks the bytes appended since the last mark as depending on `lsn`.
+    #[inline]
     pub fn mark(&mut self, lsn: Lsn) {
         let end = self.position();
         assert!(self.marked <= end, "replies already marked were removed");

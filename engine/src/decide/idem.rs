@@ -12,7 +12,6 @@ use idem_protocol::idem::{
 };
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
-use smallvec::smallvec;
 
 use super::call::{Call, Decided};
 use crate::counters::IdemMetric;
@@ -65,19 +64,14 @@ fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
             {
                 view.depend_on_hold_end(since_ms);
                 let since = call.scratch.digits(since_ms.cast_signed());
-                Decision::reply(Reply::Bulks(smallvec![
-                    b"abandoned".as_slice(),
-                    record.owner,
-                    since
-                ]))
-                .counted(IdemMetric::Abandoned)
+                Decision::reply(Reply::bulks(&[b"abandoned", record.owner, since]))
+                    .counted(IdemMetric::Abandoned)
             } else {
                 Decision::reply(word("pending")).counted(IdemMetric::Pending)
             }
         }
         Begin::Completed { result } => {
-            Decision::reply(Reply::Bulks(smallvec![b"completed".as_slice(), result]))
-                .counted(IdemMetric::Replayed)
+            Decision::reply(Reply::bulks(&[b"completed", result])).counted(IdemMetric::Replayed)
         }
     })
 }
@@ -180,6 +174,7 @@ fn inspect<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
 type Tokens<'c> = (&'c [u8], &'c [u8], &'c [u8]);
 
 /// Returns key, fingerprint and owner after checking the lengths of the last two.
+#[inline(always)]
 fn tokens<'c>(call: Call<'c>) -> Result<Tokens<'c>, Text> {
     for (name, token) in [("fingerprint", call.arg(3)), ("owner", call.arg(4))] {
         if !(1..=TOKEN_BYTES_MAX).contains(&token.len()) {
@@ -190,7 +185,7 @@ fn tokens<'c>(call: Call<'c>) -> Result<Tokens<'c>, Text> {
 }
 
 fn word<'k>(word: &'static str) -> Reply<'k> {
-    Reply::Bulks(smallvec![word.as_bytes()])
+    Reply::bulks(&[word.as_bytes()])
 }
 
 /// Saturates at the largest RESP integer.

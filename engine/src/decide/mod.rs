@@ -99,9 +99,7 @@ pub(crate) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Option<
         CommandId::Unwatch => transaction::unwatch(),
         _ => return None,
     };
-    let mut decision = decided.unwrap_or_else(Decision::error);
-    decision.effects.lookups = view.take_lookups();
-    Some(decision)
+    Some(decided.unwrap_or_else(Decision::error))
 }
 
 /// As in Redis, a write counts as a hit or miss only if it returns the stored value. For SET, that depends on an option.

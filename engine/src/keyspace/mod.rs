@@ -93,7 +93,12 @@ impl Keyspace {
 
     /// The entry under `key`, even if it has expired.
     pub fn get(&self, db: u8, key: &[u8]) -> Option<EntryRef<'_>> {
-        let hash = self.hasher.hash(key);
+        self.get_hashed(db, self.key_hash(key), key)
+    }
+
+    /// Like [`Keyspace::get`]. `hash` must be the key's [`Keyspace::key_hash`].
+    #[inline]
+    pub(crate) fn get_hashed(&self, db: u8, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
         self.database(db)?.find(hash, key)
     }
 

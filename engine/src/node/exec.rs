@@ -185,6 +185,7 @@ impl Node {
                 dependency.lsn = dependency.lsn.max(lsn);
                 continue;
             };
+            let lookups = view.lookups();
             dependency.merge(view.dependency());
             if !budget.admits(&decision.reply, out) {
                 decision = Decision::error(REPLIES_TOO_LARGE);
@@ -194,6 +195,7 @@ impl Node {
                 records.push(*db, record);
                 self.keyspace.apply(now, *db, record);
             }
+            self.counters.count_lookups(lookups);
             self.finish(session, call, effects, error, now);
         }
         self.counters.count_command(None);

@@ -129,7 +129,7 @@ impl Node {
         let Some(mut decision) = decide(call, &mut view) else {
             return Ok(self.run_on_host(session, request, host, None, out));
         };
-        let dependency = view.dependency();
+        let (dependency, lookups) = (view.dependency(), view.lookups());
         let mut bytes = decision
             .effects
             .record
@@ -158,6 +158,7 @@ impl Node {
             Some((db, record)) => self.commit(log, attempt.now, *db, record),
             None => self.commit_read(log, attempt.now, dependency),
         };
+        self.counters.count_lookups(lookups);
         self.finish(session, call, effects, error, attempt.now);
         Ok(depends_on)
     }
@@ -215,7 +216,7 @@ impl Node {
     }
 
     /// Updates counters, access times and the session after a command's record is applied.
-    #[inline]
+    #[inline(always)]
     pub(super) fn finish(
         &mut self,
         session: &mut Session,
@@ -225,7 +226,6 @@ impl Node {
         now: UnixMs,
     ) {
         self.command_stats.count(call.route, error);
-        self.counters.count_lookups(effects.lookups);
         self.counters.count_command(error);
         self.counters.count(effects.metric);
         self.touch(session, call, now);
