@@ -273,6 +273,11 @@ fn an_address_in_two_words_is_refused_with_the_right_form() {
 }
 
 #[test]
+fn a_file_without_a_flag_is_refused_with_the_right_form() {
+    check_refused(None, &["idemd.toml", "--port", "1"], &["--config idemd.toml"]);
+}
+
+#[test]
 fn cluster_options() {
     let load_line = |line: &str| load(None, &line.split(' ').collect::<Vec<_>>());
     assert!(

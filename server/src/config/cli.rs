@@ -121,6 +121,13 @@ fn split_address_error(words: &[OsString]) -> Option<clap::Error> {
     Some(command().error(ErrorKind::TooManyValues, message))
 }
 
+/// The error for `idemd FILE`, which is how `redis-server` takes its configuration.
+fn config_file_error(first: &OsString) -> Option<clap::Error> {
+    let file = first.to_str().filter(|word| !word.starts_with('-'))?;
+    let message = format!("unexpected argument '{file}'; for a configuration file, write `--config {file}`");
+    Some(command().error(ErrorKind::UnknownArgument, message))
+}
+
 /// The parsed command line, not yet applied.
 pub struct Flags {
     matches: clap::ArgMatches,
@@ -140,6 +147,7 @@ impl Flags {
         let matches = command().try_get_matches_from(&arguments).map_err(|error| {
             let specific = arguments.windows(3).find_map(split_address_error);
             specific
+                .or_else(|| config_file_error(arguments.get(1)?))
                 .filter(|_| error.kind() == ErrorKind::UnknownArgument)
                 .unwrap_or(error)
         })?;
