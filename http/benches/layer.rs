@@ -38,6 +38,17 @@ impl Store for StubStore {
         Ok(self.replay.clone().map_or(Begin::Acquired, Begin::Completed))
     }
 
+    async fn begin_with_hold(
+        &self,
+        key: &[u8],
+        fingerprint: &[u8],
+        owner: &[u8],
+        ttl: Duration,
+        _: Duration,
+    ) -> Result<Begin, Error> {
+        self.begin(key, fingerprint, owner, ttl).await
+    }
+
     async fn complete(&self, _: &[u8], _: &[u8], _: &[u8], _: &[u8]) -> Result<bool, Error> {
         self.commands.fetch_add(1, Ordering::Relaxed);
         Ok(true)

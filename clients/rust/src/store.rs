@@ -24,8 +24,6 @@ pub trait Store: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Begin, Error>> + Send;
 
     /// `IDEM key BEGIN fingerprint owner ttl HOLD hold`. `hold` is 1 ms to `ttl`.
-    ///
-    /// The default ignores the hold, so an abandoned operation stays `Pending`. A wrapper must forward this method.
     fn begin_with_hold(
         &self,
         key: &[u8],
@@ -33,10 +31,7 @@ pub trait Store: Clone + Send + Sync + 'static {
         owner: &[u8],
         ttl: Duration,
         hold: Duration,
-    ) -> impl Future<Output = Result<Begin, Error>> + Send {
-        let _ = hold;
-        self.begin(key, fingerprint, owner, ttl)
-    }
+    ) -> impl Future<Output = Result<Begin, Error>> + Send;
 
     /// `IDEM key COMPLETE fingerprint owner result`. Returns false if the record is missing, belongs to another
     /// attempt, or holds a different result.
