@@ -1,6 +1,7 @@
 //! Metrics and log lines. They carry only error kinds, because the message of a custom store could contain a key.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::HashSet;
+use std::sync::{Mutex, PoisonError};
 
 use super::command::Action;
 use crate::error::{Error, ErrorKind};
@@ -9,13 +10,11 @@ pub(crate) fn count_outcome(outcome: &'static str) {
     metrics::counter!("idem_outcomes_total", "outcome" => outcome).increment(1);
 }
 
-/// Logs each warning once. Otherwise an outage would flood the log.
 #[derive(Default)]
 pub(super) struct Reporter {
     is_enabled: bool,
-    has_warned_unsupported: AtomicBool,
-    has_warned_unanswered: AtomicBool,
-    has_warned_rejected: AtomicBool,
+    /// Each command warns once per error kind. Otherwise an outage would flood the log.
+    warned: Mutex<HashSet<(&'static str, ErrorKind)>>,
 }
 
 impl Reporter {
@@ -45,6 +44,10 @@ impl Reporter {
         if self.is_enabled {
             metrics::counter!("idem_settled_total", "command" => action.label(), "result" => result)
                 .increment(1);
+            // The caller may have stopped waiting, so no error would report this loss.
+            if matches!(action, Action::Complete(_)) && !matches!(reply, Some(Ok(true))) {
+                tracing::warn!(result, "COMPLETE did not succeed; the client dropped the result");
+            }
         }
     }
 
@@ -57,23 +60,19 @@ impl Reporter {
             Action::Abort | Action::AbortFailedWork | Action::UndoBegin => "ABORT",
         };
         let kind = error.kind();
-        let (has_warned, text) = if error.is_unanswered() {
-            (
-                &self.has_warned_unanswered,
-                "failed; the client repeats it in the background",
-            )
+        let text = if error.is_unanswered() {
+            "failed; the client repeats it in the background"
         } else if kind == ErrorKind::Unsupported {
-            (
-                &self.has_warned_unsupported,
-                "is not supported by the server; the key stays pending",
-            )
+            "is not supported by the server; the key stays pending"
         } else {
-            (
-                &self.has_warned_rejected,
-                "was rejected; the key may stay pending",
-            )
+            "was rejected; the key may stay pending"
         };
-        if has_warned.swap(true, Ordering::Relaxed) {
+        let is_repeat = !self
+            .warned
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert((command, kind));
+        if is_repeat {
             tracing::debug!(?kind, "{command} {text}");
         } else {
             tracing::warn!(

@@ -90,6 +90,13 @@ impl Subscriber for CapturedLogs {
     fn exit(&self, _: &Id) {}
 }
 
+/// Captures this thread's logs until the result is dropped.
+fn capture(logs: &CapturedLogs) -> impl Sized {
+    // With only one dispatcher, tracing disables a call site that another test's thread reaches first.
+    let second = tracing::Dispatch::new(CapturedLogs::default());
+    (second, tracing::subscriber::set_default(logs.clone()))
+}
+
 #[test]
 fn outcomes_are_counted_without_leaking_keys_or_values() {
     let counters = Counters::default();
@@ -98,9 +105,8 @@ fn outcomes_are_counted_without_leaking_keys_or_values() {
         .enable_time()
         .build()
         .unwrap();
-    metrics::with_local_recorder(&counters, || {
-        tracing::subscriber::with_default(logs.clone(), || runtime.block_on(calls()));
-    });
+    let _guard = capture(&logs);
+    metrics::with_local_recorder(&counters, || runtime.block_on(calls()));
     let counted: Vec<(String, u64)> = counters.0.lock().unwrap().clone().into_iter().collect();
     let expected = [
         ("abandoned", 1),
@@ -121,6 +127,29 @@ fn outcomes_are_counted_without_leaking_keys_or_values() {
     assert!(!text.contains("secret"), "{text}");
     // ABORT failed five times in two ways. Each way is logged as a warning once.
     assert_eq!(warnings, 2, "{text}");
+}
+
+#[tokio::test]
+async fn each_dropped_result_is_a_warning() {
+    let (logs, store) = (CapturedLogs::default(), RecordingStore::new());
+    let _guard = capture(&logs);
+    let once = IdempotentExecutor::builder(store.clone(), "jobs:")
+        .build()
+        .unwrap();
+    for (key, is_dropped) in [("a", true), ("b", false), ("c", true)] {
+        store.fail_next("complete", Fault::CommandLost);
+        if is_dropped {
+            store.fail_next("complete", Fault::Refused(ErrorKind::Unsupported));
+        }
+        let outcome = once
+            .run_once(key, None, None, async || Ok::<_, OutOfStock>(1))
+            .await;
+        assert_eq!(outcome.is_err(), is_dropped);
+    }
+    let (text, warnings) = logs.0.lock().unwrap().clone();
+    assert_eq!(text.matches("dropped the result").count(), 2, "{text}");
+    // Each of the two error kinds adds one warning.
+    assert_eq!(warnings, 4, "{text}");
 }
 
 /// The keys, fingerprints and values contain the word `secret`.
