@@ -36,6 +36,14 @@ groups:
           summary: "{{ $labels.job }} has no ready primary."
           description: Bring back a majority of a cluster; otherwise restart the primary or promote a replica.
 
+      - alert: IdemTwoPrimaries
+        expr: count by (job) (idem_ready == 1 and on (job, instance) idem_role{role="primary"} == 1) > 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has several primaries, so operations can run twice."
+          description: Stop the old primary, then follow "After a failure" in docs/replication.md.
+
       - alert: IdemAbandonedOperations
         expr: increase(idem_begins_total{outcome="abandoned"}[10m]) > 0
         labels: { severity: warning }
