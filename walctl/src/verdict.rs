@@ -58,7 +58,9 @@ pub(crate) fn next_step(source: &Source, report: &LogReport) -> String {
     }
     match report.verdict {
         Verdict::New => "Next: if you expected a log here, check the path and the mount.".to_owned(),
-        Verdict::Clean if report.live => "Next: nothing; the server is running.".to_owned(),
+        Verdict::Clean if report.live => {
+            "Next: nothing; a server or `walctl fetch` is writing this log.".to_owned()
+        }
         Verdict::Clean if looks_like_archive(report) => format!(
             "Next: this looks like an archive. Do not start a server in it. To use it:\n  {}",
             restore_command(source.path())

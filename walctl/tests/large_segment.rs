@@ -14,8 +14,7 @@ const FILE_BYTES: u64 = 5 << 30;
 #[test]
 fn a_frame_beyond_4_gib_is_found_in_bounded_memory() {
     if std::env::var_os("IDEM_LONG").is_none_or(|value| value != "1") {
-        // Reading 5 GiB takes half a minute.
-        return;
+        return eprintln!("skipped: reading 5 GiB takes half a minute; set IDEM_LONG=1");
     }
     let mut log = TestLog::new(0);
     let lsn = log.group(&[(1, 0, string(b"first", b"1"))]);
