@@ -1,10 +1,10 @@
-//! Regression tests for bugs seen in other idempotency stores. Each case has an identifier such as idem-2.
+//! Regression tests for bugs seen in other idempotency stores.
 
 use idem_engine::Durability;
 
 use crate::support::{World, check, check_in};
 
-/// idem-2: a second BEGIN must not replace the winner's running record.
+/// A second BEGIN must not replace the winner's running record.
 #[test]
 fn idem_2_the_winner_can_complete_after_a_second_begin() {
     check(
@@ -17,7 +17,7 @@ fn idem_2_the_winner_can_complete_after_a_second_begin() {
     );
 }
 
-/// idem-5: at the very millisecond of the deadline either the old owner completes or the new one acquires, never both.
+/// At the very millisecond of the deadline either the old owner completes or the new one acquires, never both.
 #[test]
 fn idem_5_the_boundary_of_a_deadline_has_one_owner() {
     for round in 0..10_000_u64 {
@@ -54,7 +54,7 @@ fn idem_5_the_boundary_of_a_deadline_has_one_owner() {
     }
 }
 
-/// idem-8: the first owner's late ABORT must not free the second owner's record.
+/// The first owner's late ABORT must not free the second owner's record.
 #[test]
 fn idem_8_a_late_abort_keeps_the_new_owners_record() {
     check(
@@ -69,7 +69,7 @@ fn idem_8_a_late_abort_keeps_the_new_owners_record() {
     );
 }
 
-/// idem-11: ticks remove expired records during a flood of BEGINs. Each lifetime of a key still has exactly one owner.
+/// Ticks remove expired records during a flood of BEGINs. Each lifetime of a key still has exactly one owner.
 #[test]
 fn idem_11_expiry_races_with_begin() {
     let mut world = World::new(Durability::Always);
@@ -92,7 +92,7 @@ fn idem_11_expiry_races_with_begin() {
     }
 }
 
-/// idem-13: another request under the same key is a conflict while the first one is still running.
+/// Another request under the same key is a conflict while the first one is still running.
 #[test]
 fn idem_13_a_mismatch_is_noticed_while_pending() {
     check(
@@ -103,7 +103,7 @@ fn idem_13_a_mismatch_is_noticed_while_pending() {
     );
 }
 
-/// idem-16: an expired record leaves no trace.
+/// An expired record leaves no trace.
 #[test]
 fn idem_16_no_residue_after_expiry() {
     let mut world = World::new(Durability::Always);
@@ -129,7 +129,7 @@ fn idem_16_no_residue_after_expiry() {
     assert_eq!(world.node.counters().expired_keys, 2);
 }
 
-/// idem-17, idem-22: an expired key can be acquired with any fingerprint, also after a restart.
+/// An expired key can be acquired with any fingerprint, also after a restart.
 #[test]
 fn idem_17_22_expired_keys_can_be_acquired_again() {
     check(
@@ -150,7 +150,7 @@ fn idem_17_22_expired_keys_can_be_acquired_again() {
     );
 }
 
-/// idem-25: IDEM and string commands interact in defined ways on the same key.
+/// IDEM and string commands interact in defined ways on the same key.
 #[test]
 fn idem_25_strings_and_records_under_one_key() {
     check(
@@ -176,7 +176,7 @@ fn idem_25_strings_and_records_under_one_key() {
     );
 }
 
-/// idem-29: results are binary-safe, and no value has a special meaning.
+/// Results are binary-safe, and no value has a special meaning.
 #[test]
 fn idem_29_results_are_byte_equal() {
     let large = vec![0xff_u8; 1 << 20];
