@@ -225,6 +225,7 @@ impl Client {
     }
 
     /// Ready if [`Client::wake`] was called since the last poll.
+    #[inline]
     pub fn poll_woken(&self, context: &mut Context<'_>) -> Poll<()> {
         if self.woken.replace(false) {
             return Poll::Ready(());

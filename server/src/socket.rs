@@ -119,7 +119,8 @@ pub async fn linger(mut socket: Socket) {
     let drain = async {
         stream.shutdown().await?;
         let mut dropped = 0;
-        let mut scratch = [0_u8; 4096];
+        // An array would be part of every connection's task.
+        let mut scratch = vec![0_u8; 4096];
         while dropped < LINGER_BYTES_MAX {
             match stream.read(&mut scratch).await? {
                 0 => break,

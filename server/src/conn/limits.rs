@@ -70,7 +70,7 @@ impl ClientLimits {
 
     /// Picks up a login and changes from CONFIG SET. A partly received command keeps its input limits, so an accepted
     /// length stays valid.
-    #[inline]
+    #[inline(always)]
     pub(super) fn refresh(&mut self, options: &SharedOptions, login: &Login, between_commands: bool) {
         if options.is_current(&self.options) && self.is_before_login == login.is_pending() {
             return;
