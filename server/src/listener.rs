@@ -2,6 +2,9 @@
 //!
 //! Startup binds the socket early, so that a port conflict is found before the data directory changes. Listening begins
 //! only after recovery. Until then, the kernel refuses clients instead of leaving them waiting.
+//!
+//! The listener does not limit its rate. Links wait in the same queue as clients. With a limit, a busy node accepted them
+//! later than `failover-timeout-ms` during a burst of clients, and the failover never finished.
 
 use std::future::poll_fn;
 use std::io;
@@ -23,11 +26,6 @@ use crate::unix_socket::SocketFile;
 
 /// The length of the kernel's accept queue.
 const BACKLOG: i32 = 1024;
-
-/// The listener yields after this many connections, so that a flood delays the connected clients only briefly. With a
-/// smaller number, a busy server would accept a burst of real clients slowly. One TLS connection uses the whole slice,
-/// because its handshake costs as much as hundreds of commands.
-const ACCEPTS_PER_SLICE: usize = 8;
 
 /// The delay after a failed `accept`, usually for lack of file descriptors. The connection stays queued, so the loop
 /// would otherwise spin.
@@ -133,14 +131,12 @@ fn poll_any(
 pub(crate) async fn accept(shard: Rc<Shard>, mut listeners: Vec<Listener>) -> Option<Vec<Listener>> {
     let mut logged_at = None;
     let mut overflow = conn::Overflow::default();
-    let mut accepts = 0;
     loop {
         let accepted = tokio::select! {
             biased;
             () = shard.stop.notified() => return shard.core.borrow().state.replication.restarting.then_some(listeners),
             accepted = poll_fn(|context| poll_any(&mut listeners, context)) => accepted,
         };
-        let is_tls = accepted.as_ref().is_ok_and(|(stream, _)| stream.is_tls());
         if accepted.is_ok() && !shard.connection_limits.can_serve() {
             make_room(&shard).await;
         }
@@ -157,11 +153,6 @@ pub(crate) async fn accept(shard: Rc<Shard>, mut listeners: Vec<Listener>) -> Op
                 }
                 tokio::time::sleep(ERROR_PAUSE).await;
             }
-        }
-        accepts += 1;
-        if is_tls || accepts == ACCEPTS_PER_SLICE {
-            accepts = 0;
-            tokio::task::yield_now().await;
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Incoming connections on the TLS port and the Unix socket.
 
-mod burst;
 mod handshake;
 mod reload;
 mod start;
