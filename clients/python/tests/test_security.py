@@ -90,3 +90,9 @@ def test_a_result_that_expires_without_a_login_is_logged(server, caplog):
     once._operations.settler.waiting()[0].deadline = 0
     assert once.idle(PATIENCE)
     assert "dropped: COMPLETE was not sent" in caplog.text
+
+
+@pytest.mark.parametrize("option", ["ssl_ca_certs", "ssl_certfile", "ssl_keyfile"])
+def test_a_missing_tls_file_is_named(option, tmp_path):
+    with pytest.raises(ValueError, match=f"{option}: .*absent"):
+        Store("rediss://localhost", **{option: tmp_path / "absent"})

@@ -35,6 +35,10 @@ class Store:
     def __init__(self, url: str | Sequence[str], *, timeout: validate.Duration = 6, **options: Any) -> None:
         if not isinstance(url, Sequence) or not url:
             raise TypeError("expected a URL or a list of URLs; idemd opens its own connections")
+        for name in ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile"):
+            # redis-py would report a connection error, which callers retry forever.
+            if (path := options.get(name)) and not os.access(path, os.R_OK):
+                raise ValueError(f"{name}: cannot read the file {path}")
         self.timeout = validate.seconds("timeout", timeout)
         self._is_cluster = not isinstance(url, str)
         self._nodes = [_Node(node, self.timeout, options) for node in ([url] if isinstance(url, str) else url)]
