@@ -35,6 +35,14 @@ def test_sockets_have_timeouts(server):
     assert connection._sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 6000
 
 
+def test_credentials_pass_through_and_stay_out_of_errors(redis_url):
+    redis.from_url(redis_url).execute_command("ACL", "SETUSER", "ada", "on", ">s@cret", "+@all")
+    for password, expected in [("s%40cret", "unknown command"), ("secret", "not sent: .*password")]:
+        with pytest.raises(StoreError, match=expected) as raised:
+            Executor(redis_url.replace("//", f"//ada:{password}@"), prefix="t:").run_once("k", never)
+        assert "cret" not in str(raised.value)
+
+
 @pytest.mark.parametrize("how", ["SIGKILL", "SIGSTOP", "FAILOVER"] if LONG else ["SIGKILL"])
 def test_the_result_survives_a_failover_during_the_work(tmp_path, how):
     addresses = {port: f"127.0.0.1:{port}" for port in (free_port(), free_port(), free_port())}
