@@ -15,14 +15,17 @@
 
 #![forbid(unsafe_code)]
 
+pub mod failover;
 #[cfg_attr(not(feature = "raft"), path = "unsupported.rs")]
 mod raft;
+pub mod register;
 
 use std::path::PathBuf;
 
-use idem_protocol::cluster::{NodeStatus, Register, Voter};
 use idem_protocol::{ClusterId, NodeId};
 use idem_transport::Dialer;
+
+use crate::register::{NodeStatus, Register, Voter};
 
 pub use raft::{Consensus, read_identity};
 

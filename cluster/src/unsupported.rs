@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use idem_protocol::NodeId;
-use idem_protocol::cluster::{NodeStatus, Register};
 use idem_transport::Stream;
 
+use crate::register::{NodeStatus, Register};
 use crate::{Config, Done, Error, Event, FILE_NAME, Identity};
 
 pub fn read_identity(dir: &Path) -> Result<Option<Identity>, Error> {

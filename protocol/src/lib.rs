@@ -21,7 +21,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod cluster;
 pub mod command;
 pub mod control;
 pub mod cursor;

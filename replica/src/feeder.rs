@@ -8,8 +8,8 @@ use std::time::Duration;
 use idem_protocol::repl::Message;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
-use crate::cluster::Progress;
 use crate::error::{LinkError, sanitize};
+use crate::progress::Progress;
 
 /// The interval between heartbeats, and between acks on an idle link.
 pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);

@@ -9,13 +9,21 @@
 
 use idem_protocol::repl::{self, Hello, Message};
 use idem_protocol::wal::{RawRecord, Record, RecordError};
-use idem_protocol::{Epoch, Lsn, UnixMs};
+use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
-use crate::cluster::Fence;
 use crate::error::{LinkError, sanitize};
 use crate::history::{Relation, common_prefix, compare, has_client_records, newest_epoch};
 use crate::link::Refusal;
 use crate::node_list::NodeList;
+
+/// The only source from which a cluster node takes records, a truncation or a full resync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Fence {
+    /// The epoch number.
+    pub epoch: u64,
+    /// Its primary.
+    pub primary: NodeId,
+}
 
 /// An instruction for the owner of the replica's log.
 #[derive(Clone, Debug, PartialEq, Eq)]

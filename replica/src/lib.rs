@@ -20,13 +20,11 @@
 //!
 //! # Deliberately absent
 //!
-//! The crate knows no RESP commands and no keyspace. It has no consensus: [`cluster`] only proposes changes to a
-//! register that another crate keeps.
+//! The crate knows no RESP commands and no keyspace. It does not decide which node is the primary.
 
 #![forbid(unsafe_code)]
 
 mod address;
-pub mod cluster;
 mod error;
 pub mod feeder;
 pub mod first_copy;
@@ -36,10 +34,13 @@ pub mod install;
 mod link;
 pub mod members;
 mod node_list;
+mod progress;
 pub mod receiver;
 pub mod sender;
 
 pub use address::Address;
 pub use error::LinkError;
+pub use follower::Fence;
 pub use link::LinkHandle;
 pub use node_list::NodeList;
+pub use progress::Progress;

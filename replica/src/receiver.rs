@@ -7,11 +7,11 @@ use idem_protocol::repl::{Hello, Message};
 use idem_transport::Dialer;
 
 use crate::address::Address;
-use crate::cluster::Progress;
 use crate::error::LinkError;
 use crate::feeder::HEARTBEAT_EVERY;
 use crate::follower::{Follower, Step};
 use crate::link::{Link, LinkHandle, Refusal};
+use crate::progress::Progress;
 
 /// The replica drops a link after this long without a byte: one hundred missed heartbeats.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -13,12 +13,12 @@ use idem_wal::storage::durable::read_exact_or_end;
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use crate::address::Address;
-use crate::cluster::Progress;
 use crate::error::LinkError;
 use crate::feeder::{Feeder, HEARTBEAT_EVERY};
 use crate::history::{Relation, compare, newest_epoch};
 use crate::link::{Link, LinkHandle, Refusal};
 use crate::members::Member;
+use crate::progress::Progress;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use idem_engine::Session;
 use idem_protocol::lsn::Lsn;
-use idem_replica::cluster::Progress;
+use idem_replica::Progress;
 
 use crate::client_state::{ClientState, Quorum};
 use crate::login::Login;

@@ -107,7 +107,7 @@ fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
 /// Reads the bug to inject from `IDEM_SABOTAGE`. Only test builds have this function.
 #[cfg(feature = "sabotage")]
 fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
-    use idem_replica::cluster::Fault;
+    use idem_cluster::failover::Fault;
     use idem_server::startup::Sabotage;
     let mut sabotage = Sabotage::default();
     let word = std::env::var("IDEM_SABOTAGE").unwrap_or_default();

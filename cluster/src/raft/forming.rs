@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::NodeId;
-use idem_protocol::cluster::Register;
 use openraft::StoredMembership;
 
 use super::message::{Forming, Phase};
 use super::peers::Contacts;
 use super::state::{Endpoint, Group, Id, LogId, Membership, State, voter};
 use crate::VOTERS_MAX;
+use crate::register::Register;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {

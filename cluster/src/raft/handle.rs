@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
-use idem_protocol::cluster::{NodeStatus, Register};
 use idem_protocol::{ClusterId, NodeId};
 use idem_transport::Stream;
 use tokio::task::LocalSet;
@@ -19,6 +18,7 @@ use super::message::Change;
 use super::node::Node;
 use super::state::Id;
 use super::store::{Store, WriteImage};
+use crate::register::{NodeStatus, Register};
 use crate::{Config, Done, Error, Event, FILE_NAME, Identity};
 
 /// Verifies the Raft file in `dir` without changing it. Returns `None` if it does not exist.

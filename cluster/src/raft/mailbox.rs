@@ -3,11 +3,11 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use idem_protocol::cluster::{NodeStatus, Register};
 use idem_transport::Stream;
 use tokio::sync::Notify;
 
 use super::message::Change;
+use crate::register::{NodeStatus, Register};
 use crate::{Done, Event};
 
 #[derive(Default)]

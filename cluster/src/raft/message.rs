@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::Lsn;
-use idem_protocol::cluster::NodeStatus;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::{LeaderId, Vote};
 use serde::{Deserialize, Serialize};
 
 use super::state::{Endpoint, Group, Id, LogId, State, StoredRegister, Types};
+use crate::register::NodeStatus;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {

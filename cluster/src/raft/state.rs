@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use idem_protocol::cluster::{Register, Voter};
 use idem_protocol::{ClusterId, NodeId};
 use openraft::{EntryPayload, Snapshot, SnapshotMeta, StoredMembership};
 use serde::{Deserialize, Serialize};
 
 use super::runtime::Runtime;
 use crate::View;
+use crate::register::{Register, Voter};
 
 openraft::declare_raft_types!(
     pub(super) Types: D = StoredRegister, R = (), NodeId = Id, Node = Endpoint, SnapshotData = State, AsyncRuntime = Runtime

@@ -7,7 +7,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use idem_protocol::cluster::{Voter, minimum_members};
 use openraft::ChangeMembers;
 
 use super::forming::{Applicant, check_invitation};
@@ -15,6 +14,7 @@ use super::message::{Change, Gossip, Phase};
 use super::peers::Contacts;
 use super::state::{Endpoint, Id, State, has_majority, voter};
 use crate::VOTERS_MAX;
+use crate::register::{Voter, minimum_members};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {

@@ -1,8 +1,8 @@
 //! `NODES` and `FAILOVER`.
 
+use idem_cluster::register::Register;
 use idem_engine::Request;
 use idem_protocol::NodeId;
-use idem_protocol::cluster::Register;
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;

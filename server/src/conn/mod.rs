@@ -33,7 +33,7 @@ use std::rc::Rc;
 use std::task::Poll;
 
 use idem_protocol::resp::decode::Decoder;
-use idem_replica::cluster::Progress;
+use idem_replica::Progress;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout_at;
 

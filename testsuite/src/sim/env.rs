@@ -5,8 +5,8 @@ use std::collections::BinaryHeap;
 use std::fmt;
 use std::time::Duration;
 
+use idem_cluster::register::{Register, Voter};
 use idem_protocol::UnixMs;
-use idem_protocol::cluster::{Register, Voter};
 
 use super::mix::Mix;
 use super::network::{Network, Packet, Plane};

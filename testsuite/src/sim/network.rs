@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use idem_cluster::register::NodeStatus;
 use idem_protocol::NodeId;
-use idem_protocol::cluster::NodeStatus;
 
 use super::mix::MACHINES;
 

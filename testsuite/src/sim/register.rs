@@ -3,8 +3,8 @@
 //! A proposal reaches the leader directly or through the third node. It can be lost, delayed and repeated, and it
 //! outlives its sender.
 
+use idem_cluster::register::Register;
 use idem_protocol::NodeId;
-use idem_protocol::cluster::Register;
 
 use super::env::{Actor, Env, View};
 use super::machine::{Machine, name};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use clap::ValueEnum;
-use idem_replica::cluster::Fault;
+use idem_cluster::failover::Fault;
 
 /// A necessary part of the cluster protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -1,6 +1,6 @@
 //! The event loop and the phases of a run.
 
-use idem_protocol::cluster::{Register, Voter};
+use idem_cluster::register::{Register, Voter};
 
 use super::clients::Clients;
 use super::env::{Actor, Env, View};

@@ -4,7 +4,6 @@ use std::io::Write;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use idem_protocol::cluster::NodeStatus;
 use openraft::Vote;
 use openraft::raft::AppendEntriesRequest;
 
@@ -15,6 +14,7 @@ use crate::raft::election::ElectionTimer;
 use crate::raft::link::frame;
 use crate::raft::message::{Call, Envelope, Notice, RaftStatus, Request};
 use crate::raft::state::{Group, Id};
+use crate::register::NodeStatus;
 
 #[test]
 fn a_stopped_isolated_or_stalled_leader_is_replaced() {

@@ -1,9 +1,8 @@
 //! The first start of a cluster.
 
-use idem_protocol::cluster::Register;
-
 use super::harness::{Cluster, until, wait};
 use crate::raft::message::{Forming, Phase};
+use crate::register::Register;
 use crate::{FILE_NAME, read_identity};
 
 #[track_caller]

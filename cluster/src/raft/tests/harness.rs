@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
-use idem_protocol::cluster::Register;
 use idem_protocol::{ClusterId, NodeId};
 use tempfile::TempDir;
 
@@ -17,6 +16,7 @@ use crate::raft::image::Image;
 use crate::raft::message::{Gossip, Notice, Phase, RaftStatus};
 use crate::raft::state::Id;
 use crate::raft::{file, link};
+use crate::register::Register;
 use crate::{Config, Consensus, Done, View};
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::thread::spawn;
 
 use idem_protocol::NodeId;
-use idem_protocol::cluster::{NodeStatus, Register};
 use idem_protocol::repl::{self, Message};
 
 use crate::raft::message::Notice;
+use crate::register::{NodeStatus, Register};
 use crate::{Consensus, Event, View};
 
 #[derive(Clone, Default)]

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use idem_cluster::failover::SwitchoverError;
 use idem_protocol::NodeId;
 use idem_replica::Address;
-use idem_replica::cluster::SwitchoverError;
 
 use super::state::timeouts;
 use crate::client::{Client, DeferredResult};

@@ -1,8 +1,8 @@
 //! Moves Sentinel clients to the current primary, by Sentinel's events and by closing connections.
 
+use idem_cluster::failover::Service;
 use idem_protocol::{Lsn, NodeId};
 use idem_replica::Address;
-use idem_replica::cluster::Service;
 
 use crate::client::DropReason;
 use crate::core::Core;

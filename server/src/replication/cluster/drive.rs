@@ -2,10 +2,11 @@
 
 use std::time::Instant;
 
+use idem_cluster::failover::{LogState, Service, TICK_EVERY};
 use idem_cluster::{Event as RaftEvent, View};
 use idem_protocol::Epoch;
 use idem_protocol::control::{Control, Role};
-use idem_replica::cluster::{LogState, Progress, Service, TICK_EVERY};
+use idem_replica::Progress;
 use idem_replica::members::Member;
 
 use super::state::{Cluster, timeouts};

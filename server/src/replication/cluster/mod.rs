@@ -1,4 +1,4 @@
-//! Connects the cluster rules ([`idem_replica::cluster`]) and the register ([`idem_cluster`]) to the core.
+//! Connects the cluster rules ([`idem_cluster::failover`]) and the register ([`idem_cluster`]) to the core.
 //!
 //! ```text
 //! Raft thread ── register, status ──▶ Coordinator ── new epoch ───▶ close links, store it, promote or follow

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use idem_protocol::cluster::{NodeStatus, Voter};
+use idem_cluster::failover::Service;
+use idem_cluster::register::{NodeStatus, Voter};
 use idem_protocol::{Lsn, NodeId};
 use idem_replica::Address;
-use idem_replica::cluster::Service;
 
 use super::state::{Cluster, timeouts};
 use crate::config::Options;

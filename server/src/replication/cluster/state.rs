@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use idem_cluster::failover::{Coordinator, Rules, Service, Timeouts};
 use idem_cluster::{Consensus, View};
 use idem_engine::{Node, Request};
 use idem_protocol::command::{CommandId, Flags, SubcommandId};
 use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
 use idem_protocol::{Lsn, NodeId};
 use idem_replica::Address;
-use idem_replica::cluster::{Coordinator, Rules, Service, Timeouts};
 
 use super::changes::PendingChanges;
 use super::discovery::Announced;
@@ -34,7 +34,7 @@ pub struct ClusterParts {
     pub can_truncate: bool,
     /// DELIBERATE BUG: the rule to violate.
     #[cfg(feature = "sabotage")]
-    pub fault: Option<idem_replica::cluster::Fault>,
+    pub fault: Option<idem_cluster::failover::Fault>,
 }
 
 /// One node's view of its cluster.

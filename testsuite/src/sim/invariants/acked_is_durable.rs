@@ -3,7 +3,7 @@
 //! The other checks see a loss only if the faults then promote the member that lacks the record. The rules allow that
 //! promotion at any time, so this check does not wait for it.
 
-use idem_protocol::cluster::Register;
+use idem_cluster::register::Register;
 
 use crate::sim::machine::{Machine, name};
 

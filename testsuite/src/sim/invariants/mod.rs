@@ -14,7 +14,7 @@ mod reply_reveals_only_durable;
 mod revealed;
 pub(super) mod state_equals_replay;
 
-use idem_protocol::cluster::Register;
+use idem_cluster::register::Register;
 use idem_protocol::wal::scan;
 
 use super::clients::{Command, Reply, Request};

@@ -1,7 +1,7 @@
 //! Feeds the coordinator and performs its decisions, like `server/src/replication/cluster/drive.rs`.
 
+use idem_cluster::failover::{LogState, Service};
 use idem_protocol::Epoch;
-use idem_replica::cluster::{LogState, Service};
 
 use super::Process;
 use super::log::DiskResult;

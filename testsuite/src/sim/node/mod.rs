@@ -9,12 +9,12 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
+use idem_cluster::failover::{Coordinator, Rules, TICK_EVERY, Timeouts};
+use idem_cluster::register::Register;
 use idem_engine::Node;
-use idem_protocol::cluster::Register;
 use idem_protocol::control::PENDING_UNPROVEN;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
-use idem_replica::cluster::{Coordinator, Rules, TICK_EVERY, Timeouts};
 use idem_replica::history;
 use idem_server::clock::Clock;
 use idem_wal::storage::sim::SimDisk;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use idem_cluster::failover::Service;
 use idem_engine::{NoHost, Request, Session};
 use idem_protocol::repl::{self, Hello, Message};
 use idem_protocol::resp::Args;
 use idem_protocol::{Epoch, Lsn};
-use idem_replica::cluster::Service;
 use idem_replica::feeder::Feeder;
 use idem_replica::history::{Relation, compare, newest_epoch};
 use idem_wal::reader::LogTail;

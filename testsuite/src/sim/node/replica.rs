@@ -7,11 +7,10 @@ use idem_protocol::control::{Control, Role};
 use idem_protocol::repl::{self, Message};
 use idem_protocol::wal::scan;
 use idem_protocol::{Epoch, Lsn, UnixMs};
-use idem_replica::LinkError;
-use idem_replica::cluster::{Fence, Progress};
 use idem_replica::feeder::HEARTBEAT_EVERY;
 use idem_replica::follower::{Follower, Step};
 use idem_replica::history::newest_epoch;
+use idem_replica::{Fence, LinkError, Progress};
 
 use super::log::{DiskResult, copied_disk};
 use super::{Process, Restart, TIMEOUTS};

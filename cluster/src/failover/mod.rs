@@ -17,5 +17,5 @@ mod supervisor;
 
 pub use coordinator::{Coordinator, TICK_EVERY};
 pub use inputs::{LogState, Timeouts};
-pub use rules::{Fault, Fence, Progress, Rules};
+pub use rules::{Fault, Rules};
 pub use supervisor::{Service, SwitchoverError};

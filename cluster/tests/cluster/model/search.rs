@@ -6,10 +6,10 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use idem_wal::storage::sim::SplitMix;
 
-use crate::checks::check;
-use crate::model::Model;
-use crate::state::Violation;
-use crate::steps::{Step, successors};
+use super::checks::check;
+use super::model::Model;
+use super::state::Violation;
+use super::steps::{Step, successors};
 
 pub(crate) struct Counterexample {
     pub(crate) violation: Violation,

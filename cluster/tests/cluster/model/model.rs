@@ -1,10 +1,10 @@
 //! The part of a node that the model plays: its log, its links and its replies.
 
-use idem_protocol::cluster::Register;
+use idem_cluster::register::Register;
 
-use crate::log::{FIRST_WRITE, Log};
-use crate::product::{Cache, Call, Outcome, Product, Role, node_id};
-use crate::state::{Bounds, NODES, NodeSet, Proposal, RegisterId, RulesId, State, Switch, Violation};
+use super::log::{FIRST_WRITE, Log};
+use super::product::{Cache, Call, Outcome, Product, Role, node_id};
+use super::state::{Bounds, NODES, NodeSet, Proposal, RegisterId, RulesId, State, Switch, Violation};
 
 pub(crate) struct Model {
     pub(crate) bounds: Bounds,

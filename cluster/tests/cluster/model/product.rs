@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 
-use idem_protocol::cluster::Register;
+use idem_cluster::failover::{Fault, Rules};
+use idem_cluster::register::Register;
 use idem_protocol::{Lsn, NodeId};
-use idem_replica::cluster::{Fault, Progress, Rules};
+use idem_replica::Progress;
 use idem_replica::history::common_prefix;
 
-use crate::log::Log;
-use crate::state::{NODES, NodeSet, RegisterId, RulesId, mix};
+use super::log::Log;
+use super::state::{NODES, NodeSet, RegisterId, RulesId, mix};
 
 const CACHE_BITS: u32 = 17;
 

@@ -19,8 +19,7 @@ mod search;
 mod state;
 mod steps;
 
-use idem_replica::cluster::Fault;
-
+use idem_cluster::failover::Fault;
 use model::Model;
 use search::{search, walk};
 use state::{Bounds, Budget, Liveness, Switch, Violation};

@@ -5,47 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use idem_protocol::cluster::Register;
 use idem_protocol::{Lsn, NodeId};
+use idem_replica::{Fence, Progress};
 
-/// A position in the two sequences that replies wait for.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Progress {
-    /// The log is on disk up to here.
-    pub lsn: Lsn,
-    /// The epoch was still current after this heartbeat round began.
-    pub round: u64,
-}
-
-impl Progress {
-    /// Whether both parts have reached `other`.
-    pub fn covers(self, other: Progress) -> bool {
-        self.lsn >= other.lsn && self.round >= other.round
-    }
-
-    fn lowest(self, other: Progress) -> Progress {
-        Progress {
-            lsn: self.lsn.min(other.lsn),
-            round: self.round.min(other.round),
-        }
-    }
-
-    fn highest(self, other: Progress) -> Progress {
-        Progress {
-            lsn: self.lsn.max(other.lsn),
-            round: self.round.max(other.round),
-        }
-    }
-}
-
-/// Rule 3: the only source from which a replica takes records, a truncation or a whole copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Fence {
-    /// The epoch number.
-    pub epoch: u64,
-    /// Its primary.
-    pub primary: NodeId,
-}
+use crate::register::Register;
 
 /// A deliberate violation of a rule, which the test harness must catch. Only the `sabotage` feature can enable one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

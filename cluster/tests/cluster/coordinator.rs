@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use idem_protocol::cluster::{NodeStatus, Register, Voter};
+use idem_cluster::failover::{Coordinator, LogState, Rules, Service, SwitchoverError, Timeouts};
+use idem_cluster::register::{NodeStatus, Register, Voter};
 use idem_protocol::{Lsn, NodeId};
-use idem_replica::cluster::{Coordinator, LogState, Progress, Rules, Service, SwitchoverError, Timeouts};
+use idem_replica::Progress;
 
 /// A is the node under test.
 const A: NodeId = NodeId([1; 16]);

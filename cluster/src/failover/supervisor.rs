@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use idem_protocol::NodeId;
-use idem_protocol::cluster::Register;
+use idem_replica::Progress;
+use idem_replica::feeder::HEARTBEAT_EVERY;
 
 use super::inputs::{LogState, Timeouts};
-use super::rules::{Progress, Rules};
-use crate::feeder::HEARTBEAT_EVERY;
+use super::rules::Rules;
+use crate::register::Register;
 
 /// The primary abandons a switchover after this time, so that commands pause for less than a second.
 const SWITCHOVER_MAX: Duration = Duration::from_millis(900);

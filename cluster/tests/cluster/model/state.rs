@@ -1,8 +1,8 @@
 //! The state of the model and the bounds of a search.
 
-use idem_replica::cluster::Fault;
+use idem_cluster::failover::Fault;
 
-use crate::log::Log;
+use super::log::Log;
 
 /// Nodes 0 to 2 hold data. The last node replaces a node that has lost its disk.
 pub(crate) const NODES: usize = 4;

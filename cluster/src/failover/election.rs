@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use idem_protocol::NodeId;
-use idem_protocol::cluster::{NodeStatus, Register};
 
 use super::rules::Rules;
+use crate::register::{NodeStatus, Register};
 
 /// A node counts as absent after five missed status reports.
 const STATUS_AGE_MAX: Duration = Duration::from_millis(500);

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use idem_protocol::cluster::{NodeStatus, Register, Voter, minimum_members};
 use idem_protocol::{Lsn, NodeId};
+use idem_replica::Progress;
 
 use super::election::Election;
 use super::inputs::{LogState, Timeouts};
-use super::rules::{Progress, Rules};
+use super::rules::Rules;
 use super::supervisor::{Service, Supervisor, SwitchoverError};
+use crate::register::{NodeStatus, Register, Voter, minimum_members};
 
 /// The longest interval between two calls of [`Coordinator::tick`] on a running node.
 pub const TICK_EVERY: Duration = Duration::from_millis(20);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Lsn, NodeId};
+use idem_protocol::{Lsn, NodeId};
 
 /// Names the primary and the nodes that count for replies. Raft keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

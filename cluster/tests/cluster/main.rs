@@ -1,0 +1,4 @@
+//! The failover rules and the role state machine, without I/O.
+
+mod coordinator;
+mod model;
