@@ -5,7 +5,7 @@
 //!
 //! Invariants:
 //!
-//! * A [`View`] holds only committed state.
+//! * A [`Topology`] holds only committed state.
 //! * A vote or an entry is in both copies of the Raft file before another node learns of it.
 //! * A node stores its place in a cluster before it becomes a voter. A voter without that record is refused.
 //!
@@ -90,12 +90,12 @@ pub struct Config {
 
 /// The committed state as this node knows it. It may be outdated, but it never goes back within a process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct View {
+pub struct Topology {
     /// The cluster's id.
     pub cluster: ClusterId,
     /// The register.
     pub register: Register,
-    /// The voters, sorted by address. A removed node is not among them. A joining node gets no view before it is a voter.
+    /// The voters, sorted by address. A removed node is not among them. A joining node gets no topology before it is a voter.
     pub voters: Vec<Voter>,
 }
 
@@ -103,8 +103,8 @@ pub struct View {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The register or the voters have changed. The register's version is at least 1.
-    View(View),
-    /// Another voter has reported its status. Its view, if newer, was reported first.
+    Topology(Topology),
+    /// Another voter has reported its status. Its topology, if newer, was reported first.
     ///
     /// These events begin when a peer has reached this process at the node's address. A copy at another address gets none.
     Status(NodeId, NodeStatus),

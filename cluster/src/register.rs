@@ -85,7 +85,7 @@ pub struct NodeStatus {
     /// It cannot allocate a spare, so it is using up its remaining log space.
     pub lacks_space: bool,
     /// The node has led or caught up since its start, so its clock and its log come from the cluster.
-    pub is_established: bool,
+    pub has_caught_up: bool,
     /// The number of the last epoch in its log.
     pub log_epoch: u64,
     /// The end of its synced log.

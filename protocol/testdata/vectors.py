@@ -329,7 +329,7 @@ def links():
     vectors = [
         message(1, "hello", hello(0, "replica", link_history())),
         message(2, "continue", u64(7000, "lsn")),
-        message(3, "start-over", string(b"the logs diverge", "reason")),
+        message(3, "full-resync", string(b"the logs diverge", "reason")),
         message(4, "snapshot", u64(2**33, "size in bytes") + u64(5000, "start lsn")),
         message(5, "refuse", refusal + string(b"10.0.0.1:6379", "primary's address")),
         message(6, "log-data", epoch(EPOCH) + u64(7000, "first lsn") + raw(data, "record bytes")),

@@ -46,7 +46,7 @@ pub enum LinkError {
     /// The primary may be older than the replica.
     #[error(
         "the primary's history lacks epoch {0} of this log. The data is kept. \
-         To start over from that primary, send REPLICAOF host port; to use this data, send REPLICAOF NO ONE"
+         To resync from that primary, send REPLICAOF host port; to use this data, send REPLICAOF NO ONE"
     )]
     UnknownEpoch(Epoch),
     /// The other node is not the primary that the cluster's register names.

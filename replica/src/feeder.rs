@@ -24,7 +24,7 @@ pub struct Feeder {
     start: Lsn,
     sent: Lsn,
     received: Lsn,
-    round: u64,
+    read_index: u64,
     heartbeat_at: Duration,
     progress_at: Duration,
 }
@@ -37,7 +37,7 @@ impl Feeder {
             start,
             sent: start,
             received: start,
-            round: 0,
+            read_index: 0,
             heartbeat_at: now,
             progress_at: now,
         }
@@ -60,18 +60,18 @@ impl Feeder {
             return None;
         }
         self.heartbeat_at = now + HEARTBEAT_EVERY;
-        self.begin_round(self.round + 1, time)
+        self.send_read_index(self.read_index + 1, time)
     }
 
-    /// Returns the heartbeat of `round`, unless it was sent. A cluster's primary calls this instead of [`Feeder::heartbeat`].
-    pub fn begin_round(&mut self, round: u64, time: UnixMs) -> Option<Message<'static>> {
-        if round <= self.round {
+    /// Returns the heartbeat of `read_index`, unless it was sent. A cluster's primary calls this instead of [`Feeder::heartbeat`].
+    pub fn send_read_index(&mut self, read_index: u64, time: UnixMs) -> Option<Message<'static>> {
+        if read_index <= self.read_index {
             return None;
         }
-        self.round = round;
+        self.read_index = read_index;
         Some(Message::Heartbeat {
             epoch: self.epoch,
-            round: self.round,
+            read_index: self.read_index,
             time,
             sent: self.sent,
         })
@@ -87,14 +87,14 @@ impl Feeder {
     /// # Errors
     /// Any other message, an ack of another epoch, or an ack of bytes that were never sent.
     pub fn receive(&mut self, message: &Message<'_>, now: Duration) -> Result<Progress, LinkError> {
-        let (epoch, round, received, durable) = match *message {
+        let (epoch, read_index, received, durable) = match *message {
             Message::Ack {
                 epoch,
-                round,
+                read_index,
                 received,
                 durable,
                 ..
-            } => (epoch, round, received, durable),
+            } => (epoch, read_index, received, durable),
             Message::Refuse { ref text, .. } => return Err(LinkError::Refused(sanitize(text))),
             _ => return Err(LinkError::unexpected_message()),
         };
@@ -109,10 +109,10 @@ impl Feeder {
             self.progress_at = now;
         }
         self.received = self.received.max(received);
-        // A round that was never sent must not confirm later replies.
+        // A read index that was never sent must not confirm later replies.
         Ok(Progress {
             lsn: durable,
-            round: round.min(self.round),
+            read_index: read_index.min(self.read_index),
         })
     }
 

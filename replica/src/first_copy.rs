@@ -1,6 +1,6 @@
 //! Makes a full copy of a primary in `next/`: its snapshot, then its log from the snapshot's start.
 //!
-//! A new replica, a replica that starts over, and `walctl fetch` all use this code. The copy has no control file until
+//! A new replica, a full resync, and `walctl fetch` all use this code. The copy has no control file until
 //! [`Copied::commit`], so a crash before that leaves only files that the next start removes.
 
 use std::path::{Path, PathBuf};
@@ -69,7 +69,7 @@ impl Copied {
     }
 }
 
-/// Receives a copy into `dir/next` after [`Step::StartOver`]. An error removes the partial copy.
+/// Receives a copy into `dir/next` after [`Step::FullResync`]. An error removes the partial copy.
 pub fn receive(receiver: &mut Receiver, dir: &Path, params: CopyParams) -> Result<Copied, LinkError> {
     let storage = install::create_next(dir)?;
     let log = receive_files(receiver, storage, params).inspect_err(|error| {
@@ -99,7 +99,7 @@ pub fn into_new_directory(
         Follower::new(local, false),
         LinkHandle::new()?,
     )?;
-    // Without a log, the follower accepts only a start over.
+    // Without a log, the follower accepts only a full resync.
     receiver.next_step()?;
     let copied = receive(&mut receiver, dir, params)?;
     let end = copied.end;

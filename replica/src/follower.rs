@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! hello ─┬─────────────────────────────────────────▶ continue ─▶ log data and heartbeats
-//!        └─▶ start over ─▶ [snapshot, raw bytes] ──────┘
+//!        └─▶ full resync ─▶ [snapshot, raw bytes] ─────┘
 //! ```
 //!
-//! The follower does not trust the primary's choice. It compares the histories itself before it continues or starts over.
+//! The follower does not trust the primary's choice. It compares the histories itself before it continues or resyncs.
 
 use idem_protocol::repl::{self, Hello, Message};
 use idem_protocol::wal::{RawRecord, Record, RecordError};
@@ -29,7 +29,7 @@ pub struct Fence {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// The replica needs a new copy, for this reason.
-    StartOver(String),
+    FullResync(String),
     /// The snapshot with this start lsn follows.
     Snapshot(Lsn),
     /// The next bytes of the snapshot file.
@@ -46,7 +46,7 @@ pub enum Step {
 enum Phase {
     Hello,
     Choice,
-    StartingOver,
+    Resyncing,
     Snapshot { bytes_left: u64, start: Lsn },
     Streaming,
 }
@@ -57,7 +57,7 @@ pub struct Follower {
     local: Hello,
     /// The primary's hello, or a copy of `local` until it arrives.
     primary: Hello,
-    may_start_over: bool,
+    may_resync: bool,
     fence: Option<Fence>,
     can_truncate: bool,
     checks_epochs: bool,
@@ -67,16 +67,16 @@ pub struct Follower {
     log_time: UnixMs,
     /// The received bytes after `end`.
     partial: Vec<u8>,
-    round: u64,
+    read_index: u64,
 }
 
 impl Follower {
-    /// `local` describes the replica's log. `may_start_over` allows a new copy from a primary that lacks its epoch.
-    pub fn new(local: Hello, may_start_over: bool) -> Follower {
+    /// `local` describes the replica's log. `may_resync` allows a new copy from a primary that lacks its epoch.
+    pub fn new(local: Hello, may_resync: bool) -> Follower {
         Follower {
             primary: local.clone(),
             local,
-            may_start_over,
+            may_resync,
             fence: None,
             can_truncate: false,
             checks_epochs: true,
@@ -84,12 +84,12 @@ impl Follower {
             end: Lsn::ZERO,
             log_time: UnixMs::ZERO,
             partial: Vec::new(),
-            round: 0,
+            read_index: 0,
         }
     }
 
     /// The follower of a cluster node. It accepts only the primary that `fence` names. A diverged log ends the link with
-    /// [`LinkError::Diverged`] if the node `can_truncate`, and starts over otherwise.
+    /// [`LinkError::Diverged`] if the node `can_truncate`, and resyncs otherwise.
     pub fn in_cluster(local: Hello, fence: Fence, can_truncate: bool) -> Follower {
         Follower {
             fence: Some(fence),
@@ -98,9 +98,9 @@ impl Follower {
         }
     }
 
-    /// The round of the last heartbeat.
-    pub fn round(&self) -> u64 {
-        self.round
+    /// The read index of the last heartbeat.
+    pub fn read_index(&self) -> u64 {
+        self.read_index
     }
 
     /// DELIBERATE BUG: accepts any history and any epoch.
@@ -128,7 +128,7 @@ impl Follower {
     pub fn ack(&self, durable: Lsn) -> Option<Message<'static>> {
         (!matches!(self.phase, Phase::Hello | Phase::Choice)).then(|| Message::Ack {
             epoch: newest_epoch(&self.primary),
-            round: self.round,
+            read_index: self.read_index,
             received: self.received(),
             durable,
             // The replica applies a record before it syncs it, so this is a lower bound.
@@ -180,8 +180,8 @@ impl Follower {
                 self.check_fence()?;
                 return Ok(None);
             }
-            (Phase::Choice, Message::StartOver { reason }) => {
-                self.check_start_over()?;
+            (Phase::Choice, Message::FullResync { reason }) => {
+                self.check_resync()?;
                 // Only an acting primary sends this message. A hello can also come from one that has restarted.
                 if let Some(shared) = common_prefix(&self.local, &self.primary)
                     && shared < self.local.durable
@@ -189,10 +189,10 @@ impl Follower {
                 {
                     return Err(LinkError::Diverged(shared));
                 }
-                self.phase = Phase::StartingOver;
-                Step::StartOver(sanitize(&reason))
+                self.phase = Phase::Resyncing;
+                Step::FullResync(sanitize(&reason))
             }
-            (Phase::StartingOver, Message::Snapshot { size, start }) if start <= self.primary.durable => {
+            (Phase::Resyncing, Message::Snapshot { size, start }) if start <= self.primary.durable => {
                 self.phase = Phase::Snapshot {
                     bytes_left: size,
                     start,
@@ -207,13 +207,13 @@ impl Follower {
                 Phase::Streaming,
                 Message::Heartbeat {
                     epoch,
-                    round,
+                    read_index,
                     time,
                     sent,
                 },
             ) => {
                 self.check_position(epoch, sent)?;
-                self.round = round;
+                self.read_index = read_index;
                 Step::Time(time)
             }
             (Phase::Streaming, Message::LogData { epoch, first, bytes }) => {
@@ -238,7 +238,7 @@ impl Follower {
     /// Only a replica outside a cluster follows a redirection. A foreign cluster must not replace its list of nodes.
     fn redirection(&self, text: String, primary: &str) -> LinkError {
         let nodes = NodeList::of(&self.primary);
-        match self.check_start_over() {
+        match self.check_resync() {
             _ if self.fence.is_some() => LinkError::Refused(text),
             Err(error @ LinkError::OtherCluster { .. }) if !nodes.is_empty() => error,
             _ => LinkError::Redirected {
@@ -257,16 +257,14 @@ impl Follower {
     }
 
     /// An empty, foreign or outdated primary must not replace client data.
-    fn check_start_over(&self) -> Result<(), LinkError> {
+    fn check_resync(&self) -> Result<(), LinkError> {
         match compare(&self.local, &self.primary) {
             _ if !has_client_records(&self.local) => Ok(()),
             Relation::OtherCluster => Err(LinkError::OtherCluster {
                 primary: self.primary.cluster,
                 local: self.local.cluster,
             }),
-            Relation::UnknownEpoch
-                if self.checks_epochs && !self.may_start_over && !self.is_cluster_ahead() =>
-            {
+            Relation::UnknownEpoch if self.checks_epochs && !self.may_resync && !self.is_cluster_ahead() => {
                 Err(LinkError::UnknownEpoch(newest_epoch(&self.local)))
             }
             _ => Ok(()),
@@ -279,7 +277,7 @@ impl Follower {
                 lsn == self.local.durable
                     && (!self.checks_epochs || compare(&self.local, &self.primary) == Relation::Prefix)
             }
-            Phase::StartingOver => lsn == Lsn::ZERO,
+            Phase::Resyncing => lsn == Lsn::ZERO,
             Phase::Snapshot { start, .. } => lsn == start,
             Phase::Hello | Phase::Streaming => false,
         }

@@ -22,8 +22,8 @@ use idem_wal::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX};
 use idem_wal::storage::{Dir, DiskStorage};
 use idem_wal::{FatalError, WriteError};
 
-/// The control file's pending change after REPLICAOF: the replica may start over from a primary that lacks its epoch.
-pub const PENDING_START_OVER: u8 = 1;
+/// The control file's pending change after REPLICAOF: the replica may resync from a primary that lacks its epoch.
+pub const PENDING_RESYNC: u8 = 1;
 
 /// The pending change of a new copy. Its detail names the old log's directory in `diverged/`.
 pub(crate) const PENDING_INSTALL: u8 = 2;

@@ -28,7 +28,7 @@ pub struct LinkHandle(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     position: AtomicU64,
-    round: AtomicU64,
+    read_index: AtomicU64,
     stopped: AtomicBool,
     /// The eventfd is signalled. This saves a system call per commit while the thread is busy.
     woken: AtomicBool,
@@ -40,7 +40,7 @@ impl LinkHandle {
     pub fn new() -> io::Result<LinkHandle> {
         Ok(LinkHandle(Arc::new(Shared {
             position: AtomicU64::new(0),
-            round: AtomicU64::new(0),
+            read_index: AtomicU64::new(0),
             stopped: AtomicBool::new(false),
             woken: AtomicBool::new(false),
             event: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
@@ -54,15 +54,15 @@ impl LinkHandle {
         }
     }
 
-    /// Makes the sender of a cluster's primary send the heartbeat of `round`.
-    pub fn begin_round(&self, round: u64) {
-        if self.0.round.fetch_max(round, SeqCst) < round {
+    /// Makes the sender of a cluster's primary send the heartbeat of `read_index`.
+    pub fn send_read_index(&self, read_index: u64) {
+        if self.0.read_index.fetch_max(read_index, SeqCst) < read_index {
             self.wake();
         }
     }
 
-    pub(crate) fn round(&self) -> u64 {
-        self.0.round.load(SeqCst)
+    pub(crate) fn read_index(&self) -> u64 {
+        self.0.read_index.load(SeqCst)
     }
 
     /// Ends the link with [`LinkError::Stopped`].

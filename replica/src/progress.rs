@@ -7,14 +7,14 @@ use idem_protocol::Lsn;
 pub struct Progress {
     /// The log is on disk up to here.
     pub lsn: Lsn,
-    /// The epoch was still current after this heartbeat round began.
-    pub round: u64,
+    /// The epoch was still current after the primary issued this read index.
+    pub read_index: u64,
 }
 
 impl Progress {
     /// Whether both parts have reached `other`.
     pub fn covers(self, other: Progress) -> bool {
-        self.lsn >= other.lsn && self.round >= other.round
+        self.lsn >= other.lsn && self.read_index >= other.read_index
     }
 
     /// The lower value of each part.
@@ -22,7 +22,7 @@ impl Progress {
     pub fn lowest(self, other: Progress) -> Progress {
         Progress {
             lsn: self.lsn.min(other.lsn),
-            round: self.round.min(other.round),
+            read_index: self.read_index.min(other.read_index),
         }
     }
 
@@ -31,7 +31,7 @@ impl Progress {
     pub fn highest(self, other: Progress) -> Progress {
         Progress {
             lsn: self.lsn.max(other.lsn),
-            round: self.round.max(other.round),
+            read_index: self.read_index.max(other.read_index),
         }
     }
 }

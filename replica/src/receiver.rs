@@ -67,7 +67,7 @@ impl Receiver {
             self.link.consume(self.link.input().len() - input.len());
             match step {
                 Ok(Some(step)) => {
-                    self.is_copying |= matches!(step, Step::StartOver(_));
+                    self.is_copying |= matches!(step, Step::FullResync(_));
                     self.acknowledge();
                     return Ok(step);
                 }
@@ -93,7 +93,7 @@ impl Receiver {
         }
         let progress = Progress {
             lsn: durable,
-            round: self.follower.round(),
+            read_index: self.follower.read_index(),
         };
         // A write error is ignored: records may still wait in the socket, and the next read reports the failure.
         if self.link.flush().unwrap_or(false)

@@ -30,7 +30,7 @@ const CHUNK_BYTES: usize = 128 << 10;
 pub enum SourceRole {
     /// A primary that does not wait for this replica. The sender times the heartbeats.
     Primary,
-    /// A cluster's primary that serves one of its nodes. [`LinkHandle::begin_round`] causes the heartbeats.
+    /// A cluster's primary that serves one of its nodes. [`LinkHandle::send_read_index`] causes the heartbeats.
     ClusterPrimary,
     /// A replica, with its primary if that is known. The sender refuses the link.
     Replica(Option<Address>),
@@ -75,7 +75,8 @@ pub fn serve(
     let peer = stream.socket().peer_addr()?.ip().to_canonical();
     let mut link = Link::new(stream, input, handle)?;
     let replica = exchange_hellos(&mut link, source)?;
-    let (tail, start_over) = choose_start(&replica, source).map_err(|error| unreadable(&mut link, &error))?;
+    let (tail, full_resync) =
+        choose_start(&replica, source).map_err(|error| unreadable(&mut link, &error))?;
     let mut joined = None;
     if replica.kind == LinkKind::Replica {
         let address = match replica
@@ -89,7 +90,7 @@ pub fn serve(
         let member = Member {
             node: replica.node,
             address: address.map_err(|error| LinkError::Protocol(format!("invalid hello: {error}")))?,
-            is_copying: start_over.is_some(),
+            is_copying: full_resync.is_some(),
             durable: Lsn::ZERO,
             last_contact: Instant::now(),
         };
@@ -106,8 +107,8 @@ pub fn serve(
         source,
         joined,
     };
-    if let Some(reason) = start_over {
-        sender.link.queue(&Message::StartOver { reason });
+    if let Some(reason) = full_resync {
+        sender.link.queue(&Message::FullResync { reason });
         source
             .snapshot
             .map_or(Ok(()), |start| sender.send_snapshot(start))?;
@@ -168,7 +169,7 @@ fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError>
     Err(LinkError::Rejected(text))
 }
 
-/// Opens the log where the stream begins. Also returns the reason if the replica must start over.
+/// Opens the log where the stream begins. Also returns the reason if the replica must resync.
 fn choose_start(replica: &Hello, source: &Source) -> io::Result<(LogTail<DiskStorage>, Option<String>)> {
     let end = replica.durable;
     let reason = match compare(replica, &source.hello) {
@@ -234,14 +235,17 @@ impl Sender<'_> {
         self.link.queue(&Message::Continue { lsn: tail.lsn() });
         let mut chunk = Vec::new();
         loop {
-            let (now, time, round) = (
+            let (now, time, read_index) = (
                 self.began.elapsed(),
                 (self.source.clock)(),
-                self.link.handle.round(),
+                self.link.handle.read_index(),
             );
             let (heartbeat, idle) = if self.source.role == SourceRole::ClusterPrimary {
-                // The stream must begin with a heartbeat. Round 1 began with the epoch.
-                (self.feeder.begin_round(round.max(1), time), HEARTBEAT_EVERY)
+                // The stream must begin with a heartbeat. Read index 1 began with the epoch.
+                (
+                    self.feeder.send_read_index(read_index.max(1), time),
+                    HEARTBEAT_EVERY,
+                )
             } else {
                 (self.feeder.heartbeat(now, time), self.feeder.heartbeat_in(now))
             };
@@ -256,7 +260,8 @@ impl Sender<'_> {
             self.drain()?;
             read.map_err(|error| unreadable(&mut self.link, &error))?;
             // `drain` may have consumed the owner's wake-up.
-            let is_behind = tail.lsn() < self.link.handle.position() || round < self.link.handle.round();
+            let is_behind =
+                tail.lsn() < self.link.handle.position() || read_index < self.link.handle.read_index();
             self.wait(if is_behind { Duration::ZERO } else { idle })?;
         }
     }

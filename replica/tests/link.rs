@@ -102,7 +102,7 @@ fn a_replica_continues_exactly_when_its_bytes_are_a_prefix() {
 }
 
 #[test]
-fn starting_over_needs_permission_when_it_would_replace_an_unknown_epoch() {
+fn full_resync_needs_permission_when_it_would_replace_an_unknown_epoch() {
     // Replica, primary, same cluster, accepted without permission, accepted with permission.
     for (replica, primary, same_cluster, expected) in [
         ("", "aw", false, [true, true]),
@@ -118,7 +118,7 @@ fn starting_over_needs_permission_when_it_would_replace_an_unknown_epoch() {
         };
         let wire = encode(&[
             Message::Hello(hello),
-            Message::StartOver {
+            Message::FullResync {
                 reason: String::new(),
             },
         ]);
@@ -189,7 +189,7 @@ fn the_feeder_counts_only_possible_acks_and_drops_a_stuck_replica() {
     let epoch = Epoch { number: 2, nonce: 7 };
     let ack = |epoch, received, durable| Message::Ack {
         epoch,
-        round: 0,
+        read_index: 0,
         received: Lsn::new(received),
         durable: Lsn::new(durable),
         applied: Lsn::ZERO,
@@ -258,21 +258,21 @@ fn a_cluster_node_truncates_at_the_common_prefix_only_for_an_acting_primary() {
         epoch: 3,
         primary: NodeId::default(),
     };
-    let start_over = [Message::StartOver {
+    let full_resync = [Message::FullResync {
         reason: String::new(),
     }];
     for (own, shared) in [("aww", "aw"), ("adw", "a"), ("awwd", "aw"), ("awbw", "awb")] {
-        let error = cluster_error(own, "awbc", fence, true, &start_over);
+        let error = cluster_error(own, "awbc", fence, true, &full_resync);
         assert!(
             matches!(error, Some(LinkError::Diverged(lsn)) if lsn == log(shared).0.durable),
             "{own}: {error:?}"
         );
         assert!(cluster_error(own, "awbc", fence, true, &[]).is_none());
-        assert!(cluster_error(own, "awbc", fence, false, &start_over).is_none());
+        assert!(cluster_error(own, "awbc", fence, false, &full_resync).is_none());
     }
     // An empty log, or a prefix that the primary no longer retains, needs a copy.
     for own in ["", "aw"] {
-        assert!(cluster_error(own, "awbc", fence, true, &start_over).is_none());
+        assert!(cluster_error(own, "awbc", fence, true, &full_resync).is_none());
     }
 }
 
@@ -288,12 +288,12 @@ fn an_outside_replica_trusts_only_a_later_epoch_and_only_its_own_cluster() {
         feed(&mut Follower::new(log("aaw").0, false), &wire).1
     };
     let (single, listing) = ("a:1", "a:1,a:1,b:1,c:1");
-    let start_over = Message::StartOver {
+    let full_resync = Message::FullResync {
         reason: String::new(),
     };
-    assert!(outcome("bbb", listing, 0, &start_over).is_none());
+    assert!(outcome("bbb", listing, 0, &full_resync).is_none());
     for (script, address) in [("bbb", single), ("a", listing), ("ab", listing)] {
-        let error = outcome(script, address, 0, &start_over);
+        let error = outcome(script, address, 0, &full_resync);
         assert!(matches!(error, Some(LinkError::UnknownEpoch(_))), "{script}");
     }
     let refuse = Message::Refuse {

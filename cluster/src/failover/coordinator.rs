@@ -26,7 +26,7 @@ const REPEAT_EVERY: Duration = Duration::from_millis(50);
 /// The owner reports each event and then calls [`Coordinator::tick`]. Afterwards it sends the proposal, publishes
 /// [`Coordinator::status`], and acts on its role:
 ///
-/// * A primary sends [`Coordinator::round`] to the other nodes, releases replies up to [`Rules::committed`], and admits
+/// * A primary sends [`Coordinator::read_index`] to the other nodes, releases replies up to [`Rules::committed`], and admits
 ///   commands by [`Coordinator::service`].
 /// * A replica follows [`Rules::fence`].
 #[derive(Debug)]
@@ -40,8 +40,8 @@ pub struct Coordinator {
     minimum: usize,
     /// This process has compared its log with another node. An epoch that an earlier process asked for stays unused.
     may_lead: bool,
-    /// See [`NodeStatus::is_established`].
-    is_established: bool,
+    /// See [`NodeStatus::has_caught_up`].
+    has_caught_up: bool,
     log: LogState,
     /// The caller's time at the last tick.
     ticked_at: Duration,
@@ -65,7 +65,7 @@ impl Coordinator {
             data_nodes: BTreeSet::new(),
             minimum: minimum_members(&[]),
             may_lead: false,
-            is_established: false,
+            has_caught_up: false,
             log: LogState::default(),
             ticked_at: Duration::ZERO,
             now: Duration::ZERO,
@@ -138,7 +138,7 @@ impl Coordinator {
             is_primary: self.rules.is_primary(),
             is_healthy: !self.log.is_full && self.now - self.disk_progress_at < self.timeouts.member,
             lacks_space: self.log.lacks_space,
-            is_established: self.is_established,
+            has_caught_up: self.has_caught_up,
             log_epoch: self.log.epoch,
             durable: self.log.synced,
         }
@@ -152,7 +152,7 @@ impl Coordinator {
     /// The replica has synced the log up to the end that the primary's hello named.
     pub fn caught_up(&mut self) {
         (self.may_lead, self.election.has_unproven_tail) = (true, false);
-        self.is_established = true;
+        self.has_caught_up = true;
     }
 
     /// Whether the log may still lack acknowledged records. When this turns false, the owner clears the stored mark.
@@ -163,7 +163,7 @@ impl Coordinator {
     /// The primary has appended its EpochStart, which ends at `end`.
     pub fn begin_epoch(&mut self, end: Lsn) {
         self.rules.begin_epoch(end);
-        self.is_established = true;
+        self.has_caught_up = true;
         self.supervisor = Some(Supervisor::new(self.timeouts, self.now));
         self.election.has_unproven_tail = false;
     }
@@ -187,14 +187,16 @@ impl Coordinator {
         }
     }
 
-    /// Returns the round that a reply without a record must wait for, or `None` on a replica. A later tick begins it.
-    pub fn require_round(&mut self) -> Option<u64> {
-        self.supervisor.as_mut().map(Supervisor::require_round)
+    /// Returns the read_index that a reply without a record must wait for, or `None` on a replica. A later tick begins it.
+    pub fn require_read_index(&mut self) -> Option<u64> {
+        self.supervisor.as_mut().map(Supervisor::require_read_index)
     }
 
-    /// The newest round of this primary, or 0. Each increase needs a heartbeat to every data node.
-    pub fn round(&self) -> u64 {
-        self.supervisor.as_ref().map_or(0, |supervisor| supervisor.round)
+    /// The newest read index of this primary, or 0. Each increase needs a heartbeat to every data node.
+    pub fn read_index(&self) -> u64 {
+        self.supervisor
+            .as_ref()
+            .map_or(0, |supervisor| supervisor.read_index)
     }
 
     /// The treatment of data commands, or `None` on a replica.

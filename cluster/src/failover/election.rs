@@ -54,7 +54,7 @@ impl Election {
         let is_isolated = self.reports.keys().all(|node| report(node).is_none());
         // A node that has just started may have a wrong clock, which would expire records early. The longest log saves a
         // truncation. Both also keep a directory that was rolled back from taking the lead.
-        let rank = |status: &NodeStatus| (status.is_established, status.log_epoch, status.durable);
+        let rank = |status: &NodeStatus| (status.has_caught_up, status.log_epoch, status.durable);
         let has_better = others()
             .flatten()
             .any(|other| is_candidate(&other) && rank(&other) > rank(&own));

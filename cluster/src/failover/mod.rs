@@ -1,7 +1,7 @@
 //! The rules of a cluster node, as state machines without I/O. `docs/cluster.md` numbers the rules.
 //!
 //! ```text
-//! register, acks, peer status, time ─▶ Coordinator ─▶ proposals, the committed position, heartbeat rounds
+//! register, acks, peer status, time ─▶ Coordinator ─▶ proposals, the committed position, read indexes
 //!                                       ├─ election     when a member asks for the next epoch
 //!                                       ├─ supervisor   when the primary adds or removes a member
 //!                                       └─ Rules        what is safe, at any time

@@ -1,4 +1,4 @@
-//! The timed decisions of a primary: heartbeat rounds, late and new members, and the planned switchover.
+//! The timed decisions of a primary: read indexes, late and new members, and the planned switchover.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub enum Service {
     /// Commands get NOREPLICAS. Earlier replies still wait.
     Refusing,
     /// Commands get NOREPLICAS. Earlier replies have waited for the failover timeout, so their connections must close.
-    Stuck,
+    TimedOut,
 }
 
 /// The reason why a switchover did not begin.
@@ -60,11 +60,11 @@ pub(super) struct Supervisor {
     /// The primary sends no heartbeats and runs no commands until this time.
     resigned_until: Duration,
     probes: BTreeMap<NodeId, Probe>,
-    /// The newest round that has begun.
-    pub(super) round: u64,
-    round_at: Duration,
-    /// The newest round that a reply waits for.
-    required_round: u64,
+    /// The newest read index that has begun.
+    pub(super) read_index: u64,
+    heartbeat_at: Duration,
+    /// The newest read index that a reply waits for.
+    required_read_index: u64,
     /// The target and the deadline.
     switchover: Option<(NodeId, Duration)>,
 }
@@ -77,16 +77,16 @@ impl Supervisor {
             disk_delay: Duration::ZERO,
             resigned_until: now,
             probes: BTreeMap::new(),
-            round: 1,
-            round_at: now,
-            required_round: 0,
+            read_index: 1,
+            heartbeat_at: now,
+            required_read_index: 0,
             switchover: None,
         }
     }
 
-    pub(super) fn require_round(&mut self) -> u64 {
-        self.required_round = self.round + 1;
-        self.required_round
+    pub(super) fn require_read_index(&mut self) -> u64 {
+        self.required_read_index = self.read_index + 1;
+        self.required_read_index
     }
 
     pub(super) fn set_connected(&mut self, node: NodeId, is_connected: bool) {
@@ -95,7 +95,7 @@ impl Supervisor {
         }
     }
 
-    /// Begins a round if one is due, measures the replicas and reports the primary's own progress.
+    /// Issues a read index if one is due, measures the replicas and reports the primary's own progress.
     pub(super) fn tick(
         &mut self,
         rules: &mut Rules,
@@ -110,16 +110,17 @@ impl Supervisor {
             self.resigned_until = now + 2 * self.timeouts.failover;
         }
         self.switchover.take_if(|(_, deadline)| now >= *deadline);
-        // One round is in flight at a time, so that all waiting replies share the next one.
-        let is_wanted = self.required_round > self.round && rules.committed().round >= self.round;
+        // One read index is in flight at a time, so that all waiting replies share the next one.
+        let is_wanted =
+            self.required_read_index > self.read_index && rules.committed().read_index >= self.read_index;
         // Without heartbeats, a member replaces this primary.
-        if !self.is_stalled() && (is_wanted || now >= self.round_at + HEARTBEAT_EVERY) {
-            (self.round, self.round_at) = (self.round + 1, now);
+        if !self.is_stalled() && (is_wanted || now >= self.heartbeat_at + HEARTBEAT_EVERY) {
+            (self.read_index, self.heartbeat_at) = (self.read_index + 1, now);
         }
 
         let head = Progress {
             lsn: log.written,
-            round: self.round,
+            read_index: self.read_index,
         };
         let nodes = || {
             rules
@@ -188,7 +189,7 @@ impl Supervisor {
                 .fold(self.disk_delay, Duration::max)
                 >= self.timeouts.failover
         {
-            Service::Stuck
+            Service::TimedOut
         } else if self.switchover.is_some() {
             Service::Paused
         } else if self.members_in_reach(rules).count() < rules.minimum() {
@@ -230,7 +231,7 @@ impl Supervisor {
         if let Some((target, _)) = self.switchover
             && rules.committed().covers(Progress {
                 lsn: log.appended,
-                round: self.required_round,
+                read_index: self.required_read_index,
             })
         {
             return rules.propose_primary(target, false);

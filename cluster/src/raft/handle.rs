@@ -71,7 +71,7 @@ impl Consensus {
         })))
     }
 
-    /// Replaces the receiver of events. It first gets the current view or refusal, if there is one.
+    /// Replaces the receiver of events. It first gets the current topology or refusal, if there is one.
     pub fn subscribe(&self, report: Box<dyn Fn(Event) + Send>) {
         self.0.mailbox.post(|orders| orders.subscriber = Some(report));
     }
@@ -93,7 +93,7 @@ impl Consensus {
         });
     }
 
-    /// Tries [`Register::compare_and_set`]. Only a later [`Event::View`] shows the outcome, so the caller repeats the call.
+    /// Tries [`Register::compare_and_set`]. Only a later [`Event::Topology`] shows the outcome, so the caller repeats the call.
     pub fn propose(&self, proposal: Register) {
         self.0.mailbox.post(|orders| orders.proposal = Some(proposal));
     }

@@ -256,9 +256,9 @@ impl Node {
     }
 
     fn report_view(&mut self) {
-        // To the server, a view without this node means that the node was removed.
+        // To the server, a topology without this node means that the node was removed.
         if self.running.is_some() && self.store.raft().was_voter {
-            self.reporter.set_view(self.store.raft().known.view());
+            self.reporter.set_topology(self.store.raft().known.topology());
         }
     }
 

@@ -8,7 +8,7 @@ use super::message::{Change, Reply};
 use super::running::Running;
 use super::state::State;
 use super::voters::is_complete;
-use crate::{Done, Event, View};
+use crate::{Done, Event, Topology};
 
 /// A shorter condition is not logged. Nodes that start together would otherwise log each step.
 const LOG_AFTER: Duration = Duration::from_millis(500);
@@ -20,7 +20,7 @@ const ADDRESS_BYTES_MAX: usize = 261;
 #[derive(Default)]
 pub(super) struct Reporter {
     subscriber: Option<Box<dyn Fn(Event) + Send>>,
-    /// The view or the refusal that a new subscriber gets first.
+    /// The topology or the refusal that a new subscriber gets first.
     current: Option<Event>,
     condition: Option<(String, Instant)>,
     logged: String,
@@ -38,7 +38,7 @@ impl Reporter {
         }
     }
 
-    /// Sends a view or a refusal, unless it is the current one.
+    /// Sends a topology or a refusal, unless it is the current one.
     pub(super) fn set(&mut self, event: Event) {
         if self.current.as_ref() != Some(&event) {
             self.current = Some(event.clone());
@@ -46,23 +46,23 @@ impl Reporter {
         }
     }
 
-    pub(super) fn set_view(&mut self, view: View) {
-        if !matches!(&self.current, Some(Event::View(old)) if old.voters == view.voters) {
-            let voters: Vec<String> = view
+    pub(super) fn set_topology(&mut self, topology: Topology) {
+        if !matches!(&self.current, Some(Event::Topology(old)) if old.voters == topology.voters) {
+            let voters: Vec<String> = topology
                 .voters
                 .iter()
                 .map(|voter| format!("{} ({})", voter.address, voter.id))
                 .collect();
-            tracing::info!("voters of cluster {}: {}", view.cluster, voters.join(", "));
-            if view.voters.len() < 3 {
+            tracing::info!("voters of cluster {}: {}", topology.cluster, voters.join(", "));
+            if topology.voters.len() < 3 {
                 tracing::warn!(
                     "the cluster has only two voters and survives no failure; add a node with NODES ADD"
                 );
             }
-            if !view
+            if !topology
                 .voters
                 .iter()
-                .any(|voter| view.register.members.contains(&voter.id))
+                .any(|voter| topology.register.members.contains(&voter.id))
             {
                 tracing::error!(
                     "every member was replaced by an empty node, so no node can become the primary. Make a new cluster \
@@ -70,7 +70,7 @@ impl Reporter {
                 );
             }
         }
-        self.set(Event::View(view));
+        self.set(Event::Topology(topology));
     }
 
     /// Logs the node's condition once.
@@ -87,7 +87,7 @@ impl Reporter {
     }
 }
 
-/// A change that an operator has requested on this node. The node repeats it to the leader until its own view shows it.
+/// A change that an operator has requested on this node. The node repeats it to the leader until its own topology shows it.
 pub(super) struct Operation {
     change: Change,
     done: Done,

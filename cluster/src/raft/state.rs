@@ -8,7 +8,7 @@ use openraft::{EntryPayload, Snapshot, SnapshotMeta, StoredMembership};
 use serde::{Deserialize, Serialize};
 
 use super::runtime::Runtime;
-use crate::View;
+use crate::Topology;
 use crate::register::{Register, Voter};
 
 openraft::declare_raft_types!(
@@ -149,8 +149,8 @@ impl State {
         voters
     }
 
-    pub(super) fn view(&self) -> View {
-        View {
+    pub(super) fn topology(&self) -> Topology {
+        Topology {
             cluster: ClusterId(self.group.cluster.0),
             register: Register::from(&self.register),
             voters: self.voters(),

@@ -114,7 +114,7 @@ impl Node {
             node,
             Progress {
                 lsn: Lsn::new(lsn),
-                round: self.coordinator.round(),
+                read_index: self.coordinator.read_index(),
             },
         );
     }
@@ -126,7 +126,7 @@ impl Node {
             is_primary: false,
             is_healthy: true,
             lacks_space: false,
-            is_established: self.coordinator.status().is_established,
+            has_caught_up: self.coordinator.status().has_caught_up,
             log_epoch: 1,
             durable: Lsn::new(end),
         };
@@ -166,7 +166,7 @@ fn a_lone_primary_removes_no_member_and_refuses_commands() {
         (MEMBER_MS - 1, Service::Open),
         (1, Service::Refusing),
         (FAILOVER_MS - MEMBER_MS - 1, Service::Refusing),
-        (1, Service::Stuck),
+        (1, Service::TimedOut),
     ];
     for (duration_ms, service) in phases {
         assert_eq!(node.run(duration_ms, |_| ()), None);
@@ -283,19 +283,19 @@ fn a_primary_with_a_stalled_disk_stops_its_heartbeats_and_removes_no_member() {
     let mut node = Node::primary(&[A, B, C]);
     node.write(&[B]);
     assert_eq!(node.run(MEMBER_MS, |node| node.acks(&[B])), None);
-    let round = node.coordinator.round();
-    assert!(round >= 10 && !node.coordinator.status().is_healthy);
+    let read_index = node.coordinator.read_index();
+    assert!(read_index >= 10 && !node.coordinator.status().is_healthy);
     assert_eq!(node.run(9000, |node| node.acks(&[B])), None);
-    assert_eq!(node.coordinator.round(), round);
+    assert_eq!(node.coordinator.read_index(), read_index);
     node.write(&[A, B, C]);
     // One completed sync must not prevent the failover.
     assert_eq!(node.run(2 * FAILOVER_MS - 2, |node| node.acks(&[B, C])), None);
     assert_eq!(
-        (node.coordinator.round(), node.coordinator.service()),
-        (round, Some(Service::Stuck))
+        (node.coordinator.read_index(), node.coordinator.service()),
+        (read_index, Some(Service::TimedOut))
     );
     node.write(&[A, B, C]);
-    assert_eq!(node.coordinator.round(), round + 1);
+    assert_eq!(node.coordinator.read_index(), read_index + 1);
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn put_type_and_body(out: &mut Vec<u8>, message: &Message<'_>) {
             out.push(2);
             put_u64s(out, &[lsn.get()]);
         }
-        Message::StartOver { reason } => {
+        Message::FullResync { reason } => {
             out.push(3);
             put_string(out, reason.as_bytes());
         }
@@ -74,24 +74,24 @@ fn put_type_and_body(out: &mut Vec<u8>, message: &Message<'_>) {
         }
         Message::Heartbeat {
             epoch,
-            round,
+            read_index,
             time,
             sent,
         } => {
             out.push(7);
             put_epoch(out, *epoch);
-            put_u64s(out, &[*round, time.get(), sent.get()]);
+            put_u64s(out, &[*read_index, time.get(), sent.get()]);
         }
         Message::Ack {
             epoch,
-            round,
+            read_index,
             received,
             durable,
             applied,
         } => {
             out.push(8);
             put_epoch(out, *epoch);
-            put_u64s(out, &[*round, received.get(), durable.get(), applied.get()]);
+            put_u64s(out, &[*read_index, received.get(), durable.get(), applied.get()]);
         }
         Message::Cluster(bytes) => {
             out.push(9);
@@ -183,7 +183,7 @@ fn read_body<'a>(kind: u8, cursor: &mut Cursor<'a>) -> Result<Message<'a>, Malfo
     Ok(match kind {
         1 => Message::Hello(read_hello(cursor)?),
         2 => Message::Continue { lsn: cursor.lsn()? },
-        3 => Message::StartOver {
+        3 => Message::FullResync {
             reason: read_text(cursor)?,
         },
         4 => Message::Snapshot {
@@ -202,13 +202,13 @@ fn read_body<'a>(kind: u8, cursor: &mut Cursor<'a>) -> Result<Message<'a>, Malfo
         },
         7 => Message::Heartbeat {
             epoch: cursor.epoch()?,
-            round: cursor.u64()?,
+            read_index: cursor.u64()?,
             time: cursor.time()?.map_err(|_| Malformed)?,
             sent: cursor.lsn()?,
         },
         8 => Message::Ack {
             epoch: cursor.epoch()?,
-            round: cursor.u64()?,
+            read_index: cursor.u64()?,
             received: cursor.lsn()?,
             durable: cursor.lsn()?,
             applied: cursor.lsn()?,

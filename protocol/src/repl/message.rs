@@ -54,7 +54,7 @@ pub enum Message<'a> {
         lsn: Lsn,
     },
     /// Type 3: the replica needs a full resynchronization.
-    StartOver {
+    FullResync {
         /// An explanation for the operator.
         reason: String,
     },
@@ -87,8 +87,8 @@ pub enum Message<'a> {
     Heartbeat {
         /// The primary's epoch.
         epoch: Epoch,
-        /// The number of this heartbeat round.
-        round: u64,
+        /// The primary's read index. It increases with every heartbeat.
+        read_index: u64,
         /// The primary's clock.
         time: UnixMs,
         /// The end of the log data sent so far.
@@ -98,8 +98,8 @@ pub enum Message<'a> {
     Ack {
         /// The epoch that the positions belong to.
         epoch: Epoch,
-        /// The heartbeat round that the replica confirms.
-        round: u64,
+        /// The read index that the replica confirms.
+        read_index: u64,
         /// The end of the received data.
         received: Lsn,
         /// The end of the synced data.

@@ -46,7 +46,7 @@ impl Core {
         {
             replication.stop_sender(old);
         }
-        // A replaced primary cannot complete a new round, so it never makes an outside replica start over.
+        // A replaced primary cannot complete a new round, so it never makes an outside replica resync.
         let round = replication
             .cluster
             .as_mut()

@@ -87,7 +87,7 @@ impl Core {
                     cluster.can_truncate,
                 )
             }
-            None => Follower::new(self.hello(), self.upstream().may_start_over),
+            None => Follower::new(self.hello(), self.upstream().may_resync),
         };
         #[cfg(feature = "sabotage")]
         if self.state.replication.ignores_epochs {
@@ -189,10 +189,7 @@ impl Core {
         }
         let upstream = self.upstream();
         upstream.last_contact = now;
-        let (joining, had_permission) = (
-            upstream.joining.take(),
-            std::mem::take(&mut upstream.may_start_over),
-        );
+        let (joining, had_permission) = (upstream.joining.take(), std::mem::take(&mut upstream.may_resync));
         // A link that fails right after each handshake must not reset the back-off.
         if joining.is_none() {
             upstream.failing_since = None;
@@ -212,7 +209,7 @@ impl Core {
                 }
             });
             if let Err(error) = stored {
-                self.upstream().may_start_over = had_permission;
+                self.upstream().may_resync = had_permission;
                 self.link_failed(
                     &LinkError::Disk(format!("cannot update the control file: {error}")),
                     now,

@@ -44,7 +44,7 @@ impl Core {
                 self.store_clock_offset();
             }
             (Some(address), Some(present)) if present.address == address => {
-                (present.may_start_over, present.failing_since, present.retry_at) = (true, None, now);
+                (present.may_resync, present.failing_since, present.retry_at) = (true, None, now);
             }
             (Some(address), _) => {
                 tracing::info!("this node is now a replica of {address}, at lsn {end}");

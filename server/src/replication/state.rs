@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::control::{Control, Role};
 use idem_protocol::{Epoch, Lsn, NodeId};
-use idem_replica::install::PENDING_START_OVER;
+use idem_replica::install::PENDING_RESYNC;
 use idem_replica::members::{Member, Members};
 use idem_replica::{Address, LinkHandle, NodeList};
 use idem_wal::WriteError;
@@ -61,8 +61,7 @@ impl Replication {
             Role::Primary | Role::ClusterNode => None,
             Role::Replica => {
                 let (address, nodes) = NodeList::split(&control.primary_address);
-                let mut upstream =
-                    Upstream::new(address.parse()?, control.pending_change == PENDING_START_OVER);
+                let mut upstream = Upstream::new(address.parse()?, control.pending_change == PENDING_RESYNC);
                 upstream.nodes = nodes;
                 Some(upstream)
             }
@@ -123,7 +122,7 @@ impl Replication {
                 Some(address) => (
                     Role::Replica,
                     self.nodes_with(address).join(address),
-                    PENDING_START_OVER,
+                    PENDING_RESYNC,
                 ),
                 None => (Role::Primary, String::new(), 0),
             };
@@ -215,7 +214,7 @@ pub struct Upstream {
     pub is_disk_full: bool,
     /// The voters, if this node follows a cluster from outside.
     pub(super) nodes: NodeList,
-    pub(super) may_start_over: bool,
+    pub(super) may_resync: bool,
     pub(super) link: Option<(u64, LinkHandle)>,
     /// The first failure since the link last worked. The back-off grows from this time.
     pub(super) failing_since: Option<Instant>,
@@ -230,7 +229,7 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    pub(super) fn new(address: Address, may_start_over: bool) -> Upstream {
+    pub(super) fn new(address: Address, may_resync: bool) -> Upstream {
         let now = Instant::now();
         Upstream {
             address,
@@ -239,7 +238,7 @@ impl Upstream {
             error: String::new(),
             has_diverged: false,
             is_disk_full: false,
-            may_start_over,
+            may_resync,
             nodes: NodeList::default(),
             link: None,
             failing_since: None,

@@ -104,8 +104,10 @@ pub(super) fn receive(
                 report_time_at = Instant::now() + HEARTBEAT_EVERY / 2;
                 LinkEvent::Time(time)
             }
-            Step::StartOver(reason) => break reason,
-            Step::Snapshot(_) | Step::SnapshotData(_) => unreachable!("a snapshot follows only a start over"),
+            Step::FullResync(reason) => break reason,
+            Step::Snapshot(_) | Step::SnapshotData(_) => {
+                unreachable!("a snapshot follows only a full resync")
+            }
         });
     };
     report(LinkEvent::Copying(reason));

@@ -26,10 +26,7 @@ pub(super) fn install_committed(dir: &Path) -> Result<(), StartError> {
     let moved =
         install::finish(dir).map_err(|error| directory::cannot("install the new copy in", dir, &error))?;
     if let Some(old) = moved {
-        tracing::warn!(
-            "the replica has started over; its old log is in {}",
-            old.display()
-        );
+        tracing::warn!("the full resync is complete; its old log is in {}", old.display());
     }
     Ok(())
 }

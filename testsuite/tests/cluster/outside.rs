@@ -10,7 +10,7 @@ fn assert_follows(replica: &Node, primary: &Node) {
     assert!(primary.ask("INCR writes").starts_with(':'));
     replica.catch_up(primary);
     assert_eq!(contents(replica), contents(primary));
-    assert!(!replica.server().stderr().contains("starting over"));
+    assert!(!replica.server().stderr().contains("full resync"));
 }
 
 /// Lets the only other data node replace `old`, and then prevents further changes by it.

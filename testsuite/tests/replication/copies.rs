@@ -1,4 +1,4 @@
-//! The first copy and starting over. A replica serves its old data or a complete copy, wherever it is killed.
+//! The first copy and the full resync. A replica serves its old data or a complete copy, wherever it is killed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -29,7 +29,7 @@ pub(crate) struct Scenario {
 }
 
 impl Scenario {
-    pub(crate) fn starting_over() -> Scenario {
+    pub(crate) fn full_resync() -> Scenario {
         let (primary, proxy, replica) = proxied_pair();
         assert_eq!(primary.ask("SET version old; WAIT 1 0"), "OK; :1");
         assert_eq!(replica.ask("SAVE"), "OK");
@@ -56,7 +56,7 @@ impl Scenario {
         Scenario {
             files: BTreeMap::new(),
             old: None,
-            ..Scenario::starting_over()
+            ..Scenario::full_resync()
         }
     }
 
@@ -170,8 +170,8 @@ fn the_first_copy_survives_kills_during_the_transfer() {
 }
 
 #[test]
-fn starting_over_survives_kills_during_the_transfer() {
-    Scenario::starting_over().kill_during_the_transfer();
+fn full_resync_survives_kills_during_the_transfer() {
+    Scenario::full_resync().kill_during_the_transfer();
 }
 
 #[test]
@@ -182,15 +182,15 @@ fn the_first_copy_survives_a_kill_at_every_step() {
 }
 
 #[test]
-fn starting_over_survives_a_kill_at_every_step() {
-    if has_strace("starting-over") {
-        Scenario::starting_over().kill_at_every_step();
+fn full_resync_survives_a_kill_at_every_step() {
+    if has_strace("full-resync") {
+        Scenario::full_resync().kill_at_every_step();
     }
 }
 
 #[test]
-fn a_replica_that_was_away_too_long_starts_over_and_keeps_its_old_copy() {
-    let mut scenario = Scenario::starting_over();
+fn a_replica_that_was_away_too_long_resyncs_and_keeps_its_old_copy() {
+    let mut scenario = Scenario::full_resync();
     scenario.proxy.allow(COPY_BYTES / 4);
     scenario.replica.start();
     let Scenario {
@@ -224,7 +224,7 @@ fn a_promotion_abandons_an_unfinished_copy() {
         proxy,
         mut replica,
         ..
-    } = Scenario::starting_over();
+    } = Scenario::full_resync();
     proxy.allow(COPY_BYTES);
     replica.start();
     proxy.wait_until_paused();

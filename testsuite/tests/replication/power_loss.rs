@@ -152,9 +152,9 @@ fn the_first_copy_survives_a_power_loss_at_every_sync() {
 }
 
 #[test]
-fn starting_over_survives_a_power_loss_at_every_sync() {
-    if has_strace("starting-over-power-loss")
-        && let Some(stages) = cut_before_every_sync(Scenario::starting_over())
+fn full_resync_survives_a_power_loss_at_every_sync() {
+    if has_strace("full-resync-power-loss")
+        && let Some(stages) = cut_before_every_sync(Scenario::full_resync())
     {
         assert_eq!(stages.len(), 4, "the cuts missed a stage: {stages:?}");
     }

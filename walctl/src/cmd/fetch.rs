@@ -239,7 +239,7 @@ fn follow(
     )?;
     while log.end() < until {
         match receiver.next_step()? {
-            Step::StartOver(reason) => {
+            Step::FullResync(reason) => {
                 let is_foreign = compare(&local, receiver.primary()) == Relation::OtherCluster;
                 return Err(Stop::Diverged(
                     if is_foreign { Exit::Foreign } else { Exit::Differs },

@@ -91,11 +91,11 @@ fn elections_and_changes_work_with_slow_syncs() {
 fn a_restarted_node_reports_its_view_without_peers_or_options() {
     let mut cluster = Cluster::formed();
     cluster.change_register(1);
-    let view = cluster.view(1);
+    let topology = cluster.topology(1);
     (0..3).for_each(|node| cluster.stop(node));
     cluster.nodes[1].config.nodes.clear();
     cluster.start(&[1]);
-    assert_eq!(cluster.view(1), view);
+    assert_eq!(cluster.topology(1), topology);
     cluster.start(&[2]);
     cluster.change_register(2);
 }
@@ -274,7 +274,7 @@ fn random_failures_never_wedge_the_register() {
             }
             let mut rounds = 0..length % 30;
             until(|| {
-                for node in (0..3).filter(|node| cluster.seen(*node).view.is_some()) {
+                for node in (0..3).filter(|node| cluster.seen(*node).topology.is_some()) {
                     cluster.handle(node).propose(cluster.proposal(node));
                 }
                 rounds.next().is_none()

@@ -33,14 +33,17 @@ fn the_founder_is_the_node_with_data_or_the_first_data_node() {
         cluster.nodes[2].config.has_data = has_data;
         cluster.start(&[0, 1, 2]);
         for node in 0..3 {
-            let view = cluster.view(node);
-            assert_eq!(view.cluster, cluster.nodes[founder].config.log_cluster);
-            assert_eq!(view.register, Register::first(cluster.id(founder), &view.voters));
-            assert_eq!(view.register.minimum, 1);
+            let topology = cluster.topology(node);
+            assert_eq!(topology.cluster, cluster.nodes[founder].config.log_cluster);
+            assert_eq!(
+                topology.register,
+                Register::first(cluster.id(founder), &topology.voters)
+            );
+            assert_eq!(topology.register.minimum, 1);
             let identity = read_identity(&cluster.nodes[node].config.dir).unwrap().unwrap();
             assert_eq!(
                 (identity.node, identity.cluster),
-                (cluster.id(node), Some(view.cluster))
+                (cluster.id(node), Some(topology.cluster))
             );
         }
     }
@@ -66,7 +69,7 @@ fn a_restart_or_a_wipe_after_a_stored_plan_gives_one_cluster() {
         cluster.heal();
         cluster.start(&[node]);
         cluster.await_voters(&[0, 1, 2]);
-        assert_eq!(cluster.view(1).register.primary, cluster.id(0));
+        assert_eq!(cluster.topology(1).register.primary, cluster.id(0));
         cluster.change_register(node);
     }
 }

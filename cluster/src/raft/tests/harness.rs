@@ -17,7 +17,7 @@ use crate::raft::message::{Gossip, Notice, Phase, RaftStatus};
 use crate::raft::state::Id;
 use crate::raft::{file, link};
 use crate::register::Register;
-use crate::{Config, Consensus, Done, View};
+use crate::{Config, Consensus, Done, Topology};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -193,8 +193,8 @@ impl Cluster {
     }
 
     #[track_caller]
-    pub(super) fn view(&self, node: usize) -> View {
-        wait(|| self.seen(node).view)
+    pub(super) fn topology(&self, node: usize) -> Topology {
+        wait(|| self.seen(node).topology)
     }
 
     pub(super) fn image(&self, node: usize) -> Image {
@@ -245,7 +245,7 @@ impl Cluster {
     pub(super) fn proposal(&self, node: usize) -> Register {
         Register {
             epoch: node as u64,
-            ..self.view(node).register.successor()
+            ..self.topology(node).register.successor()
         }
     }
 
@@ -277,7 +277,7 @@ impl Cluster {
         let voters = |node| {
             Some(
                 self.seen(node)
-                    .view?
+                    .topology?
                     .voters
                     .iter()
                     .map(|voter| voter.id)

@@ -56,14 +56,14 @@ fn a_replaced_node_that_returns_learns_of_its_removal() {
     cluster.wipe(2);
     cluster.start(&[2]);
     cluster.await_voters(&[0, 1, 2]);
-    let voters = cluster.view(0).voters;
+    let voters = cluster.topology(0).voters;
     cluster.stop(2);
     std::fs::write(&path, old_file).unwrap();
     cluster.nodes[2].config.node = old;
     cluster.start(&[2]);
-    until(|| cluster.view(2).voters == voters && cluster.gossip(0).hears.contains_key(&Id(old.0)));
+    until(|| cluster.topology(2).voters == voters && cluster.gossip(0).hears.contains_key(&Id(old.0)));
     (0..5).for_each(|_| cluster.change_register(0));
-    assert_eq!(cluster.view(0).voters, voters);
+    assert_eq!(cluster.topology(0).voters, voters);
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn a_follower_adds_a_node_and_the_leader_removes_itself() {
     proposal.primary = cluster.id(a);
     until(|| {
         cluster.handle(a).propose(proposal.clone());
-        cluster.view(a).register == proposal
+        cluster.topology(a).register == proposal
     });
     let new = cluster.add_machine();
     cluster.start(&[new]);

@@ -11,11 +11,11 @@ use idem_protocol::repl::{self, Message};
 
 use crate::raft::message::Notice;
 use crate::register::{NodeStatus, Register};
-use crate::{Consensus, Event, View};
+use crate::{Consensus, Event, Topology};
 
 #[derive(Clone, Default)]
 pub(super) struct Seen {
-    pub view: Option<View>,
+    pub topology: Option<Topology>,
     pub refusal: Option<String>,
     pub statuses: BTreeMap<NodeId, NodeStatus>,
 }
@@ -32,10 +32,13 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn record(&self, seen: &mut Seen, event: Event) {
-        let version = seen.view.as_ref().map_or(0, |view| view.register.version);
+        let version = seen
+            .topology
+            .as_ref()
+            .map_or(0, |topology| topology.register.version);
         let is_valid = match event.clone() {
-            Event::View(view) => {
-                let register = &seen.view.insert(view).register;
+            Event::Topology(topology) => {
+                let register = &seen.topology.insert(topology).register;
                 let mut history = self.history.lock().unwrap();
                 register.version >= version
                     && history.entry(register.version).or_insert(register.clone()) == register

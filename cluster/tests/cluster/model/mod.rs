@@ -170,7 +170,7 @@ fn each_rule_is_necessary() {
             "nodes=2 failovers=2 writes=2",
             LostWrite,
         ),
-        (Switch::ReadWithoutRound, "reads=1", StaleRead),
+        (Switch::ReadWithoutIndex, "reads=1", StaleRead),
         (Switch::FailoverWithoutCompare, "changes=1", LostWrite),
         (Switch::InstallOutdatedCopy, "failovers=2 copies", LostWrite),
     ];

@@ -79,7 +79,7 @@ impl Model {
         let log = state.nodes[node].log;
         acknowledge_writes(state, log.prefix(role.committed), role.epoch);
         if role.committed > 0
-            && (role.committed_round >= role.round || self.has(Switch::ReadWithoutRound))
+            && (role.committed_read_index >= role.read_index || self.has(Switch::ReadWithoutIndex))
             && let Some(required) = state.nodes[node].read.take()
             && !log.starts_with(state.acknowledged.prefix(required))
         {
@@ -120,7 +120,15 @@ impl Model {
         let lsn = state.nodes[node].log.len();
         state.nodes[node].synced = lsn;
         if self.role(state, node).is_primary {
-            self.call(state, node, Call::Acknowledge { node, lsn, round: 0 });
+            self.call(
+                state,
+                node,
+                Call::Acknowledge {
+                    node,
+                    lsn,
+                    read_index: 0,
+                },
+            );
         } else {
             self.send_ack(state, node);
         }
@@ -139,7 +147,15 @@ impl Model {
 
     pub(crate) fn receive_ack(&mut self, state: &mut State, primary: usize, node: usize) {
         let lsn = state.nodes[primary].acks[node];
-        self.call(state, primary, Call::Acknowledge { node, lsn, round: 0 });
+        self.call(
+            state,
+            primary,
+            Call::Acknowledge {
+                node,
+                lsn,
+                read_index: 0,
+            },
+        );
     }
 
     /// Whether the fence of `replica` admits the acting primary `primary`.

@@ -22,10 +22,10 @@ pub(crate) struct Role {
     pub(crate) register: RegisterId,
     pub(crate) joining: NodeSet,
     pub(crate) acknowledged: [u8; NODES],
-    /// The newest round that the node has begun.
-    pub(crate) round: u8,
+    /// The newest read index that the node has begun.
+    pub(crate) read_index: u8,
     pub(crate) committed: u8,
-    pub(crate) committed_round: u8,
+    pub(crate) committed_read_index: u8,
 }
 
 /// A call that changes [`Rules`] or returns a proposal.
@@ -33,7 +33,7 @@ pub(crate) struct Role {
 pub(crate) enum Call {
     Learn(RegisterId),
     BeginEpoch { end: u8 },
-    Acknowledge { node: usize, lsn: u8, round: u8 },
+    Acknowledge { node: usize, lsn: u8, read_index: u8 },
     Forget(usize),
     Add(usize),
     Remove(usize),
@@ -187,9 +187,9 @@ impl Product {
             register,
             joining: node_set(rules.joining()),
             acknowledged: std::array::from_fn(|node| rules.acknowledged(node_id(node)).lsn.get() as u8),
-            round: rules.acknowledged(rules.id()).round as u8,
+            read_index: rules.acknowledged(rules.id()).read_index as u8,
             committed: rules.committed().lsn.get() as u8,
-            committed_round: rules.committed().round as u8,
+            committed_read_index: rules.committed().read_index as u8,
         });
         self.rules.push(rules.clone());
         self.rules_ids.insert(rules, id);
@@ -200,9 +200,11 @@ impl Product {
         let (kind, argument) = match call {
             Call::Learn(register) => (0, register as u64),
             Call::BeginEpoch { end } => (1, end as u64),
-            Call::Acknowledge { node, lsn, round } => {
-                (2, (node as u64) << 16 | (lsn as u64) << 8 | round as u64)
-            }
+            Call::Acknowledge {
+                node,
+                lsn,
+                read_index,
+            } => (2, (node as u64) << 16 | (lsn as u64) << 8 | read_index as u64),
             Call::Forget(node) => (3, node as u64),
             Call::Add(node) => (4, node as u64),
             Call::Remove(node) => (5, node as u64),
@@ -222,12 +224,16 @@ impl Product {
         match call {
             Call::Learn(register) => is_new_epoch = rules.learn(self.register(register), true),
             Call::BeginEpoch { end } => rules.begin_epoch(Lsn::new(end.into())),
-            Call::Acknowledge { node, lsn, round } => {
+            Call::Acknowledge {
+                node,
+                lsn,
+                read_index,
+            } => {
                 rules.acknowledge(
                     node_id(node),
                     Progress {
                         lsn: Lsn::new(lsn.into()),
-                        round: round.into(),
+                        read_index: read_index.into(),
                     },
                 );
             }

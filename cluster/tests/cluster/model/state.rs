@@ -68,7 +68,7 @@ pub(crate) enum Switch {
     CompareWithoutVersion,
     KeepIdAfterLostDisk,
     DeleteLogBeforeCopy,
-    ReadWithoutRound,
+    ReadWithoutIndex,
     FailoverWithoutCompare,
     InstallOutdatedCopy,
 }

@@ -194,8 +194,16 @@ impl Successors<'_> {
             self.add("A receives a read", |model, state| {
                 state.budget.reads -= 1;
                 state.nodes[node].read = Some(state.acknowledged.len());
-                let round = model.role(state, node).round + 1;
-                model.call(state, node, Call::Acknowledge { node, lsn: 0, round });
+                let read_index = model.role(state, node).read_index + 1;
+                model.call(
+                    state,
+                    node,
+                    Call::Acknowledge {
+                        node,
+                        lsn: 0,
+                        read_index,
+                    },
+                );
             });
         }
     }
@@ -230,9 +238,9 @@ impl Successors<'_> {
             let call = Call::Acknowledge {
                 node,
                 lsn: 0,
-                round: role.round,
+                read_index: role.read_index,
             };
-            self.add("B confirms the round of A", |model, state| {
+            self.add("B confirms the read index of A", |model, state| {
                 model.call(state, primary, call)
             });
         }

@@ -177,7 +177,7 @@ pub(crate) fn messages(
     (small, crc, time): (u8, u32, UnixMs),
     payload: &[u8],
 ) -> [Message<'_>; 9] {
-    let round = c.rotate_left(8);
+    let read_index = c.rotate_left(8);
     let [a, b, c] = [a, b, c].map(Lsn::new);
     let hello = Hello {
         node,
@@ -192,7 +192,7 @@ pub(crate) fn messages(
     [
         Message::Hello(hello),
         Message::Continue { lsn: a },
-        Message::StartOver {
+        Message::FullResync {
             reason: address.clone(),
         },
         Message::Snapshot {
@@ -211,13 +211,13 @@ pub(crate) fn messages(
         },
         Message::Heartbeat {
             epoch,
-            round,
+            read_index,
             time,
             sent: a,
         },
         Message::Ack {
             epoch,
-            round,
+            read_index,
             received: a,
             durable: b,
             applied: c,

@@ -238,7 +238,7 @@ pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
             durable_crc: 0xcafe_f00d,
         })
     };
-    let (epoch, round, at, time) = (EPOCH, 42, Lsn::new(7000), UnixMs::new(TIME));
+    let (epoch, read_index, at, time) = (EPOCH, 42, Lsn::new(7000), UnixMs::new(TIME));
     let reason = "the logs diverge".to_owned();
     let snapshot = Message::Snapshot {
         size: 1 << 33,
@@ -256,13 +256,13 @@ pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
     };
     let heartbeat = Message::Heartbeat {
         epoch,
-        round,
+        read_index,
         time,
         sent: at,
     };
     let ack = Message::Ack {
         epoch,
-        round,
+        read_index,
         received: Lsn::new(7024),
         durable: at,
         applied: Lsn::new(6999),
@@ -270,7 +270,7 @@ pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
     vec![
         ("hello", hello(LinkKind::Replica, epochs)),
         ("continue", Message::Continue { lsn: at }),
-        ("start-over", Message::StartOver { reason }),
+        ("full-resync", Message::FullResync { reason }),
         ("snapshot", snapshot),
         ("refuse", refuse),
         ("log-data", data),

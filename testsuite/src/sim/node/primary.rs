@@ -52,7 +52,7 @@ impl Sender {
         };
         if self.is_copying {
             repl::encode(
-                &Message::StartOver {
+                &Message::FullResync {
                     reason: format!("{relation:?}"),
                 },
                 out,

@@ -159,7 +159,7 @@ impl Process {
         let upstream = self.upstream.as_mut().expect("a step comes from a link");
         let is_copying = upstream.state == LinkState::Copying;
         match step {
-            Step::StartOver(reason) => {
+            Step::FullResync(reason) => {
                 upstream.state = LinkState::Copying;
                 self.note(env, format_args!("starts over: {reason}"));
             }

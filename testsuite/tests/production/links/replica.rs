@@ -173,7 +173,7 @@ fn credentials_change_at_run_time_and_stay_secret() {
         text(&replica.client().call(&words.map(str::as_bytes)).unwrap()),
         "OK"
     );
-    // The replica starts over, so the credentials must also survive a restart inside the process.
+    // The replica resyncs, so the credentials must also survive a restart inside the process.
     replica.catch_up(&primary);
     assert_eq!(replica.ask("CONFIG REWRITE"), "OK");
     assert!(!(replica.server().stderr() + &primary.server().stderr()).contains("CHANGE-"));
@@ -181,7 +181,7 @@ fn credentials_change_at_run_time_and_stay_secret() {
     stop_and_compare(&primary, &replica);
 }
 
-/// Each round makes a replica start over from one of two primaries, and ends the link at a random moment.
+/// Each round makes a replica resync from one of two primaries, and ends the link at a random moment.
 #[test]
 fn links_can_end_at_any_moment_of_a_full_copy() {
     let site = Site::create();
