@@ -4,10 +4,10 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use idem_server::config::{self, Flags, cli};
-use idem_server::exit::{Exit, exit_on_panic};
-use idem_server::logging::{self, Levels};
-use idem_server::reload;
-use idem_server::startup::{self, Ready, Settings};
+use idem_server::os::exit::{Exit, exit_on_panic};
+use idem_server::os::logging::{self, Levels};
+use idem_server::os::reload;
+use idem_server::lifecycle::{self, Ready, Settings};
 use tokio::runtime::LocalOptions;
 
 /// With many small, short-lived entries, mimalloc keeps resident memory close to used memory.
@@ -108,7 +108,7 @@ fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
 #[cfg(feature = "sabotage")]
 fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
     use idem_cluster::failover::Fault;
-    use idem_server::startup::Sabotage;
+    use idem_server::lifecycle::Sabotage;
     let mut sabotage = Sabotage::default();
     let word = std::env::var("IDEM_SABOTAGE").unwrap_or_default();
     match word.as_str() {

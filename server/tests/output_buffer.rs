@@ -2,7 +2,7 @@
 //! barrier.
 
 use idem_protocol::lsn::Lsn;
-use idem_server::output_buffer::OutputBuffer;
+use idem_server::clients::OutputBuffer;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]

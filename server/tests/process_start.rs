@@ -341,7 +341,7 @@ fn sighup_is_logged_and_ends_nothing() {
 fn a_panic_in_a_thread_or_task_ends_the_process() {
     const PLACE: &str = "IDEM_TEST_PANIC_IN";
     if let Ok(place) = std::env::var(PLACE) {
-        idem_server::exit::exit_on_panic();
+        idem_server::os::exit::exit_on_panic();
         if place == "thread" {
             let _ = std::thread::spawn(|| panic!("deliberate")).join();
         } else {

@@ -1,8 +1,8 @@
 //! Client eviction, timeouts and wake-ups.
 
 use super::{Client, Clients, DropReason, Rc};
-use crate::client::{PARTIAL_AFTER, STUCK_AFTER};
-use crate::pubsub::queue::PubSubQueue;
+use crate::clients::{PARTIAL_AFTER, STUCK_AFTER};
+use crate::clients::PubSubQueue;
 use crate::pubsub::{PubSub, Topic};
 use idem_protocol::lsn::Lsn;
 use std::net::SocketAddr;

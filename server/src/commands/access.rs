@@ -10,7 +10,7 @@ use super::action::ServerAction;
 use super::client_list::describe;
 use super::context::Context;
 use crate::acl::{Denial, Reason, User};
-use crate::client::{Client, DropReason};
+use crate::clients::{Client, DropReason};
 use crate::pubsub::Topic;
 
 /// The moment of a check.

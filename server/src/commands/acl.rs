@@ -13,7 +13,7 @@ use super::access::users_changed;
 use super::context::Context;
 use super::reply::{CommandResult, int, text, unknown_arguments};
 use crate::acl::{self, DEFAULT_USER, DenialLog, User, Users};
-use crate::entropy::random;
+use crate::os::entropy::random;
 
 /// Each LOAD or SAVE blocks all clients.
 const FILE_USES_PER_EXEC_MAX: usize = 16;

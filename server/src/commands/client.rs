@@ -15,9 +15,9 @@ use super::client_list;
 use super::context::Context;
 use super::reply::{CommandResult, int, unknown_arguments};
 use super::wait::parse_durability;
-use crate::client_state::{ClientState, ReplyMode};
+use crate::clients::{ClientState, ReplyMode};
 use crate::clients::Clients;
-use crate::pause::PauseScope;
+use crate::clients::PauseScope;
 
 /// Maximum length of a client name, library name or library version. Unlike in Redis, their memory is bounded.
 const NAME_BYTES_MAX: usize = 1024;

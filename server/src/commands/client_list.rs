@@ -17,7 +17,7 @@ use super::action::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
 use crate::acl::Users;
-use crate::client::{Client, DropReason, UNIX_ADDRESS};
+use crate::clients::{Client, DropReason, UNIX_ADDRESS};
 
 /// The `TYPE` filter. No client is a replication link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use super::action::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
 use crate::config::Configuration;
-use crate::descriptors::clients_possible;
+use crate::clients::descriptors::clients_possible;
 
 /// Each rewrite blocks all clients for two syncs.
 const REWRITES_PER_EXEC_MAX: usize = 16;

@@ -14,7 +14,7 @@ use super::context::Context;
 use super::info::{REDIS_VERSION, SERVER_NAME};
 use super::reply::{CommandResult, int};
 use crate::acl::DEFAULT_USER;
-use crate::client_state::ReplyMode;
+use crate::clients::ReplyMode;
 
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you sure \
                            your configuration is correct?";

@@ -7,7 +7,7 @@ use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 
 use super::reply::{CommandResult, int};
-use crate::monitoring::latency::{Latency, LatencyEvent, Series};
+use crate::stats::latency::{Latency, LatencyEvent, Series};
 
 pub(super) fn execute<'a>(request: Request<'a>, latency: &mut Latency) -> CommandResult<'a> {
     match request.subcommand() {

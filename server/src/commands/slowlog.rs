@@ -8,7 +8,7 @@ use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 
 use super::reply::{CommandResult, int, unknown_arguments};
-use crate::monitoring::slowlog::{SlowCommand, SlowLog};
+use crate::stats::slowlog::{SlowCommand, SlowLog};
 
 const COUNT_DEFAULT: usize = 10;
 

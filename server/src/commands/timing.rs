@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idem_engine::CommandStat;
 
-use crate::clock::boot_time;
+use crate::os::clock::boot_time;
 
 /// The server times this many first calls of a command, and then one in this many. A prime avoids the period of most
 /// pipelines.

@@ -11,7 +11,7 @@ use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 use idem_replica::members::Members;
 
-use crate::client_state::Quorum;
+use crate::clients::Quorum;
 
 // An error starts with the text of Redis, which clients may compare, and ends with one of these ranges.
 const LOCAL_RANGE: &str = "numlocal must be 0 or 1";

@@ -7,7 +7,7 @@ use super::execute::Stopped;
 use crate::commands::ServerAction;
 use crate::core::Core;
 use crate::pubsub::Publication;
-use crate::time_slice::CommandBatch;
+use super::time_slice::CommandBatch;
 
 impl Connection {
     /// Performs all pending actions. Returns an error if the connection must not run its next command now.
@@ -25,8 +25,8 @@ impl Connection {
                 }
                 ServerAction::Publish(publication) => self.publish(core, &publication, batch),
                 ServerAction::Configure(changes) => {
-                    core.configure(&changes, &self.shard.connection_limits);
-                    self.shard.wake_core.notify_one();
+                    core.configure(&changes, &self.shared.connection_limits);
+                    self.shared.wake_core.notify_one();
                 }
                 ServerAction::LoginFailed => core.client_log.login_failed(self.client.address),
                 ServerAction::UsersChanged(change) => {
@@ -37,29 +37,29 @@ impl Connection {
                 ServerAction::ResetStats => core.reset_statistics(),
                 ServerAction::StartPauseTimer => {
                     core.start_pause_timer();
-                    self.shard.wake_core.notify_one();
+                    self.shared.wake_core.notify_one();
                 }
                 ServerAction::ResumeClients => core.clients.resume(),
                 ServerAction::Save => {
                     core.snapshots.request(Some(Rc::clone(&self.client)));
-                    self.shard.wake_core.notify_one();
+                    self.shared.wake_core.notify_one();
                     self.awaits_result = true;
                     result = Err(Stopped::Blocked);
                 }
                 ServerAction::ChangeCluster(change) => {
                     core.begin_change(change, &self.client);
-                    self.shard.wake_core.notify_one();
+                    self.shared.wake_core.notify_one();
                     self.awaits_result = true;
                     result = Err(Stopped::Blocked);
                 }
                 ServerAction::BackgroundSave => {
                     core.snapshots.request(None);
-                    self.shard.wake_core.notify_one();
+                    self.shared.wake_core.notify_one();
                 }
                 ServerAction::Shutdown(options) => result = Err(self.request_shutdown(core, options)),
                 ServerAction::SetPrimary(primary) => {
                     core.set_primary(primary);
-                    self.shard.wake_core.notify_one();
+                    self.shared.wake_core.notify_one();
                 }
                 ServerAction::StartLink => {
                     self.becomes_link = true;
@@ -97,6 +97,6 @@ impl Connection {
         batch.subscribers += subscribers;
         batch.message_bytes += message_bytes;
         self.wake_position = Some(core.clients.wake_list.end());
-        self.shard.published.notify_one();
+        self.shared.published.notify_one();
     }
 }

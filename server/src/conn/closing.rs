@@ -16,8 +16,8 @@ use tokio::time::timeout;
 
 use super::Connection;
 use super::execute::Stopped;
-use crate::client::DropReason;
-use crate::socket;
+use crate::clients::DropReason;
+use super::socket;
 
 /// During shutdown, a client that is silent for this long has written its whole pipeline.
 const QUIET: Duration = Duration::from_secs(1);
@@ -47,13 +47,13 @@ impl Connection {
 
     /// Whether the connection accepts no further input.
     pub(super) fn ends(&self) -> bool {
-        let stops = self.shard.is_stopping() && self.arrived == Some(0);
+        let stops = self.shared.is_stopping() && self.arrived == Some(0);
         self.eof || self.stopped == Stopped::Closing || stops
     }
 
     /// Whether shutdown needs another [`Connection::read_in_flight`].
     pub(super) fn has_input_in_flight(&self) -> bool {
-        self.shard.is_stopping()
+        self.shared.is_stopping()
             && self.arrived != Some(0)
             && matches!(self.stopped, Stopped::NeedsInput | Stopped::Backpressure)
     }
@@ -111,7 +111,7 @@ impl Connection {
     /// During shutdown, waits until the kernel has transmitted all replies. After the close, one late command would drop
     /// them. Returns the reason if the server drops the client first.
     pub(super) async fn finish_transmitting(&mut self) -> io::Result<Option<DropReason>> {
-        while self.shard.is_stopping()
+        while self.shared.is_stopping()
             && self.discards_input()
             && socket::has_untransmitted(&self.socket.stream)
         {
@@ -131,7 +131,7 @@ impl Connection {
 
     /// Whether shutdown must wait for the rest of this client's pipeline. An idle client causes no delay.
     pub(super) fn delays_shutdown(&self) -> bool {
-        self.shard.is_stopping() && self.lingers && self.discards_input() && !self.closes_at_exit
+        self.shared.is_stopping() && self.lingers && self.discards_input() && !self.closes_at_exit
     }
 
     /// Closes the sending side. Then discards input until the client closes, is silent for [`QUIET`], or is dropped.

@@ -12,14 +12,14 @@ use idem_protocol::{Lsn, UnixMs, command};
 
 use super::Connection;
 use super::limits::MESSAGES_UNSENT_BYTES_MAX;
-use crate::client::DropReason;
-use crate::clock::boot_time;
+use crate::clients::DropReason;
+use crate::os::clock::boot_time;
 use crate::commands::{self, Blocked};
 use crate::core::Core;
-use crate::pubsub::queue::Drained;
-use crate::socket;
-use crate::stopwatch::Stopwatch;
-use crate::time_slice::CommandBatch;
+use crate::clients::Drained;
+use super::socket;
+use crate::stats::stopwatch::Stopwatch;
+use super::time_slice::CommandBatch;
 
 /// The reason why command execution stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,12 +43,12 @@ impl Connection {
             self.stopped = stopped;
             return;
         }
-        let shard = Rc::clone(&self.shard);
-        let core = &mut *shard.core.borrow_mut();
+        let shard = Rc::clone(&self.shared);
+        let core = &mut *shared.core.borrow_mut();
         let Err(stopped) = self.run_batch(core);
         self.stopped = stopped;
         if core.can_submit() {
-            shard.wake_core.notify_one();
+            shared.wake_core.notify_one();
         }
         self.client
             .note_partial(stopped == Stopped::NeedsInput && !self.input.bytes().is_empty());
@@ -61,15 +61,15 @@ impl Connection {
         }
         self.drain_messages()?;
         if let Some(position) = self.wake_position {
-            if !self.shard.core.borrow().clients.wake_list.has_reached(position) {
+            if !self.shared.core.borrow().clients.wake_list.has_reached(position) {
                 return Err(Stopped::Yield);
             }
             self.wake_position = None;
         }
         if self.replica_waits.blocks() {
-            let reply = self.replica_waits.unblock(&self.shard.core.borrow());
+            let reply = self.replica_waits.unblock(&self.shared.core.borrow());
             self.append_deferred(&reply.ok_or(Stopped::Blocked)?);
-            self.shard
+            self.shared
                 .core
                 .borrow_mut()
                 .state
@@ -98,7 +98,7 @@ impl Connection {
             // The previous command may have published to this client, or changed its limits.
             self.drain_messages()?;
             self.limits
-                .refresh(&self.shard.options, &self.client.login, self.input_needed <= 1);
+                .refresh(&self.shared.options, &self.client.login, self.input_needed <= 1);
             if !self.has_room() {
                 return Err(Stopped::Backpressure);
             }
@@ -177,7 +177,7 @@ impl Connection {
                     && let Some(round) = cluster.require_round()
                     && self.replica_waits.hold_for_round(position, round)
                 {
-                    self.shard.wake_core.notify_one();
+                    self.shared.wake_core.notify_one();
                 }
                 let quorums = durability.into_iter().chain(self.client.durability.get());
                 if let Some(quorum) = quorums.max_by_key(|quorum| quorum.replicas)
@@ -195,7 +195,7 @@ impl Connection {
             }
             Err(Blocked::Retry) => {
                 core.clients.wait_for_log(&self.client, is_retry);
-                self.shard.wake_core.notify_one();
+                self.shared.wake_core.notify_one();
                 Err(Stopped::Blocked)
             }
         }

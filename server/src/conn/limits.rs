@@ -6,7 +6,7 @@ use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::decode::Limits;
 
 use crate::config::{Options, SharedOptions};
-use crate::login::Login;
+use crate::clients::Login;
 
 /// Above this many unsent bytes, messages stay in the Pub/Sub queue, where subscribers share their memory.
 pub(super) const MESSAGES_UNSENT_BYTES_MAX: usize = 256 << 10;

@@ -9,8 +9,8 @@ use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use crate::acl::User;
-use crate::connection_limits::Socket;
-use crate::core::Shard;
+use crate::clients::permits::Socket;
+use crate::core::Shared;
 
 /// A peer sends its hello at once. Silent sockets must not occupy the connections that members need.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
@@ -21,19 +21,19 @@ const HELLO_BYTES_MAX: usize = 32 << 10;
 /// Passes the socket to the core. `input` holds the bytes after the command.
 ///
 /// The reference is weak, so that a silent peer cannot keep the old keyspace in memory during a restart.
-pub(super) async fn start(shard: Weak<Shard>, mut socket: Socket, mut input: Vec<u8>, user: Rc<User>) {
+pub(super) async fn start(shared: Weak<Shared>, mut socket: Socket, mut input: Vec<u8>, user: Rc<User>) {
     let mut peer = None;
-    if shard
+    if shared
         .upgrade()
-        .is_some_and(|shard| shard.core.borrow().state.replication.cluster.is_some())
+        .is_some_and(|shard| shared.core.borrow().state.replication.cluster.is_some())
     {
         let Ok(Some(hello)) = timeout(HELLO_TIMEOUT, peek_hello(&mut socket.stream, &mut input)).await else {
             return tracing::debug!("a link ended without a valid hello");
         };
         peer = Some(hello);
     }
-    if let (Some(shard), Ok(stream)) = (shard.upgrade(), socket.stream.into_std()) {
-        shard
+    if let (Some(shared), Ok(stream)) = (shared.upgrade(), socket.stream.into_std()) {
+        shared
             .core
             .borrow_mut()
             .accept_link(stream, input, peer.as_ref(), user.name());

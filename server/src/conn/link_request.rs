@@ -13,16 +13,16 @@ use tokio::time::timeout;
 use super::limits::{BEFORE_LOGIN, QUERY_BYTES_BEFORE_LOGIN};
 use crate::acl::{DEFAULT_USER, Denial, Reason, User};
 use crate::commands::describe_unregistered;
-use crate::connection_limits::Socket;
-use crate::core::{Core, Shard};
-use crate::socket;
+use crate::clients::permits::Socket;
+use crate::core::{Core, Shared};
+use super::socket;
 
 /// A silent client gets its error after this time.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Returns the link's user and the bytes after `IDEMREPL 1`. Returns `None` for any other client.
 pub(super) async fn read(
-    shard: &Weak<Shard>,
+    shared: &Weak<Shared>,
     socket: &mut Socket,
     address: SocketAddr,
 ) -> Option<(Rc<User>, Vec<u8>)> {
@@ -32,13 +32,13 @@ pub(super) async fn read(
     let mut input = Vec::new();
     let mut words = read_command(socket, &mut input).await?;
     let user = if is(&words[0], "AUTH") {
-        let user = log_in(&mut shard.upgrade()?.core.borrow_mut(), &words[1..], address)
+        let user = log_in(&mut shared.upgrade()?.core.borrow_mut(), &words[1..], address)
             .filter(|user| user.may_link())?;
         socket::send_first(&mut socket.stream, &Reply::Ok).await.ok()?;
         words = read_command(socket, &mut input).await?;
         user
     } else {
-        shard.upgrade()?.core.borrow().state.acl.users.automatic()?
+        shared.upgrade()?.core.borrow().state.acl.users.automatic()?
     };
     let is_link = matches!(&words[..], [name, version] if is(name, "IDEMREPL") && version == b"1");
     (is_link && user.may_link()).then_some((user, input))

@@ -42,14 +42,14 @@ use self::execute::Stopped;
 use self::limits::{ClientLimits, MESSAGES_UNSENT_BYTES_MAX};
 pub(crate) use self::overflow::Overflow;
 use self::replicas::ReplicaWaits;
-use crate::client::{Client, DropReason};
-use crate::connection_limits::Socket;
-use crate::core::Shard;
-use crate::output_buffer::OutputBuffer;
-use crate::query_buffer::QueryBuffer;
+use crate::clients::{Client, DropReason};
+use crate::clients::permits::Socket;
+use crate::core::Shared;
+use crate::clients::OutputBuffer;
+use super::query_buffer::QueryBuffer;
 use crate::shutdown::ShutdownOptions;
-use crate::socket;
-use crate::time_slice::TimeSlice;
+use super::socket;
+use super::time_slice::TimeSlice;
 
 /// Maximum decoder memory kept between commands. A command with a million arguments needs much more.
 const DECODER_BYTES_KEPT: usize = 16 << 10;
@@ -62,7 +62,7 @@ enum Ready {
 }
 
 struct Connection {
-    shard: Rc<Shard>,
+    shared: Rc<Shared>,
     socket: Socket,
     client: Rc<Client>,
     limits: ClientLimits,
@@ -77,7 +77,7 @@ struct Connection {
     replica_waits: ReplicaWaits,
     /// `IDEMREPL` has ended the commands. A sender thread gets the socket.
     becomes_link: bool,
-    /// The last command waits for its [`DeferredResult`](crate::client::DeferredResult).
+    /// The last command waits for its [`DeferredResult`](crate::clients::DeferredResult).
     awaits_result: bool,
     /// That command is `SHUTDOWN SAVE`.
     shutdown_after_save: Option<ShutdownOptions>,
@@ -96,10 +96,10 @@ struct Connection {
 }
 
 /// Serves one connection until it ends.
-pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
-    let limits = ClientLimits::new(shard.options.get(), client.login.is_pending());
+pub async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
+    let limits = ClientLimits::new(shared.options.get(), client.login.is_pending());
     let mut connection = Connection {
-        shard,
+        shared,
         socket,
         client,
         limits,
@@ -131,14 +131,14 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         }
         Ok(None) => tracing::debug!(id, %address, "client closed"),
         Ok(Some(reason)) => {
-            let mut core = connection.shard.core.borrow_mut();
+            let mut core = connection.shared.core.borrow_mut();
             core.stats.count_drop(reason);
             core.client_log.dropped(&connection.client, reason);
         }
         Err(error) => tracing::debug!(id, %address, "client lost: {error}"),
     }
     {
-        let mut core = connection.shard.core.borrow_mut();
+        let mut core = connection.shared.core.borrow_mut();
         core.node
             .discard_transaction(&mut connection.client.session.borrow_mut());
         core.state
@@ -153,20 +153,20 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
         && let Some(user) = connection.client.login.user()
     {
         tokio::task::spawn_local(link::start(
-            Rc::downgrade(&connection.shard),
+            Rc::downgrade(&connection.shared),
             connection.socket,
             connection.input.bytes().to_vec(),
             user,
         ));
         return;
     }
-    connection.shard.wake_core.notify_one();
+    connection.shared.wake_core.notify_one();
     if connection.closes_at_exit {
         // As with Redis, `redis-cli SHUTDOWN` returns when the process exits. A script can then use the directory.
         return std::mem::forget(connection.socket);
     }
     let Connection {
-        shard,
+        shared,
         socket,
         lingers,
         input,
@@ -177,7 +177,7 @@ pub async fn serve(shard: Rc<Shard>, socket: Socket, client: Rc<Client>) {
     // Free the buffers before lingering, because they no longer count toward the limit.
     drop((input, decoder, output));
     let socket = socket.end_tls();
-    if lingers && let Some(socket) = shard.connection_limits.linger(socket) {
+    if lingers && let Some(socket) = shared.connection_limits.linger(socket) {
         // A lingering socket does not count toward `maxclients`. Without a permit, it closes immediately.
         socket::linger(socket).await;
     }
@@ -198,7 +198,7 @@ impl Connection {
                 continue;
             }
             self.limits
-                .refresh(&self.shard.options, &self.client.login, self.input_needed <= 1);
+                .refresh(&self.shared.options, &self.client.login, self.input_needed <= 1);
             if self.has_input_in_flight() {
                 self.read_in_flight().await?;
             }
@@ -253,7 +253,7 @@ impl Connection {
 
     /// Whether this connection must yield until evicted clients have freed their buffers.
     fn over_buffer_limit(&self) -> bool {
-        self.shard.core.borrow().clients.are_over_limit()
+        self.shared.core.borrow().clients.are_over_limit()
     }
 
     /// Whether the output buffer has room for the next message or reply.
@@ -279,7 +279,7 @@ impl Connection {
             round: self.replica_waits.newest_round(),
         });
         if !self.output.is_empty() {
-            let mut core = self.shard.core.borrow_mut();
+            let mut core = self.shared.core.borrow_mut();
             let barrier = core.node.barrier_at(|| core.clock.now());
             self.output.release(barrier);
             if let Some(lsn) = self.output.waits_for() {
@@ -287,7 +287,7 @@ impl Connection {
             }
         }
         if !self.replica_waits.is_empty() {
-            let core = &mut *self.shard.core.borrow_mut();
+            let core = &mut *self.shared.core.borrow_mut();
             self.replica_waits
                 .release(&core.state.replication, &mut self.output);
             if self.has_left() {
@@ -304,7 +304,7 @@ impl Connection {
             .send(&mut self.socket.stream, &mut self.output, &self.limits)?;
         if sent > 0 {
             self.client.note_stuck(false);
-            add(&self.shard.traffic.output, sent);
+            add(&self.shared.traffic.output, sent);
         }
         self.client.note_stuck(!self.output.sendable().is_empty());
         self.client
@@ -339,7 +339,7 @@ impl Connection {
         if self.client.has_buffers(input_bytes, output_bytes) {
             return;
         }
-        self.shard
+        self.shared
             .core
             .borrow_mut()
             .clients
@@ -349,7 +349,7 @@ impl Connection {
     /// Waits until the socket is ready or the core wakes this task.
     async fn ready(&mut self) -> io::Result<Ready> {
         // When the server stops reading, TCP flow control slows the client down.
-        let may_read = !self.eof && !self.shard.is_stopping();
+        let may_read = !self.eof && !self.shared.is_stopping();
         let reads_ahead = may_read && self.input.bytes().len() < self.limits.query_bytes;
         let reads = match self.stopped {
             _ if self.discards_input() => true,
@@ -403,7 +403,7 @@ impl Connection {
             Ok(count) => {
                 self.slice.note_read(count);
                 self.client.note_input();
-                add(&self.shard.traffic.input, count);
+                add(&self.shared.traffic.input, count);
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),

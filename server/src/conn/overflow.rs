@@ -15,9 +15,9 @@ use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::time::timeout;
 
 use super::{link, link_request};
-use crate::connection_limits::Socket;
-use crate::core::Shard;
-use crate::socket;
+use crate::clients::permits::Socket;
+use crate::core::Shared;
+use super::socket;
 
 /// Handshakes have few permits, so a dead peer must release its permit soon.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,10 +28,10 @@ pub(crate) struct Overflow(VecDeque<(oneshot::Sender<()>, JoinHandle<()>)>);
 
 impl Overflow {
     /// Refuses the connection, unless it is a link to a cluster node. Never waits for a socket.
-    pub(crate) async fn handle(&mut self, shard: &Rc<Shard>, stream: AsyncStream, address: SocketAddr) {
-        let limits = &shard.connection_limits;
-        if shard.core.borrow().state.replication.cluster.is_none() {
-            count_refusal(shard, address);
+    pub(crate) async fn handle(&mut self, shared: &Rc<Shared>, stream: AsyncStream, address: SocketAddr) {
+        let limits = &shared.connection_limits;
+        if shared.core.borrow().state.replication.cluster.is_none() {
+            count_refusal(shared, address);
             if let Some(socket) = limits.refuse(stream) {
                 spawn_local(socket::refuse(socket));
             }
@@ -51,31 +51,31 @@ impl Overflow {
             let (keep, evicted) = oneshot::channel();
             self.0.push_back((
                 keep,
-                spawn_local(screen(Rc::downgrade(shard), socket, address, evicted)),
+                spawn_local(screen(Rc::downgrade(shared), socket, address, evicted)),
             ));
         }
     }
 }
 
-fn count_refusal(shard: &Shard, address: SocketAddr) {
-    let mut core = shard.core.borrow_mut();
+fn count_refusal(shared: &Shared, address: SocketAddr) {
+    let mut core = shared.core.borrow_mut();
     core.stats.count_rejected();
-    core.client_log.refused(address, shard.options.get().maxclients);
+    core.client_log.refused(address, shared.options.get().maxclients);
 }
 
 async fn screen(
-    shard: Weak<Shard>,
+    shared: Weak<Shared>,
     mut socket: Socket,
     address: SocketAddr,
     mut evicted: oneshot::Receiver<()>,
 ) {
     let request = tokio::select! {
         biased;
-        request = link_request::read(&shard, &mut socket, address) => request,
+        request = link_request::read(&shared, &mut socket, address) => request,
         _ = &mut evicted => None,
     };
     let Some((user, input)) = request else {
-        shard.upgrade().inspect(|shard| count_refusal(shard, address));
+        shared.upgrade().inspect(|shard| count_refusal(shared, address));
         tokio::select! {
             biased;
             () = socket::refuse(socket) => {}
@@ -84,13 +84,13 @@ async fn screen(
         }
         return;
     };
-    if let Some(mut socket) = shard
+    if let Some(mut socket) = shared
         .upgrade()
-        .and_then(|shard| shard.connection_limits.handshake(socket))
+        .and_then(|shard| shared.connection_limits.handshake(socket))
     {
         spawn_local(timeout(HELLO_TIMEOUT, async move {
             if socket::send_first(&mut socket.stream, &Reply::Ok).await.is_ok() {
-                link::start(shard, socket, input, user).await;
+                link::start(shared, socket, input, user).await;
             }
         }));
     }

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use idem_protocol::Lsn;
 use idem_protocol::resp::encode::Reply;
 
-use crate::client_state::Quorum;
+use crate::clients::Quorum;
 use crate::commands::Wait;
 use crate::core::Core;
-use crate::output_buffer::OutputBuffer;
+use crate::clients::OutputBuffer;
 use crate::replication::Replication;
 
 /// The most holds per connection. Later replies share the last one, which may delay them but never releases one early.

@@ -5,20 +5,20 @@ use std::rc::Rc;
 
 use super::Connection;
 use super::execute::Stopped;
-use crate::core::{Core, Shard};
+use crate::core::{Core, Shared};
 use crate::shutdown::ShutdownOptions;
 
 impl Connection {
     pub(super) fn request_shutdown(&mut self, core: &mut Core, options: ShutdownOptions) -> Stopped {
         tracing::info!(id = self.client.id, address = %self.client.address, "a client sent SHUTDOWN");
         if !options.save {
-            begin(&self.shard, core, options);
+            begin(&self.shared, core, options);
             self.closes_at_exit = true;
             return Stopped::Closing;
         }
         core.state.shutdown.saving = true;
         core.snapshots.request(Some(Rc::clone(&self.client)));
-        self.shard.wake_core.notify_one();
+        self.shared.wake_core.notify_one();
         self.awaits_result = true;
         self.shutdown_after_save = Some(options);
         Stopped::Blocked
@@ -26,7 +26,7 @@ impl Connection {
 
     /// Continues `SHUTDOWN SAVE` after its snapshot. Returns `Ok` if the server keeps running.
     pub(super) fn continue_shutdown(&mut self, options: ShutdownOptions, saved: bool) -> Result<(), Stopped> {
-        if !begin_after_save(&self.shard, options, saved) {
+        if !begin_after_save(&self.shared, options, saved) {
             return Ok(());
         }
         self.closes_at_exit = true;
@@ -39,7 +39,7 @@ impl Connection {
             return;
         };
         // The task must not keep the keyspace alive across a restart inside the process.
-        let (shard, client) = (Rc::downgrade(&self.shard), Rc::clone(&self.client));
+        let (shared, client) = (Rc::downgrade(&self.shared), Rc::clone(&self.client));
         tokio::task::spawn_local(async move {
             let result = loop {
                 match client.take_deferred_result() {
@@ -47,27 +47,27 @@ impl Connection {
                     None => poll_fn(|context| client.poll_woken(context)).await,
                 }
             };
-            if let Some(shard) = shard.upgrade() {
-                begin_after_save(&shard, options, result.is_ok());
+            if let Some(shared) = shared.upgrade() {
+                begin_after_save(&shared, options, result.is_ok());
             }
         });
     }
 }
 
 /// Returns false if the shutdown is cancelled.
-fn begin_after_save(shard: &Shard, options: ShutdownOptions, saved: bool) -> bool {
-    let core = &mut *shard.core.borrow_mut();
+fn begin_after_save(shared: &Shared, options: ShutdownOptions, saved: bool) -> bool {
+    let core = &mut *shared.core.borrow_mut();
     let begins = std::mem::take(&mut core.state.shutdown.saving) && (saved || options.force);
     if begins {
-        begin(shard, core, options);
+        begin(shared, core, options);
     } else {
         tracing::warn!("SHUTDOWN SAVE is cancelled: the snapshot failed, or a client sent SHUTDOWN ABORT");
     }
     begins
 }
 
-fn begin(shard: &Shard, core: &mut Core, options: ShutdownOptions) {
+fn begin(shared: &Shared, core: &mut Core, options: ShutdownOptions) {
     core.state.shutdown.begun = true;
     core.state.shutdown.now |= options.now;
-    shard.wake_core.notify_one();
+    shared.wake_core.notify_one();
 }

@@ -15,7 +15,7 @@ impl Connection {
     /// Returns false if a shutdown or a disconnect interrupts the handshake.
     pub(super) async fn handshake(&mut self) -> io::Result<bool> {
         let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
-        while self.client.dropped().is_none() && !self.shard.is_stopping() {
+        while self.client.dropped().is_none() && !self.shared.is_stopping() {
             let result = tokio::select! {
                 biased;
                 result = timeout_at(deadline, self.socket.stream.handshake()) => result,
@@ -23,7 +23,7 @@ impl Connection {
             };
             let error = match result {
                 Ok(Ok(())) => {
-                    let core = &mut *self.shard.core.borrow_mut();
+                    let core = &mut *self.shared.core.borrow_mut();
                     core.clients
                         .set_user(&self.client, core.state.acl.users.automatic());
                     return Ok(true);
@@ -36,7 +36,7 @@ impl Connection {
             };
             // A load balancer's health check connects and closes. That gives other kinds, and is not worth a line.
             if matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::TimedOut) {
-                self.shard
+                self.shared
                     .core
                     .borrow_mut()
                     .client_log

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::lsn::Lsn;
 use idem_wal::thread::{Job, Policy, WalThread};
 
-use crate::core::log::ShardLog;
+use crate::core::log::ServerLog;
 
 /// Maximum bytes per group. A larger record forms a group of its own.
 pub const GROUP_BYTES_MAX: u64 = 8 << 20;
@@ -70,7 +70,7 @@ impl Commit {
 
     /// Submits the closed groups and then the open one. Under `always`, one sync covers them all. Returns false if
     /// there is no group or the thread is busy.
-    pub fn submit(&mut self, log: &mut ShardLog, now: Instant) -> bool {
+    pub fn submit(&mut self, log: &mut ServerLog, now: Instant) -> bool {
         if !self.is_free() || !log.has_group() {
             return false;
         }
@@ -110,7 +110,7 @@ impl Commit {
     }
 
     /// Seals the log 100 ms after the last record, once that record is synced. Under `no`, only shutdown seals the log.
-    pub fn seal_if_due(&mut self, log: &mut ShardLog, synced: Lsn, now: Instant) {
+    pub fn seal_if_due(&mut self, log: &mut ServerLog, synced: Lsn, now: Instant) {
         if self.seal_at.is_none_or(|at| now < at) || !self.is_free() || log.has_group() {
             return;
         }

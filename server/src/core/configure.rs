@@ -26,9 +26,9 @@ use idem_wal::housekeeping::Task;
 
 use super::Core;
 use crate::config::{Changes, Options, warnings};
-use crate::connection_limits::ConnectionLimits;
-use crate::descriptors::{client_bounds, clients_allowed};
-use crate::logging::ClientLine;
+use crate::clients::permits::ConnectionLimits;
+use crate::clients::descriptors::{client_bounds, clients_allowed};
+use crate::os::logging::ClientLine;
 
 impl Core {
     /// Puts the current options into effect and logs `changes`. The caller must wake the core loop afterwards.

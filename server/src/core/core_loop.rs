@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::Sleep;
 
-use super::Shard;
+use super::Shared;
 use super::events::Event;
-use crate::liveness::Liveness;
+use crate::os::liveness::Liveness;
 use crate::shutdown::Signals;
-use crate::snapshotter;
+use crate::snapshot;
 
 /// Maximum scheduler rounds spent gathering a group.
 const GATHER_ROUNDS_MAX: u32 = 16;
@@ -24,8 +24,8 @@ const GATHER_TIME_MAX: Duration = Duration::from_millis(1);
 
 /// The task that handles a shard's events.
 pub struct CoreLoop {
-    /// The shard.
-    pub shard: Rc<Shard>,
+    /// The shared.
+    pub shared: Rc<Shared>,
     /// Events from background threads.
     pub events: UnboundedReceiver<Event>,
     /// Process signals.
@@ -41,7 +41,7 @@ pub struct CoreLoop {
 impl CoreLoop {
     /// Creates the loop for `shard`.
     pub fn new(
-        shard: Rc<Shard>,
+        shared: Rc<Shared>,
         events: UnboundedReceiver<Event>,
         signals: Signals,
         liveness: Liveness,
@@ -49,7 +49,7 @@ impl CoreLoop {
         liveness.beat();
         let timer = Box::pin(tokio::time::sleep_until(Instant::now().into()));
         CoreLoop {
-            shard,
+            shared,
             events,
             signals,
             signalled: false,
@@ -63,7 +63,7 @@ impl CoreLoop {
     /// Not cancel-safe: it yields between handling the event and submitting.
     pub async fn turn(&mut self) -> bool {
         let now = Instant::now();
-        let deadline = self.shard.core.borrow().next_deadline(now);
+        let deadline = self.shared.core.borrow().next_deadline(now);
         if self.timer.deadline() != deadline.into() {
             self.timer.as_mut().reset(deadline.into());
         }
@@ -75,14 +75,14 @@ impl CoreLoop {
             () = std::future::ready(()), if deadline <= now => Event::Timer,
             () = self.timer.as_mut() => Event::Timer,
             Some(event) = self.events.recv() => event,
-            () = self.shard.wake_core.notified() => Event::Work,
+            () = self.shared.wake_core.notified() => Event::Work,
         };
         if matches!(event, Event::Timer) {
             self.liveness.beat();
         }
         let mut signalled = matches!(event, Event::Signal);
         let can_submit = {
-            let mut core = self.shard.core.borrow_mut();
+            let mut core = self.shared.core.borrow_mut();
             // SHUTDOWN acts as the first signal, but never as the second one, which drops clients.
             signalled |= core.state.shutdown.begun && !self.signalled;
             self.signalled |= signalled;
@@ -93,16 +93,16 @@ impl CoreLoop {
             }
             core.measure_log();
             if core.snapshots.take_request() {
-                tokio::task::spawn_local(snapshotter::run(Rc::clone(&self.shard)));
+                tokio::task::spawn_local(snapshotter::run(Rc::clone(&self.shared)));
             }
             core.can_submit()
         };
-        if self.shard.core.borrow().tick_is_due() {
+        if self.shared.core.borrow().tick_is_due() {
             tokio::task::yield_now().await;
         }
         if can_submit {
             self.gather().await;
-            self.shard.core.borrow_mut().submit();
+            self.shared.core.borrow_mut().submit();
         }
         signalled
     }
@@ -112,7 +112,7 @@ impl CoreLoop {
     /// Gathering stops once half of the clients wait. The other half's commands then run while the disk is busy.
     async fn gather(&self) {
         let state = || {
-            let core = self.shard.core.borrow();
+            let core = self.shared.core.borrow();
             let (batch, clients) = (&core.log.batch, &core.clients);
             (
                 batch.appended(),

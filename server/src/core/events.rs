@@ -11,9 +11,9 @@ use idem_wal::storage::Storage;
 use idem_wal::thread::WalEvent;
 
 use super::Core;
-use crate::client::DeferredResult;
-use crate::clock::{boot_time, wall_time};
-use crate::logging::ClientLine;
+use crate::clients::DeferredResult;
+use crate::os::clock::{boot_time, wall_time};
+use crate::os::logging::ClientLine;
 use crate::replication::LinkEvent;
 
 /// The interval between node ticks.
@@ -52,7 +52,7 @@ pub enum Event {
 
 impl Core {
     /// Handles one event. The caller then checks [`Core::can_submit`] and
-    /// [`Snapshots::take_request`](crate::snapshotter::Snapshots::take_request).
+    /// [`Snapshots::take_request`](crate::snapshot::Snapshots::take_request).
     pub fn handle(&mut self, event: Event) {
         let now = Instant::now();
         match event {

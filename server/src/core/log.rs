@@ -22,7 +22,7 @@ const CLOSED_GROUPS_MAX: usize = 64;
 const CLOSED_BYTES_MAX: usize = 8 << 20;
 
 /// The appending side of a shard's log.
-pub struct ShardLog {
+pub struct ServerLog {
     /// The open commit group.
     pub batch: Batch,
     /// The state of spare segment allocation.
@@ -33,7 +33,7 @@ pub struct ShardLog {
     pub members_lack_space: bool,
 }
 
-impl ShardLog {
+impl ServerLog {
     /// Whether there is a group to submit.
     pub fn has_group(&self) -> bool {
         !self.batch.is_empty() || !self.closed.is_empty()
@@ -88,7 +88,7 @@ impl ShardLog {
     }
 }
 
-impl Log for ShardLog {
+impl Log for ServerLog {
     fn reserve(&mut self, record_bytes: u64) -> Reservation {
         if self.members_lack_space {
             return Reservation::NoSpace;

@@ -39,20 +39,20 @@ use self::commit::Commit;
 pub(crate) use self::configure::limit_memory;
 pub use self::core_loop::CoreLoop;
 use self::events::{Event, SWEEP_EVERY, TICK_EVERY};
-use self::log::ShardLog;
+use self::log::ServerLog;
 use self::space::Space;
 use crate::acl::Acl;
-use crate::client::Client;
+use crate::clients::Client;
 use crate::clients::Clients;
-use crate::clock::Clock;
+use crate::os::clock::Clock;
 use crate::commands::{Context, ServerState};
 use crate::config::{Configuration, Options, SharedOptions};
-use crate::connection_limits::ConnectionLimits;
-use crate::descriptors::client_bounds;
-use crate::logging::{ClientLog, Levels};
-use crate::snapshotter::Snapshots;
+use crate::clients::permits::ConnectionLimits;
+use crate::clients::descriptors::client_bounds;
+use crate::os::logging::{ClientLog, Levels};
+use crate::snapshot::Snapshots;
 use crate::stats::{Stats, Traffic};
-use crate::stopwatch::tick_length;
+use crate::stats::stopwatch::tick_length;
 
 /// The mutable state of a shard.
 pub struct Core {
@@ -61,7 +61,7 @@ pub struct Core {
     /// Pub/Sub, pause and monitoring.
     pub state: ServerState,
     /// The appending side of the log.
-    pub log: ShardLog,
+    pub log: ServerLog,
     /// The server's clock.
     pub clock: Clock,
     /// The handle to the wal thread.
@@ -134,7 +134,7 @@ impl Core {
             node: parts.node,
             state: ServerState::new(parts.config.options(), parts.acl),
             applied_options: Rc::clone(parts.config.options()),
-            log: ShardLog {
+            log: ServerLog {
                 batch: parts.batch,
                 space: Space::default(),
                 closed: Vec::new(),
@@ -162,7 +162,7 @@ impl Core {
     }
 
     /// Borrows the parts that one command of `client` needs.
-    pub fn split<'a>(&'a mut self, client: &'a Client) -> (Context<'a>, &'a mut Node, &'a mut ShardLog) {
+    pub fn split<'a>(&'a mut self, client: &'a Client) -> (Context<'a>, &'a mut Node, &'a mut ServerLog) {
         let context = Context {
             client,
             state: &mut self.state,

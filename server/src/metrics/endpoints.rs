@@ -15,8 +15,8 @@ use super::histograms::Histograms;
 use super::page::Page;
 use super::readiness::ROLES;
 use super::sampler::{self, Source};
-use crate::liveness::Liveness;
-use crate::procfs;
+use crate::os::liveness::Liveness;
+use crate::os::procfs;
 
 /// `/healthz` fails after this much silence of the core loop.
 const SILENCE_MAX: Duration = Duration::from_secs(5);

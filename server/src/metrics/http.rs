@@ -20,7 +20,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use super::endpoints::Endpoints;
-use crate::logging::{ClientLine, ClientLog};
+use crate::os::logging::{ClientLine, ClientLog};
 
 const CONNECTIONS_MAX: usize = 32;
 

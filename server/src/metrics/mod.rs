@@ -33,8 +33,8 @@ pub(crate) use self::sampler::Phase;
 use self::sampler::Source;
 use crate::config::Options;
 use crate::core::Shard;
-use crate::listener;
-use crate::liveness::Liveness;
+use super::listener;
+use crate::os::liveness::Liveness;
 
 /// The handle to the metrics thread, which runs until the process exits.
 pub(crate) struct MetricsPort {

@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::collect::collect;
 use super::page::Page;
 use super::readiness::{Readiness, readiness};
-use crate::core::Shard;
+use crate::core::Shared;
 
 /// The shortest time between two samples. Requests that arrive meanwhile share the next sample.
 const SAMPLE_PAUSE: Duration = Duration::from_millis(20);
@@ -51,18 +51,18 @@ type Request = oneshot::Sender<Arc<Sample>>;
 #[derive(Clone)]
 pub(super) enum Source {
     Unavailable(Phase),
-    Shard(mpsc::Sender<Request>),
+    Shared(mpsc::Sender<Request>),
 }
 
 /// Starts the task that samples `shard`. It ends when the result is dropped.
-pub(super) fn spawn(shard: &Rc<Shard>) -> Source {
+pub(super) fn spawn(shared: &Rc<Shared>) -> Source {
     // A restart must free the old keyspace before it loads the new one.
-    let shard = Rc::downgrade(shard);
+    let shard = Rc::downgrade(shared);
     let (sender, mut receiver) = mpsc::channel::<Request>(REQUESTS_MAX);
     tokio::task::spawn_local(async move {
         let mut requests = Vec::new();
         while receiver.recv_many(&mut requests, REQUESTS_MAX).await > 0 {
-            let Some(sample) = shard.upgrade().map(|shard| take(&shard)) else {
+            let Some(sample) = shared.upgrade().map(|shard| take(&shared)) else {
                 return;
             };
             for request in requests.drain(..) {
@@ -72,11 +72,11 @@ pub(super) fn spawn(shard: &Rc<Shard>) -> Source {
             tokio::time::sleep(SAMPLE_PAUSE).await;
         }
     });
-    Source::Shard(sender)
+    Source::Shared(sender)
 }
 
-fn take(shard: &Shard) -> Arc<Sample> {
-    let core = shard.core.borrow();
+fn take(shared: &Shared) -> Arc<Sample> {
+    let core = shared.core.borrow();
     Arc::new(Sample {
         readiness: readiness(&core),
         page: collect(&core),
@@ -88,12 +88,12 @@ pub(super) async fn request(mut sources: watch::Receiver<Source>) -> Arc<Sample>
     let reason = loop {
         let source = sources.borrow_and_update().clone();
         let shard = match source {
-            Source::Shard(shard) => shard,
+            Source::Shared(shared) => shared,
             Source::Unavailable(phase) => break phase.reason(),
         };
         let ask = async {
             let (request, sample) = oneshot::channel();
-            shard.send(request).await.ok()?;
+            shared.send(request).await.ok()?;
             sample.await.ok()
         };
         tokio::select! {

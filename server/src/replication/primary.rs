@@ -10,7 +10,7 @@ use idem_transport::Stream;
 use super::state::Sender;
 use super::threads::{self, LinkEvent};
 use crate::core::Core;
-use crate::logging::ClientLine;
+use crate::os::logging::ClientLine;
 
 impl Core {
     /// Moves a connection to a sender thread after `IDEMREPL`. `input` holds the bytes after that command.

@@ -15,9 +15,9 @@ use idem_wal::recovery::epoch_start_bytes;
 
 use super::state::{LinkState, Upstream};
 use super::threads::{self, LinkEvent, copy_params};
-use crate::clock::{boot_time, wall_time};
+use crate::os::clock::{boot_time, wall_time};
 use crate::core::Core;
-use crate::exit::end_at_once;
+use crate::os::exit::end_at_once;
 
 /// A heartbeat that is less late than this does not set the clock back.
 const CLOCK_JITTER_MS: u64 = 250;

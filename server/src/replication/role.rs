@@ -11,7 +11,7 @@ use super::address::announced_address;
 use super::state::Upstream;
 use super::threads::LinkEvent;
 use crate::core::Core;
-use crate::entropy::random;
+use crate::os::entropy::random;
 
 /// The server stores the clock offset again when it has changed by this much.
 const OFFSET_STEP_MS: u64 = 1000;

@@ -16,7 +16,7 @@ use idem_wal::storage::DiskStorage;
 
 use super::cluster::Cluster;
 use super::lag::Lag;
-use crate::exit::end_at_once;
+use crate::os::exit::end_at_once;
 
 /// The limit for replicas and observers together. Each link takes a thread and up to four of the log's descriptors.
 const LINKS_MAX: usize = 10;

@@ -15,11 +15,11 @@ use idem_replica::{Address, LinkError, LinkHandle, NodeList};
 use idem_wal::storage::DiskStorage;
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::clock::wall_time;
+use crate::os::clock::wall_time;
 use crate::config::Configuration;
 use crate::core::events::Event;
-use crate::entropy::open_params;
-use crate::exit::end_at_once;
+use crate::os::entropy::open_params;
+use crate::os::exit::end_at_once;
 
 /// A report from the thread of a link.
 #[derive(Debug)]

@@ -17,13 +17,13 @@ use idem_protocol::resp::Args;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::wal::{EpochReason, RawRecord, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
-use idem_server::client::Client;
+use idem_server::clients::Client;
 use idem_server::clients::Clients;
-use idem_server::clock::{Clock, boot_time};
+use idem_server::os::clock::{Clock, boot_time};
 use idem_server::commands::{self, Context, ServerAction, ServerState};
 use idem_server::config::{Configuration, Options};
 use idem_server::pubsub::Publication;
-use idem_server::snapshotter::Snapshots;
+use idem_server::snapshot::Snapshots;
 use idem_server::stats::{Identity, Stats};
 
 use super::run::{Connection, Target};

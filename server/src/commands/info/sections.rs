@@ -8,7 +8,7 @@ use idem_protocol::Lsn;
 use super::page::Page;
 use crate::acl::Reason;
 use crate::commands::context::Context;
-use crate::procfs;
+use crate::os::procfs;
 use crate::replication::LinkState;
 use crate::replication::cluster::{NodeState, Overview};
 use crate::stats::approximate;

@@ -10,7 +10,7 @@ use super::*;
 const MIB: u64 = 1 << 20;
 
 /// All sizes are in MiB.
-fn log(segment: u64, free: u64, spares: &[u64]) -> ShardLog {
+fn log(segment: u64, free: u64, spares: &[u64]) -> ServerLog {
     let position = Position {
         segment_first: Lsn::ZERO,
         segment_bytes: 8192 + free * MIB,
@@ -21,7 +21,7 @@ fn log(segment: u64, free: u64, spares: &[u64]) -> ShardLog {
         last_record_crc: 0,
         log_time: UnixMs::ZERO,
     };
-    let mut log = ShardLog {
+    let mut log = ServerLog {
         batch: Batch::new(position, GROUP_BYTES_MAX),
         space: Space::default(),
         closed: Vec::new(),
@@ -32,7 +32,7 @@ fn log(segment: u64, free: u64, spares: &[u64]) -> ShardLog {
     log
 }
 
-fn add_spare(log: &mut ShardLog, bytes: u64) {
+fn add_spare(log: &mut ServerLog, bytes: u64) {
     let number = log.batch.next_spare_number();
     log.space.ready(bytes);
     log.batch.spare_ready(Spare { number, bytes });
@@ -41,7 +41,7 @@ fn add_spare(log: &mut ShardLog, bytes: u64) {
 
 /// Each pair holds the result for another write and for a completion.
 #[track_caller]
-fn check(mut log: ShardLog, bytes: u64, healthy: [Reservation; 2], full: [Reservation; 2]) {
+fn check(mut log: ServerLog, bytes: u64, healthy: [Reservation; 2], full: [Reservation; 2]) {
     assert_eq!([log.reserve(bytes), log.reserve_completion(bytes)], healthy);
     log.space.failed(MIB, Instant::now());
     assert_eq!([log.reserve(bytes), log.reserve_completion(bytes)], full);

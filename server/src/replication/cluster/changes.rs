@@ -8,7 +8,7 @@ use idem_protocol::NodeId;
 use idem_replica::Address;
 
 use super::state::timeouts;
-use crate::client::{Client, DeferredResult};
+use crate::clients::{Client, DeferredResult};
 use crate::core::Core;
 use crate::core::events::Event;
 

@@ -4,7 +4,7 @@ use idem_cluster::failover::Service;
 use idem_protocol::{Lsn, NodeId};
 use idem_replica::Address;
 
-use crate::client::DropReason;
+use crate::clients::DropReason;
 use crate::core::Core;
 use crate::pubsub::Publication;
 

@@ -10,10 +10,10 @@ use idem_replica::Progress;
 use idem_replica::members::Member;
 
 use super::state::{Cluster, timeouts};
-use crate::client::DropReason;
+use crate::clients::DropReason;
 use crate::core::Core;
 use crate::core::events::Event;
-use crate::exit::end_at_once;
+use crate::os::exit::end_at_once;
 use crate::replication::state::{LinkState, Upstream};
 
 impl Core {

@@ -16,7 +16,7 @@ use idem_protocol::control::PENDING_UNPROVEN;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
 use idem_replica::history;
-use idem_server::clock::Clock;
+use idem_server::os::clock::Clock;
 use idem_wal::storage::sim::SimDisk;
 
 use self::log::{DiskResult, SimLog};

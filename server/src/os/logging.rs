@@ -13,7 +13,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
-use crate::client::{Client, DropReason};
+use crate::clients::{Client, DropReason};
 use crate::config::{LogFormat, LogLevel};
 
 /// A handle to the logger's level. The default handle does nothing, which suits a program with its own logger.

@@ -13,10 +13,10 @@ use idem_protocol::lsn::Lsn;
 use idem_protocol::resp::Protocol;
 
 use crate::acl::User;
-use crate::client::{Client, DropReason, Endpoint};
-use crate::login::PendingLogins;
+use crate::clients::{Client, DropReason, Endpoint};
+use crate::clients::PendingLogins;
 use crate::pubsub::Publication;
-use crate::pubsub::queue::{PubSubQueue, WakeList};
+use crate::clients::{PubSubQueue, WakeList};
 
 /// All connections of a shard.
 pub struct Clients {

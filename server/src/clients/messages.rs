@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 use idem_protocol::lsn::Lsn;
 
-use crate::output_buffer::OutputBuffer;
+use crate::clients::OutputBuffer;
 
 /// Overhead per message: one slot in a queue that grows by doubling.
 const SLOT_BYTES: usize = 2 * size_of::<Delivery>();
@@ -149,7 +149,7 @@ impl WakeList {
 #[cfg(test)]
 mod tests {
     use super::{DRAIN_BYTES_MAX, Drained, PubSubQueue};
-    use crate::output_buffer::OutputBuffer;
+    use crate::clients::OutputBuffer;
     use idem_protocol::lsn::Lsn;
     use std::rc::Rc;
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use idem_wal::recovery::OpenError;
 
 use crate::config::ConfigError;
-use crate::exit::Exit;
+use crate::os::exit::Exit;
 
 /// The reason why the server did not start.
 #[derive(Debug)]

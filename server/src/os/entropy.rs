@@ -4,7 +4,7 @@ use idem_protocol::UnixMs;
 use idem_wal::recovery::OpenParams;
 
 use crate::config::Options;
-use crate::exit::end_at_once;
+use crate::os::exit::end_at_once;
 
 /// Exits if the operating system has no random bytes. With a repeated id or salt, recovery could accept a stale file.
 pub(crate) fn random<const N: usize>() -> [u8; N] {

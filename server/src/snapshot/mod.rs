@@ -19,11 +19,11 @@ use idem_wal::snapshot::write::{FinishedSnapshot, SnapshotWriter};
 use idem_wal::storage::DiskStorage;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::client::{Client, DeferredResult};
-use crate::clock::wall_time;
+use crate::clients::{Client, DeferredResult};
+use crate::os::clock::wall_time;
 use crate::core::Shard;
-use crate::exit::end_at_once;
-use crate::logging::ClientLine;
+use crate::os::exit::end_at_once;
+use crate::os::logging::ClientLine;
 
 /// Bytes encoded in one step. A step takes well under 200 µs.
 const CHUNK_BYTES: usize = 64 << 10;

@@ -7,11 +7,11 @@ use std::net::SocketAddr;
 use idem_transport::{ClientAuth, Tls, Uses};
 
 use super::error::StartError;
-use crate::client::UNIX_ADDRESS;
+use crate::clients::UNIX_ADDRESS;
 use crate::config::Options;
-use crate::listener::{self, Bound, Listener};
-use crate::reload;
-use crate::unix_socket::{self, SocketFile};
+use super::listener::{self, Bound, Listener};
+use crate::os::reload;
+use crate::os::unix_socket::{self, SocketFile};
 
 /// Loads the certificates if the server uses TLS, and registers them for SIGHUP.
 pub(super) fn load_tls(options: &Options) -> Result<Option<Tls>, StartError> {

@@ -18,11 +18,11 @@ use idem_transport::{AsyncStream, Tls};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, UnixListener};
 
-use crate::client::{Endpoint, UNIX_ADDRESS};
+use crate::clients::{Endpoint, UNIX_ADDRESS};
 use crate::conn;
 use crate::connection_limits;
-use crate::core::Shard;
-use crate::unix_socket::SocketFile;
+use crate::core::Shared;
+use crate::os::unix_socket::SocketFile;
 
 /// The length of the kernel's accept queue.
 const BACKLOG: i32 = 1024;
@@ -128,22 +128,22 @@ fn poll_any(
 }
 
 /// Accepts until the shard stops. Returns the listeners if the server restarts, so that new clients wait in their queues.
-pub(crate) async fn accept(shard: Rc<Shard>, mut listeners: Vec<Listener>) -> Option<Vec<Listener>> {
+pub(crate) async fn accept(shared: Rc<Shared>, mut listeners: Vec<Listener>) -> Option<Vec<Listener>> {
     let mut logged_at = None;
     let mut overflow = conn::Overflow::default();
     loop {
         let accepted = tokio::select! {
             biased;
-            () = shard.stop.notified() => return shard.core.borrow().state.replication.restarting.then_some(listeners),
+            () = shared.stop.notified() => return shared.core.borrow().state.replication.restarting.then_some(listeners),
             accepted = poll_fn(|context| poll_any(&mut listeners, context)) => accepted,
         };
-        if accepted.is_ok() && !shard.connection_limits.can_serve() {
-            make_room(&shard).await;
+        if accepted.is_ok() && !shared.connection_limits.can_serve() {
+            make_room(&shared).await;
         }
         match accepted {
-            Ok((stream, address)) => match shard.connection_limits.serve(stream) {
-                Ok(socket) => admit(&shard, socket, address),
-                Err(stream) => overflow.handle(&shard, stream, address).await,
+            Ok((stream, address)) => match shared.connection_limits.serve(stream) {
+                Ok(socket) => admit(&shared, socket, address),
+                Err(stream) => overflow.handle(&shared, stream, address).await,
             },
             Err(error) => {
                 let now = Instant::now();
@@ -158,24 +158,24 @@ pub(crate) async fn accept(shard: Rc<Shard>, mut listeners: Vec<Listener>) -> Op
 }
 
 /// Closes a client that has not logged in. Such clients must not lock the users out at `maxclients`.
-async fn make_room(shard: &Shard) {
-    let Some(id) = shard
+async fn make_room(shared: &Shared) {
+    let Some(id) = shared
         .core
         .borrow()
         .clients
-        .displace(shard.options.get().maxclients)
+        .displace(shared.options.get().maxclients)
     else {
         return;
     };
     // The client's task releases the permit when it next runs. Meanwhile, newer clients can log in.
-    while shard.core.borrow().clients.get(id).is_some() {
+    while shared.core.borrow().clients.get(id).is_some() {
         tokio::task::yield_now().await;
     }
 }
 
 /// Registers a new client and starts its task.
-fn admit(shard: &Rc<Shard>, socket: connection_limits::Socket, address: SocketAddr) {
-    let mut core = shard.core.borrow_mut();
+fn admit(shared: &Rc<Shared>, socket: connection_limits::Socket, address: SocketAddr) {
+    let mut core = shared.core.borrow_mut();
     core.stats.count_accepted();
     let endpoint = Endpoint {
         address,
@@ -191,5 +191,5 @@ fn admit(shard: &Rc<Shard>, socket: connection_limits::Socket, address: SocketAd
         .automatic()
         .filter(|_| !socket.stream.is_tls());
     core.clients.set_user(&client, user);
-    tokio::task::spawn_local(conn::serve(Rc::clone(shard), socket, client));
+    tokio::task::spawn_local(conn::serve(Rc::clone(shared), socket, client));
 }

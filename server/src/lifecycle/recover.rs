@@ -15,7 +15,7 @@ use idem_wal::storage::DiskStorage;
 
 use super::error::StartError;
 use crate::config::Options;
-use crate::exit::Exit;
+use crate::os::exit::Exit;
 use crate::shutdown::exit_on_signal_during;
 
 /// The number of replayed records between two removals of expired keys.

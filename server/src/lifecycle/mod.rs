@@ -36,16 +36,16 @@ use self::sockets::Sockets;
 use crate::acl::Acl;
 use crate::config::{Configuration, Options};
 use crate::core::CoreLoop;
-use crate::descriptors::clients_allowed;
-use crate::entropy::random;
-use crate::exit::Exit;
-use crate::listener;
-use crate::liveness::Liveness;
+use crate::clients::descriptors::clients_allowed;
+use crate::os::entropy::random;
+use crate::os::exit::Exit;
+use super::listener;
+use crate::os::liveness::Liveness;
 use crate::metrics::{MetricsPort, Phase};
 use crate::replication::Replication;
 use crate::shutdown::{self, Signals};
 use crate::stats::run_id;
-use crate::systemd;
+use crate::os::systemd;
 
 /// Runs the server until a signal or SHUTDOWN, inside the shard's runtime. Calls `on_ready` when clients can first connect.
 ///

@@ -9,7 +9,7 @@ use idem_wal::lock::{DirLock, LOCK_WAIT, LockError};
 use idem_wal::storage::DiskStorage;
 
 use super::error::StartError;
-use crate::exit::Exit;
+use crate::os::exit::Exit;
 
 /// The mode of a new data directory. The log contains client data, so only the owner and the group may read it.
 const DIR_MODE: u32 = 0o750;

@@ -19,18 +19,18 @@ use super::settings::Settings;
 use super::sockets::Addresses;
 use super::{copy, directory, recover};
 use crate::acl::Acl;
-use crate::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
+use crate::os::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
 use crate::config::{Configuration, Options};
 use crate::core::commit::Commit;
 use crate::core::events::Event;
 use crate::core::{Core, CoreLoop, Parts, Shard, limit_memory};
-use crate::entropy::{open_params, random};
-use crate::exit::end_at_once;
-use crate::liveness::Liveness;
+use crate::os::entropy::{open_params, random};
+use crate::os::exit::end_at_once;
+use crate::os::liveness::Liveness;
 use crate::metrics::{MetricsPort, Phase};
 use crate::replication::Replication;
 use crate::shutdown::Signals;
-use crate::snapshotter::Snapshots;
+use crate::snapshot::Snapshots;
 use crate::stats::{Identity, Stats};
 
 /// The state that outlives a restart inside the process.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, Timespec, clock_getres, clock_gettime};
 
-use crate::clock::boot_time;
+use crate::os::clock::boot_time;
 
 /// The smallest limit, in ticks, for which the coarse clock is accurate enough.
 const TICKS_MIN: u32 = 2;

@@ -30,8 +30,8 @@ use super::settings::Settings;
 use super::sockets::check_certificate;
 use crate::config::{Configuration, Options, check_cluster_node};
 use crate::core::Core;
-use crate::entropy::open_params;
-use crate::exit::end_at_once;
+use crate::os::entropy::open_params;
+use crate::os::exit::end_at_once;
 use crate::replication::Replication;
 use crate::replication::cluster::{Cluster, ClusterParts};
 

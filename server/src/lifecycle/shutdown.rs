@@ -15,10 +15,10 @@ use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
-use crate::client::DropReason;
+use crate::clients::DropReason;
 use crate::core::CoreLoop;
-use crate::exit::Exit;
-use crate::systemd;
+use crate::os::exit::Exit;
+use crate::os::systemd;
 
 /// The time that clients get to read their last replies.
 const GRACE: Duration = Duration::from_secs(5);

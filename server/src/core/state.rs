@@ -2,17 +2,17 @@
 
 use super::action::ServerAction;
 use crate::acl::Acl;
-use crate::client::Client;
+use crate::clients::Client;
 use crate::clients::Clients;
-use crate::clock::Clock;
+use crate::os::clock::Clock;
 use crate::config::{Configuration, Options};
-use crate::monitoring::Monitoring;
-use crate::pause::Pause;
+use crate::stats::Monitoring;
+use crate::clients::Pause;
 use crate::pubsub::PubSub;
 use crate::replication::Replication;
 use crate::replication::cluster::Overview;
 use crate::shutdown::ShutdownState;
-use crate::snapshotter::Snapshots;
+use crate::snapshot::Snapshots;
 use crate::stats::Stats;
 
 const NO_CLUSTER: &str =

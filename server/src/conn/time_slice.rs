@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::clock::boot_time;
+use crate::os::clock::boot_time;
 
 /// Maximum commands per time slice.
 const COMMANDS_MAX: usize = 128;

@@ -12,9 +12,9 @@ use idem_engine::Session;
 use idem_protocol::lsn::Lsn;
 use idem_replica::Progress;
 
-use crate::client_state::{ClientState, Quorum};
-use crate::login::Login;
-use crate::pubsub::queue::PubSubQueue;
+use crate::clients::{ClientState, Quorum};
+use crate::clients::Login;
+use crate::clients::PubSubQueue;
 
 /// A client that reads none of its pending output for this long is dropped.
 pub const STUCK_AFTER: Duration = Duration::from_secs(60);
@@ -48,7 +48,7 @@ pub enum DropReason {
     NotCommitted,
     /// The client's library looks for the new primary only after its connection has closed.
     PrimaryLost,
-    /// The client did not log in within [`LOGIN_TIMEOUT`](crate::login::LOGIN_TIMEOUT).
+    /// The client did not log in within [`LOGIN_TIMEOUT`](crate::clients::LOGIN_TIMEOUT).
     NoLogin,
     /// The client had not logged in when a new connection arrived at `maxclients`.
     Displaced,

@@ -6,7 +6,7 @@ use std::sync::Once;
 
 use sd_notify::NotifyState::{self, Ready, Status, Stopping, Watchdog};
 
-use crate::liveness::Liveness;
+use crate::os::liveness::Liveness;
 
 /// Feeds the watchdog until the process exits, except while the core loop is silent for half of `WatchdogSec`.
 ///

@@ -3,7 +3,7 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::Options;
-use crate::connection_limits::{Bounds, descriptors_allowed};
+use crate::clients::permits::{Bounds, descriptors_allowed};
 use crate::metrics;
 
 /// The bounds for client sockets under the present open file limit.

@@ -15,8 +15,8 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::connection_limits::Socket;
-use crate::output_buffer::OutputBuffer;
+use crate::clients::permits::Socket;
+use crate::clients::OutputBuffer;
 
 /// How long a closing connection discards input. Unread input would cause a TCP reset, and the client might lose the
 /// last reply.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use idem_transport::Tls;
 
-use crate::logging::Levels;
+use crate::os::logging::Levels;
 
 /// The bugs that a test build injects. The default injects no bug.
 #[cfg(feature = "sabotage")]

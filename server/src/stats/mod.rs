@@ -10,7 +10,7 @@ use hdrhistogram::Histogram;
 use idem_protocol::ClusterId;
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
-use crate::client::DropReason;
+use crate::clients::DropReason;
 use crate::metrics::Histograms;
 
 /// Samples kept for the rates. At one per tick they cover about 1.6 seconds, as in Redis.
