@@ -58,6 +58,12 @@ pub enum LinkError {
     /// A cluster node must truncate its log before it can follow.
     #[error("the replica's log differs from the primary's log after lsn {0}")]
     Diverged(Lsn),
+    /// Retention has removed the records that the replica needs next.
+    #[error(
+        "the primary no longer keeps its log at lsn {0}, so the replica needs a full resync. \
+         A larger wal-keep-bytes lets a replica fall further behind"
+    )]
+    FellBehind(Lsn),
     /// A local read or write failed. A later attempt may succeed.
     #[error("{0}")]
     Disk(String),

@@ -3,10 +3,10 @@
 //! ```text
 //!  primary                                          replica or `walctl fetch`
 //!  log on disk ─▶ sender ─▶ Feeder ══ link ══ Follower ─▶ Receiver ─┬─▶ the caller's log
-//!  Members ◀───── acks ◀──────┘                                     └─▶ first_copy ─▶ next/ ─▶ install
+//!  the owner ◀─── acks ◀──────┘                                     └─▶ first_copy ─▶ next/ ─▶ install
 //! ```
 //!
-//! [`feeder`], [`follower`], [`history`] and [`members`] hold the rules and do no I/O. [`sender`] and [`receiver`] drive
+//! [`feeder`], [`follower`] and [`history`] hold the rules and do no I/O. [`sender`] and [`receiver`] drive
 //! them on one thread per link, because reading the log and writing a copy block on the disk.
 //!
 //! # Invariants
@@ -26,13 +26,14 @@
 
 mod address;
 mod error;
+mod event;
 pub mod feeder;
 pub mod first_copy;
 pub mod follower;
 pub mod history;
+mod inbox;
 pub mod install;
 mod link;
-pub mod members;
 mod node_list;
 mod progress;
 pub mod receiver;
@@ -40,7 +41,9 @@ pub mod sender;
 
 pub use address::Address;
 pub use error::LinkError;
+pub use event::LinkEvent;
 pub use follower::Fence;
+pub use inbox::Inbox;
 pub use link::LinkHandle;
 pub use node_list::NodeList;
 pub use progress::Progress;

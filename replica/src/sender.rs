@@ -14,11 +14,10 @@ use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use crate::address::Address;
 use crate::error::LinkError;
+use crate::event::LinkEvent;
 use crate::feeder::{Feeder, HEARTBEAT_EVERY};
 use crate::history::{Relation, compare, newest_epoch};
 use crate::link::{Link, LinkHandle, Refusal};
-use crate::members::Member;
-use crate::progress::Progress;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -50,27 +49,13 @@ pub struct Source {
     pub clock: Box<dyn Fn() -> UnixMs + Send>,
 }
 
-/// A report to the link's owner. A link with an observer reports nothing.
-#[derive(Debug)]
-pub enum SenderEvent {
-    /// The replica has accepted the stream.
-    Joined {
-        /// The replica.
-        member: Member,
-        /// Whether it had a log when it connected.
-        had_log: bool,
-    },
-    /// The replica has sent an ack.
-    Acknowledged(Progress),
-}
-
 /// Serves a connection after `IDEMREPL 1` and its `+OK`. `input` holds the bytes after that command. Blocks until the link ends.
 pub fn serve(
     stream: Stream,
     input: Vec<u8>,
     source: &Source,
     handle: LinkHandle,
-    events: &dyn Fn(SenderEvent),
+    events: &dyn Fn(LinkEvent),
 ) -> Result<Infallible, LinkError> {
     let peer = stream.socket().peer_addr()?.ip().to_canonical();
     let mut link = Link::new(stream, input, handle)?;
@@ -87,15 +72,10 @@ pub fn serve(
             Some(port) => Address::new(&peer.to_string(), port),
             None => replica.address.parse(),
         };
-        let member = Member {
+        joined = Some(LinkEvent::Joined {
             node: replica.node,
             address: address.map_err(|error| LinkError::Protocol(format!("invalid hello: {error}")))?,
             is_copying: full_resync.is_some(),
-            durable: Lsn::ZERO,
-            last_contact: Instant::now(),
-        };
-        joined = Some(SenderEvent::Joined {
-            member,
             had_log: !replica.history.is_empty(),
         });
     }
@@ -198,14 +178,21 @@ fn unreadable(link: &mut Link, error: &io::Error) -> LinkError {
     LinkError::Disk(text)
 }
 
+/// Retention has removed the segment that the replica needs next. The log is not damaged.
+fn fell_behind(link: &mut Link, lsn: Lsn) -> LinkError {
+    let error = LinkError::FellBehind(lsn);
+    link.refuse(Refusal::Other, error.to_string(), String::new());
+    error
+}
+
 struct Sender<'a> {
     link: Link,
     source: &'a Source,
     feeder: Feeder,
     began: Instant,
     /// Reported with the first ack. A replica that refuses this primary never joins.
-    joined: Option<SenderEvent>,
-    events: &'a dyn Fn(SenderEvent),
+    joined: Option<LinkEvent>,
+    events: &'a dyn Fn(LinkEvent),
 }
 
 impl Sender<'_> {
@@ -258,7 +245,10 @@ impl Sender<'_> {
                 self.link.queue(&self.feeder.data(&chunk));
             }
             self.drain()?;
-            read.map_err(|error| unreadable(&mut self.link, &error))?;
+            read.map_err(|error| match error.kind() {
+                io::ErrorKind::NotFound => fell_behind(&mut self.link, tail.lsn()),
+                _ => unreadable(&mut self.link, &error),
+            })?;
             // `drain` may have consumed the owner's wake-up.
             let is_behind =
                 tail.lsn() < self.link.handle.position() || read_index < self.link.handle.read_index();
@@ -285,7 +275,7 @@ impl Sender<'_> {
             self.joined
                 .take()
                 .into_iter()
-                .chain([SenderEvent::Acknowledged(progress)])
+                .chain([LinkEvent::Acknowledged(progress)])
                 .for_each(self.events);
         }
         self.feeder.check_timeout(now)

@@ -141,7 +141,13 @@ fn read_ok(stream: &mut Stream, timeout: Duration, is_cancelled: &dyn Fn() -> bo
     if line == b"+OK\r\n" {
         return Ok(());
     }
-    Err(io::Error::new(ErrorKind::PermissionDenied, explain(&line)))
+    // A loading node needs no operator, like a node that does not listen yet.
+    let kind = if line.starts_with(b"-LOADING ") {
+        ErrorKind::ConnectionRefused
+    } else {
+        ErrorKind::PermissionDenied
+    };
+    Err(io::Error::new(kind, explain(&line)))
 }
 
 fn explain(reply: &[u8]) -> String {

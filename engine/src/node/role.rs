@@ -20,6 +20,21 @@ pub enum NotReplicated {
     Malformed(BodyError),
 }
 
+impl NotReplicated {
+    /// Converts the result of [`Node::replicate`] for a caller that retries after `NoRoom`. True means appended.
+    ///
+    /// # Errors
+    /// The reason why the record is invalid.
+    pub fn check(result: Result<Lsn, NotReplicated>) -> Result<bool, String> {
+        match result {
+            Ok(_) => Ok(true),
+            Err(NotReplicated::NoRoom) => Ok(false),
+            Err(NotReplicated::OutOfOrder) => Err("its lsn or time does not continue the log".to_owned()),
+            Err(NotReplicated::Malformed(error)) => Err(error.to_string()),
+        }
+    }
+}
+
 impl Node {
     /// Whether the node rejects writes and reads at the log time.
     pub fn is_replica(&self) -> bool {
