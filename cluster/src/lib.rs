@@ -19,15 +19,17 @@ pub mod failover;
 #[cfg_attr(not(feature = "raft"), path = "unsupported.rs")]
 mod raft;
 pub mod register;
+pub mod role;
 
 use std::path::PathBuf;
 
 use idem_protocol::{ClusterId, NodeId};
 use idem_transport::Dialer;
 
-use crate::register::{NodeStatus, Register, Voter};
+use crate::register::NodeStatus;
 
 pub use raft::{Consensus, read_identity};
+pub use register::Topology;
 
 /// The name of the Raft file in the data directory.
 pub const FILE_NAME: &str = "raft";
@@ -86,17 +88,6 @@ pub struct Config {
     pub dialer: Dialer,
     /// Ends the process after a failed sync or a fatal error of Raft.
     pub on_fatal: fn(&str) -> !,
-}
-
-/// The committed state as this node knows it. It may be outdated, but it never goes back within a process.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Topology {
-    /// The cluster's id.
-    pub cluster: ClusterId,
-    /// The register.
-    pub register: Register,
-    /// The voters, sorted by address. A removed node is not among them. A joining node gets no topology before it is a voter.
-    pub voters: Vec<Voter>,
 }
 
 /// A report from the Raft thread.

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use idem_protocol::{Lsn, NodeId};
+use idem_protocol::{ClusterId, Lsn, NodeId};
+use idem_replica::Address;
 
 /// Names the primary and the nodes that count for replies. Raft keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -90,4 +91,33 @@ pub struct NodeStatus {
     pub log_epoch: u64,
     /// The end of its synced log.
     pub durable: Lsn,
+}
+
+/// The committed state as this node knows it. It may be outdated, but it never goes back within a process.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Topology {
+    /// The cluster's id.
+    pub cluster: ClusterId,
+    /// The register.
+    pub register: Register,
+    /// The voters, sorted by address. A removed node is not among them. A joining node gets no topology before it is a voter.
+    pub voters: Vec<Voter>,
+}
+
+impl Topology {
+    /// The voter with this id.
+    pub fn voter(&self, node: NodeId) -> Option<&Voter> {
+        self.voters.iter().find(|voter| voter.id == node)
+    }
+
+    /// The address of a voter.
+    pub fn address_of(&self, node: NodeId) -> Option<Address> {
+        self.voter(node)?.address.parse().ok()
+    }
+
+    /// The address of a voter, or the id of any other node.
+    pub fn name(&self, node: NodeId) -> String {
+        self.voter(node)
+            .map_or_else(|| node.to_string(), |voter| voter.address.clone())
+    }
 }

@@ -1,4 +1,4 @@
-//! The entry point for the server and for the simulator.
+//! Combines the rules, the election and the supervisor of one node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -187,7 +187,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns the read_index that a reply without a record must wait for, or `None` on a replica. A later tick begins it.
+    /// Returns the read index that a reply without a record must wait for, or `None` on a replica. A later tick begins it.
     pub fn require_read_index(&mut self) -> Option<u64> {
         self.supervisor.as_mut().map(Supervisor::require_read_index)
     }

@@ -5,12 +5,22 @@ use std::time::Duration;
 use idem_protocol::Lsn;
 
 /// The failure detection times. `member` must be below `failover`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timeouts {
     /// `member-timeout-ms`: a member or the local disk is late after this time.
     pub member: Duration,
     /// `failover-timeout-ms`: a member replaces a primary that is silent for this time.
     pub failover: Duration,
+}
+
+impl Timeouts {
+    /// Takes the values of the two options.
+    pub const fn from_millis(member: u64, failover: u64) -> Timeouts {
+        Timeouts {
+            member: Duration::from_millis(member),
+            failover: Duration::from_millis(failover),
+        }
+    }
 }
 
 /// The local log. `synced <= written <= appended`.

@@ -65,10 +65,10 @@ impl Rules {
         }
     }
 
-    /// DELIBERATE BUG: violates one rule from now on.
-    #[cfg(feature = "sabotage")]
-    pub fn inject(&mut self, fault: Fault) {
-        self.fault = Some(fault);
+    /// DELIBERATE BUG: violates one rule. This has no effect without the `sabotage` feature.
+    #[must_use]
+    pub fn with_fault(self, fault: Option<Fault>) -> Rules {
+        Rules { fault, ..self }
     }
 
     fn has(&self, fault: Fault) -> bool {

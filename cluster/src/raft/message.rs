@@ -134,7 +134,7 @@ impl From<NodeStatus> for Status {
             is_primary: status.is_primary,
             is_healthy: status.is_healthy,
             lacks_space: status.lacks_space,
-            is_established: status.is_established,
+            is_established: status.has_caught_up,
             log_epoch: status.log_epoch,
             durable: status.durable.get(),
         }
@@ -148,7 +148,7 @@ impl From<Status> for NodeStatus {
             is_primary: status.is_primary,
             is_healthy: status.is_healthy,
             lacks_space: status.lacks_space,
-            is_established: status.is_established,
+            has_caught_up: status.is_established,
             log_epoch: status.log_epoch,
             durable: Lsn::new(status.durable),
         }

@@ -142,9 +142,7 @@ impl Product {
     }
 
     fn start(&self, node: NodeId, epoch: u64) -> Rules {
-        let mut rules = Rules::new(node, epoch);
-        self.fault.inspect(|fault| rules.inject(*fault));
-        rules
+        Rules::new(node, epoch).with_fault(self.fault)
     }
 
     /// Reduces a replica's register to its fence. The search makes failover proposals from the current register, because

@@ -1,0 +1,49 @@
+//! Decides whether a cluster node runs a command. Commands that reveal no data never come here.
+
+use idem_protocol::Lsn;
+
+use super::overview::Overview;
+use crate::failover::Service;
+
+// idem-client resends a command after NOREPLICAS only if the text says "not executed".
+const TOO_FEW_MEMBERS: &str = "NOREPLICAS Too few members of the cluster are in reach; the command was not executed. NODES shows their state.";
+const UNCONFIRMED: &str = "NOREPLICAS This node was a primary and has not caught up with the cluster; the command was not executed.";
+const NO_COPY: &str =
+    "LOADING This node has no copy of the cluster's data yet. NODES shows the state of the cluster.";
+const WITNESS: &str = "ERR This node is a witness and holds no data. NODES shows the primary.";
+
+/// A command's use of the data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// The command only reads.
+    Read,
+    /// The command may write.
+    Write,
+    /// EXEC.
+    Transaction,
+    /// The command lists earlier commands, so its reply waits for their records.
+    History,
+}
+
+/// The treatment of one command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// The engine gets the command. On a replica, it rejects a write with READONLY.
+    Run,
+    /// The command waits for [`Effect::ResumeClients`](super::Effect::ResumeClients).
+    Pause,
+    /// The command gets this error.
+    Refuse(&'static str),
+}
+
+pub(super) fn decide(node: Overview<'_>, access: Access, appended: Lsn) -> Admission {
+    match (node.service, access) {
+        (Some(Service::Open), _) => Admission::Run,
+        (Some(Service::Paused), _) => Admission::Pause,
+        (Some(Service::Refusing | Service::TimedOut), _) => Admission::Refuse(TOO_FEW_MEMBERS),
+        (None, Access::Read) if node.is_witness() => Admission::Refuse(WITNESS),
+        (None, Access::Read) if appended == Lsn::ZERO => Admission::Refuse(NO_COPY),
+        (None, Access::Read | Access::Transaction) if node.may_be_outdated => Admission::Refuse(UNCONFIRMED),
+        (None, _) => Admission::Run,
+    }
+}

@@ -1,0 +1,42 @@
+//! Notices the changes of the living primary that Sentinel clients must learn of.
+
+use idem_protocol::NodeId;
+use idem_replica::Address;
+
+use super::effect::{Announcement, Effect};
+use super::local::Local;
+use crate::register::Topology;
+
+#[derive(Debug, Default)]
+pub(super) struct Announcer {
+    /// The last living primary.
+    last: Option<(NodeId, Address)>,
+    is_down: bool,
+}
+
+impl Announcer {
+    /// `is_alive` says whether the register's primary works.
+    pub(super) fn check(&mut self, topology: &Topology, is_alive: bool, local: &mut Local) {
+        let primary = topology.register.primary;
+        let announcement = match &self.last {
+            Some((last, address)) if *last == primary => {
+                match (std::mem::replace(&mut self.is_down, !is_alive), is_alive) {
+                    (false, false) => Announcement::Down(address.clone()),
+                    (true, true) => Announcement::Up(address.clone()),
+                    _ => return,
+                }
+            }
+            _ => {
+                let Some(new) = topology.address_of(primary).filter(|_| is_alive) else {
+                    return;
+                };
+                self.is_down = false;
+                let Some((_, old)) = self.last.replace((primary, new.clone())) else {
+                    return;
+                };
+                Announcement::Switched { old, new }
+            }
+        };
+        local.emit(Effect::Announce(announcement));
+    }
+}

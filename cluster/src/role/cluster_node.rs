@@ -1,0 +1,480 @@
+//! The roles of a cluster node. The [`Coordinator`] knows the rules, and this module acts on them.
+
+use std::time::Duration;
+
+use idem_protocol::control::{self, Control, PENDING_UNPROVEN};
+use idem_protocol::{Epoch, NodeId};
+use idem_replica::sender::SourceRole;
+use idem_replica::{Address, LinkEvent, NodeList, Progress};
+
+use super::announcer::Announcer;
+use super::changes::PendingChanges;
+use super::downstream::{Downstream, Link, Peer};
+use super::effect::{ControlChange, Effect, Level, Terms};
+use super::event::{Event, LinkId};
+use super::local::Local;
+use super::overview::Overview;
+use super::upstream::{LinkState, Upstream};
+use crate::failover::{Coordinator, Fault, Rules, Service, Timeouts};
+use crate::register::Topology;
+
+/// The facts about a cluster node that its control file lacks.
+#[derive(Clone, Debug)]
+pub struct ClusterSettings {
+    /// This node's address in the cluster.
+    pub address: Address,
+    /// The node holds no data.
+    pub is_witness: bool,
+    /// False after a truncation found no snapshot or log start below its lsn. The node then copies everything.
+    pub can_truncate: bool,
+    /// DELIBERATE BUG: the rule to violate. It has no effect without the `sabotage` feature.
+    pub fault: Option<Fault>,
+}
+
+#[derive(Debug)]
+enum ClusterRole {
+    /// The node has no primary to follow. A witness always has this role.
+    Idle,
+    /// The register names another node.
+    Follower(Box<Upstream>),
+    /// The register names this node, which waits for log space for its EpochStart.
+    Elected,
+    /// The node has begun its epoch. It may have been replaced without knowing it.
+    Primary(Service),
+}
+
+#[derive(Debug)]
+pub(super) struct ClusterNode {
+    role: ClusterRole,
+    settings: ClusterSettings,
+    coordinator: Coordinator,
+    /// The register has version 0 until the node belongs to a cluster.
+    topology: Topology,
+    started: Duration,
+    /// A peer has reached this process at its address. A running copy of a member must not acknowledge in its name.
+    is_reachable: bool,
+    /// The node has been a voter since this start.
+    was_voter: bool,
+    /// The node was the primary. Its clients expect current data, but its log may lack writes or hold unacknowledged ones.
+    may_be_outdated: bool,
+    /// The coordinator's read index restarts in each epoch. Connections count across epochs, from this base.
+    read_index_base: u64,
+    confirmed_read_index: u64,
+    limits_writes: bool,
+    changes: PendingChanges,
+    announcer: Announcer,
+    /// Copies of control file fields.
+    is_role_stored: bool,
+    is_unproven_stored: bool,
+}
+
+impl ClusterNode {
+    pub(super) fn new(settings: ClusterSettings, control: &Control, now: Duration) -> ClusterNode {
+        let rules = Rules::new(control.node, control.newest_epoch.number).with_fault(settings.fault);
+        let is_unproven = control.pending_change == PENDING_UNPROVEN;
+        ClusterNode {
+            role: ClusterRole::Idle,
+            settings,
+            coordinator: Coordinator::new(rules, Timeouts::default(), is_unproven),
+            topology: Topology::default(),
+            started: now,
+            is_reachable: false,
+            was_voter: false,
+            may_be_outdated: control
+                .history
+                .last()
+                .is_some_and(|entry| entry.node == control.node),
+            read_index_base: 0,
+            confirmed_read_index: 0,
+            limits_writes: false,
+            changes: PendingChanges::default(),
+            announcer: Announcer::default(),
+            is_role_stored: control.role == control::Role::ClusterNode,
+            is_unproven_stored: is_unproven,
+        }
+    }
+
+    pub(super) fn handle(&mut self, event: Event, downstream: &mut Downstream, local: &mut Local) {
+        match event {
+            // Acting on an older register is always safe. The next start gets the newest one.
+            Event::Topology(_) | Event::Status(..) if local.is_closing => {}
+            Event::Topology(topology) => self.learn(topology, downstream, local),
+            Event::Status(node, status) => {
+                self.coordinator.receive_status(node, status);
+                self.is_reachable = true;
+            }
+            Event::Change { client, change } => {
+                let primary = self
+                    .overview(local)
+                    .living_primary()
+                    .map(|voter| voter.address.clone());
+                self.changes
+                    .begin(client, change, &mut self.coordinator, primary, local);
+            }
+            Event::VotersChanged(number, result) => self.changes.finish(number, result, local),
+            // Without a suitable successor, the other nodes fail over after their timeout.
+            Event::Leave => drop(self.coordinator.begin_switchover(None)),
+            _ => unreachable!("the event is not specific to a cluster"),
+        }
+    }
+
+    fn learn(&mut self, topology: Topology, downstream: &mut Downstream, local: &mut Local) {
+        if !std::mem::replace(&mut self.is_role_stored, true) {
+            local.emit(Effect::Store(ControlChange::ClusterRole));
+        }
+        let old = std::mem::replace(&mut self.topology, topology);
+        let Topology { register, voters, .. } = &self.topology;
+        self.was_voter |= self.topology.voter(local.id).is_some();
+        if old.register != *register {
+            let members: Vec<String> = register
+                .members
+                .iter()
+                .map(|node| self.topology.name(*node))
+                .collect();
+            let text = format!(
+                "register version {}: epoch {}, primary {}, members {} (minimum {})",
+                register.version,
+                register.epoch,
+                self.topology.name(register.primary),
+                members.join(" "),
+                register.minimum
+            );
+            local.log(Level::Info, text);
+        }
+        let have_voters_changed = old.voters != *voters;
+        if self.coordinator.learn(register, voters) {
+            self.enter_epoch(downstream, local);
+        }
+        // Only a hello carries the addresses of the voters to an external replica.
+        downstream.close("the voters have changed", local, |link| match link.peer {
+            Peer::DataNode(node) => !self.is_data_node(node),
+            Peer::External { .. } => have_voters_changed,
+        });
+    }
+
+    /// Rule 3. No link of an older epoch survives, so every later record and ack belongs to the new one.
+    fn enter_epoch(&mut self, downstream: &mut Downstream, local: &mut Local) {
+        match std::mem::replace(&mut self.role, ClusterRole::Idle) {
+            ClusterRole::Primary(service) => self.step_down(service, local),
+            ClusterRole::Follower(mut upstream) => upstream.close(local),
+            ClusterRole::Idle | ClusterRole::Elected => {}
+        }
+        downstream.close("a new epoch has begun", local, |_| true);
+        self.read_index_base = self.confirmed_read_index;
+        // The nonce is not known before the EpochStart.
+        local.newest_epoch = Epoch {
+            number: self.coordinator.rules().epoch(),
+            nonce: 0,
+        };
+        // A node that cannot store its epoch must not act in it. The other nodes continue without this one.
+        local.emit(Effect::Store(ControlChange::Epoch(local.newest_epoch)));
+        if self.coordinator.rules().is_primary() {
+            self.role = ClusterRole::Elected;
+        }
+    }
+
+    fn step_down(&mut self, service: Service, local: &mut Local) {
+        let (barrier, end) = (local.inputs.barrier, local.inputs.log.appended);
+        // After a planned switchover, the node is an ordinary replica, and the paused reads must not fail.
+        self.may_be_outdated = barrier < end || service != Service::Paused;
+        // The barrier of a replica does not wait for members, so the demotion would release these replies.
+        self.drop_waiting_clients(local);
+        local.emit(Effect::Demote);
+        local.emit(Effect::WakeReplicaWaiters);
+        local.emit(Effect::ResumeClients);
+        self.drop_stranded_clients(false, local);
+        local.log(
+            Level::Warn,
+            format!("this node is no longer the primary; its log ends at lsn {end}"),
+        );
+    }
+
+    pub(super) fn epoch_started(&mut self, downstream: &mut Downstream, local: &mut Local) {
+        self.coordinator.begin_epoch(local.inputs.log.appended);
+        // The tick finds the real service before any command runs.
+        self.role = ClusterRole::Primary(Service::Paused);
+        self.tick(downstream, local);
+    }
+
+    pub(super) fn tick(&mut self, downstream: &mut Downstream, local: &mut Local) {
+        self.coordinator.set_timeouts(local.inputs.timeouts);
+        match self.role {
+            _ if local.is_closing => {}
+            ClusterRole::Idle | ClusterRole::Follower(_) => self.follow(local),
+            ClusterRole::Elected | ClusterRole::Primary(_) => {}
+        }
+        let proposal = self.coordinator.tick(local.since(self.started), local.inputs.log);
+        if !local.is_closing {
+            local.emit(Effect::Publish(self.coordinator.status()));
+            if let Some(proposal) = proposal {
+                local.emit(Effect::Propose(proposal));
+            }
+            if !self.coordinator.has_unproven_tail() && std::mem::take(&mut self.is_unproven_stored) {
+                local.emit(Effect::Store(ControlChange::Proven));
+            }
+        }
+        match self.role {
+            ClusterRole::Primary(service) => self.lead(service, downstream, local),
+            ClusterRole::Elected if !local.is_closing => local.emit(Effect::AppendEpochStart {
+                number: self.coordinator.rules().epoch(),
+                awaits_members: true,
+            }),
+            _ => {}
+        }
+        self.update_write_limit(local);
+        let primary = self.overview(local).living_primary().map(|voter| voter.id);
+        self.changes.check(&self.topology, primary, local);
+        self.announcer.check(&self.topology, primary.is_some(), local);
+    }
+
+    /// Keeps a link to the register's primary, and tells the coordinator whether that primary is alive.
+    fn follow(&mut self, local: &mut Local) {
+        let fence = self.coordinator.rules().fence();
+        let fence = fence.filter(|_| self.is_reachable && self.is_data_node(local.id));
+        let Some((fence, primary)) =
+            fence.and_then(|fence| Some((fence, self.topology.voter(fence.primary)?)))
+        else {
+            if let ClusterRole::Follower(mut upstream) = std::mem::replace(&mut self.role, ClusterRole::Idle)
+            {
+                upstream.close(local);
+            }
+            return;
+        };
+        let terms = Terms::ClusterNode {
+            fence,
+            can_truncate: self.settings.can_truncate,
+        };
+        // A new epoch ends this role, and a voter keeps its address, so an existing link has the right primary.
+        if let ClusterRole::Idle = self.role
+            && let Ok(address) = primary.address.parse()
+        {
+            let upstream = Upstream::new(address, NodeList::default(), terms, local.inputs.now);
+            self.role = ClusterRole::Follower(Box::new(upstream));
+        }
+        let ClusterRole::Follower(upstream) = &mut self.role else {
+            return;
+        };
+        upstream.set_terms(terms);
+        upstream.tick(local);
+        let is_silent = upstream.silent_for(local.inputs.now) >= local.inputs.timeouts.failover;
+        match upstream.state() {
+            // A copy can take longer than the failover timeout. Its link has a timeout of its own.
+            LinkState::Copying => self.coordinator.receive_heartbeat(),
+            // After a partition, a new connection is faster than the back-off of TCP.
+            LinkState::Up if is_silent && self.coordinator.status().is_healthy => {
+                upstream.time_out("the primary sent no heartbeat within failover-timeout-ms", local);
+            }
+            _ if upstream.has_caught_up(local) => {
+                self.coordinator.caught_up();
+                (self.may_be_outdated, self.settings.can_truncate) = (false, true);
+            }
+            _ => {}
+        }
+    }
+
+    /// Rule 4: releases the replies that every member has confirmed. Then feeds the links and updates the service.
+    fn lead(&mut self, old: Service, downstream: &mut Downstream, local: &mut Local) {
+        let committed = self.coordinator.rules().committed();
+        if self.read_index_base + committed.read_index > self.confirmed_read_index {
+            self.confirmed_read_index = self.read_index_base + committed.read_index;
+            local.emit(Effect::WakeReplicaWaiters);
+        }
+        if committed.lsn > local.inputs.barrier {
+            local.inputs.barrier = committed.lsn;
+            local.emit(Effect::ReleaseReplies(committed.lsn));
+        }
+        let head = Progress {
+            lsn: local.inputs.log.written,
+            read_index: self.coordinator.read_index(),
+        };
+        downstream.advance(local, |peer| match peer {
+            Peer::DataNode(_) => Some(head),
+            Peer::External { read_index, .. } if read_index > self.confirmed_read_index => None,
+            Peer::External { .. } => Some(Progress {
+                read_index: 0,
+                ..committed
+            }),
+        });
+        let new = self.coordinator.service().expect("a primary has begun its epoch");
+        if new != old {
+            self.role = ClusterRole::Primary(new);
+            self.enter_service(new, downstream, local);
+            if old == Service::Paused {
+                local.emit(Effect::ResumeClients);
+            }
+        }
+    }
+
+    fn enter_service(&self, service: Service, downstream: &mut Downstream, local: &mut Local) {
+        match service {
+            Service::Open => local.log(Level::Info, "the primary accepts commands"),
+            Service::Paused => local.log(Level::Info, "the primary pauses commands for a switchover"),
+            Service::Refusing => local.log(
+                Level::Warn,
+                "too few members are in reach; commands get NOREPLICAS",
+            ),
+            Service::TimedOut => {
+                local.log(
+                    Level::Error,
+                    "a member or the local disk has not acknowledged within failover-timeout-ms; closing the connections \
+                     that wait. Commands get NOREPLICAS",
+                );
+                self.drop_waiting_clients(local);
+                self.drop_stranded_clients(true, local);
+                // A proxy can deliver heartbeats while it loses the acks. The members would then keep a primary that
+                // cannot commit. External replicas search for the primary again.
+                let (now, timeout) = (local.inputs.now, local.inputs.timeouts.member);
+                let is_silent = |link: &Link| {
+                    let replica = link.replica.as_ref();
+                    replica
+                        .is_some_and(|replica| !replica.is_copying && now >= replica.last_contact + timeout)
+                };
+                downstream.close("the primary cannot commit", local, |link| {
+                    is_silent(link) || matches!(link.peer, Peer::External { .. })
+                });
+            }
+        }
+    }
+
+    fn drop_waiting_clients(&self, local: &mut Local) {
+        local.emit(Effect::DropWaitingClients(Progress {
+            lsn: local.inputs.barrier,
+            read_index: self.confirmed_read_index,
+        }));
+    }
+
+    fn drop_stranded_clients(&self, is_timed_out: bool, local: &mut Local) {
+        let except = self.changes.clients().collect();
+        local.emit(Effect::DropStrandedClients { is_timed_out, except });
+    }
+
+    fn update_write_limit(&mut self, local: &mut Local) {
+        let limits_writes = self.coordinator.members_lack_space();
+        if std::mem::replace(&mut self.limits_writes, limits_writes) == limits_writes {
+            return;
+        }
+        local.emit(Effect::LimitWrites(limits_writes));
+        if limits_writes {
+            let text =
+                "too few members have free disk space; writes other than COMPLETE and ABORT get MISCONF";
+            local.log(Level::Error, text);
+        } else {
+            local.log(Level::Info, "the members' disk space no longer limits writes");
+        }
+    }
+
+    pub(super) fn accept(
+        &mut self,
+        link: LinkId,
+        node: Option<NodeId>,
+        downstream: &mut Downstream,
+        local: &mut Local,
+    ) {
+        let is_primary = self.service().is_some();
+        let (peer, role, cluster) = match node.filter(|node| self.is_data_node(*node)) {
+            Some(node) => {
+                // A data node is exempt from the link limit, so it gets only one link.
+                downstream.close("it has connected again", local, |old| {
+                    old.peer == Peer::DataNode(node)
+                });
+                let role = if is_primary {
+                    SourceRole::ClusterPrimary
+                } else {
+                    SourceRole::Replica(self.upstream().map(|upstream| upstream.address().clone()))
+                };
+                (Peer::DataNode(node), role, None)
+            }
+            None => {
+                let role = match self.overview(local).living_primary() {
+                    Some(_) if is_primary => SourceRole::Primary,
+                    primary => SourceRole::Replica(primary.and_then(|voter| voter.address.parse().ok())),
+                };
+                let voters = NodeList::new(self.topology.voters.iter().map(|voter| voter.address.as_str()));
+                // A replaced primary cannot confirm a new read index, so it never makes an external replica resync.
+                let read_index = self.require_read_index().unwrap_or(0);
+                // The log of a witness or of an empty node has a provisional cluster id.
+                (
+                    Peer::External { read_index },
+                    role,
+                    Some((voters, self.topology.cluster)),
+                )
+            }
+        };
+        downstream.insert(link, peer);
+        local.emit(Effect::Serve { link, role, cluster });
+    }
+
+    pub(super) fn link_event(
+        &mut self,
+        link: LinkId,
+        event: LinkEvent,
+        downstream: &mut Downstream,
+        local: &mut Local,
+    ) {
+        if let Some(upstream) = self.upstream_mut().filter(|upstream| upstream.owns(link)) {
+            if upstream.receive(link, event, local) {
+                self.coordinator.receive_heartbeat();
+            }
+        } else if let Some((node, progress)) = downstream.receive(link, event, local) {
+            self.coordinator.acknowledge(node, progress);
+        }
+    }
+
+    pub(super) fn disconnect(&mut self, node: NodeId) {
+        self.coordinator.disconnect(node);
+    }
+
+    pub(super) fn require_read_index(&mut self) -> Option<u64> {
+        Some(self.read_index_base + self.coordinator.require_read_index()?)
+    }
+
+    pub(super) fn upstream_mut(&mut self) -> Option<&mut Upstream> {
+        match &mut self.role {
+            ClusterRole::Follower(upstream) => Some(upstream),
+            _ => None,
+        }
+    }
+
+    pub(super) fn upstream(&self) -> Option<&Upstream> {
+        match &self.role {
+            ClusterRole::Follower(upstream) => Some(upstream),
+            _ => None,
+        }
+    }
+
+    /// The service as of the last tick, or `None` unless the node is the primary.
+    pub(super) fn service(&self) -> Option<Service> {
+        match self.role {
+            ClusterRole::Primary(service) => Some(service),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.service() == Some(Service::Paused)
+    }
+
+    pub(super) fn is_data_node(&self, node: NodeId) -> bool {
+        self.coordinator.is_data_node(node)
+    }
+
+    pub(super) fn confirmed_read_index(&self) -> u64 {
+        self.confirmed_read_index
+    }
+
+    pub(super) fn overview(&self, local: &Local) -> Overview<'_> {
+        let (now, down_after) = (local.inputs.now, local.inputs.timeouts.member);
+        let is_following =
+            |link: &Upstream| link.state() == LinkState::Up && link.silent_for(now) < down_after;
+        Overview {
+            settings: &self.settings,
+            coordinator: &self.coordinator,
+            topology: &self.topology,
+            service: self.service(),
+            is_following: self.upstream().is_some_and(is_following),
+            was_voter: self.was_voter,
+            may_be_outdated: self.may_be_outdated,
+            down_after,
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! The incoming links of a node, and the replicas on them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use idem_protocol::{Lsn, NodeId};
+use idem_replica::{Address, LinkError, LinkEvent, Progress};
+
+use super::effect::{Effect, Level};
+use super::event::LinkId;
+use super::local::Local;
+
+/// One connected replica. Observers such as `walctl fetch` are not replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConnectedReplica {
+    /// The id of its data directory.
+    pub node: NodeId,
+    /// The address on which it serves clients.
+    pub address: Address,
+    /// The replica is making a full copy. Its position does not count yet.
+    pub is_copying: bool,
+    /// The end of its synced log.
+    pub durable: Lsn,
+    /// The monotonic time of its last ack.
+    pub last_contact: Duration,
+}
+
+/// The other end of an incoming link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Peer {
+    /// A data node of this cluster. It receives uncommitted records, and its acks count for replies.
+    DataNode(NodeId),
+    /// Any other replica or observer. It receives only the records that a reply could reveal.
+    External {
+        /// A cluster's primary sends nothing before the members have confirmed this read index.
+        read_index: u64,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct Link {
+    pub(super) peer: Peer,
+    /// Present from the first ack on.
+    pub(super) replica: Option<ConnectedReplica>,
+    position: Progress,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Downstream {
+    links: BTreeMap<LinkId, Link>,
+    /// The replicas whose links have closed since [`Downstream::take_disconnected`].
+    disconnected: Vec<NodeId>,
+}
+
+impl Downstream {
+    pub(super) fn is_empty(&self) -> bool {
+        self.links.is_empty()
+    }
+
+    pub(super) fn external_count(&self) -> usize {
+        let is_external = |link: &&Link| matches!(link.peer, Peer::External { .. });
+        self.links.values().filter(is_external).count()
+    }
+
+    pub(super) fn replicas(&self) -> impl Iterator<Item = &ConnectedReplica> {
+        self.links.values().filter_map(|link| link.replica.as_ref())
+    }
+
+    pub(super) fn insert(&mut self, id: LinkId, peer: Peer) {
+        let link = Link {
+            peer,
+            replica: None,
+            position: Progress::default(),
+        };
+        self.links.insert(id, link);
+    }
+
+    /// Closes the selected links. `reason` goes into the log line of each lost replica.
+    pub(super) fn close(&mut self, reason: &str, local: &mut Local, is_selected: impl Fn(&Link) -> bool) {
+        for (id, link) in self.links.extract_if(.., |_, link| is_selected(link)) {
+            local.emit(Effect::Close(id));
+            if let Some(replica) = link.replica {
+                let text = format!("closing the link of replica {}: {reason}", replica.address);
+                local.emit(Effect::LogLink(Level::Info, text));
+                self.disconnected.push(replica.node);
+            }
+        }
+    }
+
+    pub(super) fn take_disconnected(&mut self) -> impl Iterator<Item = NodeId> {
+        self.disconnected.drain(..)
+    }
+
+    /// Raises the position of each link to `limit`. `None` leaves a link as it is.
+    pub(super) fn advance(&mut self, local: &mut Local, limit: impl Fn(Peer) -> Option<Progress>) {
+        for (id, link) in &mut self.links {
+            if let Some(limit) = limit(link.peer).filter(|limit| !link.position.covers(*limit)) {
+                link.position = link.position.highest(limit);
+                local.emit(Effect::Advance(*id, link.position));
+            }
+        }
+    }
+
+    /// Takes a link's report. Returns an ack that counts for the replies of a cluster.
+    pub(super) fn receive(
+        &mut self,
+        id: LinkId,
+        event: LinkEvent,
+        local: &mut Local,
+    ) -> Option<(NodeId, Progress)> {
+        let link = self.links.get_mut(&id)?;
+        match event {
+            LinkEvent::Acknowledged(progress) => {
+                let replica = link.replica.as_mut()?;
+                (replica.durable, replica.last_contact) =
+                    (replica.durable.max(progress.lsn), local.inputs.now);
+                local.emit(Effect::WakeReplicaWaiters);
+                let counts = link.peer == Peer::DataNode(replica.node) && !replica.is_copying;
+                return counts.then_some((replica.node, progress));
+            }
+            LinkEvent::Joined {
+                node,
+                address,
+                is_copying,
+                ..
+            } => {
+                let replica = ConnectedReplica {
+                    node,
+                    address,
+                    is_copying,
+                    durable: Lsn::ZERO,
+                    last_contact: local.inputs.now,
+                };
+                self.join(id, replica, local);
+            }
+            LinkEvent::Ended(error) => self.end(id, &error, local),
+            _ => unreachable!("only the link to a primary reports this"),
+        }
+        None
+    }
+
+    fn join(&mut self, id: LinkId, replica: ConnectedReplica, local: &mut Local) {
+        let (node, address) = (replica.node, &replica.address);
+        if let Some(twin) = self
+            .replicas()
+            .find(|old| old.node == node && old.address != *address)
+        {
+            let text = format!(
+                "replicas {} and {address} have the same node id; if one is a copy of the other, give it an empty directory",
+                twin.address
+            );
+            local.emit(Effect::LogLink(Level::Warn, text));
+        }
+        // The previous link may be half open, and no disk may count twice.
+        self.close("it has connected again", local, |old| {
+            old.replica.as_ref().is_some_and(|old| old.node == node)
+        });
+        let plan = if replica.is_copying {
+            "makes a full copy"
+        } else {
+            "continues its log"
+        };
+        local.emit(Effect::LogLink(Level::Info, format!("replica {address} {plan}")));
+        if let Some(link) = self.links.get_mut(&id) {
+            link.replica = Some(replica);
+        }
+    }
+
+    fn end(&mut self, id: LinkId, error: &LinkError, local: &mut Local) {
+        let replica = self.links.remove(&id).and_then(|link| link.replica);
+        self.disconnected
+            .extend(replica.as_ref().map(|replica| replica.node));
+        let (level, text) = match (replica, error) {
+            (_, LinkError::Disk(_)) => (
+                Level::Error,
+                format!(
+                    "cannot serve a replica: {error}; run `walctl verify`. BGSAVE lets new copies skip older segments"
+                ),
+            ),
+            // The replica closes the link when its copy is complete, so the error says nothing.
+            (Some(replica), LinkError::Network(_)) if replica.is_copying => (
+                Level::Info,
+                format!("replica {} has closed the link of its full copy", replica.address),
+            ),
+            (Some(replica), _) if !replica.is_copying => (
+                Level::Warn,
+                format!(
+                    "lost replica {} at lsn {}: {error}",
+                    replica.address, replica.durable
+                ),
+            ),
+            (_, LinkError::FellBehind(_)) => (Level::Warn, format!("a replication link ended: {error}")),
+            _ => (Level::Info, format!("a replication link ended: {error}")),
+        };
+        local.emit(Effect::Close(id));
+        local.emit(Effect::LogLink(level, text));
+    }
+}

@@ -1,0 +1,214 @@
+//! The outputs of the state machine.
+
+use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
+use idem_protocol::repl::Hello;
+use idem_protocol::{ClusterId, Epoch, Lsn, UnixMs};
+use idem_replica::follower::Follower;
+use idem_replica::install::PENDING_RESYNC;
+use idem_replica::sender::SourceRole;
+use idem_replica::{Address, Fence, NodeList, Progress};
+
+use super::event::{LinkId, VoterChange};
+use crate::register::{NodeStatus, Register};
+
+/// Work for the driver. It performs the effects in order, and runs no command in between.
+#[derive(Debug)]
+pub enum Effect {
+    /// Update and sync the control file. End the process if that fails.
+    Store(ControlChange),
+    /// Update and sync the control file, then send [`Event::Stored`](super::Event::Stored).
+    TryStore(ControlChange),
+    /// Set the server's clock.
+    SetClock(UnixMs),
+    /// Append EpochStart and accept writes, then send [`Event::EpochStarted`](super::Event::EpochStarted). Do nothing
+    /// if the log has no room; a later tick repeats the effect.
+    AppendEpochStart {
+        /// The epoch number. The driver adds a random nonce.
+        number: u64,
+        /// From now on, replies wait for [`Effect::ReleaseReplies`].
+        awaits_members: bool,
+    },
+    /// Reject writes. Replies no longer wait for members.
+    Demote,
+    /// Whether the primary rejects all writes except completions, because a member lacks disk space.
+    LimitWrites(bool),
+    /// Make the finished copy of this link replace the log at the next start. Then send
+    /// [`Event::CopyCommitted`](super::Event::CopyCommitted), or report that the link has ended.
+    CommitCopy(LinkId),
+    /// Close the log and load it again.
+    Restart {
+        /// Truncate the log at this lsn first.
+        truncate_at: Option<Lsn>,
+    },
+
+    /// Open a link to a primary.
+    Connect {
+        /// The new link.
+        link: LinkId,
+        /// The primary.
+        address: Address,
+        /// The primaries and histories that the link accepts.
+        terms: Terms,
+    },
+    /// Answer an incoming link.
+    Serve {
+        /// The link.
+        link: LinkId,
+        /// The part that this node plays on it.
+        role: SourceRole,
+        /// The voters and the cluster id for the hello, if the peer is outside the cluster.
+        cluster: Option<(NodeList, ClusterId)>,
+    },
+    /// Let a link to a replica send up to this position, or let the link to the primary acknowledge it.
+    Advance(LinkId, Progress),
+    /// Close a link, and discard its waiting records or its copy. It must send no further ack.
+    Close(LinkId),
+
+    /// Every member has synced the log up to this lsn.
+    ReleaseReplies(Lsn),
+    /// An ack, a read index or the role has changed. Wake the clients that wait for replicas.
+    WakeReplicaWaiters,
+    /// A switchover has ended. Wake the paused clients.
+    ResumeClients,
+    /// Close each connection with a reply beyond this position, because the outcome of its command is unknown.
+    DropWaitingClients(Progress),
+    /// Close the connections of libraries that would not look for another primary.
+    DropStrandedClients {
+        /// The node is still the primary, but cannot commit.
+        is_timed_out: bool,
+        /// These clients still get an [`Effect::Answer`].
+        except: Vec<u64>,
+    },
+    /// Tell the Sentinel subscribers.
+    Announce(Announcement),
+    /// Reply to [`Event::Change`](super::Event::Change).
+    Answer {
+        /// The operator's connection.
+        client: u64,
+        /// An error says what to do next.
+        result: Result<(), String>,
+    },
+
+    /// Pass this proposal to Raft. It may get lost.
+    Propose(Register),
+    /// Report this status to the other voters.
+    Publish(NodeStatus),
+    /// Ask Raft for this change, then send [`Event::VotersChanged`](super::Event::VotersChanged) with the number.
+    ChangeVoters(u64, VoterChange),
+
+    /// Write a line to the server's log.
+    Log(Level, String),
+    /// Like [`Effect::Log`], but with a rate limit, because another node can cause the line at will.
+    LogLink(Level, String),
+}
+
+/// The severity of a log line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Level {
+    /// The node is healthy.
+    Info,
+    /// An operator may have to act.
+    Warn,
+    /// An operator must act.
+    Error,
+}
+
+/// A change of the living primary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Announcement {
+    /// This primary no longer works.
+    Down(Address),
+    /// It works again.
+    Up(Address),
+    /// Another node is the primary.
+    Switched {
+        /// The previous primary.
+        old: Address,
+        /// The present primary.
+        new: Address,
+    },
+}
+
+/// The conditions under which a replica follows a primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Terms {
+    /// A replica that REPLICAOF controls.
+    Replica {
+        /// A primary that lacks the local epoch may replace the log.
+        may_resync: bool,
+    },
+    /// A cluster node.
+    ClusterNode {
+        /// The only acceptable primary.
+        fence: Fence,
+        /// A diverged log is truncated instead of copied.
+        can_truncate: bool,
+    },
+}
+
+impl Terms {
+    /// The follower for the log that `local` describes.
+    pub fn follower(self, local: Hello) -> Follower {
+        match self {
+            Terms::Replica { may_resync } => Follower::new(local, may_resync),
+            Terms::ClusterNode { fence, can_truncate } => Follower::in_cluster(local, fence, can_truncate),
+        }
+    }
+}
+
+/// An update of the control file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ControlChange {
+    /// REPLICAOF. The text is the primary's address with the known voters. Naming a primary also permits a full resync.
+    ReplicaOf(Option<String>),
+    /// The voters of the followed cluster have changed. The text has the same form.
+    PrimaryAddress(String),
+    /// The node belongs to a cluster.
+    ClusterRole,
+    /// The node knows of this epoch.
+    Epoch(Epoch),
+    /// The replica follows this epoch, which uses up the permission for a full resync.
+    Following {
+        /// The primary's epoch.
+        epoch: Epoch,
+        /// The primary's clock minus the local wall clock.
+        clock_offset_ms: i64,
+    },
+    /// The server's clock minus the wall clock.
+    ClockOffset(i64),
+    /// The log has every acknowledged record, although a start truncated an unproven tail.
+    Proven,
+}
+
+impl ControlChange {
+    /// Changes `control`.
+    pub fn apply(&self, control: &mut Control) {
+        match self {
+            ControlChange::ReplicaOf(primary) => {
+                (control.role, control.pending_change) = match primary {
+                    Some(_) => (Role::Replica, PENDING_RESYNC),
+                    None => (Role::Primary, 0),
+                };
+                control.primary_address = primary.clone().unwrap_or_default();
+                control.pending_detail.clear();
+            }
+            ControlChange::PrimaryAddress(field) => control.primary_address.clone_from(field),
+            ControlChange::ClusterRole => {
+                (control.role, control.primary_address) = (Role::ClusterNode, String::new());
+            }
+            ControlChange::Epoch(epoch) => control.newest_epoch = control.newest_epoch.max(*epoch),
+            ControlChange::Following {
+                epoch,
+                clock_offset_ms,
+            } => {
+                control.newest_epoch = control.newest_epoch.max(*epoch);
+                control.clock_offset_ms = *clock_offset_ms;
+                if control.pending_change != PENDING_UNPROVEN {
+                    (control.pending_change, control.pending_detail) = (0, String::new());
+                }
+            }
+            ControlChange::ClockOffset(ms) => control.clock_offset_ms = *ms,
+            ControlChange::Proven => control.pending_change = 0,
+        }
+    }
+}

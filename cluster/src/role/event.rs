@@ -1,0 +1,98 @@
+//! The inputs of the state machine.
+
+use std::time::Duration;
+
+use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
+use idem_replica::{Address, LinkEvent};
+
+use super::effect::ControlChange;
+use crate::failover::{LogState, Timeouts};
+use crate::register::{NodeStatus, Topology};
+
+/// Identifies a link. A state machine never repeats an id, so it can ignore the late events of a closed link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LinkId(pub(super) u64);
+
+/// Everything that can happen to a node's role.
+#[derive(Debug)]
+pub enum Event {
+    /// Time has passed, or the [`Inputs`] have changed. The driver sends this after each other event.
+    Tick,
+    /// Raft has committed a register or a change of the voters.
+    Topology(Topology),
+    /// Another voter has reported its status.
+    Status(NodeId, NodeStatus),
+    /// A replica or an observer has connected.
+    Incoming {
+        /// From [`RoleMachine::new_link`](super::RoleMachine::new_link).
+        link: LinkId,
+        /// The id in a replica's hello. Only a cluster node reads the hello this early.
+        peer: Option<NodeId>,
+    },
+    /// A link has a report.
+    Link(LinkId, LinkEvent),
+    /// REPLICAOF has stored this primary, or no primary.
+    ReplicaOf(Option<Address>),
+    /// The login for links has changed, so a failed link may work now.
+    LoginChanged,
+    /// An operator has sent FAILOVER or NODES. [`Effect::Answer`](super::Effect::Answer) follows.
+    Change {
+        /// The operator's connection.
+        client: u64,
+        /// The request.
+        change: Change,
+    },
+    /// The result of [`Effect::ChangeVoters`](super::Effect::ChangeVoters) with this number.
+    VotersChanged(u64, Result<(), String>),
+    /// The result of [`Effect::TryStore`](super::Effect::TryStore).
+    Stored(ControlChange, Result<(), String>),
+    /// [`Effect::AppendEpochStart`](super::Effect::AppendEpochStart) has succeeded.
+    EpochStarted,
+    /// [`Effect::CommitCopy`](super::Effect::CommitCopy) has succeeded. The copy ends at this lsn.
+    CopyCommitted(Lsn),
+    /// The server is about to shut down. A cluster's primary begins a switchover.
+    Leave,
+    /// The log is about to close. The role does not change any more.
+    Stop,
+}
+
+/// A change of the cluster that an operator has requested.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Move the primary to this node, or to the most current member.
+    Switchover(Option<NodeId>),
+    /// Add or remove a voter.
+    Voters(VoterChange),
+}
+
+/// A change that Raft performs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum VoterChange {
+    /// Make the empty node at this address a voter.
+    Add(Address),
+    /// Remove this voter.
+    Remove(NodeId),
+}
+
+/// The time and the state of the local node at an event.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Inputs {
+    /// Monotonic time, from any fixed start.
+    pub now: Duration,
+    /// The server's clock, which deadlines refer to.
+    pub time: UnixMs,
+    /// The server's clock minus the wall clock.
+    pub clock_lead_ms: i64,
+    /// The positions of the log.
+    pub log: LogState,
+    /// The epoch of the log's last EpochStart.
+    pub epoch: Epoch,
+    /// The time of the last record.
+    pub log_time: UnixMs,
+    /// Replies may reveal the log up to here.
+    pub barrier: Lsn,
+    /// Received records that wait for log space.
+    pub inbox_bytes: u64,
+    /// The current options.
+    pub timeouts: Timeouts,
+}

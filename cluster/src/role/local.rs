@@ -1,0 +1,95 @@
+//! The state that every role needs, and the queue of effects.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use idem_protocol::control::Control;
+use idem_protocol::{Epoch, NodeId};
+
+use super::effect::{ControlChange, Effect, Level};
+use super::event::{Inputs, LinkId};
+
+/// The node stores the clock offset again when it has changed by this much.
+const OFFSET_STEP_MS: u64 = 1000;
+
+/// Each attempt to store the offset blocks the clients for two syncs.
+const OFFSET_RETRY_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Local {
+    pub(super) id: NodeId,
+    /// The inputs of the current event.
+    pub(super) inputs: Inputs,
+    pub(super) newest_epoch: Epoch,
+    /// The log is about to close, so the role must not change any more.
+    pub(super) is_closing: bool,
+    /// The value in the control file.
+    clock_offset_ms: i64,
+    offset_retry_at: Duration,
+    last_link: u64,
+    effects: VecDeque<Effect>,
+}
+
+impl Local {
+    pub(super) fn new(control: &Control) -> Local {
+        Local {
+            id: control.node,
+            newest_epoch: control.newest_epoch,
+            clock_offset_ms: control.clock_offset_ms,
+            ..Local::default()
+        }
+    }
+
+    pub(super) fn emit(&mut self, effect: Effect) {
+        self.effects.push_back(effect);
+    }
+
+    pub(super) fn next_effect(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    pub(super) fn log(&mut self, level: Level, text: impl Into<String>) {
+        self.emit(Effect::Log(level, text.into()));
+    }
+
+    pub(super) fn new_link(&mut self) -> LinkId {
+        self.last_link += 1;
+        LinkId(self.last_link)
+    }
+
+    /// The time since `earlier`.
+    pub(super) fn since(&self, earlier: Duration) -> Duration {
+        self.inputs.now.saturating_sub(earlier)
+    }
+
+    /// Keeps the stored offset current. This continues after a promotion: if the operator then corrects the wall clock,
+    /// a stale offset would move every deadline at the next start.
+    pub(super) fn store_clock_offset(&mut self, takes_time_from_others: bool) {
+        let lead_ms = self.inputs.clock_lead_ms;
+        if (takes_time_from_others || self.clock_offset_ms != 0)
+            && lead_ms.abs_diff(self.clock_offset_ms) >= OFFSET_STEP_MS
+            && self.inputs.now >= self.offset_retry_at
+        {
+            self.emit(Effect::TryStore(ControlChange::ClockOffset(lead_ms)));
+        }
+    }
+
+    /// Takes the result of [`Effect::TryStore`].
+    pub(super) fn stored(&mut self, change: &ControlChange, result: &Result<(), String>) {
+        match (change, result) {
+            (ControlChange::Following { epoch, clock_offset_ms }, Ok(())) => {
+                (self.newest_epoch, self.clock_offset_ms) = (self.newest_epoch.max(*epoch), *clock_offset_ms);
+            }
+            (ControlChange::ClockOffset(ms), Ok(())) => self.clock_offset_ms = *ms,
+            (ControlChange::ClockOffset(_), Err(error)) => {
+                self.offset_retry_at = self.inputs.now + OFFSET_RETRY_AFTER;
+                self.log(Level::Error, format!("cannot store the clock offset: {error}; retrying"));
+            }
+            (ControlChange::PrimaryAddress(_), Err(error)) => self.log(
+                Level::Error,
+                format!("cannot store the addresses of the cluster: {error}; repeat REPLICAOF before the next restart"),
+            ),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,406 @@
+//! The role of a node, as one state machine without I/O. The server and the simulator both drive it.
+//!
+//! ```text
+//! Event + Inputs ─▶ RoleMachine::handle ─▶ RoleMachine::next_effect ─▶ the driver performs the Effect
+//!       ▲                                                                        │
+//!       └──────────────────────── results are events again ◀─────────────────────┘
+//! ```
+//!
+//! The machine makes every decision about roles, epochs, links, and replies that wait for members. `ARCHITECTURE.md`
+//! draws its states.
+//!
+//! # The driver's contract
+//!
+//! 1. The driver performs all effects in order before it runs a command or passes an unrelated event.
+//! 2. The driver passes an effect's result before it takes the next effect.
+//! 3. The driver sends [`Event::Tick`] after each other event, after the log has moved, and at least every 100 ms. A
+//!    cluster node needs it every [`TICK_EVERY`](crate::failover::TICK_EVERY).
+//! 4. The driver asks [`RoleMachine::admit`] before a command, and [`RoleMachine::require_read_index`] after it.
+
+mod admission;
+mod announcer;
+mod changes;
+mod cluster_node;
+mod downstream;
+mod effect;
+mod event;
+mod lag;
+mod local;
+mod overview;
+mod upstream;
+
+use std::time::Duration;
+
+use idem_protocol::control::{self, Control};
+use idem_protocol::{Lsn, NodeId};
+use idem_replica::install::PENDING_RESYNC;
+use idem_replica::sender::SourceRole;
+use idem_replica::{Address, LinkEvent, NodeList, Progress};
+
+pub use self::admission::{Access, Admission};
+use self::cluster_node::ClusterNode;
+pub use self::cluster_node::ClusterSettings;
+pub use self::downstream::ConnectedReplica;
+use self::downstream::{Downstream, Peer};
+pub use self::effect::{Announcement, ControlChange, Effect, Level, Terms};
+pub use self::event::{Change, Event, Inputs, LinkId, VoterChange};
+use self::local::Local;
+pub use self::overview::{ClusterState, NodeRow, NodeState, Overview};
+pub use self::upstream::{LinkState, Upstream};
+
+/// The limit for replicas and observers together. Each link takes a thread and up to four of the log's descriptors.
+const LINKS_MAX: usize = 10;
+
+/// On a cluster node, the links between the voters take the other descriptors.
+const EXTERNAL_LINKS_MAX: usize = 4;
+
+#[derive(Debug, Default)]
+enum Role {
+    /// A single server, or the primary of replicas.
+    #[default]
+    Primary,
+    /// REPLICAOF has named a primary.
+    Replica(Box<Upstream>),
+    /// After REPLICAOF NO ONE, the node waits for log space for its EpochStart.
+    Promoting,
+    /// The register decides the role.
+    ClusterNode(Box<ClusterNode>),
+}
+
+/// The role of one node, from the opening of its log to the closing. The default is a primary without replicas.
+#[derive(Debug, Default)]
+pub struct RoleMachine {
+    role: Role,
+    downstream: Downstream,
+    local: Local,
+}
+
+impl RoleMachine {
+    /// The state after a start at the monotonic time `now`. With `cluster`, the stored role does not matter. The driver
+    /// must perform the first effects before it runs a command.
+    ///
+    /// # Errors
+    /// The stored address of the primary is invalid.
+    pub fn new(
+        control: &Control,
+        cluster: Option<ClusterSettings>,
+        now: Duration,
+    ) -> Result<RoleMachine, &'static str> {
+        let role = match (cluster, control.role) {
+            (Some(settings), _) => Role::ClusterNode(Box::new(ClusterNode::new(settings, control, now))),
+            (None, control::Role::Replica) => {
+                let (address, nodes) = NodeList::split(&control.primary_address);
+                let may_resync = control.pending_change == PENDING_RESYNC;
+                Role::Replica(Box::new(Upstream::new(
+                    address.parse()?,
+                    nodes,
+                    Terms::Replica { may_resync },
+                    now,
+                )))
+            }
+            (None, control::Role::Primary | control::Role::ClusterNode) => Role::Primary,
+        };
+        let mut local = Local::new(control);
+        if !matches!(role, Role::Primary) {
+            local.emit(Effect::Demote);
+        }
+        Ok(RoleMachine {
+            role,
+            downstream: Downstream::default(),
+            local,
+        })
+    }
+
+    /// Takes one event. The driver then performs the effects.
+    pub fn handle(&mut self, event: Event, inputs: Inputs) {
+        self.local.inputs = inputs;
+        match event {
+            Event::Tick => self.tick(),
+            Event::Incoming { link, peer } => self.accept(link, peer),
+            Event::Link(link, event) => self.link_event(link, event),
+            Event::ReplicaOf(primary) => self.set_primary(primary),
+            Event::EpochStarted => self.epoch_started(),
+            Event::LoginChanged => self.with_upstream(|upstream, _| upstream.retry_now()),
+            Event::Stored(change, result) => {
+                self.local.stored(&change, &result);
+                if let ControlChange::Following { .. } = change {
+                    self.with_upstream(|upstream, local| upstream.stored(result, local));
+                }
+            }
+            Event::CopyCommitted(end) => {
+                let text = format!("the new copy is complete at lsn {end}; restarting to use it");
+                self.local.log(Level::Info, text);
+                self.with_upstream(|upstream, local| upstream.restart(None, local));
+            }
+            Event::Stop => {
+                self.local.is_closing = true;
+                self.with_upstream(Upstream::close);
+            }
+            Event::Topology(_)
+            | Event::Status(..)
+            | Event::Change { .. }
+            | Event::VotersChanged(..)
+            | Event::Leave => {
+                if let Role::ClusterNode(node) = &mut self.role {
+                    node.handle(event, &mut self.downstream, &mut self.local);
+                }
+            }
+        }
+        self.note_disconnects();
+    }
+
+    /// The next effect that the driver must perform.
+    #[inline]
+    pub fn next_effect(&mut self) -> Option<Effect> {
+        self.local.next_effect()
+    }
+
+    /// An id for [`Event::Incoming`].
+    pub fn new_link(&mut self) -> LinkId {
+        self.local.new_link()
+    }
+
+    fn with_upstream(&mut self, change: impl FnOnce(&mut Upstream, &mut Local)) {
+        let upstream = match &mut self.role {
+            Role::Replica(upstream) => Some(&mut **upstream),
+            Role::ClusterNode(node) => node.upstream_mut(),
+            Role::Primary | Role::Promoting => None,
+        };
+        if let Some(upstream) = upstream {
+            change(upstream, &mut self.local);
+        }
+    }
+
+    fn note_disconnects(&mut self) {
+        for replica in self.downstream.take_disconnected() {
+            if let Role::ClusterNode(node) = &mut self.role {
+                node.disconnect(replica);
+            }
+        }
+    }
+
+    fn tick(&mut self) {
+        let local = &mut self.local;
+        // A promotion must store the offset before its first record, or a restart could move that record's deadline.
+        local.store_clock_offset(!matches!(self.role, Role::Primary));
+        match &mut self.role {
+            Role::Primary => {
+                let lsn = local.inputs.barrier.min(local.inputs.log.written);
+                self.downstream
+                    .advance(local, |_| Some(Progress { lsn, read_index: 0 }));
+            }
+            Role::ClusterNode(node) => node.tick(&mut self.downstream, local),
+            Role::Replica(_) | Role::Promoting if local.is_closing => {}
+            Role::Replica(upstream) => upstream.tick(local),
+            Role::Promoting => local.emit(Effect::AppendEpochStart {
+                number: local
+                    .newest_epoch
+                    .max(local.inputs.epoch)
+                    .number
+                    .saturating_add(1),
+                awaits_members: false,
+            }),
+        }
+    }
+
+    fn epoch_started(&mut self) {
+        let (epoch, local) = (self.local.inputs.epoch, &mut self.local);
+        local.log(
+            Level::Info,
+            format!("this node is now the primary of epoch {epoch}"),
+        );
+        local.newest_epoch = epoch;
+        self.downstream
+            .close("its hello named the previous epoch", local, |_| true);
+        match &mut self.role {
+            Role::ClusterNode(node) => node.epoch_started(&mut self.downstream, local),
+            _ => self.role = Role::Primary,
+        }
+    }
+
+    fn set_primary(&mut self, primary: Option<Address>) {
+        let terms = Terms::Replica { may_resync: true };
+        let nodes = primary.as_ref().map(|address| self.nodes_with(address));
+        let local = &mut self.local;
+        match (primary, &mut self.role) {
+            (_, Role::ClusterNode(_)) | (None, Role::Primary | Role::Promoting) => {}
+            (None, Role::Replica(upstream)) => {
+                upstream.abandon(local);
+                self.role = Role::Promoting;
+            }
+            (Some(address), Role::Replica(upstream)) if *upstream.address() == address => {
+                upstream.set_terms(terms);
+                upstream.retry_now();
+            }
+            (Some(address), role) => {
+                let end = local.inputs.log.appended;
+                local.log(
+                    Level::Info,
+                    format!("this node is now a replica of {address}, at lsn {end}"),
+                );
+                if let Role::Replica(old) = role {
+                    old.close(local);
+                }
+                let upstream = Upstream::new(address, nodes.unwrap_or_default(), terms, local.inputs.now);
+                *role = Role::Replica(Box::new(upstream));
+                self.downstream
+                    .close("this node is now a replica", local, |_| true);
+                local.emit(Effect::Demote);
+                local.emit(Effect::WakeReplicaWaiters);
+            }
+        }
+    }
+
+    fn accept(&mut self, link: LinkId, peer: Option<NodeId>) {
+        let data_node = peer.filter(|peer| self.cluster_node().is_some_and(|node| node.is_data_node(*peer)));
+        // Several connections can pass the check in the command before the first one arrives here.
+        if data_node.is_none()
+            && let Err(error) = self.check_link_limit()
+        {
+            self.local.emit(Effect::LogLink(
+                Level::Warn,
+                format!("rejecting a replica: {error}"),
+            ));
+            return self.local.emit(Effect::Close(link));
+        }
+        if self.local.is_closing {
+            return self.local.emit(Effect::Close(link));
+        }
+        let role = match &mut self.role {
+            Role::ClusterNode(node) => return node.accept(link, peer, &mut self.downstream, &mut self.local),
+            Role::Primary => SourceRole::Primary,
+            Role::Replica(upstream) => SourceRole::Replica(Some(upstream.address().clone())),
+            Role::Promoting => SourceRole::Replica(None),
+        };
+        self.downstream.insert(link, Peer::External { read_index: 0 });
+        self.local.emit(Effect::Serve {
+            link,
+            role,
+            cluster: None,
+        });
+    }
+
+    fn link_event(&mut self, link: LinkId, event: LinkEvent) {
+        match &mut self.role {
+            Role::ClusterNode(node) => node.link_event(link, event, &mut self.downstream, &mut self.local),
+            Role::Replica(upstream) if upstream.owns(link) => {
+                drop(upstream.receive(link, event, &mut self.local))
+            }
+            _ => drop(self.downstream.receive(link, event, &mut self.local)),
+        }
+    }
+}
+
+/// Questions of commands and connections.
+impl RoleMachine {
+    fn cluster_node(&self) -> Option<&ClusterNode> {
+        match &self.role {
+            Role::ClusterNode(node) => Some(node),
+            _ => None,
+        }
+    }
+
+    /// The id of this node's data directory.
+    pub fn node_id(&self) -> NodeId {
+        self.local.id
+    }
+
+    /// Whether the register decides this node's role.
+    #[inline]
+    pub fn is_cluster_node(&self) -> bool {
+        matches!(self.role, Role::ClusterNode(_))
+    }
+
+    /// Decides whether a command may run. `appended` is the end of the log.
+    pub fn admit(&self, access: Access, appended: Lsn) -> Admission {
+        self.cluster_node().map_or(Admission::Run, |node| {
+            admission::decide(node.overview(&self.local), access, appended)
+        })
+    }
+
+    /// Returns the read index that a reply must wait for, if any. The reply depends on the lsn `depends_on`, and the log
+    /// ended at `appended_before` before its command. The driver must tick soon, to send the read index.
+    #[inline]
+    pub fn require_read_index(&mut self, depends_on: Lsn, appended_before: Lsn) -> Option<u64> {
+        // Without a record of its own, a reply could come from a primary that was already replaced.
+        match &mut self.role {
+            Role::ClusterNode(node) if depends_on > Lsn::ZERO && depends_on <= appended_before => {
+                node.require_read_index()
+            }
+            _ => None,
+        }
+    }
+
+    /// The newest read index that every member has confirmed. It never decreases.
+    pub fn confirmed_read_index(&self) -> u64 {
+        self.cluster_node().map_or(0, ClusterNode::confirmed_read_index)
+    }
+
+    /// Whether a switchover forbids new records. It waits until the members have every record.
+    pub fn is_paused(&self) -> bool {
+        self.cluster_node().is_some_and(ClusterNode::is_paused)
+    }
+
+    /// The cluster as this node saw it at the last event, or `None` outside a cluster.
+    pub fn cluster(&self) -> Option<Overview<'_>> {
+        Some(self.cluster_node()?.overview(&self.local))
+    }
+
+    /// The primary that this node follows or tries to follow.
+    pub fn upstream(&self) -> Option<&Upstream> {
+        match &self.role {
+            Role::Replica(upstream) => Some(upstream),
+            Role::ClusterNode(node) => node.upstream(),
+            Role::Primary | Role::Promoting => None,
+        }
+    }
+
+    /// Whether this replica's disk had no room for the next record or for an EpochStart at the last event.
+    pub fn is_replica_disk_full(&self) -> bool {
+        self.upstream().is_some() && self.local.inputs.log.is_full
+    }
+
+    /// Whether any replica or observer is connected.
+    pub fn has_incoming_links(&self) -> bool {
+        !self.downstream.is_empty()
+    }
+
+    /// The connected replicas, oldest link first.
+    pub fn replicas(&self) -> impl Iterator<Item = &ConnectedReplica> {
+        self.downstream.replicas()
+    }
+
+    /// The number of connected replicas that have synced the log up to `lsn`.
+    pub fn count_durable(&self, lsn: Lsn) -> usize {
+        self.replicas()
+            .filter(|replica| !replica.is_copying && replica.durable >= lsn)
+            .count()
+    }
+
+    /// Checks for room for another link that is not from a data node of this cluster.
+    ///
+    /// # Errors
+    /// The message names the limit.
+    pub fn check_link_limit(&self) -> Result<(), String> {
+        let limit = if self.is_cluster_node() {
+            EXTERNAL_LINKS_MAX
+        } else {
+            LINKS_MAX
+        };
+        if self.downstream.external_count() >= limit {
+            return Err(format!("the server already has {limit} replication links"));
+        }
+        Ok(())
+    }
+
+    /// The change that REPLICAOF must store before it replies. [`Event::ReplicaOf`] follows.
+    pub fn replica_of(&self, primary: Option<&Address>) -> ControlChange {
+        ControlChange::ReplicaOf(primary.map(|address| self.nodes_with(address).join(address)))
+    }
+
+    fn nodes_with(&self, address: &Address) -> NodeList {
+        self.upstream()
+            .map(|upstream| upstream.nodes_with(address))
+            .unwrap_or_default()
+    }
+}

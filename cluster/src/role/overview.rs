@@ -1,0 +1,252 @@
+//! The cluster as one node sees it, for NODES, INFO and SENTINEL. It may be outdated, so no safety rule uses it.
+
+use std::time::Duration;
+
+use idem_protocol::{Lsn, NodeId};
+use idem_replica::Address;
+
+use super::cluster_node::ClusterSettings;
+use crate::failover::{Coordinator, Service};
+use crate::register::{NodeStatus, Topology, Voter};
+
+/// The state of one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeState {
+    /// The node does not belong to a cluster yet.
+    Forming,
+    /// The register's primary, while it acts.
+    Primary,
+    /// A living member.
+    Member,
+    /// A living data node that is not a member.
+    Syncing,
+    /// A living voter without data.
+    Witness,
+    /// The node has been silent for `member-timeout-ms`.
+    Down,
+}
+
+impl NodeState {
+    /// The name in NODES, INFO and the metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            NodeState::Forming => "forming",
+            NodeState::Primary => "primary",
+            NodeState::Member => "member",
+            NodeState::Syncing => "syncing",
+            NodeState::Witness => "witness",
+            NodeState::Down => "down",
+        }
+    }
+}
+
+/// The value of `cluster_state` in INFO.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterState {
+    /// The node is a working primary, a member that follows one, or a witness that sees one.
+    Ok,
+    /// The primary is switching over.
+    Paused,
+    /// The primary reaches too few members.
+    NoReplicas,
+    /// The node does not belong to a cluster yet.
+    Forming,
+    /// The node is no longer a voter.
+    Removed,
+    /// The node sees no primary.
+    Electing,
+    /// The node has not caught up with the primary.
+    Syncing,
+}
+
+impl ClusterState {
+    /// Every state.
+    pub const ALL: [ClusterState; 7] = [
+        ClusterState::Ok,
+        ClusterState::Paused,
+        ClusterState::NoReplicas,
+        ClusterState::Forming,
+        ClusterState::Removed,
+        ClusterState::Electing,
+        ClusterState::Syncing,
+    ];
+
+    /// The name in NODES, INFO and the metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            ClusterState::Ok => "ok",
+            ClusterState::Paused => "paused",
+            ClusterState::NoReplicas => "noreplicas",
+            ClusterState::Forming => "forming",
+            ClusterState::Removed => "removed",
+            ClusterState::Electing => "electing",
+            ClusterState::Syncing => "syncing",
+        }
+    }
+}
+
+/// One entry of NODES.
+#[derive(Clone, Debug)]
+pub struct NodeRow {
+    /// The id of its data directory.
+    pub id: NodeId,
+    /// Its address in the cluster.
+    pub address: Address,
+    /// The node holds no data.
+    pub is_witness: bool,
+    /// Its state, as this node sees it.
+    pub state: NodeState,
+    /// The end of its synced log.
+    pub durable: Lsn,
+    /// `None` if the node has not reported since this node's start.
+    pub silent_for: Option<Duration>,
+}
+
+/// A cluster node's knowledge of its cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Overview<'a> {
+    pub(super) settings: &'a ClusterSettings,
+    pub(super) coordinator: &'a Coordinator,
+    pub(super) topology: &'a Topology,
+    pub(super) service: Option<Service>,
+    /// The link to the primary is up, and has recently had a heartbeat.
+    pub(super) is_following: bool,
+    pub(super) was_voter: bool,
+    pub(super) may_be_outdated: bool,
+    /// A node counts as down after this much silence.
+    pub(super) down_after: Duration,
+}
+
+impl<'a> Overview<'a> {
+    /// This node.
+    pub fn own_id(self) -> NodeId {
+        self.coordinator.rules().id()
+    }
+
+    /// This node's address in the cluster.
+    pub fn own_address(self) -> &'a Address {
+        &self.settings.address
+    }
+
+    /// Whether this node holds no data.
+    pub fn is_witness(self) -> bool {
+        self.settings.is_witness
+    }
+
+    /// The newest known register and voters. The register has version 0 until the node belongs to a cluster.
+    pub fn topology(self) -> &'a Topology {
+        self.topology
+    }
+
+    /// The address of the primary of the node's epoch, if that is another node.
+    pub fn other_primary(self) -> Option<Address> {
+        self.topology
+            .address_of(self.coordinator.rules().fence()?.primary)
+    }
+
+    /// On the primary: the lsn that every member has synced.
+    pub fn committed(self) -> Lsn {
+        self.coordinator.rules().committed().lsn
+    }
+
+    /// Whether the log may lack acknowledged records, because a start truncated an unproven tail.
+    pub fn has_unproven_tail(self) -> bool {
+        self.coordinator.has_unproven_tail()
+    }
+
+    /// Whether this former primary refuses reads until it has caught up.
+    pub fn refuses_outdated_reads(self) -> bool {
+        self.service.is_none() && self.may_be_outdated
+    }
+
+    /// Whether a switchover still needs this node. The successor may depend on it to learn the new register.
+    pub fn is_switching_over(self) -> bool {
+        self.service.map_or(self.living_primary().is_none(), |service| {
+            service == Service::Paused
+        })
+    }
+
+    /// The last status of `node`, and its age.
+    fn report(self, node: NodeId) -> Option<(NodeStatus, Duration)> {
+        if node == self.own_id() {
+            return Some((self.coordinator.status(), Duration::ZERO));
+        }
+        self.coordinator.status_of(node)
+    }
+
+    /// Whether the register's primary has recently acted in the register's epoch.
+    fn is_primary_acting(self) -> bool {
+        let register = &self.topology.register;
+        let is_acting = |(status, age): (NodeStatus, Duration)| {
+            status.is_primary && status.log_epoch == register.epoch && age < self.down_after
+        };
+        self.report(register.primary).is_some_and(is_acting) || self.is_following
+    }
+
+    /// The primary that clients should use. A primary without its members may have been replaced, so it names none.
+    /// Neither does a removed node, which receives no further registers.
+    pub fn living_primary(self) -> Option<&'a Voter> {
+        let is_cut_off = matches!(self.service, Some(Service::Refusing | Service::TimedOut))
+            || self.topology.voter(self.own_id()).is_none();
+        self.topology
+            .voter(self.topology.register.primary)
+            .filter(|_| !is_cut_off && self.is_primary_acting())
+    }
+
+    /// The state of this node.
+    pub fn state(self) -> ClusterState {
+        let id = self.own_id();
+        let (register, is_voter) = (&self.topology.register, self.topology.voter(id).is_some());
+        // A joining node is not a voter either, but it has no log.
+        let has_joined = self.was_voter || self.coordinator.status().log_epoch > 0;
+        match self.service {
+            Some(Service::Open) => ClusterState::Ok,
+            Some(Service::Paused) => ClusterState::Paused,
+            Some(Service::Refusing | Service::TimedOut) => ClusterState::NoReplicas,
+            None if register.epoch == 0 || !(is_voter || has_joined) => ClusterState::Forming,
+            None if !is_voter => ClusterState::Removed,
+            None if !self.is_primary_acting() => ClusterState::Electing,
+            None if self.is_witness() || (register.members.contains(&id) && self.is_following) => {
+                ClusterState::Ok
+            }
+            None => ClusterState::Syncing,
+        }
+    }
+
+    /// The voters, sorted by address. A node without a register lists only itself.
+    pub fn rows(self) -> Vec<NodeRow> {
+        if self.topology.register.version == 0 {
+            return vec![self.row(self.own_id(), self.own_address().clone(), self.is_witness())];
+        }
+        let row = |voter: &Voter| Some(self.row(voter.id, voter.address.parse().ok()?, voter.is_witness));
+        self.topology.voters.iter().filter_map(row).collect()
+    }
+
+    fn row(self, id: NodeId, address: Address, is_witness: bool) -> NodeRow {
+        let register = &self.topology.register;
+        let (status, silent_for) = self.report(id).unzip();
+        let state = if register.version == 0 {
+            NodeState::Forming
+        } else if id == register.primary && self.is_primary_acting() {
+            NodeState::Primary
+        } else if silent_for.is_none_or(|age| age >= self.down_after) {
+            NodeState::Down
+        } else if is_witness {
+            NodeState::Witness
+        } else if register.members.contains(&id) {
+            NodeState::Member
+        } else {
+            NodeState::Syncing
+        };
+        // On the primary, an ack is newer than the last status.
+        let acknowledged = self.coordinator.rules().acknowledged(id).lsn;
+        NodeRow {
+            id,
+            address,
+            is_witness,
+            state,
+            durable: status.unwrap_or_default().durable.max(acknowledged),
+            silent_for,
+        }
+    }
+}

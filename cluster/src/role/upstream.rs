@@ -1,0 +1,365 @@
+//! A replica's link to its primary: reconnects, the search for a cluster's primary, and the clock.
+
+use std::io;
+use std::time::Duration;
+
+use idem_protocol::{Epoch, Lsn, UnixMs};
+use idem_replica::receiver::reconnect_delay;
+use idem_replica::{Address, LinkError, LinkEvent, NodeList, Progress};
+
+use super::effect::{ControlChange, Effect, Level, Terms};
+use super::event::LinkId;
+use super::lag::Lag;
+use super::local::Local;
+
+/// A heartbeat that is less late than this does not set the clock back.
+const CLOCK_JITTER_MS: u64 = 250;
+
+/// A cluster node reconnects without a back-off, because replies may wait for it.
+const CLUSTER_RECONNECT_DELAY: Duration = Duration::from_millis(40);
+
+/// The state of a replica's link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkState {
+    /// The replica waits for its next attempt.
+    Down,
+    /// The handshake is running.
+    Connecting,
+    /// The replica is making a full copy.
+    Copying,
+    /// The replica follows the primary.
+    Up,
+}
+
+/// A replica's knowledge of its primary.
+#[derive(Debug)]
+pub struct Upstream {
+    address: Address,
+    terms: Terms,
+    /// The voters, if this node is an external replica of a cluster.
+    nodes: NodeList,
+    link: Option<LinkId>,
+    state: LinkState,
+    acknowledged: Lsn,
+    last_contact: Duration,
+    error: String,
+    has_diverged: bool,
+    /// The first failure since the link last worked. The back-off grows from this time.
+    failing_since: Option<Duration>,
+    retry_at: Duration,
+    /// The epoch of the present link, until its first heartbeat.
+    joining: Option<Epoch>,
+    /// The highest lsn that the primary is known to have.
+    primary_end: Lsn,
+    lag: Lag,
+}
+
+impl Upstream {
+    /// The primary's address.
+    pub fn address(&self) -> &Address {
+        &self.address
+    }
+
+    /// The state of the link.
+    pub fn state(&self) -> LinkState {
+        self.state
+    }
+
+    /// The time since the link was last up, or since the node got this primary.
+    pub fn silent_for(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.last_contact)
+    }
+
+    /// The reason why the last link ended. Empty while the link is up.
+    pub fn error(&self) -> &str {
+        &self.error
+    }
+
+    /// Whether the primary cannot continue the local log. Sentinel must not promote such a node.
+    pub fn has_diverged(&self) -> bool {
+        self.has_diverged
+    }
+
+    /// The age of the replica's data. `time` is the server's clock, and `log_time` the time of the last record.
+    pub fn lag(&self, time: UnixMs, log_time: UnixMs) -> Duration {
+        self.lag.at(time, log_time)
+    }
+
+    /// The voters of the followed cluster, if `address` belongs to it. REPLICAOF keeps them, because that node may be dead.
+    pub fn nodes_with(&self, address: &Address) -> NodeList {
+        if self.address == *address || self.nodes.contains(address) {
+            self.nodes.clone()
+        } else {
+            NodeList::default()
+        }
+    }
+
+    pub(super) fn new(address: Address, nodes: NodeList, terms: Terms, now: Duration) -> Upstream {
+        Upstream {
+            address,
+            terms,
+            nodes,
+            link: None,
+            state: LinkState::Down,
+            acknowledged: Lsn::ZERO,
+            last_contact: now,
+            error: String::new(),
+            has_diverged: false,
+            failing_since: None,
+            retry_at: now,
+            joining: None,
+            primary_end: Lsn::ZERO,
+            lag: Lag::default(),
+        }
+    }
+
+    pub(super) fn owns(&self, link: LinkId) -> bool {
+        self.link == Some(link)
+    }
+
+    /// Whether the local log has everything that the primary had when the link began.
+    pub(super) fn has_caught_up(&self, local: &Local) -> bool {
+        self.state == LinkState::Up && local.inputs.log.synced >= self.primary_end
+    }
+
+    /// Changes the terms of the next link.
+    pub(super) fn set_terms(&mut self, terms: Terms) {
+        self.terms = terms;
+    }
+
+    /// Ends the back-off, because the operator may have removed the cause of the failures.
+    pub(super) fn retry_now(&mut self) {
+        (self.retry_at, self.failing_since) = (Duration::ZERO, None);
+    }
+
+    fn is_cluster_node(&self) -> bool {
+        matches!(self.terms, Terms::ClusterNode { .. })
+    }
+
+    /// Opens a link when one is due, and acknowledges the synced records.
+    pub(super) fn tick(&mut self, local: &mut Local) {
+        let inputs = local.inputs;
+        // The hello names one end, so the whole log must be synced first.
+        let is_synced = inputs.log.synced == inputs.log.appended;
+        // After this time, a cluster has replaced a silent primary. An earlier search could return to it. A replica with
+        // waiting records does not read, so it cannot tell.
+        let has_lost_cluster = !self.nodes.is_empty()
+            && self.state == LinkState::Up
+            && inputs.inbox_bytes == 0
+            && self.silent_for(inputs.now) >= 2 * inputs.timeouts.failover;
+        match self.link {
+            Some(_) if is_synced && has_lost_cluster => {
+                self.time_out("the cluster's primary has stopped its heartbeats", local);
+            }
+            Some(link) if inputs.log.synced > self.acknowledged => {
+                self.acknowledged = inputs.log.synced;
+                let position = Progress {
+                    lsn: self.acknowledged,
+                    read_index: 0,
+                };
+                local.emit(Effect::Advance(link, position));
+            }
+            None if is_synced && inputs.now >= self.retry_at => {
+                let link = local.new_link();
+                (self.link, self.state, self.acknowledged) =
+                    (Some(link), LinkState::Connecting, inputs.log.synced);
+                local.emit(Effect::Connect {
+                    link,
+                    address: self.address.clone(),
+                    terms: self.terms,
+                });
+            }
+            _ => {}
+        }
+    }
+
+    /// Takes a report of the present link. Returns true if it proves that the primary is working.
+    pub(super) fn receive(&mut self, link: LinkId, event: LinkEvent, local: &mut Local) -> bool {
+        let (address, appended) = (&self.address, local.inputs.log.appended);
+        match event {
+            LinkEvent::Following { epoch, end, nodes } => {
+                local.log(
+                    Level::Info,
+                    format!("following the primary {address} from lsn {appended}; it is in epoch {epoch} at lsn {end}"),
+                );
+                (self.state, self.joining, self.has_diverged) = (LinkState::Up, Some(epoch), false);
+                (self.primary_end, self.last_contact) = (end, local.inputs.now);
+                self.error.clear();
+                self.learn_nodes(&nodes, local);
+            }
+            LinkEvent::Heartbeat(time) => return self.heartbeat(time, local),
+            LinkEvent::Copying(reason) => {
+                if appended == Lsn::ZERO {
+                    local.log(Level::Info, format!("copying the primary {address}"));
+                } else {
+                    local.log(
+                        Level::Warn,
+                        format!("beginning a full resync from the primary {address}: {reason}"),
+                    );
+                }
+                (self.state, self.has_diverged) = (LinkState::Copying, true);
+            }
+            // The link must not commit the copy itself. It could do so after a promotion, and the next start would then
+            // replace acknowledged writes.
+            LinkEvent::Copied => local.emit(Effect::CommitCopy(link)),
+            LinkEvent::Ended(LinkError::Diverged(lsn)) => {
+                local.log(
+                    Level::Warn,
+                    format!(
+                        "the primary {address} lacks the unacknowledged records from lsn {lsn} to {appended}; \
+                         restarting to truncate them"
+                    ),
+                );
+                self.restart(Some(lsn), local);
+            }
+            LinkEvent::Ended(error) => self.fail(&error, local),
+            LinkEvent::Joined { .. } | LinkEvent::Acknowledged(_) => {
+                unreachable!("only a link to a replica reports this")
+            }
+        }
+        false
+    }
+
+    pub(super) fn restart(&mut self, truncate_at: Option<Lsn>, local: &mut Local) {
+        self.close(local);
+        local.is_closing = true;
+        local.emit(Effect::Restart { truncate_at });
+    }
+
+    /// Returns false for the first heartbeat of a link, because a stalled primary sends that one too.
+    fn heartbeat(&mut self, time: UnixMs, local: &mut Local) -> bool {
+        let (inputs, joining) = (local.inputs, self.joining.take());
+        let is_applied = inputs.inbox_bytes == 0 && inputs.log.appended >= self.primary_end;
+        self.lag
+            .heartbeat(time, is_applied.then_some(inputs.log.appended));
+        self.last_contact = inputs.now;
+
+        let (time, own) = (time.max(inputs.log_time).get(), inputs.time.get());
+        let mut clock_offset_ms = inputs.clock_lead_ms;
+        if time > own || own - time > CLOCK_JITTER_MS {
+            // Only the first heartbeat of a link is fresh; later ones may have waited behind a backlog. They set the
+            // clock back by one millisecond each, which is enough to cancel drift.
+            let new = if joining.is_some() {
+                time
+            } else {
+                time.max(own.saturating_sub(1))
+            };
+            clock_offset_ms = clock_offset_ms.saturating_add(new.cast_signed() - own.cast_signed());
+            local.emit(Effect::SetClock(UnixMs::new(new)));
+        }
+        let may_resync = self.terms == Terms::Replica { may_resync: true };
+        if may_resync || joining.is_some_and(|epoch| epoch != local.newest_epoch) {
+            let epoch = joining.unwrap_or_default();
+            local.emit(Effect::TryStore(ControlChange::Following {
+                epoch,
+                clock_offset_ms,
+            }));
+        }
+        // A link that fails right after each handshake must not reset the back-off.
+        if joining.is_none() {
+            self.failing_since = None;
+        }
+        joining.is_none()
+    }
+
+    /// Takes the result of storing [`ControlChange::Following`].
+    pub(super) fn stored(&mut self, result: Result<(), String>, local: &mut Local) {
+        match (result, &mut self.terms) {
+            (Ok(()), Terms::Replica { may_resync }) => *may_resync = false,
+            (Ok(()), Terms::ClusterNode { .. }) => {}
+            (Err(error), _) => self.fail(
+                &LinkError::Disk(format!("cannot update the control file: {error}")),
+                local,
+            ),
+        }
+    }
+
+    /// Stores the voters of the cluster that this external replica follows.
+    fn learn_nodes(&mut self, nodes: &NodeList, local: &mut Local) {
+        if !self.is_cluster_node() && self.nodes != *nodes {
+            self.nodes.clone_from(nodes);
+            local.emit(Effect::TryStore(ControlChange::PrimaryAddress(
+                nodes.join(&self.address),
+            )));
+        }
+    }
+
+    pub(super) fn close(&mut self, local: &mut Local) {
+        if let Some(link) = self.link.take() {
+            local.emit(Effect::Close(link));
+        }
+        self.state = LinkState::Down;
+    }
+
+    pub(super) fn time_out(&mut self, reason: &'static str, local: &mut Local) {
+        self.fail(&io::Error::other(reason).into(), local);
+    }
+
+    /// Closes the link, and chooses the time and the address of the next attempt.
+    fn fail(&mut self, error: &LinkError, local: &mut Local) {
+        if let LinkError::Redirected { nodes, .. } = error
+            && !nodes.is_empty()
+        {
+            self.learn_nodes(nodes, local);
+        }
+        let now = local.inputs.now;
+        let is_searching = !self.nodes.is_empty() && self.failing_since.is_some();
+        let is_cluster_node = self.is_cluster_node();
+        let mut down_for = || local.since(*self.failing_since.get_or_insert(now));
+        self.retry_at = now
+            + match self.state {
+                // A failed copy is expensive to repeat, so it keeps the back-off.
+                LinkState::Copying => reconnect_delay(down_for()),
+                _ if is_cluster_node => CLUSTER_RECONNECT_DELAY,
+                _ => self.nodes.retry_delay(down_for()),
+            };
+        self.close(local);
+        let next = self.nodes.next_after(&self.address, error);
+        let failed = std::mem::replace(&mut self.address, next);
+        let needs_operator = matches!(error, LinkError::OtherCluster { .. } | LinkError::UnknownEpoch(_));
+        self.has_diverged |= needs_operator;
+        let text = error.to_string().replace(char::is_control, " ");
+        // The steps of a search must neither flood the log nor hide the cause in INFO.
+        let is_search_step = is_searching
+            && match error {
+                // A failure of TLS needs an operator.
+                LinkError::Network(error) => error.kind() != io::ErrorKind::InvalidData,
+                other => matches!(other, LinkError::Redirected { .. }),
+            };
+        if text == self.error || (is_search_step && !self.error.is_empty()) {
+            return;
+        }
+        if needs_operator {
+            local.log(Level::Error, format!("refusing the primary {failed}: {text}"));
+        } else {
+            local.log(
+                Level::Warn,
+                format!("the link to the primary {failed} is down: {text}; retrying"),
+            );
+        }
+        self.error = text;
+    }
+
+    /// Closes the link for a promotion, and logs how much the node may lack.
+    pub(super) fn abandon(&mut self, local: &mut Local) {
+        let (address, end) = (&self.address, local.inputs.log.appended);
+        let loss = if self.primary_end == Lsn::ZERO {
+            format!(
+                "this process has never followed the old primary {address}, which may be any amount ahead"
+            )
+        } else {
+            format!(
+                "the old primary {address} was known to be {} bytes ahead, {} ms ago",
+                self.primary_end
+                    .max(end.plus(local.inputs.inbox_bytes))
+                    .bytes_since(end),
+                local.since(self.last_contact).as_millis()
+            )
+        };
+        local.log(
+            Level::Warn,
+            format!("promoting this replica at lsn {end}; {loss}"),
+        );
+        self.close(local);
+    }
+}
