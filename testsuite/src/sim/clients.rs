@@ -91,14 +91,14 @@ impl Answer {
     }
 }
 
-/// A primary's reply, and the position and round that it waits for.
+/// A primary's reply, and the lsn and read index that it waits for.
 #[derive(Debug)]
 pub(super) struct Reply {
     pub(super) request: Request,
     pub(super) answer: Answer,
     pub(super) epoch: u64,
     pub(super) depends_on: Lsn,
-    pub(super) round: u64,
+    pub(super) read_index: u64,
 }
 
 #[derive(Default)]

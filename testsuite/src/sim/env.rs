@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 use std::fmt;
 use std::time::Duration;
 
-use idem_cluster::register::{Register, Voter};
+use idem_cluster::register::Topology;
 use idem_protocol::UnixMs;
 
 use super::mix::Mix;
@@ -43,21 +43,14 @@ pub(super) enum Actor {
     Faults,
 }
 
-/// A committed state of Raft. Voter `n` runs on machine `n`.
-#[derive(Clone, Debug)]
-pub(super) struct View {
-    pub(super) register: Register,
-    pub(super) voters: Vec<Voter>,
-}
-
 pub(super) struct Env<'a> {
     pub(super) now: u64,
     pub(super) rng: Rng,
     pub(super) mix: Mix,
     pub(super) without: Option<Rule>,
     pub(super) network: Network,
-    /// All committed views, oldest first.
-    pub(super) views: Vec<View>,
+    /// All committed states of Raft, oldest first. Voter `n` runs on machine `n`.
+    pub(super) views: Vec<Topology>,
     pub(super) coverage: &'a mut Coverage,
     trace: Option<&'a mut dyn FnMut(&str)>,
     agenda: BinaryHeap<Reverse<(u64, Actor)>>,
@@ -98,7 +91,7 @@ impl<'a> Env<'a> {
     }
 
     /// The true state. Nodes know only the views that have reached them.
-    pub(super) fn view(&self) -> &View {
+    pub(super) fn view(&self) -> &Topology {
         self.views.last().expect("the world begins with a view")
     }
 

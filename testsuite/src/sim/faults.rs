@@ -1,12 +1,9 @@
 //! The faults. They overlap freely, with one exception: the cluster loses only one disk at a time.
 
 use super::env::{Actor, Env};
-use super::machine::{Machine, name};
-use super::mix::MACHINES;
+use super::machine::Machine;
+use super::mix::{HEALED_AT, MACHINES, name};
 use super::network::{Packet, Plane};
-
-/// All random faults end by this time.
-pub(super) const HEALED_AT: u64 = 15_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -247,7 +244,7 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
         Fault::Switchover => {
             for process in machines.iter_mut().filter_map(|machine| machine.process.as_mut()) {
                 // A replica refuses, and so does a primary without a target.
-                let _ = process.coordinator.begin_switchover(None);
+                process.wants_switchover = true;
             }
         }
     }

@@ -10,11 +10,6 @@ use super::node::log::{DiskResult, empty_disk};
 use super::node::{Process, Restart, TICK_MS};
 use super::rule::Rule;
 
-/// The name of a node in the trace: its machine as a letter, and the number of disks that the machine has lost.
-pub(super) fn name(node: NodeId) -> String {
-    format!("{}{}", char::from(b'a' + node.0[1]), node.0[2])
-}
-
 pub(super) struct Machine {
     index: usize,
     pub(super) id: NodeId,
@@ -26,7 +21,7 @@ pub(super) struct Machine {
     pub(super) paused_until: u64,
     pub(super) stalled_until: u64,
     tick_at: u64,
-    /// The shard restarts inside a running process.
+    /// The server restarts inside a running process.
     is_restarting: bool,
     can_truncate: bool,
     /// The synced records of the last process.
@@ -119,7 +114,7 @@ impl Machine {
         match process.restart.take().expect("the caller has checked it") {
             Restart::Install(copy) => self.disk = copy,
             Restart::Truncate(_) if env.lacks(Rule::KeepLog) => {
-                self.disk = empty_disk(env, self.id, process.coordinator.rules().epoch());
+                self.disk = empty_disk(env, self.id, process.overview().topology().register.epoch);
             }
             Restart::Truncate(_) if env.rng.chance(env.mix.noise.copy_percent) => self.can_truncate = false,
             Restart::Truncate(lsn) => {

@@ -1,9 +1,27 @@
 //! The character of one run, drawn from its seed.
 
+use idem_protocol::NodeId;
+use idem_replica::Address;
+
 use crate::rng::Rng;
 
 /// The machines of a cluster.
 pub(super) const MACHINES: usize = 3;
+
+/// All random faults end by this time.
+pub(super) const HEALED_AT: u64 = 15_000;
+
+/// The name of a node in the trace: its machine as a letter, and the number of disks that the machine has lost.
+pub(super) fn name(node: NodeId) -> String {
+    format!("{}{}", char::from(b'a' + node.0[1]), node.0[2])
+}
+
+pub(super) fn address(machine: usize) -> Address {
+    Address {
+        host: format!("machine-{machine}"),
+        port: 6379,
+    }
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Mix {

@@ -13,15 +13,16 @@
 //!
 //! # Real code
 //!
-//! The engine's `Node`; the log's batch, writer, reader, control file, recovery and rewind on a simulated disk; the
-//! replication codec, `Feeder`, `Follower` and `Coordinator`; `Register::compare_and_set`; the server's `Clock`.
+//! The server's decisions: `RoleMachine` with the failover rules, and `Register::compare_and_set`. The engine's `Node`
+//! and the server's `Clock`. The log's batch, writer, reader, control file, recovery and rewind on a simulated disk.
+//! The replication codec, `Feeder`, `Follower` and `Inbox`.
 //!
 //! # Not simulated
 //!
 //! * openraft. The register is a linearizable model that needs a majority.
-//! * The server's glue: `server/src/replication`, its link threads and its connections. `node` imitates it, and must
-//!   follow its changes.
+//! * Threads, sockets and RESP connections. `node` performs the effects of the state machine without them.
 //! * Snapshots, retention, full disks and corruption. A whole copy starts at lsn 0 and is installed atomically.
+//! * Single servers and REPLICAOF. Every simulated node belongs to a cluster.
 //!
 //! The process tests and the tests of `idem-wal` cover these parts.
 

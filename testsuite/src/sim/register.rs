@@ -3,12 +3,12 @@
 //! A proposal reaches the leader directly or through the third node. It can be lost, delayed and repeated, and it
 //! outlives its sender.
 
-use idem_cluster::register::Register;
+use idem_cluster::register::{Register, Topology};
 use idem_protocol::NodeId;
 
-use super::env::{Actor, Env, View};
-use super::machine::{Machine, name};
-use super::mix::MACHINES;
+use super::env::{Actor, Env};
+use super::machine::Machine;
+use super::mix::{MACHINES, name};
 use super::network::Packet;
 use super::rule::Rule;
 
@@ -119,7 +119,7 @@ fn has_majority(env: &mut Env<'_>, machines: &[Machine], leader: usize) -> bool 
     votes(leader) && (0..MACHINES).filter(|index| votes(*index)).count() > MACHINES / 2
 }
 
-fn commit(env: &mut Env<'_>, view: View) {
+fn commit(env: &mut Env<'_>, view: Topology) {
     let names = |nodes: &mut dyn Iterator<Item = NodeId>| nodes.map(name).collect::<Vec<_>>().join(" ");
     let Register {
         version,

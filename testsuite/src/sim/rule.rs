@@ -38,7 +38,7 @@ pub enum Rule {
     NewId,
     /// A member keeps its log until the replacement is complete.
     KeepLog,
-    /// A reply without a record waits for a heartbeat round.
+    /// A reply without a record waits for a read index.
     ConfirmReads,
     /// The register also compares the version of a failover.
     CompareFailovers,

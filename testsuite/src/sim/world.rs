@@ -1,13 +1,14 @@
 //! The event loop and the phases of a run.
 
-use idem_cluster::register::{Register, Voter};
+use idem_cluster::register::{Register, Topology, Voter};
+use idem_protocol::ClusterId;
 
 use super::clients::Clients;
-use super::env::{Actor, Env, View};
-use super::faults::{Faults, HEALED_AT, inject_lasting};
+use super::env::{Actor, Env};
+use super::faults::{Faults, inject_lasting};
 use super::invariants::{Checker, Violation, liveness, named, state_equals_replay};
-use super::machine::{Machine, name};
-use super::mix::{MACHINES, Noise};
+use super::machine::Machine;
+use super::mix::{HEALED_AT, MACHINES, Noise, address, name};
 use super::register::Raft;
 
 pub(super) struct World<'a> {
@@ -27,11 +28,12 @@ impl<'a> World<'a> {
         let machines: Vec<Machine> = (0..MACHINES).map(|index| Machine::new(&mut env, index)).collect();
         let voter = |index: usize| Voter {
             id: machines[index].id,
-            address: format!("machine-{index}:6379"),
+            address: address(index).to_string(),
             is_witness: index >= env.mix.data_nodes(),
         };
         let voters: Vec<Voter> = (0..MACHINES).map(voter).collect();
-        env.views.push(View {
+        env.views.push(Topology {
+            cluster: ClusterId::default(),
             register: Register::first(machines[0].id, &voters),
             voters,
         });

@@ -5,7 +5,8 @@
 
 use idem_cluster::register::Register;
 
-use crate::sim::machine::{Machine, name};
+use crate::sim::machine::Machine;
+use crate::sim::mix::name;
 
 pub(super) fn check(revealed: &[u8], register: &Register, machines: &[Machine]) -> Result<(), String> {
     let (end, lacks) = (revealed.len(), |machine: &Machine| {

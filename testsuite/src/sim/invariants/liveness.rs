@@ -2,8 +2,9 @@
 //!
 //! A cluster that never replies satisfies all other checks.
 
+use idem_cluster::Topology;
+
 use super::Violation;
-use crate::sim::env::View;
 use crate::sim::faults::Fault;
 use crate::sim::machine::Machine;
 
@@ -27,7 +28,7 @@ pub(in crate::sim) fn outage_limit_ms(fault: Fault) -> u64 {
 }
 
 /// Whether all machines vote and know the register, and exactly the data nodes are members in the current epoch.
-pub(in crate::sim) fn is_complete(view: &View, machines: &[Machine]) -> bool {
+pub(in crate::sim) fn is_complete(view: &Topology, machines: &[Machine]) -> bool {
     let register = &view.register;
     let data_nodes = view.voters.iter().filter(|voter| !voter.is_witness);
     register.members == data_nodes.map(|voter| voter.id).collect()
@@ -37,22 +38,22 @@ pub(in crate::sim) fn is_complete(view: &View, machines: &[Machine]) -> bool {
             };
             let is_current = (machine.primary().is_some() || process.followed_epoch().is_some())
                 && process.engine.epoch().number == register.epoch
-                && !process.coordinator.has_unproven_tail();
+                && !process.overview().has_unproven_tail();
             machine.id == voter.id
-                && process.coordinator.rules().register() == register
+                && process.overview().topology().register == *register
                 && (voter.is_witness || is_current)
         })
 }
 
 /// Rule 7 leaves one state to the operator: a member has an unproven tail, and the only other member has lost its disk.
-pub(in crate::sim) fn needs_restore(view: &View, machines: &[Machine]) -> bool {
+pub(in crate::sim) fn needs_restore(view: &Topology, machines: &[Machine]) -> bool {
     let members = &view.register.members;
     let survivors: Vec<&Machine> = machines
         .iter()
         .filter(|machine| members.contains(&machine.id))
         .collect();
     members.len() > 1
-        && matches!(survivors[..], [Machine { process: Some(process), .. }] if process.coordinator.has_unproven_tail())
+        && matches!(survivors[..], [Machine { process: Some(process), .. }] if process.overview().has_unproven_tail())
 }
 
 pub(in crate::sim) fn require(holds: bool, detail: &str) -> Result<(), Violation> {

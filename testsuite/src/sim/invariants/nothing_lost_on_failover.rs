@@ -3,7 +3,8 @@
 //! `acked_is_durable` trusts the register. This check also covers a primary that is not a member, or no longer one.
 
 use super::revealed::Revealed;
-use crate::sim::machine::{Machine, name};
+use crate::sim::machine::Machine;
+use crate::sim::mix::name;
 
 pub(super) fn in_primaries(revealed: &Revealed, machines: &[Machine]) -> Result<(), String> {
     for machine in machines {

@@ -2,7 +2,8 @@
 //!
 //! `acked_is_durable` covers only members and revealed records. A wrong tail elsewhere would be acknowledged later.
 
-use crate::sim::machine::{Machine, name};
+use crate::sim::machine::Machine;
+use crate::sim::mix::name;
 
 pub(super) fn check(machines: &[Machine]) -> Result<(), String> {
     for primary in machines.iter().filter_map(Machine::primary) {

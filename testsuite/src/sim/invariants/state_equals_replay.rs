@@ -5,7 +5,8 @@
 use idem_engine::Node;
 use idem_engine::digest::digest;
 
-use crate::sim::machine::{Machine, name};
+use crate::sim::machine::Machine;
+use crate::sim::mix::name;
 use crate::sim::node::log::Replay;
 
 pub(in crate::sim) fn check(machine: &mut Machine) -> Result<(), String> {

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use idem_cluster::role::ControlChange;
 use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
 use idem_protocol::control::Control;
 use idem_protocol::wal::{RawRecord, Record, scan};
@@ -65,8 +66,8 @@ impl SimLog {
         Ok(self.opened.writer.shut_down()?)
     }
 
-    pub(super) fn store(&self, change: impl FnOnce(&mut Control)) -> DiskResult {
-        Ok(self.opened.control.try_update(change)?)
+    pub(super) fn store(&self, change: &ControlChange) -> DiskResult {
+        Ok(self.opened.control.try_update(|control| change.apply(control))?)
     }
 }
 

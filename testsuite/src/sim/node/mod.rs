@@ -1,16 +1,20 @@
-//! One server process. It connects the real parts as `server/src/replication` does, and makes no decision of its own.
+//! One server process: the real engine, log and role state machine, with simulated threads and connections.
+//!
+//! This module makes no decision. It turns packets and disk progress into events, and [`effects`] performs the results.
 
-mod drive;
+mod commands;
+mod effects;
 pub(super) mod log;
-mod primary;
-mod replica;
+mod receiver;
+mod sender;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-use idem_cluster::failover::{Coordinator, Rules, TICK_EVERY, Timeouts};
-use idem_cluster::register::Register;
+use idem_cluster::failover::{TICK_EVERY, Timeouts};
+use idem_cluster::register::{NodeStatus, Register};
+use idem_cluster::role::{Change, ClusterSettings, Event, LinkId, Overview, RoleMachine};
 use idem_engine::Node;
 use idem_protocol::control::PENDING_UNPROVEN;
 use idem_protocol::repl::{Hello, LinkKind};
@@ -20,12 +24,18 @@ use idem_server::os::clock::Clock;
 use idem_wal::storage::sim::SimDisk;
 
 use self::log::{DiskResult, SimLog};
+use self::receiver::Receiver;
+use self::sender::Sender;
 use super::clients::{Reply, Request};
-use super::env::Env;
-use super::machine::name;
+use super::env::{Actor, Env};
+use super::mix::{MACHINES, address, name};
+use super::network::Packet;
 use super::rule::Rule;
 
 pub(super) const TICK_MS: u64 = TICK_EVERY.subsec_millis() as u64;
+
+/// The interval of status reports, expiry and seals.
+const TIMER_MS: u64 = 100;
 
 /// The server's defaults.
 const TIMEOUTS: Timeouts = Timeouts {
@@ -42,28 +52,27 @@ pub(super) enum Restart {
 pub(super) struct Process {
     pub(super) engine: Node,
     pub(super) log: SimLog,
-    pub(super) coordinator: Coordinator,
     pub(super) view: usize,
     pub(super) requests: VecDeque<Request>,
+    /// An operator has sent FAILOVER.
+    pub(super) wants_switchover: bool,
     /// The outputs of a step.
     pub(super) released: VecDeque<Reply>,
     pub(super) proposal: Option<Register>,
     pub(super) restart: Option<Restart>,
+    role: RoleMachine,
     machine: usize,
     id: NodeId,
     cluster: ClusterId,
     clock: Clock,
-    started: Duration,
-    can_truncate: bool,
-    is_unproven_stored: bool,
-    stored_offset_ms: i64,
-    is_stuck: bool,
+    status: NodeStatus,
+    /// The requests wait for the end of a switchover.
+    is_paused: bool,
     waiting: Vec<Reply>,
-    senders: Vec<primary::Sender>,
-    upstream: Option<replica::Upstream>,
+    senders: BTreeMap<LinkId, Sender>,
+    receiver: Option<Receiver>,
     /// A received copy, and the time at which it is synced.
     finished_copy: Option<(u64, SimDisk)>,
-    connect_at: u64,
     timer_at: u64,
     /// The end of the running write or sync.
     disk_at: Option<u64>,
@@ -78,60 +87,177 @@ impl Process {
         can_truncate: bool,
     ) -> DiskResult<Process> {
         let (log, engine) = SimLog::open(env, disk)?;
-        let control = log.opened.control.read();
+        let mut control = log.opened.control.read();
         // The node also ignores the epoch of its log. That would mask the fault, because a primary syncs its EpochStart
         // before it sends it.
-        let epoch = if env.lacks(Rule::StoreEpoch) {
-            0
-        } else {
-            control.newest_epoch.number
-        };
-        let mut rules = Rules::new(control.node, epoch);
-        env.without
-            .and_then(Rule::fault)
-            .inspect(|fault| rules.inject(*fault));
+        if env.lacks(Rule::StoreEpoch) {
+            control.newest_epoch.number = 0;
+        }
         let is_unproven = control.pending_change == PENDING_UNPROVEN;
         env.coverage.unproven_starts += u64::from(is_unproven);
+        let settings = ClusterSettings {
+            address: address(machine),
+            is_witness: machine >= env.mix.data_nodes(),
+            can_truncate,
+            fault: env.without.and_then(Rule::fault),
+        };
         let (wall, boot) = (env.wall_time(machine), env.boot_time());
-        let corrected = UnixMs::new(wall.get().saturating_add_signed(control.clock_offset_ms));
-        let mut clock = Clock::start(corrected, engine.log_time(), boot);
-        clock.observe_wall(wall, boot);
         let mut process = Process {
+            clock: Clock::resume(wall, control.clock_offset_ms, engine.log_time(), boot),
             engine,
             log,
-            coordinator: Coordinator::new(rules, TIMEOUTS, is_unproven),
             view,
             requests: VecDeque::new(),
+            wants_switchover: false,
             released: VecDeque::new(),
             proposal: None,
             restart: None,
+            role: RoleMachine::new(&control, Some(settings), boot)?,
             machine,
             id: control.node,
             cluster: control.cluster,
-            clock,
-            started: boot,
-            can_truncate,
-            is_unproven_stored: is_unproven,
-            stored_offset_ms: control.clock_offset_ms,
-            is_stuck: false,
+            status: NodeStatus::default(),
+            is_paused: false,
             waiting: Vec::new(),
-            senders: Vec::new(),
-            upstream: None,
+            senders: BTreeMap::new(),
+            receiver: None,
             finished_copy: None,
-            connect_at: 0,
             timer_at: 0,
             disk_at: None,
         };
+        let (epoch, end) = (control.newest_epoch.number, process.engine.appended());
         process.note(
             env,
-            format_args!(
-                "starts in epoch {epoch} at lsn {}, unproven: {is_unproven}",
-                process.engine.appended()
-            ),
+            format_args!("starts in epoch {epoch} at lsn {end}, unproven: {is_unproven}"),
         );
         process.learn(env, view)?;
         process.work(env)?;
         Ok(process)
+    }
+
+    /// Handles the due events. After a pause they are many, and their order is random.
+    pub(super) fn step(&mut self, env: &mut Env<'_>, has_disk: bool) -> DiskResult {
+        if std::mem::take(&mut self.wants_switchover) {
+            let change = Change::Switchover(None);
+            self.drive(env, Event::Change { client: 0, change })?;
+            self.work(env)?;
+        }
+        if env.rng.chance(50) {
+            self.run_requests(env);
+        }
+        let first = env.rng.index(2 * MACHINES);
+        while let Some((from, packet)) = env.network.receive(self.machine, env.now, first) {
+            self.receive(env, from, packet)?;
+            if self.restart.is_some() {
+                return Ok(());
+            }
+            self.work(env)?;
+        }
+        self.run_requests(env);
+        if has_disk && self.disk_at.take_if(|at| *at <= env.now).is_some() {
+            self.finish_disk_work(env)?;
+        }
+        self.work(env)?;
+        if env.now >= self.timer_at {
+            self.timer(env)?;
+        }
+        let log = &self.log.opened;
+        if self.disk_at.is_none() && (log.writer.is_dirty() || !log.batch.is_empty()) {
+            let longest = if log.writer.is_dirty() {
+                env.mix.sync_ms[self.machine]
+            } else {
+                1
+            };
+            self.disk_at = Some(env.wake_in(Actor::Machine(self.machine), 1, longest));
+        }
+        self.report_copy(env)
+    }
+
+    fn receive(&mut self, env: &mut Env<'_>, from: usize, packet: Packet) -> DiskResult {
+        let upstream = self.upstream_link().map(|(_, connection)| connection);
+        match packet {
+            Packet::View(view) | Packet::Status { view, .. } if view > self.view => {
+                self.learn(env, view)?;
+                self.receive(env, from, packet)
+            }
+            Packet::Status { node, status, .. } if env.views[self.view].voters[from].id == node => {
+                self.drive(env, Event::Status(node, status))
+            }
+            Packet::View(_) | Packet::Status { .. } => Ok(()),
+            Packet::Open(connection, hello) => self.accept(env, from, connection, &hello),
+            Packet::Bytes(connection, bytes) if upstream == Some(connection) => {
+                self.receive_stream(env, &bytes)
+            }
+            Packet::Bytes(connection, bytes) => self.receive_ack(env, from, connection, &bytes),
+            Packet::Close(connection) if upstream == Some(connection) => self.end_receiver(env, "closed"),
+            Packet::Close(connection) => self.end_senders(env, "closed", |sender| sender.uses(connection)),
+        }
+    }
+
+    fn learn(&mut self, env: &mut Env<'_>, view: usize) -> DiskResult {
+        self.view = view;
+        self.drive(env, Event::Topology(env.views[view].clone()))
+    }
+
+    /// Runs after every event: the tick of the core loop, and then the link threads and the connections.
+    fn work(&mut self, env: &mut Env<'_>) -> DiskResult {
+        self.apply_inbox()?;
+        self.drive(env, Event::Tick)?;
+        self.run_senders(env)?;
+        self.run_receiver(env)?;
+        self.release_replies(env);
+        Ok(())
+    }
+
+    /// A write and its sync are separate events, so a primary sends records that it can still lose.
+    fn finish_disk_work(&mut self, env: &Env<'_>) -> DiskResult {
+        if self.log.opened.writer.is_dirty() {
+            self.log.opened.writer.sync()?;
+        } else {
+            self.log.write()?;
+        }
+        let writer = &self.log.opened.writer;
+        self.engine
+            .progress(writer.written(), writer.synced(), self.time(env));
+        Ok(())
+    }
+
+    fn timer(&mut self, env: &mut Env<'_>) -> DiskResult {
+        self.timer_at = env.now + TIMER_MS;
+        let (node, view, status) = (self.id, self.view, self.status);
+        for to in (0..MACHINES).filter(|to| *to != self.machine) {
+            if !env.rng.chance(env.mix.noise.lost_status_percent) {
+                env.send(self.machine, to, Packet::Status { node, view, status });
+            }
+        }
+        if !self.role.is_paused() {
+            self.engine.set_has_replicas(self.role.has_incoming_links());
+            self.engine.tick(self.time(env), &mut self.log);
+        }
+        let now = env.boot_time();
+        self.end_senders(env, "timed out", |sender| sender.has_timed_out(now))?;
+        let log = &mut self.log.opened;
+        if !log.writer.is_dirty() && env.rng.chance(30) && log.batch.take_seal().is_some() {
+            log.writer.seal()?;
+        }
+        Ok(())
+    }
+
+    /// Closes every connection, as the kernel does when a process ends.
+    pub(super) fn close_links(&mut self, env: &mut Env<'_>) {
+        let links: Vec<LinkId> = self.senders.keys().copied().collect();
+        for link in links
+            .into_iter()
+            .chain(self.receiver.as_ref().map(Receiver::link))
+        {
+            self.close(env, link);
+        }
+    }
+
+    pub(super) fn overview(&self) -> Overview<'_> {
+        self.role
+            .cluster()
+            .expect("every simulated node belongs to a cluster")
     }
 
     pub(super) fn note(&self, env: &mut Env<'_>, text: fmt::Arguments<'_>) {
@@ -143,11 +269,7 @@ impl Process {
     }
 
     fn hello(&self) -> Hello {
-        history::hello(
-            self.id,
-            LinkKind::Replica,
-            String::new(),
-            Some((self.cluster, &self.log.opened.batch)),
-        )
+        let log = Some((self.cluster, &self.log.opened.batch));
+        history::hello(self.id, LinkKind::Replica, String::new(), log)
     }
 }

@@ -1,0 +1,63 @@
+//! The connections of a process. Each request has its own, so a reply never waits for another reply.
+
+use idem_cluster::role::{Access, Admission};
+use idem_engine::{NoHost, Request, Session};
+use idem_protocol::resp::Args;
+
+use super::Process;
+use crate::sim::clients::{Answer, Reply};
+use crate::sim::env::Env;
+use crate::sim::rule::Rule;
+
+impl Process {
+    /// A refused request is dropped, because its error reveals nothing. So is one on a replica, which may read old data.
+    pub(super) fn run_requests(&mut self, env: &mut Env<'_>) {
+        while let Some(request) = self.requests.front().filter(|_| !self.is_paused) {
+            let (line, appended, mut out) = (request.command.line(), self.engine.appended(), Vec::new());
+            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+            let resolved =
+                Request::resolve(Args::from(&words[..]), self.time(env)).expect("the command is valid");
+            let access = if resolved.may_write() {
+                Access::Write
+            } else {
+                Access::Read
+            };
+            match self.role.admit(access, appended) {
+                Admission::Run if !self.engine.is_replica() => {}
+                Admission::Run | Admission::Refuse(_) => return self.requests.clear(),
+                Admission::Pause => {
+                    self.is_paused = true;
+                    return;
+                }
+            }
+            let session = &mut Session::default();
+            let Ok(depends_on) = self
+                .engine
+                .execute(session, resolved, &mut self.log, &mut NoHost, &mut out)
+            else {
+                return;
+            };
+            let read_index = self.role.require_read_index(depends_on, appended);
+            let epoch = self.engine.epoch().number;
+            env.coverage.deposed_requests += u64::from(epoch < env.view().register.epoch);
+            self.waiting.push(Reply {
+                answer: Answer::parse(&request.command, &out)
+                    .expect("an open primary replies without an error"),
+                request: self.requests.pop_front().expect("the loop has checked it"),
+                epoch,
+                depends_on,
+                read_index: read_index.filter(|_| !env.lacks(Rule::ConfirmReads)).unwrap_or(0),
+            });
+        }
+    }
+
+    /// Like a real connection, this ignores the role. A reply that a former primary has not dropped leaves here.
+    pub(super) fn release_replies(&mut self, env: &Env<'_>) {
+        let (barrier, confirmed) = (
+            self.engine.barrier(self.time(env)),
+            self.role.confirmed_read_index(),
+        );
+        let is_released = |reply: &mut Reply| reply.depends_on <= barrier && reply.read_index <= confirmed;
+        self.released.extend(self.waiting.extract_if(.., is_released));
+    }
+}

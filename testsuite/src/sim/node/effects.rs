@@ -1,0 +1,135 @@
+//! Performs the effects of the role state machine on the simulated disk and network.
+
+use idem_cluster::failover::LogState;
+use idem_cluster::role::{Effect, Event, Inputs, LinkId};
+use idem_protocol::Epoch;
+use idem_replica::Progress;
+
+use super::log::DiskResult;
+use super::{Process, Restart, TIMEOUTS};
+use crate::sim::env::Env;
+
+impl Process {
+    /// Passes `event` to the state machine, and performs all effects.
+    pub(super) fn drive(&mut self, env: &mut Env<'_>, event: Event) -> DiskResult {
+        self.role.handle(event, self.inputs(env));
+        while let Some(effect) = self.role.next_effect() {
+            if let Some(result) = self.perform(env, effect)? {
+                self.role.handle(result, self.inputs(env));
+            }
+        }
+        Ok(())
+    }
+
+    fn inputs(&self, env: &Env<'_>) -> Inputs {
+        let (engine, time) = (&self.engine, self.time(env));
+        Inputs {
+            now: env.boot_time(),
+            time,
+            clock_lead_ms: self.clock.lead_ms(),
+            log: LogState {
+                epoch: engine.epoch().number,
+                appended: engine.appended(),
+                written: engine.written(),
+                synced: engine.synced(),
+                is_full: false,
+                lacks_space: false,
+            },
+            epoch: engine.epoch(),
+            log_time: engine.log_time(),
+            barrier: engine.barrier(time),
+            inbox_bytes: self
+                .receiver
+                .as_ref()
+                .map_or(0, |receiver| receiver.inbox_bytes()),
+            timeouts: TIMEOUTS,
+        }
+    }
+
+    fn perform(&mut self, env: &mut Env<'_>, effect: Effect) -> DiskResult<Option<Event>> {
+        match effect {
+            Effect::Store(change) => self.log.store(&change)?,
+            Effect::TryStore(change) => {
+                self.log.store(&change)?;
+                return Ok(Some(Event::Stored(change, Ok(()))));
+            }
+            Effect::SetClock(time) => self.clock.set(time, env.wall_time(self.machine), env.boot_time()),
+            Effect::AppendEpochStart {
+                number,
+                awaits_members,
+            } => {
+                return Ok(self
+                    .promote(env, number, awaits_members)
+                    .then_some(Event::EpochStarted));
+            }
+            Effect::Demote => self.engine.demote(),
+            Effect::CommitCopy(_) => return Ok(Some(Event::CopyCommitted(self.commit_copy(env)))),
+            Effect::Restart {
+                truncate_at: Some(lsn),
+            } => self.restart = Some(Restart::Truncate(lsn)),
+            Effect::Restart { truncate_at: None } => assert!(self.restart.is_some(), "a copy was committed"),
+
+            Effect::Connect { link, address, terms } => self.connect(env, link, &address, terms),
+            Effect::Serve { link, role, .. } => self.serve(link, role),
+            Effect::Advance(link, position) => match (self.senders.get_mut(&link), &mut self.receiver) {
+                (Some(sender), _) => sender.advance(position),
+                (None, Some(receiver)) if receiver.link() == link => receiver.advance(position.lsn),
+                _ => unreachable!("the link is open"),
+            },
+            Effect::Close(link) => self.close(env, link),
+
+            Effect::ReleaseReplies(lsn) => self.engine.set_replicated(lsn),
+            Effect::ResumeClients => self.is_paused = false,
+            Effect::DropWaitingClients(released) => self.waiting.retain(|reply| {
+                released.covers(Progress {
+                    lsn: reply.depends_on,
+                    read_index: reply.read_index,
+                })
+            }),
+
+            Effect::Propose(proposal) => self.proposal = Some(proposal),
+            Effect::Publish(status) => self.status = status,
+            Effect::Log(_, text) | Effect::LogLink(_, text) => self.note(env, format_args!("logs: {text}")),
+            // The simulated clients poll their replies, use no library, and ignore the outcome of FAILOVER.
+            Effect::WakeReplicaWaiters
+            | Effect::DropStrandedClients { .. }
+            | Effect::Announce(_)
+            | Effect::Answer { .. } => {}
+            Effect::LimitWrites(_) | Effect::ChangeVoters(..) => {
+                unreachable!("no simulated disk is full, and no operator changes the voters")
+            }
+        }
+        Ok(None)
+    }
+
+    fn promote(&mut self, env: &mut Env<'_>, number: u64, awaits_members: bool) -> bool {
+        // The engine would end the process. The run continues, to find the loss that the missing rule causes.
+        if env.without.is_some() && number < self.engine.epoch().number {
+            return false;
+        }
+        let nonce = env.rng.next();
+        if !self
+            .engine
+            .promote(Epoch { number, nonce }, self.id, self.time(env), &mut self.log)
+        {
+            return false;
+        }
+        if awaits_members {
+            self.engine.await_members();
+        }
+        env.coverage.epochs += 1;
+        true
+    }
+
+    pub(super) fn close(&mut self, env: &mut Env<'_>, link: LinkId) {
+        if let Some(sender) = self.senders.remove(&link) {
+            sender.close(env, self.machine);
+        } else if self
+            .receiver
+            .as_ref()
+            .is_some_and(|receiver| receiver.link() == link)
+        {
+            self.close_receiver(env);
+        }
+    }
+}

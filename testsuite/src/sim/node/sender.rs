@@ -1,0 +1,206 @@
+//! The link threads that serve replicas: the real `Feeder` and `LogTail` on simulated connections.
+
+use std::io;
+use std::time::Duration;
+
+use idem_cluster::role::{Event, LinkId};
+use idem_protocol::repl::{self, Hello, Message};
+use idem_protocol::{Lsn, UnixMs};
+use idem_replica::feeder::Feeder;
+use idem_replica::history::{Relation, compare, newest_epoch};
+use idem_replica::sender::SourceRole;
+use idem_replica::{LinkEvent, Progress};
+use idem_wal::reader::LogTail;
+use idem_wal::storage::sim::SimStorage;
+
+use super::Process;
+use super::log::DiskResult;
+use crate::sim::env::Env;
+use crate::sim::mix::address;
+use crate::sim::network::Packet;
+
+/// Small messages split the records of a backlog.
+const CHUNK_BYTES: usize = 700;
+
+pub(super) struct Sender {
+    connection: u64,
+    /// The replica's machine and hello.
+    machine: usize,
+    replica: Hello,
+    hello: Hello,
+    role: SourceRole,
+    position: Progress,
+    /// Present once the position has reached the end that `hello` names.
+    stream: Option<(Feeder, LogTail<SimStorage>)>,
+    /// Reported with the first ack.
+    joined: Option<LinkEvent>,
+}
+
+impl Sender {
+    pub(super) fn uses(&self, connection: u64) -> bool {
+        self.connection == connection
+    }
+
+    pub(super) fn advance(&mut self, position: Progress) {
+        self.position = position;
+    }
+
+    pub(super) fn close(self, env: &mut Env<'_>, from: usize) {
+        env.send(from, self.machine, Packet::Close(self.connection));
+    }
+
+    pub(super) fn has_timed_out(&self, now: Duration) -> bool {
+        self.stream
+            .as_ref()
+            .is_some_and(|(feeder, _)| feeder.check_timeout(now).is_err())
+    }
+
+    fn is_refused(&self) -> bool {
+        matches!(self.role, SourceRole::Replica(_))
+    }
+
+    fn begin_stream(&mut self, env: &mut Env<'_>, storage: &SimStorage, out: &mut Vec<u8>) -> DiskResult {
+        repl::encode(&Message::Hello(self.hello.clone()), out);
+        let relation = compare(&self.replica, &self.hello);
+        let is_copying = relation != Relation::Prefix || env.rng.chance(env.mix.noise.copy_percent);
+        let lsn = if is_copying {
+            Lsn::ZERO
+        } else {
+            self.replica.durable
+        };
+        if is_copying {
+            let reason = format!("{relation:?}");
+            repl::encode(&Message::FullResync { reason }, out);
+        }
+        repl::encode(&Message::Continue { lsn }, out);
+        let feeder = Feeder::new(newest_epoch(&self.hello), lsn, env.boot_time());
+        self.stream = Some((feeder, LogTail::open(storage, lsn)?.0));
+        self.joined = Some(LinkEvent::Joined {
+            node: self.replica.node,
+            address: address(self.machine),
+            is_copying,
+            had_log: relation != Relation::Empty,
+        });
+        Ok(())
+    }
+
+    /// Sends everything that the position allows.
+    fn run(&mut self, env: &mut Env<'_>, from: usize, storage: &SimStorage, time: UnixMs) -> DiskResult {
+        let mut out = Vec::new();
+        if self.is_refused() {
+            // The server sends its hello before it refuses. The replica must not act on that hello.
+            repl::encode(&Message::Hello(self.hello.clone()), &mut out);
+            env.send(from, self.machine, Packet::Bytes(self.connection, out));
+            return Ok(());
+        }
+        if self.stream.is_none() && self.position.lsn >= self.hello.durable {
+            self.begin_stream(env, storage, &mut out)?;
+        }
+        let Some((feeder, tail)) = &mut self.stream else {
+            return Ok(());
+        };
+        let heartbeat = match self.role {
+            SourceRole::ClusterPrimary => feeder.send_read_index(self.position.read_index.max(1), time),
+            _ => feeder.heartbeat(env.boot_time(), time),
+        };
+        if let Some(heartbeat) = heartbeat {
+            repl::encode(&heartbeat, &mut out);
+            env.send(from, self.machine, Packet::Bytes(self.connection, out));
+        }
+        while tail.lsn() < self.position.lsn {
+            let (mut chunk, mut out) = (Vec::new(), Vec::new());
+            tail.read(self.position.lsn, CHUNK_BYTES, &mut chunk)?;
+            repl::encode(&feeder.data(&chunk), &mut out);
+            env.send(from, self.machine, Packet::Bytes(self.connection, out));
+        }
+        Ok(())
+    }
+}
+
+impl Process {
+    pub(super) fn accept(
+        &mut self,
+        env: &mut Env<'_>,
+        machine: usize,
+        connection: u64,
+        bytes: &[u8],
+    ) -> DiskResult {
+        let Some((Message::Hello(replica), _)) = repl::decode(bytes)? else {
+            unreachable!("a link begins with a hello");
+        };
+        let (link, peer) = (self.role.new_link(), Some(replica.node));
+        let sender = Sender {
+            connection,
+            machine,
+            replica,
+            hello: self.hello(),
+            role: SourceRole::Replica(None),
+            position: Progress::default(),
+            stream: None,
+            joined: None,
+        };
+        self.senders.insert(link, sender);
+        self.drive(env, Event::Incoming { link, peer })
+    }
+
+    pub(super) fn serve(&mut self, link: LinkId, role: SourceRole) {
+        self.senders
+            .get_mut(&link)
+            .expect("the link has just arrived")
+            .role = role;
+    }
+
+    pub(super) fn run_senders(&mut self, env: &mut Env<'_>) -> DiskResult {
+        let time = self.time(env);
+        for sender in self.senders.values_mut() {
+            sender.run(env, self.machine, &self.log.storage, time)?;
+        }
+        self.end_senders(env, "refused", Sender::is_refused)
+    }
+
+    pub(super) fn receive_ack(
+        &mut self,
+        env: &mut Env<'_>,
+        from: usize,
+        connection: u64,
+        bytes: &[u8],
+    ) -> DiskResult {
+        let Some((&link, sender)) = self
+            .senders
+            .iter_mut()
+            .find(|(_, sender)| sender.uses(connection))
+        else {
+            env.send(self.machine, from, Packet::Close(connection));
+            return Ok(());
+        };
+        let (feeder, _) = sender.stream.as_mut().expect("an ack follows the handshake");
+        let (message, _) = repl::decode(bytes)?.expect("a packet holds whole messages");
+        let progress = feeder.receive(&message, env.boot_time())?;
+        for event in sender
+            .joined
+            .take()
+            .into_iter()
+            .chain([LinkEvent::Acknowledged(progress)])
+        {
+            self.drive(env, Event::Link(link, event))?;
+        }
+        Ok(())
+    }
+
+    /// Reports the failure of the selected links.
+    pub(super) fn end_senders(
+        &mut self,
+        env: &mut Env<'_>,
+        reason: &'static str,
+        is_selected: impl Fn(&Sender) -> bool,
+    ) -> DiskResult {
+        let selected = self.senders.iter().filter(|(_, sender)| is_selected(sender));
+        for link in selected.map(|(link, _)| *link).collect::<Vec<_>>() {
+            self.drive(
+                env,
+                Event::Link(link, LinkEvent::Ended(io::Error::other(reason).into())),
+            )?;
+        }
+        Ok(())
+    }
+}
