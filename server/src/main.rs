@@ -3,11 +3,11 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use idem_server::config::{self, Flags, cli};
+use idem_server::config::{self, Flags, LogFormat, cli};
+use idem_server::lifecycle::{self, Ready, Settings};
 use idem_server::os::exit::{Exit, exit_on_panic};
 use idem_server::os::logging::{self, Levels};
 use idem_server::os::reload;
-use idem_server::lifecycle::{self, Ready, Settings};
 use tokio::runtime::LocalOptions;
 
 /// With many small, short-lived entries, mimalloc keeps resident memory close to used memory.
@@ -47,7 +47,7 @@ fn run() -> Exit {
         Ok(options) => options,
         Err(error) => return fail(Exit::Usage, &error.to_string()),
     };
-    let levels = logging::install(options.log_level, options.log_format);
+    let levels = logging::install(options.log_level.into(), options.log_format == LogFormat::Json);
     for warning in config::warnings(&options) {
         tracing::warn!("{warning}");
     }
@@ -63,7 +63,7 @@ fn run() -> Exit {
     };
     // The core loop runs as a task because waking the `block_on` future costs a system call.
     let serving = runtime.spawn_local(async move {
-        let result = startup::run(options, settings, announce).await;
+        let result = lifecycle::run(options, settings, announce).await;
         result.unwrap_or_else(|error| fail(error.exit, &error.message))
     });
     let exit = match runtime.block_on(serving) {
@@ -100,7 +100,6 @@ fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
     Ok(Settings {
         config_file: flags.config().cloned(),
         levels,
-        tls: None,
     })
 }
 
@@ -133,7 +132,6 @@ fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
     Ok(Settings {
         config_file: flags.config().cloned(),
         levels,
-        tls: None,
         sabotage,
     })
 }

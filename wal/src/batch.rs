@@ -86,6 +86,23 @@ fn needed_bytes(record_bytes: u64) -> u64 {
     frame_bytes(record_bytes) + SEAL_BYTES
 }
 
+impl Default for Batch {
+    /// An empty log whose segment has no room for a record.
+    fn default() -> Batch {
+        let position = Position {
+            segment_first: Lsn::ZERO,
+            segment_bytes: SEGMENT_HEADER,
+            offset: SEGMENT_HEADER,
+            lsn: Lsn::ZERO,
+            holds_record: false,
+            last_seal: false,
+            last_record_crc: 0,
+            log_time: UnixMs::ZERO,
+        };
+        Batch::new(position, 0)
+    }
+}
+
 impl Batch {
     /// Continues a log at `position`. Groups are closed before they exceed `group_bytes_max` record bytes.
     pub fn new(position: Position, group_bytes_max: u64) -> Batch {

@@ -8,7 +8,6 @@ use super::denials::{Denial, Reason};
 use super::passwords::{Digest, Passwords};
 use super::patterns::{Access, Patterns, SYNTAX_ERROR, word};
 use super::users::DEFAULT_USER;
-use crate::pubsub::Topic;
 
 const NAME_BYTES_MAX: usize = 256;
 
@@ -145,10 +144,10 @@ impl User {
         if !self.commands.contains(route) && !route.flags().contains(Flags::NO_AUTH) {
             return deny(Reason::Command, Some(route.full_name().as_bytes()));
         }
-        let (topic, count) = match route.spec.id {
-            CommandId::Publish => (Topic::Channel, 1),
-            CommandId::Subscribe => (Topic::Channel, args.len()),
-            CommandId::Psubscribe => (Topic::Pattern, args.len()),
+        let (is_pattern, count) = match route.spec.id {
+            CommandId::Publish => (false, 1),
+            CommandId::Subscribe => (false, args.len()),
+            CommandId::Psubscribe => (true, args.len()),
             _ if self.keys.is_full => return Ok(()),
             _ => {
                 let (needed, mut keys) = (Access::needed(route, args), command::keys(route.spec, args));
@@ -156,13 +155,15 @@ impl User {
             }
         };
         let mut names = args.tail(1).iter().take(count);
-        deny(Reason::Channel, names.find(|name| !self.may_use(topic, name)))
+        deny(Reason::Channel, names.find(|name| !self.may_use(is_pattern, name)))
     }
 
-    pub(crate) fn may_use(&self, topic: Topic, name: &[u8]) -> bool {
-        match topic {
-            Topic::Channel => self.channels.allows(name, Access::FULL),
-            Topic::Pattern => self.channels.contains(name),
+    /// Whether the user may use a channel, or subscribe to a pattern.
+    pub(crate) fn may_use(&self, is_pattern: bool, name: &[u8]) -> bool {
+        if is_pattern {
+            self.channels.contains(name)
+        } else {
+            self.channels.allows(name, Access::FULL)
         }
     }
 

@@ -12,9 +12,10 @@ use idem_engine::Session;
 use idem_protocol::lsn::Lsn;
 use idem_replica::Progress;
 
-use crate::clients::{ClientState, Quorum};
-use crate::clients::Login;
-use crate::clients::PubSubQueue;
+use super::login::Login;
+use super::messages::PubSubQueue;
+use super::settings::{ClientState, Quorum};
+use super::waits::{Slots, Wait};
 
 /// A client that reads none of its pending output for this long is dropped.
 pub const STUCK_AFTER: Duration = Duration::from_secs(60);
@@ -48,7 +49,7 @@ pub enum DropReason {
     NotCommitted,
     /// The client's library looks for the new primary only after its connection has closed.
     PrimaryLost,
-    /// The client did not log in within [`LOGIN_TIMEOUT`](crate::clients::LOGIN_TIMEOUT).
+    /// The client did not log in within ten seconds.
     NoLogin,
     /// The client had not logged in when a new connection arrived at `maxclients`.
     Displaced,
@@ -80,9 +81,9 @@ impl fmt::Display for DropReason {
                 "the members of the cluster did not confirm a reply; the command's outcome is unknown"
             }
             DropReason::PrimaryLost => "this node no longer serves as the primary; the client must reconnect",
-DropReason::NoLogin => "no login within 10 seconds",
-DropReason::Displaced => "maxclients is reached, and this client had not logged in",
-DropReason::Revoked => "the client's user was deleted or lost a subscribed channel",
+            DropReason::NoLogin => "no login within 10 seconds",
+            DropReason::Displaced => "maxclients is reached, and this client had not logged in",
+            DropReason::Revoked => "the client's user was deleted or lost a subscribed channel",
             DropReason::Killed => "killed by CLIENT KILL",
             DropReason::Stopping => "the last replies were not read before the shutdown deadline",
         })
@@ -90,7 +91,7 @@ DropReason::Revoked => "the client's user was deleted or lost a subscribed chann
 }
 
 /// The outcome of a command that replies later, such as SAVE or FAILOVER: `OK`, or the text after `ERR`.
-pub type DeferredResult = Result<(), String>;
+pub type BackgroundResult = Result<(), String>;
 
 /// The address of all clients on the Unix socket. They are local, and no TCP client has port 0.
 pub const UNIX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -132,42 +133,35 @@ pub struct Client {
     pub state: RefCell<ClientState>,
     /// The client's user.
     pub login: Login,
-    /// `CLIENT DURABILITY`.
-    pub(crate) durability: Cell<Option<Quorum>>,
+    durability: Cell<Option<Quorum>>,
     /// Pub/Sub messages for this client.
     pub messages: PubSubQueue,
     /// The client is on the subscriber wake list.
-    pub(crate) wake_scheduled: Cell<bool>,
+    pub(super) wake_scheduled: Cell<bool>,
     waker: RefCell<Option<Waker>>,
     woken: Cell<bool>,
     dropped: Cell<Option<DropReason>>,
-    deferred_result: RefCell<Option<DeferredResult>>,
-    /// The lsn that the oldest reply waits for, while the client is on a barrier wait list.
-    pub(crate) waits_for: Cell<Option<Lsn>>,
-    /// The highest lsn and heartbeat round that any reply has depended on.
-    pub(crate) depends_on: Cell<Progress>,
-    /// The client is on the log wait list.
-    pub(crate) waits_for_log: Cell<bool>,
-    /// The client is on the pause wait list.
-    pub(crate) paused: Cell<bool>,
-    /// The position on the log or pause wait list. A retried command keeps its ticket.
-    pub(crate) ticket: Cell<u64>,
+    background_result: RefCell<Option<BackgroundResult>>,
+    depends_on: Cell<Progress>,
+    pub(super) slots: Slots,
+    /// The blocked command's place in the order of arrival. A retried command keeps it.
+    pub(super) ticket: Cell<u64>,
     /// The client was chosen to be dropped for `client-buffers-total`.
-    pub(crate) evicted: Cell<bool>,
+    pub(super) evicted: Cell<bool>,
     /// Allocated bytes of the input and output buffers.
-    pub(crate) input_bytes: Cell<usize>,
-    pub(crate) output_bytes: Cell<usize>,
+    pub(super) input_bytes: Cell<usize>,
+    pub(super) output_bytes: Cell<usize>,
     /// Unprocessed and unsent bytes, as of the last time slice.
-    pub(crate) query_bytes: Cell<usize>,
-    pub(crate) unsent_bytes: Cell<usize>,
+    query_bytes: Cell<usize>,
+    unsent_bytes: Cell<usize>,
     /// `CLIENT NO-EVICT`: the client is dropped last when `client-buffers-total` is exceeded.
-    pub(crate) no_evict: Cell<bool>,
+    pub(super) no_evict: Cell<bool>,
     /// Input arrived since the last timeout check.
     has_new_input: Cell<bool>,
     /// The last timeout check that saw new input.
     last_input: Cell<Instant>,
     partial_since: Cell<Option<Instant>>,
-    pub(crate) stuck_since: Cell<Option<Instant>>,
+    stuck_since: Cell<Option<Instant>>,
     /// A client with unsent replies is not idle.
     has_output: Cell<bool>,
 }
@@ -195,11 +189,9 @@ impl Client {
             waker: RefCell::new(None),
             woken: Cell::new(false),
             dropped: Cell::new(None),
-            deferred_result: RefCell::new(None),
-            waits_for: Cell::new(None),
+            background_result: RefCell::new(None),
             depends_on: Cell::default(),
-            waits_for_log: Cell::new(false),
-            paused: Cell::new(false),
+            slots: Slots::default(),
             ticket: Cell::new(0),
             evicted: Cell::new(false),
             input_bytes: Cell::new(0),
@@ -251,15 +243,59 @@ impl Client {
         self.dropped.get()
     }
 
-    /// Reports the result of the command that this client waits for, and wakes its task.
-    pub fn set_deferred_result(&self, result: DeferredResult) {
-        *self.deferred_result.borrow_mut() = Some(result);
+    pub(super) fn set_background_result(&self, result: BackgroundResult) {
+        *self.background_result.borrow_mut() = Some(result);
         self.wake();
     }
 
-    /// Takes the result stored by [`Client::set_deferred_result`].
-    pub fn take_deferred_result(&self) -> Option<DeferredResult> {
-        self.deferred_result.borrow_mut().take()
+    /// Takes the result that ends [`Wait::Background`].
+    pub fn take_background_result(&self) -> Option<BackgroundResult> {
+        self.background_result.borrow_mut().take()
+    }
+
+    /// Whether INFO counts the client as blocked.
+    pub fn is_blocked(&self) -> bool {
+        Wait::BLOCKING.iter().any(|wait| self.slots.contains(*wait))
+    }
+
+    /// The highest lsn and read index that any reply has depended on.
+    pub fn depends_on(&self) -> Progress {
+        self.depends_on.get()
+    }
+
+    /// Records the value of [`Client::depends_on`].
+    pub fn note_depends_on(&self, position: Progress) {
+        self.depends_on.set(position);
+    }
+
+    /// `CLIENT DURABILITY`.
+    pub fn durability(&self) -> Option<Quorum> {
+        self.durability.get()
+    }
+
+    /// Sets `CLIENT DURABILITY`.
+    pub fn set_durability(&self, quorum: Option<Quorum>) {
+        self.durability.set(quorum);
+    }
+
+    /// `CLIENT NO-EVICT`.
+    pub fn is_no_evict(&self) -> bool {
+        self.no_evict.get()
+    }
+
+    /// Whether the socket refuses released replies.
+    pub fn is_stuck(&self) -> bool {
+        self.stuck_since.get().is_some()
+    }
+
+    /// The allocated bytes of the input and the output buffer.
+    pub fn buffers(&self) -> (usize, usize) {
+        (self.input_bytes.get(), self.output_bytes.get())
+    }
+
+    /// The values of [`Client::note_sizes`].
+    pub fn sizes(&self) -> (usize, usize) {
+        (self.query_bytes.get(), self.unsent_bytes.get())
     }
 
     /// Whether the recorded buffer sizes equal these.
@@ -268,7 +304,7 @@ impl Client {
     }
 
     /// Records the buffer sizes and returns the previous total.
-    pub fn set_buffers(&self, input_bytes: usize, output_bytes: usize) -> usize {
+    pub(super) fn set_buffers(&self, input_bytes: usize, output_bytes: usize) -> usize {
         self.input_bytes.replace(input_bytes) + self.output_bytes.replace(output_bytes)
     }
 
@@ -314,8 +350,7 @@ impl Client {
             Some(DropReason::Partial)
         } else if !idle_after.is_zero()
             && !self.has_output.get()
-            && !self.waits_for_log.get()
-            && !self.paused.get()
+            && self.slots.is_empty()
             && over(self.last_input.get(), idle_after)
             && !self.is_subscribed()
         {

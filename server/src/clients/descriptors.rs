@@ -1,10 +1,15 @@
-//! Fits `maxclients` to the open file limit. [`connection_limits`](crate::connection_limits) has the descriptor budget.
+//! Fits `maxclients` to the open file limit. `permits` has the descriptor budget.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::Options;
-use crate::clients::permits::{Bounds, descriptors_allowed};
-use crate::metrics;
+use super::permits::{Bounds, descriptors_allowed};
+
+/// The connections that the metrics port keeps open.
+pub(crate) const METRICS_CONNECTIONS_MAX: usize = 32;
+
+/// The descriptors of those connections, their listener, their runtime and one file in `/proc`.
+const METRICS_DESCRIPTORS: usize = METRICS_CONNECTIONS_MAX + 8;
 
 /// The bounds for client sockets under the present open file limit.
 pub(crate) fn client_bounds(options: &Options) -> Bounds {
@@ -23,7 +28,7 @@ fn wanted(options: &Options) -> usize {
 }
 
 fn for_metrics(options: &Options) -> usize {
-    options.metrics_port.map_or(0, |_| metrics::DESCRIPTORS)
+    options.metrics_port.map_or(0, |_| METRICS_DESCRIPTORS)
 }
 
 /// Raises the open file limit for `maxclients` clients as far as possible. Returns how many clients fit, at least 1.

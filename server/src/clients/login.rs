@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::acl::{DEFAULT_USER, User};
 
 /// A client that must log in is dropped after this time.
-pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// At `maxclients`, a client has this long to log in before a new connection displaces it.
 const GRACE: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@ use std::rc::Rc;
 
 use idem_protocol::lsn::Lsn;
 
-use crate::clients::OutputBuffer;
+use super::OutputBuffer;
 
 /// Overhead per message: one slot in a queue that grows by doubling.
 const SLOT_BYTES: usize = 2 * size_of::<Delivery>();

@@ -1,9 +1,20 @@
-//! All clients of a shard: their buffer memory and their wait lists.
+//! All clients: their buffer memory and their wait lists.
 //!
 //! [`Clients::sweep`] checks the timeouts once a second, so idle connections need no timers.
 //!
 //! Clients are indexed by buffer size. At `client-buffers-total`, every read needs the largest client, and a linear
 //! search over ten thousand clients would be too slow.
+
+mod client;
+mod descriptors;
+mod log;
+mod login;
+mod messages;
+mod output_buffer;
+mod pause;
+mod permits;
+mod settings;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -12,13 +23,21 @@ use std::time::{Duration, Instant};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::resp::Protocol;
 
+pub use self::client::{BackgroundResult, Client, DropReason, Endpoint, FULL_AFTER, PARTIAL_AFTER, STUCK_AFTER, UNIX_ADDRESS};
+pub(crate) use self::descriptors::{METRICS_CONNECTIONS_MAX, client_bounds, clients_allowed, clients_possible};
+pub use self::log::{ClientLine, ClientLog};
+pub use self::login::Login;
+use self::login::PendingLogins;
+pub use self::messages::{Drained, PubSubQueue, WakeList};
+pub use self::output_buffer::OutputBuffer;
+pub use self::pause::{Pause, PauseScope};
+pub use self::permits::{Bounds, Permits, Socket};
+pub use self::settings::{ClientState, Quorum, ReplyMode};
+pub use self::waits::{Wait, WaitLists};
 use crate::acl::User;
-use crate::clients::{Client, DropReason, Endpoint};
-use crate::clients::PendingLogins;
 use crate::pubsub::Publication;
-use crate::clients::{PubSubQueue, WakeList};
 
-/// All connections of a shard.
+/// All connections.
 pub struct Clients {
     all: BTreeMap<u64, Rc<Client>>,
     next_id: u64,
@@ -28,18 +47,12 @@ pub struct Clients {
     by_size: BTreeSet<(bool, usize, u64)>,
     /// Sum of `by_size`.
     retained_bytes: usize,
-    /// Clients whose oldest reply waits for the barrier. `Client::waits_for` prevents duplicates.
-    barrier_waiters: Vec<Rc<Client>>,
-    /// The length of `barrier_waiters` before the barrier last released a client.
+    /// The clients that sleep until an event.
+    pub waits: WaitLists,
+    /// The clients that waited for the barrier before it last released one.
     barrier_waiters_before: usize,
-    /// Subscribers that wait for the barrier. They send no follow-up commands, so group gathering must not count them.
-    barrier_subscribers: Vec<Rc<Client>>,
     /// Subscribers with new messages. `Client::wake_scheduled` prevents duplicates.
     pub wake_list: WakeList,
-    /// Clients whose next command waits for log space or for the open group to be submitted.
-    log_waiters: Vec<Rc<Client>>,
-    /// Clients blocked by `CLIENT PAUSE`, by ticket.
-    paused: BTreeMap<u64, Rc<Client>>,
     /// The last ticket issued.
     tickets: u64,
     pending_logins: PendingLogins,
@@ -55,12 +68,9 @@ impl Clients {
             buffers_limit,
             by_size: BTreeSet::new(),
             retained_bytes: 0,
-            barrier_waiters: Vec::new(),
-            barrier_subscribers: Vec::new(),
+            waits: WaitLists::default(),
             barrier_waiters_before: 0,
             wake_list: WakeList::default(),
-            log_waiters: Vec::new(),
-            paused: BTreeMap::new(),
             tickets: 0,
             pending_logins: PendingLogins::default(),
         }
@@ -92,14 +102,9 @@ impl Clients {
         self.buffers_total > self.buffers_limit
     }
 
-    /// Number of connections with replies that wait for the barrier.
-    pub fn waiting_for_barrier(&self) -> usize {
-        self.barrier_waiters.len() + self.barrier_subscribers.len()
-    }
-
-    /// Number of connections whose next command waits for the log or for the end of a pause (INFO's `blocked_clients`).
+    /// INFO's `blocked_clients`.
     pub fn blocked_count(&self) -> usize {
-        self.log_waiters.len() + self.paused.len()
+        Wait::BLOCKING.iter().map(|wait| self.waits.count(*wait)).sum()
     }
 
     /// Registers a new connection.
@@ -127,16 +132,7 @@ impl Clients {
         self.set_buffers(client, 0, 0);
         self.all.remove(&client.id);
         self.pending_logins.remove(client.id, &client.login);
-        if client.waits_for.take().is_some() {
-            self.barrier_waiters.retain(|waiter| waiter.id != client.id);
-            self.barrier_subscribers.retain(|waiter| waiter.id != client.id);
-        }
-        if client.paused.take() {
-            self.paused.remove(&client.ticket.get());
-        }
-        if client.waits_for_log.take() {
-            self.log_waiters.retain(|waiter| waiter.id != client.id);
-        }
+        self.waits.remove_everywhere(client);
     }
 
     /// Records a client's buffer sizes. If the total grows beyond the limit, the largest clients are evicted. That may
@@ -280,31 +276,18 @@ impl Clients {
     }
 
     /// Registers the client to be woken when the barrier reaches `lsn`.
+    #[inline]
     pub fn wait_for_barrier(&mut self, client: &Rc<Client>, lsn: Lsn) {
-        if client.waits_for.replace(Some(lsn)).is_none() {
-            let list = if client.is_subscribed() {
-                &mut self.barrier_subscribers
-            } else {
-                &mut self.barrier_waiters
-            };
-            list.push(Rc::clone(client));
-        }
+        let wait = if client.is_subscribed() { Wait::SubscriberBarrier } else { Wait::Barrier };
+        self.waits.add(wait, client, lsn.get());
     }
 
     /// Wakes the clients whose oldest reply the barrier has released.
     pub fn barrier_moved(&mut self, barrier: Lsn) {
-        let before = self.barrier_waiters.len();
-        let waits = |client: &Rc<Client>| {
-            let waits = client.waits_for.get().is_some_and(|lsn| lsn > barrier);
-            if !waits {
-                client.waits_for.set(None);
-                client.wake();
-            }
-            waits
-        };
-        self.barrier_waiters.retain(waits);
-        self.barrier_subscribers.retain(waits);
-        if self.barrier_waiters.len() < before {
+        let before = self.waits.count(Wait::Barrier);
+        self.waits.wake_up_to(Wait::Barrier, barrier.get());
+        self.waits.wake_up_to(Wait::SubscriberBarrier, barrier.get());
+        if self.waits.count(Wait::Barrier) < before {
             self.barrier_waiters_before = before;
         }
     }
@@ -312,50 +295,24 @@ impl Clients {
     /// Whether at least half as many clients wait for the barrier as before its last release. Group gathering stops at
     /// this point.
     pub fn half_waits_for_barrier(&self) -> bool {
-        self.barrier_waiters.len() * 2 >= self.barrier_waiters_before
+        self.waits.count(Wait::Barrier) * 2 >= self.barrier_waiters_before
     }
 
-    /// Registers the client to be woken at the next log event. A retried command keeps its position, so that a busy
-    /// client cannot starve it.
-    pub fn wait_for_log(&mut self, client: &Rc<Client>, is_retry: bool) {
-        if client.paused.take() {
-            self.paused.remove(&client.ticket.get());
-        }
-        self.give_ticket(client, is_retry);
-        if !client.waits_for_log.replace(true) {
-            self.log_waiters.push(Rc::clone(client));
-        }
-    }
-
-    fn give_ticket(&mut self, client: &Client, is_retry: bool) {
+    /// Registers a client whose command cannot run yet. A retried command keeps its place in the order of arrival, so
+    /// that a busy client cannot starve it.
+    pub fn wait_in_order(&mut self, wait: Wait, client: &Rc<Client>, is_retry: bool) {
         if !is_retry {
             self.tickets += 1;
             client.ticket.set(self.tickets);
         }
+        self.waits.add(wait, client, client.ticket.get());
     }
 
-    /// Registers the client to be woken when the pause ends. A retried command keeps its position.
-    pub fn wait_for_unpause(&mut self, client: &Rc<Client>, is_retry: bool) {
-        if !client.paused.replace(true) {
-            self.give_ticket(client, is_retry);
-            self.paused.insert(client.ticket.get(), Rc::clone(client));
-        }
-    }
-
-    /// Wakes the paused clients in arrival order.
-    pub fn resume(&mut self) {
-        for client in std::mem::take(&mut self.paused).into_values() {
-            client.paused.set(false);
-            client.wake();
-        }
-    }
-
-    /// Wakes the clients that wait for the log, in arrival order.
-    pub fn log_moved(&mut self) {
-        self.log_waiters.sort_by_key(|client| client.ticket.get());
-        for client in self.log_waiters.drain(..) {
-            client.waits_for_log.set(false);
-            client.wake();
+    /// Ends the [`Wait::Background`] of a client, if it is still connected.
+    pub fn finish_background(&mut self, id: u64, result: BackgroundResult) {
+        if let Some(client) = self.all.get(&id) {
+            self.waits.remove(Wait::Background, client);
+            client.set_background_result(result);
         }
     }
 

@@ -11,7 +11,7 @@
 //!
 //! # Invariants
 //!
-//! * The [`Bounds`] of the pools leave [`RESERVED`] descriptors free. Lowering a bound closes no socket.
+//! * The [`Bounds`] of the pools leave `RESERVED` descriptors free. Lowering a bound closes no socket.
 //! * A socket that gets no permit is closed immediately.
 //! * A [`Socket`] closes before it releases its permit.
 
@@ -23,12 +23,12 @@ use rustix::process::{Resource, getrlimit};
 
 /// Descriptors reserved for the log, the listener, the runtime and the standard streams. About twenty are in use at a
 /// time. The rest covers inherited descriptors.
-pub const RESERVED: usize = 64;
+const RESERVED: usize = 64;
 
 /// Maximum lingering sockets, and maximum refused sockets. Each stays open for at most half a second, plus a TLS handshake.
 const CLOSING_MAX: usize = 32;
 
-/// Maximum links above `maxclients` that have not sent their hello. They use [`RESERVED`] descriptors, as all links do.
+/// Maximum links above `maxclients` that have not sent their hello. They use `RESERVED` descriptors, as all links do.
 const HANDSHAKES_MAX: usize = 4;
 
 /// The size of each pool.
@@ -62,7 +62,7 @@ impl Bounds {
 }
 
 /// The process's open file limit, or `usize::MAX` if it is unlimited.
-pub fn descriptors_allowed() -> usize {
+pub(super) fn descriptors_allowed() -> usize {
     let limit = getrlimit(Resource::Nofile).current;
     limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
@@ -117,18 +117,18 @@ impl Socket {
     }
 }
 
-/// The permit pools of a shard.
-pub struct ConnectionLimits {
+/// The permit pools.
+pub struct Permits {
     served: Pool,
     lingering: Pool,
     refused: Pool,
     handshaking: Pool,
 }
 
-impl ConnectionLimits {
+impl Permits {
     /// Creates pools with all permits free.
-    pub fn new(bounds: Bounds) -> ConnectionLimits {
-        ConnectionLimits {
+    pub fn new(bounds: Bounds) -> Permits {
+        Permits {
             served: Pool::new(bounds.served),
             lingering: Pool::new(bounds.lingering),
             refused: Pool::new(bounds.refused),
@@ -165,12 +165,12 @@ impl ConnectionLimits {
         })
     }
 
-    /// Whether [`ConnectionLimits::serve`] has a free permit.
+    /// Whether [`Permits::serve`] has a free permit.
     pub fn can_serve(&self) -> bool {
         self.served.taken.get() < self.served.bound.get()
     }
 
-    /// Whether [`ConnectionLimits::refuse`] has a free permit.
+    /// Whether [`Permits::refuse`] has a free permit.
     pub fn can_refuse(&self) -> bool {
         self.refused.taken.get() < self.refused.bound.get()
     }

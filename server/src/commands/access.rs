@@ -6,7 +6,7 @@ use idem_engine::{Request, Session};
 use idem_protocol::command::Flags;
 use idem_protocol::command::errors::Text;
 
-use super::action::ServerAction;
+use crate::core::ServerAction;
 use super::client_list::describe;
 use super::context::Context;
 use crate::acl::{Denial, Reason, User};
@@ -114,13 +114,13 @@ pub(super) fn log_in(
 /// Gives every client the current version of its user. `change` is the line for the server's log.
 pub(super) fn users_changed(context: &mut Context<'_>, change: String) {
     let users = &context.state.acl.users;
-    let outdated = context.clients.active(None).filter_map(|client| {
+    let outdated = context.state.clients.active(None).filter_map(|client| {
         let old = client.login.user()?;
         let new = users.get(old.name().as_bytes());
         if new.is_some_and(|new| Rc::ptr_eq(new, &old)) {
             return None;
         }
-        Some((Rc::clone(context.clients.get(client.id)?), new.cloned()))
+        Some((Rc::clone(context.state.clients.get(client.id)?), new.cloned()))
     });
     for (client, user) in outdated.collect::<Vec<_>>() {
         assign(&client, user, context);
@@ -135,10 +135,10 @@ fn assign(client: &Client, user: Option<Rc<User>>, context: &mut Context<'_>) {
         [Topic::Channel, Topic::Pattern].into_iter().all(|topic| {
             pubsub
                 .names_of(client.id, topic)
-                .all(|name| user.may_use(topic, name))
+                .all(|name| user.may_use(topic == Topic::Pattern, name))
         })
     });
-    context.clients.set_user(client, user);
+    context.state.clients.set_user(client, user);
     if may_stay {
         return;
     }

@@ -1,4 +1,4 @@
-//! `ACL`. LOAD and SAVE block the shard while they use the disk, as CONFIG REWRITE does.
+//! `ACL`. LOAD and SAVE block all clients while they use the disk, as CONFIG REWRITE does.
 
 use std::path::PathBuf;
 
@@ -59,7 +59,7 @@ fn set_user<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandResul
         })?;
     }
     users
-        .insert(user, context.config.options())
+        .insert(user, context.state.config.options())
         .map_err(|error| format!("ERR {error}"))?;
     users_changed(context, format!("ACL SETUSER {}", excerpt(name)));
     Ok(Reply::Ok)
@@ -79,7 +79,7 @@ fn delete_users<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandR
 }
 
 fn load<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
-    context.state.acl.users = acl::load(&users_file(context)?, context.config.options()).map_err(|error| {
+    context.state.acl.users = acl::load(&users_file(context)?, context.state.config.options()).map_err(|error| {
         format!("ERR {error}. WARNING: ACL errors detected, no change to the previously active ACL rules was performed")
     })?;
     users_changed(context, "ACL LOAD".to_owned());
@@ -102,7 +102,7 @@ fn users_file(context: &mut Context<'_>) -> Result<PathBuf, Text> {
             .into());
         }
     }
-    let path = context.config.options().users_file.clone();
+    let path = context.state.config.options().users_file.clone();
     path.ok_or("ERR This instance is not configured to use an ACL file. Start it with --users-file".into())
 }
 

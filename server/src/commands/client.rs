@@ -10,7 +10,7 @@ use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 
-use super::action::ServerAction;
+use crate::core::ServerAction;
 use super::client_list;
 use super::context::Context;
 use super::reply::{CommandResult, int, unknown_arguments};
@@ -41,12 +41,12 @@ pub(super) fn execute<'a>(
         SubcommandId::ClientInfo => return Ok(client_list::info(request, client, session)),
         SubcommandId::ClientKill => return client_list::kill(request, context),
         SubcommandId::ClientList => return client_list::list(request, context, session),
-        SubcommandId::ClientTracking => return tracking(request, context.clients),
+        SubcommandId::ClientTracking => return tracking(request, &context.state.clients),
         SubcommandId::ClientTrackinginfo => return Ok(tracking_info()),
         SubcommandId::ClientUnblock => return unblock(request),
 
-        SubcommandId::ClientDurability => client.durability.set(parse_durability(request)?),
-        SubcommandId::ClientNoEvict => context.clients.set_no_evict(client, is_on(request)?),
+        SubcommandId::ClientDurability => client.set_durability(parse_durability(request)?),
+        SubcommandId::ClientNoEvict => context.state.clients.set_no_evict(client, is_on(request)?),
         SubcommandId::ClientNoTouch => session.no_touch = is_on(request)?,
         SubcommandId::ClientPause => pause(request, context)?,
         SubcommandId::ClientReply => set_reply_mode(request, &mut client.state.borrow_mut())?,

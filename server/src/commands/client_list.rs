@@ -13,7 +13,7 @@ use idem_protocol::command::args::{is, parse_i64, parse_i64_in};
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 
-use super::action::ServerAction;
+use crate::core::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
 use crate::acl::Users;
@@ -62,7 +62,7 @@ pub(super) fn list<'a>(request: Request<'a>, context: &Context<'_>, session: &Se
             write_line(&mut text, client, &client.session.borrow(), None);
         }
     };
-    let clients = &context.clients;
+    let clients = &context.state.clients;
     match request.args.len() {
         2 => clients.active(None).for_each(add),
         4 if is(request.arg(2), "TYPE") => {
@@ -109,7 +109,7 @@ pub(super) fn kill<'a>(request: Request<'a>, context: &mut Context<'_>) -> Comma
     };
     let mut killed = 0;
     for client in context
-        .clients
+        .state.clients
         .active(filter.id)
         .filter(|client| filter.matches(client))
     {
@@ -206,9 +206,9 @@ fn flags(client: &Client, session: &Session) -> String {
     let letters = [
         (Kind::of(client) == Kind::PubSub, 'P'),
         (session.queued().is_some(), 'x'),
-        (client.waits_for_log.get() || client.paused.get(), 'b'),
+        (client.is_blocked(), 'b'),
         (client.address == UNIX_ADDRESS, 'U'),
-        (client.no_evict.get(), 'e'),
+        (client.is_no_evict(), 'e'),
         (session.no_touch, 'T'),
     ];
     let set: String = letters
@@ -244,10 +244,8 @@ fn write_line(text: &mut String, client: &Client, session: &Session, running: Op
     let state = client.state.borrow();
     let queued = session.queued().map_or(-1, |queue| count(queue.len()));
     let kept_bytes = session.memory_bytes() + state.subscriber.memory_bytes();
-    let free_bytes = client
-        .input_bytes
-        .get()
-        .saturating_sub(client.query_bytes.get() + kept_bytes);
+    let ((input_bytes, output_bytes), (query_bytes, unsent_bytes)) = (client.buffers(), client.sizes());
+    let free_bytes = input_bytes.saturating_sub(query_bytes + kept_bytes);
     put("id", &client.id);
     put("addr", &client.address);
     put(
@@ -264,17 +262,17 @@ fn write_line(text: &mut String, client: &Client, session: &Session, running: Op
     put("psub", &state.subscriber.patterns());
     put("ssub", &0);
     put("multi", &queued);
-    put("qbuf", &client.query_bytes.get());
+    put("qbuf", &query_bytes);
     put("qbuf-free", &free_bytes);
     put("argv-mem", &0);
     put("multi-mem", &kept_bytes);
-    put("rbs", &client.output_bytes.get());
-    put("rbp", &client.output_bytes.get());
-    put("obl", &client.unsent_bytes.get());
+    put("rbs", &output_bytes);
+    put("rbp", &output_bytes);
+    put("obl", &unsent_bytes);
     put("oll", &0);
-    put("omem", &client.output_bytes.get());
-    put("tot-mem", &(client.input_bytes.get() + client.output_bytes.get()));
-    let is_stuck = client.stuck_since.get().is_some();
+    put("omem", &output_bytes);
+    put("tot-mem", &(input_bytes + output_bytes));
+    let is_stuck = client.is_stuck();
     put("events", &if is_stuck { "rw" } else { "r" });
     put("cmd", &running.or(state.last_command).unwrap_or("NULL"));
     put("user", &client.login.user_name());

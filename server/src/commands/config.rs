@@ -1,7 +1,7 @@
 //! `CONFIG GET`, `SET`, `REWRITE` and `RESETSTAT`.
 //!
 //! SET stores the new values immediately, so GET and REWRITE in the same transaction see them. The values take effect after
-//! the commit. REWRITE blocks the shard until the file is synced, because its reply promises that.
+//! the commit. REWRITE blocks all clients until the file is synced, because its reply promises that.
 
 use idem_engine::{Request, limits};
 use idem_protocol::command::SubcommandId;
@@ -11,11 +11,11 @@ use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 
 use super::access::users_changed;
-use super::action::ServerAction;
+use crate::core::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
 use crate::config::Configuration;
-use crate::clients::descriptors::clients_possible;
+use crate::clients::clients_possible;
 
 /// Each rewrite blocks all clients for two syncs.
 const REWRITES_PER_EXEC_MAX: usize = 16;
@@ -23,7 +23,7 @@ const REWRITES_PER_EXEC_MAX: usize = 16;
 pub(super) fn execute<'a>(request: Request<'a>, context: &'a mut Context<'_>) -> CommandResult<'a> {
     let args = limits::names(request.args.tail(2))?;
     match request.subcommand() {
-        Some(SubcommandId::ConfigGet) => return Ok(get(args, context.config)),
+        Some(SubcommandId::ConfigGet) => return Ok(get(args, &context.state.config)),
         Some(SubcommandId::ConfigSet) => set(args, context)?,
         Some(SubcommandId::ConfigRewrite) => rewrite(context)?,
         Some(SubcommandId::ConfigResetstat) => context.defer(ServerAction::ResetStats),
@@ -38,19 +38,19 @@ fn set(args: Args<'_>, context: &mut Context<'_>) -> Result<(), Text> {
         return Err(errors::syntax());
     }
     let pairs: Vec<_> = args.iter().zip(args.iter().skip(1)).step_by(2).collect();
-    let maxclients = context.config.options().maxclients;
-    let changes = context.config.check(&pairs, &|options| {
+    let maxclients = context.state.config.options().maxclients;
+    let changes = context.state.config.check(&pairs, &|options| {
         let possible = clients_possible(options);
         (options.maxclients > possible.max(maxclients)).then(|| {
             format!("maxclients: this process may open files for {possible} clients at most (ulimit -n)")
         })
     })?;
     if !changes.is_empty() {
-        context.config.apply(&changes);
+        context.state.config.apply(&changes);
         if changes.iter().any(|(name, _)| name == "requirepass")
-            && context.config.options().users_file.is_none()
+            && context.state.config.options().users_file.is_none()
         {
-            let password = context.config.options().requirepass.expose();
+            let password = context.state.config.options().requirepass.expose();
             context.state.acl.users.set_default_password(password);
             users_changed(
                 context,
@@ -71,7 +71,7 @@ fn rewrite(context: &mut Context<'_>) -> Result<(), Text> {
             );
         }
     }
-    context.config.rewrite()
+    context.state.config.rewrite()
 }
 
 /// Lists each matching option once. As in Redis, a name without wildcards is echoed as typed, because clients look the

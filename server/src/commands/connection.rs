@@ -8,7 +8,7 @@ use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::Reply;
 
 use super::access::log_in;
-use super::action::ServerAction;
+use crate::core::ServerAction;
 use super::client::parse_name;
 use super::context::Context;
 use super::info::{REDIS_VERSION, SERVER_NAME};
@@ -63,10 +63,10 @@ pub(super) fn reset<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     state.name.clear();
     state.reply_mode = ReplyMode::On;
     context.state.pubsub.remove_client(&mut state.subscriber);
-    context.client.durability.set(None);
-    context.clients.set_no_evict(context.client, false);
+    context.client.set_durability(None);
+    context.state.clients.set_no_evict(context.client, false);
     context
-        .clients
+        .state.clients
         .set_user(context.client, context.state.acl.users.automatic());
     Ok(Reply::Simple("RESET"))
 }

@@ -9,7 +9,7 @@ use idem_protocol::command::args::is;
 use idem_protocol::command::errors::Text;
 use idem_protocol::resp::encode::Reply;
 
-use super::action::ServerAction;
+use crate::core::ServerAction;
 use super::context::Context;
 use super::reply::{CommandResult, unknown_arguments};
 
@@ -29,7 +29,7 @@ const HELP: [&str; 5] = [
 ];
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
-    let access = context.config.options().enable_debug_command;
+    let access = context.state.config.options().enable_debug_command;
     if !access.allows(context.client.address.ip()) {
         return Err(REFUSED.into());
     }

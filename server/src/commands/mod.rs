@@ -6,11 +6,11 @@
 //! ```
 //!
 //! A server command changes its own state immediately, so later commands of a transaction see the change. Effects on the
-//! rest of the server are [`ServerAction`]s, which the connection performs after the commit.
+//! rest of the server are [`ServerAction`](crate::core::ServerAction)s, which the connection performs after the commit.
 
 mod access;
 mod acl;
-mod action;
+mod admission;
 mod client;
 mod client_list;
 mod config;
@@ -38,30 +38,21 @@ use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs};
 
 use self::access::Moment;
-pub use self::action::ServerAction;
+use self::admission::refusal;
 pub(crate) use self::client_list::describe_unregistered;
-use self::context::ExecUsage;
-pub use self::context::{Context, ServerState};
+pub use self::context::Context;
 use self::reply::{CommandResult, int, shorten};
 use self::timing::Sample;
-pub use self::wait::Wait;
+pub(crate) use self::wait::check_wait;
+use crate::clients::Wait;
+use crate::core::ExecUsage;
 use crate::pubsub::Topic;
-use crate::replication::cluster::Admission;
-
-/// The reason why a command has not run. The caller must execute it again later.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blocked {
-    /// Wait for the next log event.
-    Retry,
-    /// Wait for the end of `CLIENT PAUSE` or of a switchover.
-    Paused,
-}
 
 /// Runs one command and appends its reply to `out`. Returns the lsn that the reply depends on, even if `CLIENT REPLY`
-/// suppresses the reply. The caller must then perform [`ServerState::actions`].
+/// suppresses the reply. The caller must then perform the actions in the state.
 ///
 /// # Errors
-/// The command is [`Blocked`] and has produced no reply and no action.
+/// The command has not run, and has produced no reply and no action. The caller must execute it again after this wait.
 pub fn execute<L: Log>(
     context: &mut Context<'_>,
     node: &mut Node,
@@ -69,7 +60,7 @@ pub fn execute<L: Log>(
     args: Args<'_>,
     now: UnixMs,
     out: &mut Vec<u8>,
-) -> Result<Lsn, Blocked> {
+) -> Result<Lsn, Wait> {
     let session = &mut *context.client.session.borrow_mut();
     let start = out.len();
     let mut depends_on = Lsn::ZERO;
@@ -83,7 +74,7 @@ pub fn execute<L: Log>(
                 let sample = Sample::begin(node.command_stats_mut().row(request.route));
                 depends_on = node
                     .execute(session, request, log, context, out)
-                    .map_err(|Retry| Blocked::Retry)?;
+                    .map_err(|Retry| Wait::LogSpace)?;
                 if let Some(sample) = sample {
                     sample.end(node.command_stats_mut().row(request.route));
                 }
@@ -102,29 +93,6 @@ pub fn execute<L: Log>(
         out.truncate(start);
     }
     Ok(depends_on)
-}
-
-/// The error reply, if the command must not run. Permissions come first, because the other errors reveal the node's state.
-#[inline]
-fn refusal(
-    request: Request<'_>,
-    context: &mut Context<'_>,
-    session: &Session,
-    node: &Node,
-) -> Result<Option<errors::Text>, Blocked> {
-    if let Err(error) = access::check(request, context, session, Moment::Arrival) {
-        return Ok(Some(error));
-    }
-    // A paused login would run into its timeout.
-    if context.state.pause.blocks(request.route, session, request.now) && !context.client.login.is_pending() {
-        return Err(Blocked::Paused);
-    }
-    let cluster = context.state.replication.cluster.as_ref();
-    match cluster.map_or(Admission::Run, |cluster| cluster.admit(request, node)) {
-        Admission::Pause => Err(Blocked::Paused),
-        Admission::Refuse(error) => Ok(Some(error.into())),
-        Admission::Run => Ok(pubsub::check_allowed(request.route, session).err()),
-    }
 }
 
 fn is_subscription_confirmation(args: Args<'_>, reply: &[u8]) -> bool {
@@ -180,7 +148,7 @@ fn dispatch<'a>(
         CommandId::Hello => connection::hello(request, context, session, node.is_replica()),
         CommandId::Idemrepl => replication::idemrepl(request, context),
         CommandId::Info => info::execute(request, context, node),
-        CommandId::Lastsave => Ok(int(context.snapshots.last_saved_seconds())),
+        CommandId::Lastsave => Ok(int(context.state.snapshots.last_saved_seconds())),
         CommandId::Latency => latency::execute(request, &mut context.state.monitoring.latency),
         CommandId::Nodes => nodes::execute(request, context),
         CommandId::Ping => connection::ping(request, session),

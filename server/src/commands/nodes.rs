@@ -8,10 +8,10 @@ use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;
 use idem_replica::Address;
 
-use super::action::ServerAction;
+use crate::core::ServerAction;
 use super::context::Context;
 use super::reply::{CommandResult, int, text};
-use crate::replication::cluster::{Change, NodeRow};
+use idem_cluster::role::{Change, NodeRow, VoterChange};
 
 /// `NODES`, `NODES ADD host:port` and `NODES REMOVE id`.
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
@@ -19,19 +19,19 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> Co
     let argument = str::from_utf8(request.arg(2)).unwrap_or_default();
     let change = match request.subcommand() {
         Some(SubcommandId::NodesAdd) => {
-            Change::Add(argument.parse().map_err(|error| format!("ERR {error}"))?)
+            VoterChange::Add(argument.parse().map_err(|error| format!("ERR {error}"))?)
         }
-        Some(SubcommandId::NodesRemove) => Change::Remove(
+        Some(SubcommandId::NodesRemove) => VoterChange::Remove(
             parse_id(argument).ok_or("ERR a node id has 32 hexadecimal digits; NODES lists the ids")?,
         ),
         _ => {
-            let register = &overview.cluster.view.register;
+            let register = &overview.topology().register;
             return Ok(Reply::Array(
                 overview.rows().iter().map(|row| entry(row, register)).collect(),
             ));
         }
     };
-    Ok(defer(change, context))
+    Ok(defer(Change::Voters(change), context))
 }
 
 /// `FAILOVER [TO host port]`.

@@ -14,8 +14,9 @@ use idem_protocol::command::{CommandId, Route, SubcommandId};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::resp::{Args, Protocol};
 
-use super::action::ServerAction;
-use super::context::{Context, ServerState};
+use crate::core::ServerAction;
+use super::context::Context;
+use crate::core::State;
 use super::reply::{CommandResult, unknown_arguments};
 use crate::pubsub::{
     MATCHING_STEPS_MAX, PATTERNS_MAX, PubSub, SUBSCRIPTIONS_BYTES_MAX, Subscriber, Topic, backtracking_len,
@@ -123,7 +124,7 @@ fn confirmation<'a>(request: Request<'_>, name: Reply<'a>, subscriber: &Subscrib
     Reply::Push(vec![kind, name, Reply::Int(count(subscriber.len()))])
 }
 
-pub(super) fn publish<'a>(request: Request<'a>, state: &mut ServerState) -> CommandResult<'a> {
+pub(super) fn publish<'a>(request: Request<'a>, state: &mut State) -> CommandResult<'a> {
     let (channel, message) = (request.arg(1), request.arg(2));
     // All PUBLISH commands of a transaction share one matching budget.
     let earlier_steps = state.exec_usage.as_ref().map_or(0, |usage| usage.matching_steps);

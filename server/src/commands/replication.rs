@@ -4,14 +4,16 @@ use idem_engine::{Node, Request};
 use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;
 use idem_replica::Address;
-use idem_replica::members::Member;
+use idem_cluster::role::{ConnectedReplica, LinkState, RoleMachine, Upstream};
+use crate::core::State;
+use crate::os::clock::boot_time;
 
-use super::action::ServerAction;
+use crate::core::ServerAction;
 use super::context::Context;
 use super::info::replication_offset;
 use super::reply::{CommandResult, int, text};
-use super::wait::Wait;
-use crate::replication::{LinkState, is_own_address};
+use super::wait::{check_wait, parse_wait};
+use crate::replication::is_own_address;
 
 /// Each role change syncs the control file while all clients wait.
 const ROLE_CHANGES_PER_EXEC_MAX: usize = 16;
@@ -26,15 +28,15 @@ pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> 
     }
     let primary = if is(request.arg(1), "NO") && is(request.arg(2), "ONE") {
         None
-    } else if !context.config.options().has_tcp_port() {
+    } else if !context.state.config.options().has_tcp_port() {
         return Err("ERR A replica needs port or tls-port".into());
     } else {
         let [host, port] = [1, 2].map(|index| String::from_utf8_lossy(request.arg(index)));
         let address = Address::new(&host, &port).map_err(|error| format!("ERR {error}"))?;
         if is_own_address(
             &address,
-            context.config.options(),
-            context.stats.identity.tcp_port,
+            context.state.config.options(),
+            context.state.stats.identity.tcp_port,
         ) {
             return Err(format!("ERR {address} is this node; a node cannot replicate itself").into());
         }
@@ -48,33 +50,34 @@ pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> 
             );
         }
     }
-    let replication = &context.state.replication;
-    if replication.restarting {
-        return Err("LOADING The replica is switching to a new copy; retry after it has restarted".into());
-    }
-    if primary.is_none()
-        && replication
-            .upstream
-            .as_ref()
-            .is_some_and(|upstream| upstream.is_disk_full)
-    {
+    let State { role, control, .. } = &*context.state;
+    if primary.is_none() && role.is_replica_disk_full() {
         return Err(
             "MISCONF Log disk is full; the replica was not promoted. Free disk space and retry.".into(),
         );
     }
-    replication.store_role(primary.as_ref()).map_err(|error| {
+    control.store(&role.replica_of(primary.as_ref())).map_err(|error| {
         format!("ERR cannot store the role: {error}; repeat the command before the next restart")
     })?;
     context.defer(ServerAction::SetPrimary(primary));
     Ok(Reply::Ok)
 }
 
+/// A replica's primary for ROLE and INFO. An unknown primary is `?` with port 0, as in Sentinel's replies.
+pub(super) fn shown_primary(role: &RoleMachine) -> Address {
+    let known = match role.cluster() {
+        Some(overview) => overview.other_primary(),
+        None => role.upstream().map(|upstream| upstream.address().clone()),
+    };
+    known.unwrap_or_else(|| Address { host: "?".to_owned(), port: 0 })
+}
+
 pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
-    let replication = &context.state.replication;
+    let role = &context.state.role;
     let offset = int(replication_offset(node, node.appended()));
     if !node.is_replica() {
-        let members = replication.members.iter().filter(|member| !member.is_copying);
-        let entry = |Member { address, durable, .. }: &Member| {
+        let replicas = role.replicas().filter(|replica| !replica.is_copying);
+        let entry = |ConnectedReplica { address, durable, .. }: &ConnectedReplica| {
             Reply::Array(vec![
                 text(&address.host),
                 text(address.port),
@@ -84,20 +87,17 @@ pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
         return Reply::Array(vec![
             text("master"),
             offset,
-            Reply::Array(members.map(entry).collect()),
+            Reply::Array(replicas.map(entry).collect()),
         ]);
     }
-    let state = match replication
-        .upstream
-        .as_ref()
-        .map_or(LinkState::Down, |upstream| upstream.state)
+    let state = match role.upstream().map_or(LinkState::Down, Upstream::state)
     {
         LinkState::Down => "connect",
         LinkState::Connecting => "connecting",
         LinkState::Copying => "sync",
         LinkState::Up => "connected",
     };
-    let Address { host, port } = replication.shown_primary();
+    let Address { host, port } = shown_primary(role);
     Reply::Array(vec![
         text("slave"),
         text(host),
@@ -108,24 +108,24 @@ pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
 }
 
 pub(super) fn replicas<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
-    let entry = |member: &Member| {
-        let silent_ms = u64::try_from(member.last_contact.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let entry = |replica: &ConnectedReplica| {
+        let silent_ms = u64::try_from(boot_time().saturating_sub(replica.last_contact).as_millis()).unwrap_or(u64::MAX);
         Reply::Map(vec![
-            (text("id"), text(member.node)),
-            (text("address"), text(&member.address)),
+            (text("id"), text(replica.node)),
+            (text("address"), text(&replica.address)),
             (
                 text("state"),
-                text(if member.is_copying { "copying" } else { "online" }),
+                text(if replica.is_copying { "copying" } else { "online" }),
             ),
-            (text("durable_lsn"), int(member.durable.get())),
+            (text("durable_lsn"), int(replica.durable.get())),
             (
                 text("lag_bytes"),
-                int(node.appended().bytes_since(member.durable)),
+                int(node.appended().bytes_since(replica.durable)),
             ),
             (text("last_contact_ms"), int(silent_ms)),
         ])
     };
-    Reply::Array(context.state.replication.members.iter().map(entry).collect())
+    Reply::Array(context.state.role.replicas().map(entry).collect())
 }
 
 /// Outside a transaction, this encodes no reply. The connection replies when the wait ends.
@@ -134,14 +134,12 @@ pub(super) fn wait<'a>(request: Request<'a>, context: &mut Context<'_>, node: &N
         let name = request.route.spec.name.to_ascii_uppercase();
         return Err(format!("ERR {name} cannot be used with replica instances.").into());
     }
-    let wait = Wait::parse(request)?;
+    let wait = parse_wait(request)?;
     if context.state.exec_usage.is_some() {
         // A transaction cannot wait. As in Redis, the counts cover only the writes before it.
-        return Ok(wait
-            .check(node.appended(), node, &context.state.replication.members)
-            .1);
+        return Ok(check_wait(wait, node.appended(), node, &context.state.role).1);
     }
-    context.defer(ServerAction::Wait(wait));
+    context.defer(ServerAction::WaitForReplicas(wait));
     Ok(Reply::Frames(Vec::new()))
 }
 
@@ -150,8 +148,8 @@ pub(super) fn idemrepl<'a>(request: Request<'a>, context: &mut Context<'_>) -> C
         return Err("ERR unsupported link version; this server supports version 1".into());
     }
     // Other cluster nodes are exempt from the limit, and only the hello identifies them.
-    if context.state.replication.cluster.is_none() {
-        context.state.replication.check_link_limit()?;
+    if !context.state.role.is_cluster_node() {
+        context.state.role.check_link_limit().map_err(|error| format!("ERR {error}"))?;
     }
     context.defer(ServerAction::StartLink);
     Ok(Reply::Ok)

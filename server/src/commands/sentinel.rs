@@ -16,16 +16,14 @@ use idem_protocol::resp::encode::Reply;
 use super::context::Context;
 use super::info::replication_offset;
 use super::reply::{CommandResult, text};
-use crate::replication::cluster::{NodeRow, NodeState};
+use idem_cluster::role::{NodeRow, NodeState};
 
 const NO_PRIMARY: &str = "MASTERDOWN This node sees no working primary; ask another node of the cluster.";
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node: &Node) -> CommandResult<'a> {
     let name = request.arg(2);
-    if let Some(cluster) = &mut context.state.replication.cluster {
-        cluster.service_names.remember(name);
-    }
-    let (overview, options) = (context.cluster()?, context.config.options());
+    context.state.service_names.remember(name);
+    let (overview, options) = (context.cluster()?, context.state.config.options());
     let rows = overview.rows();
     let primary = overview
         .living_primary()
@@ -39,7 +37,7 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
         let details = vec![
             ("down-after-milliseconds", text(options.member_timeout_ms)),
             ("role-reported", text("master")),
-            ("config-epoch", text(overview.cluster.view.register.epoch)),
+            ("config-epoch", text(overview.topology().register.epoch)),
             ("num-slaves", text(replicas().count())),
             ("num-other-sentinels", text(others().count())),
             ("quorum", text(rows.len() / 2 + 1)),
@@ -60,7 +58,7 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
         }
         (Some(SubcommandId::SentinelMaster), Some(primary)) => return Ok(master(Reply::Bulk(name), primary)),
         (Some(SubcommandId::SentinelMasters), Some(primary)) => {
-            let names = overview.cluster.service_names.with(&options.sentinel_names);
+            let names = context.state.service_names.with(&options.sentinel_names);
             names.iter().map(|name| master(text(name), primary)).collect()
         }
         // REPLICAS and SLAVES remain.
@@ -74,10 +72,9 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
 /// redis-rs begins each such connection with ROLE and requires `sentinel`. It checks the primary with the same bytes and
 /// requires `master`. Only the nodes other than the primary can therefore be its Sentinels.
 pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Option<Reply<'a>> {
-    let names = &context.cluster().ok()?.cluster.service_names;
     let is_first_command = context.client.state.borrow().last_command == Some("client|setinfo");
-    (node.is_replica() && is_first_command && is_redis_rs(context)).then(|| {
-        let names = names.with(&context.config.options().sentinel_names);
+    (context.state.role.is_cluster_node() && node.is_replica() && is_first_command && is_redis_rs(context)).then(|| {
+        let names = context.state.service_names.with(&context.state.config.options().sentinel_names);
         Reply::Array(vec![
             text("sentinel"),
             Reply::Array(names.iter().map(text).collect()),

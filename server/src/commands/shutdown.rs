@@ -5,10 +5,11 @@ use idem_protocol::command::args::is;
 use idem_protocol::command::errors;
 use idem_protocol::resp::encode::Reply;
 
-use super::action::ServerAction;
+use crate::core::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
-use crate::shutdown::{ShutdownOptions, ShutdownState};
+use crate::core::ShutdownOptions;
+use super::admission::LOADING;
 
 /// As in Redis, a successful shutdown has no reply.
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
@@ -20,21 +21,12 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> Co
         given[position.ok_or_else(errors::syntax)?] = true;
     }
     match given {
-        [false, false, false, false, true] => abort(&mut context.state.shutdown),
+        [false, false, false, false, true] => Ok(context.state.shutdown.abort().map(|()| Reply::Ok)?),
         [true, true, ..] | [.., true] => Err(errors::syntax()),
+        [_, true, ..] if context.state.phase.is_loading() => Err(LOADING.into()),
         [_, save, now, force, false] => {
             context.defer(ServerAction::Shutdown(ShutdownOptions { save, now, force }));
             Ok(Reply::Frames(Vec::new()))
         }
-    }
-}
-
-fn abort<'a>(state: &mut ShutdownState) -> CommandResult<'a> {
-    if state.begun {
-        Err("ERR The server is already stopping; the shutdown cannot be aborted".into())
-    } else if std::mem::take(&mut state.saving) {
-        Ok(Reply::Ok)
-    } else {
-        Err("ERR No shutdown in progress.".into())
     }
 }

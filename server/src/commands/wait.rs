@@ -9,7 +9,8 @@ use idem_protocol::command::CommandId;
 use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
-use idem_replica::members::Members;
+use idem_cluster::role::RoleMachine;
+use crate::core::WaitCommand;
 
 use crate::clients::Quorum;
 
@@ -18,17 +19,8 @@ const LOCAL_RANGE: &str = "numlocal must be 0 or 1";
 const REPLICAS_RANGE: &str = "numreplicas must be 0 or more";
 const TIMEOUT_RANGE: &str = "use 0 (no limit) or more milliseconds";
 
-/// A WAIT or WAITAOF command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wait {
-    /// The replicas to wait for.
-    pub quorum: Quorum,
-    /// WAITAOF only: whether the local log must be synced too.
-    pub local: Option<bool>,
-}
-
-impl Wait {
-    pub(super) fn parse(request: Request<'_>) -> Result<Wait, Text> {
+/// `WAIT` or `WAITAOF`.
+pub(super) fn parse_wait(request: Request<'_>) -> Result<WaitCommand, Text> {
         let number = |index, range| {
             parse_i64(request.arg(index)).ok_or_else(|| format!("{}: {range}", errors::not_an_integer()))
         };
@@ -44,7 +36,7 @@ impl Wait {
             }
             replicas => replicas.unwrap_or(0),
         };
-        Ok(Wait {
+        Ok(WaitCommand {
             quorum: Quorum {
                 replicas,
                 timeout: parse_timeout(request.arg(at + 1))?,
@@ -54,18 +46,17 @@ impl Wait {
     }
 
     /// Returns whether the log up to `lsn` is as durable as requested, and the reply with the present counts.
-    pub fn check<'a>(&self, lsn: Lsn, node: &Node, members: &Members) -> (bool, Reply<'a>) {
-        let (replicas, is_synced) = (members.count_durable(lsn), node.synced() >= lsn);
-        let reply = match self.local {
+    pub(crate) fn check_wait<'a>(wait: WaitCommand, lsn: Lsn, node: &Node, role: &RoleMachine) -> (bool, Reply<'a>) {
+        let (replicas, is_synced) = (role.count_durable(lsn), node.synced() >= lsn);
+        let reply = match wait.local {
             None => Reply::Int(count(replicas)),
             Some(_) => Reply::Array(vec![Reply::Int(is_synced.into()), Reply::Int(count(replicas))]),
         };
         (
-            replicas >= self.quorum.replicas && (is_synced || self.local != Some(true)),
+            replicas >= wait.quorum.replicas && (is_synced || wait.local != Some(true)),
             reply,
         )
     }
-}
 
 /// `CLIENT DURABILITY REPLICAS n [TIMEOUT ms]`. Returns `None` for 0 replicas.
 pub(super) fn parse_durability(request: Request<'_>) -> Result<Option<Quorum>, Text> {

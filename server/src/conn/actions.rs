@@ -1,11 +1,12 @@
 //! Performs a command's [`ServerAction`]s. The core is still borrowed, so no other command runs in between.
 
-use std::rc::Rc;
+use idem_cluster::role::Event as RoleEvent;
 
 use super::Connection;
 use super::execute::Stopped;
-use crate::commands::ServerAction;
-use crate::core::Core;
+use crate::core::ServerAction;
+use crate::clients::Wait;
+use crate::core::{Core, ShutdownOptions};
 use crate::pubsub::Publication;
 use super::time_slice::CommandBatch;
 
@@ -18,55 +19,50 @@ impl Connection {
     ) -> Result<(), Stopped> {
         let mut result = Ok(());
         for action in std::mem::take(&mut core.state.actions) {
+            // Most actions make work due in the core. Messages are too frequent for that.
+            if !matches!(action, ServerAction::Publish(_)) {
+                self.shared.wake_core();
+            }
             match action {
                 ServerAction::Close => {
                     self.lingers = true;
                     result = Err(Stopped::Closing);
                 }
                 ServerAction::Publish(publication) => self.publish(core, &publication, batch),
-                ServerAction::Configure(changes) => {
-                    core.configure(&changes, &self.shared.connection_limits);
-                    self.shared.wake_core.notify_one();
-                }
-                ServerAction::LoginFailed => core.client_log.login_failed(self.client.address),
+                ServerAction::Configure(changes) => core.serving().configure(&changes),
+                ServerAction::LoginFailed => core.state.client_log.login_failed(self.client.address),
                 ServerAction::UsersChanged(change) => {
-                    core.client_log.users_changed(&self.client, &change);
-                    core.close_revoked_links(None);
+                    core.state.client_log.users_changed(&self.client, &change);
+                    core.serving().close_revoked_links(None);
                 }
-                ServerAction::CloseLinks(user) => core.close_revoked_links(Some(&user)),
-                ServerAction::ResetStats => core.reset_statistics(),
-                ServerAction::StartPauseTimer => {
-                    core.start_pause_timer();
-                    self.shared.wake_core.notify_one();
-                }
-                ServerAction::ResumeClients => core.clients.resume(),
+                ServerAction::CloseLinks(user) => core.serving().close_revoked_links(Some(&user)),
+                ServerAction::ResetStats => core.serving().reset_statistics(),
+                ServerAction::StartPauseTimer => core.start_pause_timer(),
+                ServerAction::ResumeClients => core.state.clients.waits.wake(Wait::Pause),
                 ServerAction::Save => {
-                    core.snapshots.request(Some(Rc::clone(&self.client)));
-                    self.shared.wake_core.notify_one();
-                    self.awaits_result = true;
-                    result = Err(Stopped::Blocked);
+                    core.state.snapshots.request(Some(self.client.id));
+                    result = Err(self.block(core, Wait::Background, false));
                 }
                 ServerAction::ChangeCluster(change) => {
-                    core.begin_change(change, &self.client);
-                    self.shared.wake_core.notify_one();
-                    self.awaits_result = true;
-                    result = Err(Stopped::Blocked);
+                    // The answer can come at once, so the wait begins first.
+                    result = Err(self.block(core, Wait::Background, false));
+                    let client = self.client.id;
+                    core.serving().drive(RoleEvent::Change { client, change });
                 }
-                ServerAction::BackgroundSave => {
-                    core.snapshots.request(None);
-                    self.shared.wake_core.notify_one();
-                }
+                ServerAction::BackgroundSave => core.state.snapshots.request(None),
                 ServerAction::Shutdown(options) => result = Err(self.request_shutdown(core, options)),
                 ServerAction::SetPrimary(primary) => {
-                    core.set_primary(primary);
-                    self.shared.wake_core.notify_one();
+                    core.serving().drive(RoleEvent::ReplicaOf(primary));
+                    // The next command must find the new role.
+                    core.serving().tick_role();
                 }
                 ServerAction::StartLink => {
                     self.becomes_link = true;
                     result = Err(Stopped::Closing);
                 }
-                ServerAction::Wait(wait) => {
-                    self.replica_waits.block(wait, self.output.highest());
+                ServerAction::WaitForReplicas(command) => {
+                    self.holds.block(command, self.output.highest());
+                    self.blocked = Some(Wait::Replicas);
                     // The next batch checks the condition, which may already hold.
                     result = Err(Stopped::Yield);
                 }
@@ -81,6 +77,18 @@ impl Connection {
         result
     }
 
+    fn request_shutdown(&mut self, core: &mut Core, options: ShutdownOptions) -> Stopped {
+        tracing::info!(id = self.client.id, address = %self.client.address, "a client sent SHUTDOWN");
+        self.has_sent_shutdown = true;
+        if !options.save {
+            core.state.shutdown.begin(options.now);
+            return Stopped::Closing;
+        }
+        core.state.shutdown.begin_after_save(self.client.id, options);
+        core.state.snapshots.request(Some(self.client.id));
+        self.block(core, Wait::Background, false)
+    }
+
     /// Queues a message for all its receivers.
     ///
     /// The message may announce the publisher's earlier writes, which a crash could still undo. It therefore waits for the
@@ -93,10 +101,10 @@ impl Connection {
         } else {
             lsn
         };
-        let (subscribers, message_bytes) = core.deliver(publication, lsn);
+        let (subscribers, message_bytes) = core.state.publish(publication, lsn);
         batch.subscribers += subscribers;
         batch.message_bytes += message_bytes;
-        self.wake_position = Some(core.clients.wake_list.end());
-        self.shared.published.notify_one();
+        self.wake_position = Some(core.state.clients.wake_list.end());
+        self.shared.note_published();
     }
 }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::Connection;
 use super::execute::Stopped;
-use crate::clients::DropReason;
+use crate::clients::{DropReason, Wait};
 use super::socket;
 
 /// During shutdown, a client that is silent for this long has written its whole pipeline.
@@ -29,9 +29,14 @@ const TRANSMIT_CHECK_EVERY: Duration = Duration::from_millis(20);
 const HANG_UP_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 impl Connection {
-    /// Whether the connection may wait forever, while a full query buffer keeps it from reading up to the end of input.
+    /// Whether the connection waits for an event that may never come. It must then notice a disconnect itself.
+    pub(super) fn may_wait_forever(&self) -> bool {
+        self.blocked == Some(Wait::Pause) || !self.holds.is_empty()
+    }
+
+    /// Whether a full query buffer keeps such a connection from reading up to the end of input.
     fn waits_without_reading(&self) -> bool {
-        self.input.bytes().len() >= self.limits.query_bytes && (self.paused || !self.replica_waits.is_empty())
+        self.input.bytes().len() >= self.limits.query_bytes && self.may_wait_forever()
     }
 
     /// Whether a waiting client has closed its sending side.
@@ -131,7 +136,7 @@ impl Connection {
 
     /// Whether shutdown must wait for the rest of this client's pipeline. An idle client causes no delay.
     pub(super) fn delays_shutdown(&self) -> bool {
-        self.shared.is_stopping() && self.lingers && self.discards_input() && !self.closes_at_exit
+        self.shared.is_stopping() && self.lingers && self.discards_input() && !self.has_sent_shutdown
     }
 
     /// Closes the sending side. Then discards input until the client closes, is silent for [`QUIET`], or is dropped.

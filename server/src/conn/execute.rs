@@ -14,7 +14,8 @@ use super::Connection;
 use super::limits::MESSAGES_UNSENT_BYTES_MAX;
 use crate::clients::DropReason;
 use crate::os::clock::boot_time;
-use crate::commands::{self, Blocked};
+use crate::clients::Wait;
+use crate::commands::{self, Context};
 use crate::core::Core;
 use crate::clients::Drained;
 use super::socket;
@@ -26,7 +27,7 @@ use super::time_slice::CommandBatch;
 pub(super) enum Stopped {
     /// No complete command is left in the buffer.
     NeedsInput,
-    /// The next command waits for the log, a pause, a deferred result or a WAIT.
+    /// The next command waits for the reason in `Connection::blocked`.
     Blocked,
     /// The client must read some replies first.
     Backpressure,
@@ -43,12 +44,12 @@ impl Connection {
             self.stopped = stopped;
             return;
         }
-        let shard = Rc::clone(&self.shared);
+        let shared = Rc::clone(&self.shared);
         let core = &mut *shared.core.borrow_mut();
         let Err(stopped) = self.run_batch(core);
         self.stopped = stopped;
         if core.can_submit() {
-            shared.wake_core.notify_one();
+            shared.wake_core();
         }
         self.client
             .note_partial(stopped == Stopped::NeedsInput && !self.input.bytes().is_empty());
@@ -61,24 +62,16 @@ impl Connection {
         }
         self.drain_messages()?;
         if let Some(position) = self.wake_position {
-            if !self.shared.core.borrow().clients.wake_list.has_reached(position) {
+            if !self.shared.core.borrow().state.clients.wake_list.has_reached(position) {
                 return Err(Stopped::Yield);
             }
             self.wake_position = None;
         }
-        if self.replica_waits.blocks() {
-            let reply = self.replica_waits.unblock(&self.shared.core.borrow());
-            self.append_deferred(&reply.ok_or(Stopped::Blocked)?);
-            self.shared
-                .core
-                .borrow_mut()
-                .state
-                .replication
-                .waiters
-                .remove(&self.client.id);
-        }
-        if self.awaits_result {
-            self.finish_deferred()?;
+        match self.blocked {
+            Some(Wait::Replicas) => self.finish_wait_command()?,
+            Some(Wait::Background) => self.finish_background()?,
+            // After any other wait, the command is still in the query buffer.
+            _ => {}
         }
         if self.input.bytes().len() < self.input_needed {
             return Err(Stopped::NeedsInput);
@@ -89,11 +82,14 @@ impl Connection {
     fn run_batch(&mut self, core: &mut Core) -> Result<Infallible, Stopped> {
         // The whole batch shares one clock reading.
         let boot = boot_time();
-        let now = core.clock.at(boot);
+        let now = core.state.clock.at(boot);
         let mut batch = CommandBatch::begin(boot);
-        let mut stopwatch = Stopwatch::begin(boot, core.tick_length);
+        let mut stopwatch = Stopwatch::begin(boot, self.shared.tick_length);
         let unsent_before = self.output.unsent_bytes();
-        self.paused = false;
+        let retried = self.blocked.take();
+        if let Some(wait) = retried {
+            core.state.clients.waits.remove(wait, &self.client);
+        }
         loop {
             // The previous command may have published to this client, or changed its limits.
             self.drain_messages()?;
@@ -105,12 +101,12 @@ impl Connection {
             if self
                 .slice
                 .is_over(&batch, self.output.unsent_bytes() - unsent_before)
-                || batch.message_bytes > core.clients.publish_budget(batch.subscribers)
+                || batch.message_bytes > core.state.clients.publish_budget(batch.subscribers)
             {
                 return Err(Stopped::Yield);
             }
             let length = self.decode_command(core)?;
-            self.run_command(core, now, self.stopped == Stopped::Blocked && batch.is_first())?;
+            self.run_command(core, now, retried.is_some() && batch.is_first())?;
             let next = if core.state.actions.is_empty() {
                 Ok(())
             } else {
@@ -142,7 +138,7 @@ impl Connection {
                     if self.input_needed <= self.limits.query_bytes {
                         break;
                     }
-                    core.stats.count_query_limit();
+                    core.state.stats.count_query_limit();
                     let text = if self.limits.is_before_login {
                         "Protocol error: the command is too long before login"
                     } else {
@@ -164,41 +160,40 @@ impl Connection {
             return Err(Stopped::Closing);
         }
         // A transaction can change the setting. Its reply then needs the stricter one.
-        let (position, durability) = (self.output.position(), self.client.durability.get());
+        let (position, durability) = (self.output.position(), self.client.durability());
         let appended = core.node.appended();
-        let (mut context, node, log) = core.split(&self.client);
-        match commands::execute(&mut context, node, log, args, now, self.output.buffer()) {
-            Ok(depends_on) => {
-                self.output.mark(depends_on);
-                // Without a record of its own, a reply could come from a primary that was already replaced.
-                if let Some(cluster) = &mut core.state.replication.cluster
-                    && depends_on > Lsn::ZERO
-                    && depends_on <= appended
-                    && let Some(round) = cluster.require_round()
-                    && self.replica_waits.hold_for_round(position, round)
-                {
-                    self.shared.wake_core.notify_one();
-                }
-                let quorums = durability.into_iter().chain(self.client.durability.get());
-                if let Some(quorum) = quorums.max_by_key(|quorum| quorum.replicas)
-                    && depends_on > Lsn::ZERO
-                    && !core.node.is_replica()
-                {
-                    self.replica_waits.hold(position, depends_on, quorum);
-                }
-                Ok(())
-            }
-            Err(Blocked::Paused) => {
-                core.clients.wait_for_unpause(&self.client, is_retry);
-                self.paused = true;
-                Err(Stopped::Blocked)
-            }
-            Err(Blocked::Retry) => {
-                core.clients.wait_for_log(&self.client, is_retry);
-                self.shared.wake_core.notify_one();
-                Err(Stopped::Blocked)
-            }
+        let mut context = Context {
+            client: &self.client,
+            state: &mut core.state,
+        };
+        let depends_on =
+            match commands::execute(&mut context, &mut core.node, &mut core.log, args, now, self.output.buffer()) {
+                Ok(depends_on) => depends_on,
+                Err(wait) => return Err(self.block(core, wait, is_retry)),
+            };
+        self.output.mark(depends_on);
+        if let Some(read_index) = core.state.role.require_read_index(depends_on, appended)
+            && self.holds.hold_for_read_index(position, read_index)
+        {
+            self.shared.wake_core();
         }
+        let quorums = durability.into_iter().chain(self.client.durability());
+        if let Some(quorum) = quorums.max_by_key(|quorum| quorum.replicas)
+            && depends_on > Lsn::ZERO
+            && !core.node.is_replica()
+        {
+            self.holds.hold(position, depends_on, quorum);
+        }
+        Ok(())
+    }
+
+    /// Makes the current command wait, and wakes the core, which may have to start the awaited work.
+    #[cold]
+    pub(super) fn block(&mut self, core: &mut Core, wait: Wait, is_retry: bool) -> Stopped {
+        core.state.clients.wait_in_order(wait, &self.client, is_retry);
+        self.blocked = Some(wait);
+        self.shared.wake_core();
+        Stopped::Blocked
     }
 
     /// Records the last command if it was slow. Returns the [`boot_time`] if the stopwatch has read it.
@@ -209,7 +204,7 @@ impl Connection {
             monitoring.record_command(
                 self.decoder.args(self.input.bytes()),
                 u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
-                core.clock.now(),
+                core.state.clock.now(),
                 self.client.address.to_string(),
                 self.client.state.borrow().name.as_bytes(),
             );
@@ -240,18 +235,27 @@ impl Connection {
     }
 
     fn protocol_error(&mut self, core: &mut Core, text: &str) -> Stopped {
-        core.client_log.mistake(&self.client, text);
+        core.state.client_log.mistake(&self.client, text);
         socket::append_error(&mut self.output, self.client.session.borrow().protocol, text);
         self.lingers = true;
         Stopped::Closing
     }
 
+    /// Replies to WAIT or WAITAOF once its wait is over.
+    fn finish_wait_command(&mut self) -> Result<(), Stopped> {
+        let reply = self.holds.unblock(&mut self.shared.core.borrow_mut(), self.shared.is_stopping());
+        self.append_deferred(&reply.ok_or(Stopped::Blocked)?);
+        Ok(())
+    }
+
     /// Replies to SAVE, SHUTDOWN SAVE, FAILOVER or NODES once the work is done.
-    fn finish_deferred(&mut self) -> Result<(), Stopped> {
-        let mut result = self.client.take_deferred_result().ok_or(Stopped::Blocked)?;
-        self.awaits_result = false;
-        if let Some(options) = self.shutdown_after_save.take() {
-            self.continue_shutdown(options, result.is_ok())?;
+    fn finish_background(&mut self) -> Result<(), Stopped> {
+        let mut result = self.client.take_background_result().ok_or(Stopped::Blocked)?;
+        if self.has_sent_shutdown {
+            if self.shared.core.borrow().state.shutdown.has_begun() {
+                return Err(Stopped::Closing);
+            }
+            self.has_sent_shutdown = false;
             result = Err("Errors trying to SHUTDOWN. Check logs.".to_owned());
         }
         let reply = match result {
@@ -262,8 +266,11 @@ impl Connection {
         Ok(())
     }
 
-    /// Appends the reply of a command that has blocked.
+    /// Appends the reply of a command that has blocked, and ends its wait.
     fn append_deferred(&mut self, reply: &Reply<'_>) {
+        if let Some(wait) = self.blocked.take() {
+            self.shared.core.borrow_mut().state.clients.waits.remove(wait, &self.client);
+        }
         if !self.client.state.borrow().reply_suppressed {
             socket::append(&mut self.output, self.client.session.borrow().protocol, reply);
         }

@@ -1,6 +1,6 @@
 //! Turns a connection into a link after `IDEMREPL`.
 
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
 use idem_protocol::repl::{self, Hello, Message};
@@ -9,7 +9,7 @@ use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use crate::acl::User;
-use crate::clients::permits::Socket;
+use crate::clients::Socket;
 use crate::core::Shared;
 
 /// A peer sends its hello at once. Silent sockets must not occupy the connections that members need.
@@ -19,24 +19,18 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 const HELLO_BYTES_MAX: usize = 32 << 10;
 
 /// Passes the socket to the core. `input` holds the bytes after the command.
-///
-/// The reference is weak, so that a silent peer cannot keep the old keyspace in memory during a restart.
-pub(super) async fn start(shared: Weak<Shared>, mut socket: Socket, mut input: Vec<u8>, user: Rc<User>) {
+pub(super) async fn start(shared: Rc<Shared>, mut socket: Socket, mut input: Vec<u8>, user: Rc<User>) {
     let mut peer = None;
-    if shared
-        .upgrade()
-        .is_some_and(|shard| shared.core.borrow().state.replication.cluster.is_some())
-    {
+    if shared.core.borrow().state.role.is_cluster_node() {
         let Ok(Some(hello)) = timeout(HELLO_TIMEOUT, peek_hello(&mut socket.stream, &mut input)).await else {
             return tracing::debug!("a link ended without a valid hello");
         };
         peer = Some(hello);
     }
-    if let (Some(shared), Ok(stream)) = (shared.upgrade(), socket.stream.into_std()) {
-        shared
-            .core
-            .borrow_mut()
-            .accept_link(stream, input, peer.as_ref(), user.name());
+    if let Ok(stream) = socket.stream.into_std() {
+        shared.core.borrow_mut().serving().accept_link(stream, input, peer.as_ref(), user.name());
+        // The next tick lets the link send.
+        shared.wake_core();
     }
 }
 

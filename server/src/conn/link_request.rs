@@ -1,7 +1,7 @@
 //! The commands that a connection above `maxclients` may send: an optional `AUTH`, then `IDEMREPL 1`.
 
 use std::net::SocketAddr;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
 use idem_protocol::command::args::is;
@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::limits::{BEFORE_LOGIN, QUERY_BYTES_BEFORE_LOGIN};
 use crate::acl::{DEFAULT_USER, Denial, Reason, User};
 use crate::commands::describe_unregistered;
-use crate::clients::permits::Socket;
+use crate::clients::Socket;
 use crate::core::{Core, Shared};
 use super::socket;
 
@@ -22,7 +22,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Returns the link's user and the bytes after `IDEMREPL 1`. Returns `None` for any other client.
 pub(super) async fn read(
-    shared: &Weak<Shared>,
+    shared: &Shared,
     socket: &mut Socket,
     address: SocketAddr,
 ) -> Option<(Rc<User>, Vec<u8>)> {
@@ -32,13 +32,13 @@ pub(super) async fn read(
     let mut input = Vec::new();
     let mut words = read_command(socket, &mut input).await?;
     let user = if is(&words[0], "AUTH") {
-        let user = log_in(&mut shared.upgrade()?.core.borrow_mut(), &words[1..], address)
+        let user = log_in(&mut shared.core.borrow_mut(), &words[1..], address)
             .filter(|user| user.may_link())?;
         socket::send_first(&mut socket.stream, &Reply::Ok).await.ok()?;
         words = read_command(socket, &mut input).await?;
         user
     } else {
-        shared.upgrade()?.core.borrow().state.acl.users.automatic()?
+        shared.core.borrow().state.acl.users.automatic()?
     };
     let is_link = matches!(&words[..], [name, version] if is(name, "IDEMREPL") && version == b"1");
     (is_link && user.may_link()).then_some((user, input))
@@ -60,8 +60,8 @@ fn log_in(core: &mut Core, credentials: &[Vec<u8>], address: SocketAddr) -> Opti
         };
         // Libraries parse the line and expect every field.
         let client = describe_unregistered(address);
-        acl.denials.record(denial, name, false, client, core.clock.now());
-        core.client_log.login_failed(address);
+        acl.denials.record(denial, name, false, client, core.state.clock.now());
+        core.state.client_log.login_failed(address);
     }
     user
 }

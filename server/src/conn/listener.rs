@@ -1,8 +1,5 @@
 //! Accepts connections.
 //!
-//! Startup binds the socket early, so that a port conflict is found before the data directory changes. Listening begins
-//! only after recovery. Until then, the kernel refuses clients instead of leaving them waiting.
-//!
 //! The listener does not limit its rate. Links wait in the same queue as clients. With a limit, a busy node accepted them
 //! later than `failover-timeout-ms` during a burst of clients, and the failover never finished.
 
@@ -15,17 +12,15 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use idem_transport::{AsyncStream, Tls};
-use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
+use socket2::{SockRef, Socket, TcpKeepalive};
 use tokio::net::{TcpListener, UnixListener};
 
 use crate::clients::{Endpoint, UNIX_ADDRESS};
-use crate::conn;
-use crate::connection_limits;
+use super::overflow::Overflow;
+use crate::clients;
+use crate::os::tcp::BACKLOG;
 use crate::core::Shared;
 use crate::os::unix_socket::SocketFile;
-
-/// The length of the kernel's accept queue.
-const BACKLOG: i32 = 1024;
 
 /// The delay after a failed `accept`, usually for lack of file descriptors. The connection stays queued, so the loop
 /// would otherwise spin.
@@ -34,47 +29,6 @@ const ERROR_PAUSE: Duration = Duration::from_millis(100);
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(300);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(100);
-
-/// A bound socket that does not listen yet.
-pub struct Bound(Socket);
-
-/// Binds `address`.
-///
-/// # Errors
-/// The port is in use or privileged, or the address is not local.
-pub fn bind(address: SocketAddr) -> io::Result<Bound> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    // Allows a restart while old connections are in TIME_WAIT. Another listener on the port still causes an error.
-    socket.set_reuse_address(true)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    socket.set_nonblocking(true)?;
-    socket.bind(&address.into())?;
-    Ok(Bound(socket))
-}
-
-impl Bound {
-    /// The bound address, including the port chosen for port 0.
-    ///
-    /// # Errors
-    /// The operating system does not report the address.
-    pub fn address(&self) -> io::Result<SocketAddr> {
-        self.0
-            .local_addr()?
-            .as_socket()
-            .ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
-    }
-
-    /// Starts listening. Requires a tokio runtime.
-    ///
-    /// # Errors
-    /// Another socket already listens on the address.
-    pub fn listen(self) -> io::Result<TcpListener> {
-        self.0.listen(BACKLOG)?;
-        TcpListener::from_std(self.0.into())
-    }
-}
 
 /// A listening socket.
 pub(crate) enum Listener {
@@ -114,34 +68,26 @@ impl Listener {
     }
 }
 
-/// Polls the listeners in turn, so that a flood on one does not starve the others.
-fn poll_any(
-    listeners: &mut [Listener],
-    context: &mut Context<'_>,
-) -> Poll<io::Result<(AsyncStream, SocketAddr)>> {
-    listeners.rotate_left(1);
-    listeners
-        .iter()
-        .map(|listener| listener.poll_accept(context))
-        .find(Poll::is_ready)
-        .unwrap_or(Poll::Pending)
-}
-
-/// Accepts until the shard stops. Returns the listeners if the server restarts, so that new clients wait in their queues.
-pub(crate) async fn accept(shared: Rc<Shared>, mut listeners: Vec<Listener>) -> Option<Vec<Listener>> {
-    let mut logged_at = None;
-    let mut overflow = conn::Overflow::default();
-    loop {
+/// Accepts until the run stops.
+pub(crate) async fn accept(shared: Rc<Shared>, listeners: Rc<[Listener]>) {
+    let (mut logged_at, mut overflow) = (None, Overflow::default());
+    for turn in (0..listeners.len()).cycle() {
+        // Each turn begins with another listener, so that a flood on one does not starve the others.
+        let (later, first) = listeners.split_at(turn);
+        let poll_any = |context: &mut Context<'_>| {
+            let mut polls = first.iter().chain(later).map(|listener| listener.poll_accept(context));
+            polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+        };
         let accepted = tokio::select! {
             biased;
-            () = shared.stop.notified() => return shared.core.borrow().state.replication.restarting.then_some(listeners),
-            accepted = poll_fn(|context| poll_any(&mut listeners, context)) => accepted,
+            () = shared.stopped() => return,
+            accepted = poll_fn(poll_any) => accepted,
         };
-        if accepted.is_ok() && !shared.connection_limits.can_serve() {
+        if accepted.is_ok() && !shared.permits.can_serve() {
             make_room(&shared).await;
         }
         match accepted {
-            Ok((stream, address)) => match shared.connection_limits.serve(stream) {
+            Ok((stream, address)) => match shared.permits.serve(stream) {
                 Ok(socket) => admit(&shared, socket, address),
                 Err(stream) => overflow.handle(&shared, stream, address).await,
             },
@@ -162,27 +108,27 @@ async fn make_room(shared: &Shared) {
     let Some(id) = shared
         .core
         .borrow()
-        .clients
+        .state.clients
         .displace(shared.options.get().maxclients)
     else {
         return;
     };
     // The client's task releases the permit when it next runs. Meanwhile, newer clients can log in.
-    while shared.core.borrow().clients.get(id).is_some() {
+    while shared.core.borrow().state.clients.get(id).is_some() {
         tokio::task::yield_now().await;
     }
 }
 
 /// Registers a new client and starts its task.
-fn admit(shared: &Rc<Shared>, socket: connection_limits::Socket, address: SocketAddr) {
+fn admit(shared: &Rc<Shared>, socket: clients::Socket, address: SocketAddr) {
     let mut core = shared.core.borrow_mut();
-    core.stats.count_accepted();
+    core.state.stats.count_accepted();
     let endpoint = Endpoint {
         address,
         local: socket.stream.tcp().and_then(|tcp| tcp.local_addr().ok()),
         descriptor: socket.stream.as_fd().as_raw_fd(),
     };
-    let client = core.clients.add(endpoint, Instant::now());
+    let client = core.state.clients.add(endpoint, Instant::now());
     // A TLS client gets the default user after its handshake. Until then, a new connection can displace it.
     let user = core
         .state
@@ -190,6 +136,6 @@ fn admit(shared: &Rc<Shared>, socket: connection_limits::Socket, address: Socket
         .users
         .automatic()
         .filter(|_| !socket.stream.is_tls());
-    core.clients.set_user(&client, user);
-    tokio::task::spawn_local(conn::serve(Rc::clone(shared), socket, client));
+    core.state.clients.set_user(&client, user);
+    shared.tasks.spawn(super::serve(Rc::clone(shared), socket, client));
 }

@@ -8,7 +8,7 @@
 //!
 //! # Invariants
 //!
-//! * Only [`socket`] writes to a socket, and only bytes that the [`OutputBuffer`] has released.
+//! * Only `socket` writes to a socket, and only bytes that the [`OutputBuffer`] has released.
 //! * The core is never borrowed across an await.
 //! * A connection never waits for another client's socket. A slow reader only delays its own commands.
 //! * A blocked command stays in the query buffer and is retried. Later commands wait behind it.
@@ -17,12 +17,15 @@ mod actions;
 mod backpressure;
 mod closing;
 mod execute;
+mod holds;
 mod limits;
 mod link;
 mod link_request;
+mod listener;
 mod overflow;
-mod replicas;
-mod shutdown;
+mod query_buffer;
+mod socket;
+mod time_slice;
 mod tls;
 
 use std::cell::Cell;
@@ -40,16 +43,15 @@ use tokio::time::timeout_at;
 use self::backpressure::Backpressure;
 use self::execute::Stopped;
 use self::limits::{ClientLimits, MESSAGES_UNSENT_BYTES_MAX};
-pub(crate) use self::overflow::Overflow;
-use self::replicas::ReplicaWaits;
+pub(crate) use self::listener::{Listener, accept};
+use self::holds::ReplicaHolds;
 use crate::clients::{Client, DropReason};
-use crate::clients::permits::Socket;
+use crate::clients::Socket;
 use crate::core::Shared;
 use crate::clients::OutputBuffer;
-use super::query_buffer::QueryBuffer;
-use crate::shutdown::ShutdownOptions;
-use super::socket;
-use super::time_slice::TimeSlice;
+use self::query_buffer::QueryBuffer;
+use crate::clients::Wait;
+use self::time_slice::TimeSlice;
 
 /// Maximum decoder memory kept between commands. A command with a million arguments needs much more.
 const DECODER_BYTES_KEPT: usize = 16 << 10;
@@ -74,19 +76,15 @@ struct Connection {
     backpressure: Backpressure,
     stopped: Stopped,
     slice: TimeSlice,
-    replica_waits: ReplicaWaits,
+    holds: ReplicaHolds,
     /// `IDEMREPL` has ended the commands. A sender thread gets the socket.
     becomes_link: bool,
-    /// The last command waits for its [`DeferredResult`](crate::clients::DeferredResult).
-    awaits_result: bool,
-    /// That command is `SHUTDOWN SAVE`.
-    shutdown_after_save: Option<ShutdownOptions>,
-    /// This client has stopped the server.
-    closes_at_exit: bool,
+    /// The wait of the current command.
+    blocked: Option<Wait>,
+    /// The socket stays open until the process exits, if this client's SHUTDOWN succeeds.
+    has_sent_shutdown: bool,
     /// After a PUBLISH, execution resumes when the wake list reaches this position.
     wake_position: Option<u64>,
-    /// The next command is blocked by `CLIENT PAUSE`.
-    paused: bool,
     /// The client has closed its sending side.
     eof: bool,
     /// During shutdown: the unread bytes that had arrived before shutdown began.
@@ -96,7 +94,7 @@ struct Connection {
 }
 
 /// Serves one connection until it ends.
-pub async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
+async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
     let limits = ClientLimits::new(shared.options.get(), client.login.is_pending());
     let mut connection = Connection {
         shared,
@@ -110,13 +108,11 @@ pub async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         backpressure: Backpressure::default(),
         stopped: Stopped::NeedsInput,
         slice: TimeSlice::default(),
-        replica_waits: ReplicaWaits::default(),
+        holds: ReplicaHolds::default(),
         becomes_link: false,
-        awaits_result: false,
-        shutdown_after_save: None,
-        closes_at_exit: false,
+        blocked: None,
+        has_sent_shutdown: false,
         wake_position: None,
-        paused: false,
         eof: false,
         arrived: None,
         lingers: false,
@@ -132,8 +128,10 @@ pub async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         Ok(None) => tracing::debug!(id, %address, "client closed"),
         Ok(Some(reason)) => {
             let mut core = connection.shared.core.borrow_mut();
-            core.stats.count_drop(reason);
-            core.client_log.dropped(&connection.client, reason);
+            if matches!(reason, DropReason::OutputLimit | DropReason::OutputFull) {
+                core.state.stats.count_output_limit();
+            }
+            core.state.client_log.dropped(&connection.client, reason);
         }
         Err(error) => tracing::debug!(id, %address, "client lost: {error}"),
     }
@@ -144,24 +142,19 @@ pub async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         core.state
             .pubsub
             .remove_client(&mut connection.client.state.borrow_mut().subscriber);
-        core.clients.remove(&connection.client);
-        core.state.replication.waiters.remove(&id);
+        core.state.clients.remove(&connection.client);
     }
-    connection.detach_shutdown();
     if connection.becomes_link
         && connection.output.is_empty()
         && let Some(user) = connection.client.login.user()
     {
-        tokio::task::spawn_local(link::start(
-            Rc::downgrade(&connection.shared),
-            connection.socket,
-            connection.input.bytes().to_vec(),
-            user,
-        ));
+        let input = connection.input.bytes().to_vec();
+        let shared = &connection.shared;
+        shared.tasks.spawn(link::start(Rc::clone(shared), connection.socket, input, user));
         return;
     }
-    connection.shared.wake_core.notify_one();
-    if connection.closes_at_exit {
+    connection.shared.wake_core();
+    if connection.has_sent_shutdown && connection.shared.core.borrow().state.shutdown.has_begun() {
         // As with Redis, `redis-cli SHUTDOWN` returns when the process exits. A script can then use the directory.
         return std::mem::forget(connection.socket);
     }
@@ -177,7 +170,7 @@ pub async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
     // Free the buffers before lingering, because they no longer count toward the limit.
     drop((input, decoder, output));
     let socket = socket.end_tls();
-    if lingers && let Some(socket) = shared.connection_limits.linger(socket) {
+    if lingers && let Some(socket) = shared.permits.linger(socket) {
         // A lingering socket does not count toward `maxclients`. Without a permit, it closes immediately.
         socket::linger(socket).await;
     }
@@ -221,7 +214,7 @@ impl Connection {
                     return Box::pin(self.finish_transmitting()).await;
                 }
                 // The client left during a pause, so its blocked command is discarded.
-                Stopped::Blocked if self.paused && self.has_left() && self.output.is_empty() => {
+                Stopped::Blocked if self.blocked == Some(Wait::Pause) && self.has_left() && self.output.is_empty() => {
                     return Ok(None);
                 }
                 // Shutdown has more input to read, and no event would wake this task for it.
@@ -232,7 +225,7 @@ impl Connection {
                 self.yield_now().await;
             }
             let deadlines = [
-                self.replica_waits.deadline(),
+                self.holds.deadline(),
                 self.backpressure.deadline(),
                 self.hang_up_deadline(),
             ];
@@ -253,7 +246,7 @@ impl Connection {
 
     /// Whether this connection must yield until evicted clients have freed their buffers.
     fn over_buffer_limit(&self) -> bool {
-        self.shared.core.borrow().clients.are_over_limit()
+        self.shared.core.borrow().state.clients.are_over_limit()
     }
 
     /// Whether the output buffer has room for the next message or reply.
@@ -274,29 +267,29 @@ impl Connection {
 
     /// Sends the replies that the barrier has released.
     fn send(&mut self) -> io::Result<()> {
-        self.client.depends_on.set(Progress {
+        self.client.note_depends_on(Progress {
             lsn: self.output.highest(),
-            round: self.replica_waits.newest_round(),
+            read_index: self.holds.newest_read_index(),
         });
         if !self.output.is_empty() {
             let mut core = self.shared.core.borrow_mut();
-            let barrier = core.node.barrier_at(|| core.clock.now());
+            let barrier = core.node.barrier_at(|| core.state.clock.now());
             self.output.release(barrier);
             if let Some(lsn) = self.output.waits_for() {
-                core.clients.wait_for_barrier(&self.client, lsn);
+                core.state.clients.wait_for_barrier(&self.client, lsn);
             }
         }
-        if !self.replica_waits.is_empty() {
+        if !self.holds.is_empty() {
             let core = &mut *self.shared.core.borrow_mut();
-            self.replica_waits
-                .release(&core.state.replication, &mut self.output);
+            self.holds
+                .release(&core.state.role, &mut self.output);
             if self.has_left() {
-                self.replica_waits.note_eof();
+                self.holds.note_eof();
             }
-            if self.replica_waits.has_failed(core.node.is_replica()) {
+            if self.holds.has_failed(core.node.is_replica()) {
                 self.client.disconnect(DropReason::NotReplicated);
-            } else if !self.replica_waits.is_empty() {
-                core.state.replication.waiters.insert(self.client.id);
+            } else if !self.holds.is_empty() {
+                core.state.clients.waits.add(Wait::Replicas, &self.client, 0);
             }
         }
         let sent = self
@@ -308,7 +301,7 @@ impl Connection {
         }
         self.client.note_stuck(!self.output.sendable().is_empty());
         self.client
-            .note_output(!self.output.is_empty() || self.replica_waits.blocks() || self.awaits_result);
+            .note_output(!self.output.is_empty());
         Ok(())
     }
 
@@ -342,7 +335,7 @@ impl Connection {
         self.shared
             .core
             .borrow_mut()
-            .clients
+            .state.clients
             .set_buffers(&self.client, input_bytes, output_bytes);
     }
 
@@ -357,7 +350,7 @@ impl Connection {
             // The client may be unable to read before it has written its whole pipeline.
             Stopped::Backpressure => reads_ahead,
             // Keep reading during a pause or a wait for replicas to notice disconnects. Dead clients must not fill `maxclients`.
-            Stopped::Blocked | Stopped::Closing if self.paused || !self.replica_waits.is_empty() => {
+            Stopped::Blocked | Stopped::Closing if self.may_wait_forever() => {
                 reads_ahead
             }
             Stopped::Blocked | Stopped::Yield | Stopped::Closing => false,

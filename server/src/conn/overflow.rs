@@ -5,17 +5,17 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
 use idem_protocol::resp::encode::Reply;
 use idem_transport::AsyncStream;
 use tokio::sync::oneshot;
-use tokio::task::{JoinHandle, spawn_local, yield_now};
+use tokio::task::{AbortHandle, yield_now};
 use tokio::time::timeout;
 
 use super::{link, link_request};
-use crate::clients::permits::Socket;
+use crate::clients::Socket;
 use crate::core::Shared;
 use super::socket;
 
@@ -24,47 +24,46 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The tasks of a cluster node's refused connections, oldest first. Dropping a sender ends its task.
 #[derive(Default)]
-pub(crate) struct Overflow(VecDeque<(oneshot::Sender<()>, JoinHandle<()>)>);
+pub(super) struct Overflow(VecDeque<(oneshot::Sender<()>, AbortHandle)>);
 
 impl Overflow {
     /// Refuses the connection, unless it is a link to a cluster node. Never waits for a socket.
-    pub(crate) async fn handle(&mut self, shared: &Rc<Shared>, stream: AsyncStream, address: SocketAddr) {
-        let limits = &shared.connection_limits;
-        if shared.core.borrow().state.replication.cluster.is_none() {
+    pub(super) async fn handle(&mut self, shared: &Rc<Shared>, stream: AsyncStream, address: SocketAddr) {
+        let permits = &shared.permits;
+        if !shared.core.borrow().state.role.is_cluster_node() {
             count_refusal(shared, address);
-            if let Some(socket) = limits.refuse(stream) {
-                spawn_local(socket::refuse(socket));
+            if let Some(socket) = permits.refuse(stream) {
+                shared.tasks.spawn(socket::refuse(socket));
             }
             return;
         }
         self.0.retain(|(_, task)| !task.is_finished());
-        if !limits.can_refuse()
+        if !permits.can_refuse()
             && let Some((keep, task)) = self.0.pop_front()
         {
             // The runtime polls the sockets meanwhile, so a request that has arrived is not lost.
             yield_now().await;
             drop(keep);
-            // The panic hook has already reported any panic of the task.
-            let _ = task.await;
+            while !task.is_finished() {
+                yield_now().await;
+            }
         }
-        if let Some(socket) = limits.refuse(stream) {
+        if let Some(socket) = permits.refuse(stream) {
             let (keep, evicted) = oneshot::channel();
-            self.0.push_back((
-                keep,
-                spawn_local(screen(Rc::downgrade(shared), socket, address, evicted)),
-            ));
+            let task = shared.tasks.spawn(screen(Rc::clone(shared), socket, address, evicted));
+            self.0.push_back((keep, task));
         }
     }
 }
 
 fn count_refusal(shared: &Shared, address: SocketAddr) {
     let mut core = shared.core.borrow_mut();
-    core.stats.count_rejected();
-    core.client_log.refused(address, shared.options.get().maxclients);
+    core.state.stats.count_rejected();
+    core.state.client_log.refused(address, shared.options.get().maxclients);
 }
 
 async fn screen(
-    shared: Weak<Shared>,
+    shared: Rc<Shared>,
     mut socket: Socket,
     address: SocketAddr,
     mut evicted: oneshot::Receiver<()>,
@@ -75,7 +74,7 @@ async fn screen(
         _ = &mut evicted => None,
     };
     let Some((user, input)) = request else {
-        shared.upgrade().inspect(|shard| count_refusal(shared, address));
+        count_refusal(&shared, address);
         tokio::select! {
             biased;
             () = socket::refuse(socket) => {}
@@ -84,14 +83,13 @@ async fn screen(
         }
         return;
     };
-    if let Some(mut socket) = shared
-        .upgrade()
-        .and_then(|shard| shared.connection_limits.handshake(socket))
-    {
-        spawn_local(timeout(HELLO_TIMEOUT, async move {
+    if let Some(mut socket) = shared.permits.handshake(socket) {
+        let run = Rc::clone(&shared);
+        let link = async move {
             if socket::send_first(&mut socket.stream, &Reply::Ok).await.is_ok() {
-                link::start(shared, socket, input, user).await;
+                link::start(run, socket, input, user).await;
             }
-        }));
+        };
+        shared.tasks.spawn(async { drop(timeout(HELLO_TIMEOUT, link).await) });
     }
 }

@@ -16,7 +16,7 @@ const LONG_BYTES: usize = 1 << 20;
 
 /// Received bytes that no command has consumed yet.
 #[derive(Debug)]
-pub struct QueryBuffer {
+pub(super) struct QueryBuffer {
     buffer: Vec<u8>,
     start: usize,
     /// The size of the next read, adapted to recent reads.
@@ -38,12 +38,12 @@ impl Default for QueryBuffer {
 
 impl QueryBuffer {
     /// The unconsumed bytes.
-    pub fn bytes(&self) -> &[u8] {
+    pub(super) fn bytes(&self) -> &[u8] {
         &self.buffer[self.start..]
     }
 
     /// Drops `count` bytes from the front.
-    pub fn consume(&mut self, count: usize) {
+    pub(super) fn consume(&mut self, count: usize) {
         self.start += count;
         assert!(
             self.start <= self.buffer.len(),
@@ -58,7 +58,7 @@ impl QueryBuffer {
 
     /// Returns space for the next read. `missing` is the number of bytes that the incomplete command still needs, or 1
     /// if unknown. The client controls that number, so one step adds at most four times the bytes received.
-    pub fn room(&mut self, missing: usize) -> impl BufMut + '_ {
+    pub(super) fn room(&mut self, missing: usize) -> impl BufMut + '_ {
         if self.start > 0 && self.start >= self.buffer.len() / 2 {
             self.buffer.drain(..self.start);
             self.start = 0;
@@ -82,7 +82,7 @@ impl QueryBuffer {
     }
 
     /// Adapts the next read size to the `count` bytes just read.
-    pub fn note_read(&mut self, count: usize) {
+    pub(super) fn note_read(&mut self, count: usize) {
         if count >= self.offered {
             self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
         } else if count < self.read_bytes / 4 {
@@ -91,7 +91,7 @@ impl QueryBuffer {
     }
 
     /// Allocated bytes.
-    pub fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         self.buffer.capacity()
     }
 }

@@ -15,7 +15,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::clients::permits::Socket;
+use crate::clients::Socket;
 use crate::clients::OutputBuffer;
 
 /// How long a closing connection discards input. Unread input would cause a TCP reset, and the client might lose the
@@ -29,13 +29,13 @@ const LINGER_BYTES_MAX: usize = 4 << 20;
 const SHORT_HANDSHAKE: Duration = Duration::from_secs(1);
 
 /// Writes as many released bytes as the socket accepts, and returns their count.
-pub fn send(stream: &mut AsyncStream, output: &mut OutputBuffer) -> io::Result<usize> {
+pub(super) fn send(stream: &mut AsyncStream, output: &mut OutputBuffer) -> io::Result<usize> {
     send_with(output, |bytes| stream.try_write(bytes))
 }
 
 /// Like [`send`], even if the socket is not reported as writable. Linux reports that only when a third of the send
 /// buffer is free, which can take a slow reader minutes.
-pub fn probe(stream: &mut AsyncStream, output: &mut OutputBuffer) -> io::Result<usize> {
+pub(super) fn probe(stream: &mut AsyncStream, output: &mut OutputBuffer) -> io::Result<usize> {
     send_with(output, |bytes| stream.force_write(bytes))
 }
 
@@ -60,7 +60,7 @@ fn send_with(
 }
 
 /// Whether the kernel holds bytes that it has not transmitted. Call it only after the last reply: it slows down writes.
-pub fn has_untransmitted(stream: &AsyncStream) -> bool {
+pub(super) fn has_untransmitted(stream: &AsyncStream) -> bool {
     // With this option, a socket is writable only without such bytes. The direct query, an ioctl, needs `unsafe`.
     stream.tcp().is_some()
         && SockRef::from(stream).set_tcp_notsent_lowat(1).is_ok()
@@ -68,7 +68,7 @@ pub fn has_untransmitted(stream: &AsyncStream) -> bool {
 }
 
 /// Whether the client has closed its sending side or reset the connection, even behind unread input.
-pub fn has_hung_up(stream: &AsyncStream) -> bool {
+pub(super) fn has_hung_up(stream: &AsyncStream) -> bool {
     has_event(stream, PollFlags::RDHUP)
 }
 
@@ -78,18 +78,18 @@ fn has_event(stream: &AsyncStream, event: PollFlags) -> bool {
 }
 
 /// Appends a reply that reveals no data. It still waits for earlier replies.
-pub fn append(output: &mut OutputBuffer, protocol: Protocol, reply: &Reply<'_>) {
+pub(super) fn append(output: &mut OutputBuffer, protocol: Protocol, reply: &Reply<'_>) {
     encode(reply, protocol, output.buffer());
     output.mark(Lsn::ZERO);
 }
 
 /// An error reply: `ERR`, then the text.
-pub fn append_error(output: &mut OutputBuffer, protocol: Protocol, text: &str) {
+pub(super) fn append_error(output: &mut OutputBuffer, protocol: Protocol, text: &str) {
     append(output, protocol, &Reply::Error(format!("ERR {text}").into()));
 }
 
 /// Sends a short reply on a new connection, whose send buffer is still empty.
-pub async fn send_first(stream: &mut AsyncStream, reply: &Reply<'_>) -> io::Result<usize> {
+pub(super) async fn send_first(stream: &mut AsyncStream, reply: &Reply<'_>) -> io::Result<usize> {
     let mut output = OutputBuffer::default();
     append(&mut output, Protocol::Resp2, reply);
     output.release(Lsn::ZERO);
@@ -98,7 +98,7 @@ pub async fn send_first(stream: &mut AsyncStream, reply: &Reply<'_>) -> io::Resu
 }
 
 /// Completes the TLS handshake of a connection above `maxclients`. Returns true if the stream is usable.
-pub async fn short_handshake(stream: &mut AsyncStream) -> bool {
+pub(super) async fn short_handshake(stream: &mut AsyncStream) -> bool {
     matches!(
         tokio::time::timeout(SHORT_HANDSHAKE, stream.handshake()).await,
         Ok(Ok(()))
@@ -106,7 +106,7 @@ pub async fn short_handshake(stream: &mut AsyncStream) -> bool {
 }
 
 /// Sends the `maxclients` error and closes the socket.
-pub async fn refuse(mut socket: Socket) {
+pub(super) async fn refuse(mut socket: Socket) {
     let error = Reply::error("ERR max number of clients reached");
     if short_handshake(&mut socket.stream).await && send_first(&mut socket.stream, &error).await.is_ok() {
         linger(socket.end_tls()).await;
@@ -114,7 +114,7 @@ pub async fn refuse(mut socket: Socket) {
 }
 
 /// Closes the sending side, then briefly discards input until the client closes too.
-pub async fn linger(mut socket: Socket) {
+pub(super) async fn linger(mut socket: Socket) {
     let stream = &mut socket.stream;
     let drain = async {
         stream.shutdown().await?;

@@ -23,50 +23,50 @@ const EXTRA_TIME_MAX: Duration = Duration::from_millis(1);
 
 /// A connection's work since it last yielded.
 #[derive(Debug, Default)]
-pub struct TimeSlice {
+pub(super) struct TimeSlice {
     commands: usize,
     read_bytes: usize,
 }
 
 /// A connection's work since it borrowed the core.
 #[derive(Debug)]
-pub struct CommandBatch {
+pub(super) struct CommandBatch {
     /// The [`boot_time`] at the start of the batch.
     began: Duration,
     executed: usize,
     /// The subscribers that this batch has scheduled for a wake-up.
-    pub subscribers: usize,
+    pub(super) subscribers: usize,
     /// The message bytes that this batch has queued, counted once per receiver.
-    pub message_bytes: usize,
+    pub(super) message_bytes: usize,
     /// The [`boot_time`] after the last command, if it was measured.
     measured: Option<Duration>,
 }
 
 impl TimeSlice {
     /// Starts a new time slice.
-    pub fn begin(&mut self) {
+    pub(super) fn begin(&mut self) {
         *self = TimeSlice::default();
     }
 
     /// Counts bytes read.
-    pub fn note_read(&mut self, bytes: usize) {
+    pub(super) fn note_read(&mut self, bytes: usize) {
         self.read_bytes += bytes;
     }
 
     /// Whether the connection must yield before it reads again.
-    pub fn has_read_enough(&self) -> bool {
+    pub(super) fn has_read_enough(&self) -> bool {
         self.read_bytes >= READ_BYTES_MAX
     }
 
     /// Counts a command. `measured` is the [`boot_time`] after it, if the stopwatch read the clock.
-    pub fn note_command(&mut self, batch: &mut CommandBatch, measured: Option<Duration>) {
+    pub(super) fn note_command(&mut self, batch: &mut CommandBatch, measured: Option<Duration>) {
         batch.measured = measured;
         self.commands += 1;
         batch.executed += 1;
     }
 
     /// Whether the connection must yield before its next command. `reply_bytes` is the output of this batch.
-    pub fn is_over(&self, batch: &CommandBatch, reply_bytes: usize) -> bool {
+    pub(super) fn is_over(&self, batch: &CommandBatch, reply_bytes: usize) -> bool {
         let is_measured = batch.measured.is_some();
         let checks_time = is_measured || (!batch.is_first() && batch.executed.is_multiple_of(TIME_EVERY));
         let now = || batch.measured.unwrap_or_else(boot_time);
@@ -78,7 +78,7 @@ impl TimeSlice {
 
 impl CommandBatch {
     /// Starts a batch at the given [`boot_time`].
-    pub fn begin(boot: Duration) -> CommandBatch {
+    pub(super) fn begin(boot: Duration) -> CommandBatch {
         CommandBatch {
             began: boot,
             executed: 0,
@@ -93,7 +93,7 @@ impl CommandBatch {
     }
 
     /// Whether the next command is the first of the batch.
-    pub fn is_first(&self) -> bool {
+    pub(super) fn is_first(&self) -> bool {
         self.executed == 0
     }
 }

@@ -24,7 +24,7 @@ impl Connection {
             let error = match result {
                 Ok(Ok(())) => {
                     let core = &mut *self.shared.core.borrow_mut();
-                    core.clients
+                    core.state.clients
                         .set_user(&self.client, core.state.acl.users.automatic());
                     return Ok(true);
                 }
@@ -39,7 +39,7 @@ impl Connection {
                 self.shared
                     .core
                     .borrow_mut()
-                    .client_log
+                    .state.client_log
                     .handshake_failed(&self.client, &error);
                 // A TCP reset could discard the alert that tells the client why.
                 self.lingers = true;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use idem_cluster::role::Change;
 use idem_replica::Address;
 
-use super::wait::Wait;
+use super::shutdown::ShutdownOptions;
+use crate::clients::Quorum;
 use crate::config::Changes;
 use crate::pubsub::Publication;
-use crate::replication::cluster::Change;
-use crate::shutdown::ShutdownOptions;
 
 /// Work that the connection performs before any other command runs. An action cannot fail: its command has validated it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,16 @@ pub enum ServerAction {
     /// Turn this connection into a replication link after its replies are sent.
     StartLink,
     /// Reply to WAIT or WAITAOF when its condition holds.
-    Wait(Wait),
-    /// Block the whole shard, for `DEBUG SLEEP`.
+    WaitForReplicas(WaitCommand),
+    /// Block all clients, for `DEBUG SLEEP`.
     Sleep(Duration),
+}
+
+/// A WAIT or WAITAOF command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WaitCommand {
+    /// The replicas to wait for.
+    pub quorum: Quorum,
+    /// WAITAOF only: whether the local log must be synced too.
+    pub local: Option<bool>,
 }

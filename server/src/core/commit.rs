@@ -10,10 +10,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::lsn::Lsn;
 use idem_wal::thread::{Job, Policy, WalThread};
 
-use crate::core::log::ServerLog;
-
-/// Maximum bytes per group. A larger record forms a group of its own.
-pub const GROUP_BYTES_MAX: u64 = 8 << 20;
+use super::log::ServerLog;
 
 /// Idle time after the last record before a seal is written.
 const SEAL_AFTER: Duration = Duration::from_millis(100);
@@ -22,7 +19,7 @@ const SEAL_AFTER: Duration = Duration::from_millis(100);
 const BUFFER_KEPT_MAX: usize = 9 << 20;
 
 /// The core's handle to the wal thread.
-pub struct Commit {
+pub(super) struct Commit {
     wal: WalThread,
     policy: Policy,
     /// The number of groups and seals in flight.
@@ -41,7 +38,7 @@ pub struct Commit {
 
 impl Commit {
     /// Wraps a wal thread that syncs under `policy`.
-    pub fn new(wal: WalThread, policy: Policy) -> Commit {
+    pub(super) fn new(wal: WalThread, policy: Policy) -> Commit {
         Commit {
             wal,
             policy,
@@ -56,12 +53,12 @@ impl Commit {
     }
 
     /// Whether the wal thread can accept a group.
-    pub fn is_free(&self) -> bool {
+    pub(super) fn is_free(&self) -> bool {
         self.in_flight == 0 && !self.closing
     }
 
     /// The age of the groups or the seal in flight, or zero.
-    pub fn busy_for(&self) -> Duration {
+    pub(super) fn busy_for(&self) -> Duration {
         match self.in_flight {
             0 => Duration::ZERO,
             _ => self.submitted_at.elapsed(),
@@ -70,7 +67,7 @@ impl Commit {
 
     /// Submits the closed groups and then the open one. Under `always`, one sync covers them all. Returns false if
     /// there is no group or the thread is busy.
-    pub fn submit(&mut self, log: &mut ServerLog, now: Instant) -> bool {
+    pub(super) fn submit(&mut self, log: &mut ServerLog, now: Instant) -> bool {
         if !self.is_free() || !log.has_group() {
             return false;
         }
@@ -91,7 +88,7 @@ impl Commit {
     }
 
     /// Records that the wal thread finished a group (with its buffer) or a seal (without one).
-    pub fn returned(&mut self, buffer: Option<Vec<u8>>, now: Instant) {
+    pub(super) fn returned(&mut self, buffer: Option<Vec<u8>>, now: Instant) {
         assert!(
             self.in_flight > 0,
             "the wal thread finished a job that was never submitted"
@@ -110,7 +107,7 @@ impl Commit {
     }
 
     /// Seals the log 100 ms after the last record, once that record is synced. Under `no`, only shutdown seals the log.
-    pub fn seal_if_due(&mut self, log: &mut ServerLog, synced: Lsn, now: Instant) {
+    pub(super) fn seal_if_due(&mut self, log: &mut ServerLog, synced: Lsn, now: Instant) {
         if self.seal_at.is_none_or(|at| now < at) || !self.is_free() || log.has_group() {
             return;
         }
@@ -133,12 +130,12 @@ impl Commit {
     }
 
     /// The next time to call [`Commit::seal_if_due`]. It must also be called after every wal event.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(super) fn deadline(&self) -> Option<Instant> {
         self.seal_at
     }
 
     /// Changes the sync policy for later groups. The wal thread syncs the earlier groups immediately.
-    pub fn set_policy(&mut self, policy: Policy, now: Instant) {
+    pub(super) fn set_policy(&mut self, policy: Policy, now: Instant) {
         self.policy = policy;
         if !self.closing {
             self.wal.send(Job::Policy(policy));
@@ -148,26 +145,26 @@ impl Commit {
     }
 
     /// Requests a sync of all submitted groups, regardless of the policy.
-    pub fn sync(&self) {
+    pub(super) fn sync(&self) {
         if !self.closing {
             self.wal.send(Job::Sync);
         }
     }
 
     /// Closes the log: sync, seal, sync, clean mark. All groups must be finished.
-    pub fn shut_down(&mut self) {
+    pub(super) fn shut_down(&mut self) {
         assert!(self.is_free(), "a group is still with the wal thread");
         self.closing = true;
         self.wal.send(Job::ShutDown);
     }
 
     /// Records the result of closing the log.
-    pub fn closed(&mut self, result: Result<(), String>) {
+    pub(super) fn closed(&mut self, result: Result<(), String>) {
         self.closed = Some(result);
     }
 
     /// The result of closing the log, once the wal thread has reported it.
-    pub fn outcome(&self) -> Option<&Result<(), String>> {
+    pub(super) fn outcome(&self) -> Option<&Result<(), String>> {
         self.closed.as_ref()
     }
 }

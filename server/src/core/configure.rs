@@ -20,23 +20,22 @@
 
 use std::time::Instant;
 
+use idem_cluster::role::Event as RoleEvent;
 use idem_engine::{EvictionPolicy, Node};
 use idem_protocol::command::{self, CommandId, Route};
 use idem_wal::housekeeping::Task;
 
-use super::Core;
+use super::events::Serving;
+use crate::clients::{ClientLine, client_bounds, clients_allowed};
 use crate::config::{Changes, Options, warnings};
-use crate::clients::permits::ConnectionLimits;
-use crate::clients::descriptors::{client_bounds, clients_allowed};
-use crate::os::logging::ClientLine;
 
-impl Core {
+impl Serving<'_> {
     /// Puts the current options into effect and logs `changes`. The caller must wake the core loop afterwards.
-    pub fn configure(&mut self, changes: &Changes, connection_limits: &ConnectionLimits) {
-        let (now, new) = (Instant::now(), self.config.options().clone());
-        let old = std::mem::replace(&mut self.applied_options, new.clone());
+    pub(crate) fn configure(&mut self, changes: &Changes) {
+        let (now, new) = (Instant::now(), self.state.config.options().clone());
+        let old = std::mem::replace(self.applied_options, new.clone());
         for (name, value) in changes.shown() {
-            self.client_log.write(ClientLine::Configured, now, || {
+            self.state.client_log.write(ClientLine::Configured, now, || {
                 tracing::info!("CONFIG SET {name} {value}");
             });
         }
@@ -45,11 +44,11 @@ impl Core {
             .into_iter()
             .filter(|warning| !warned.contains(warning))
         {
-            self.client_log
+            self.state.client_log
                 .write(ClientLine::Configured, now, || tracing::warn!("{warning}"));
         }
         if new.memory_limit() != old.memory_limit() {
-            limit_memory(&mut self.node, &new);
+            limit_memory(self.node, &new);
         }
         self.node.set_bulk_bytes_max(new.proto_max_bulk_len);
         self.node.limit_transactions(new.client_query_buffer_limit);
@@ -57,46 +56,43 @@ impl Core {
             self.node.set_policy(new.appendfsync.into());
             self.update_sync_policy();
             // A weaker policy may release waiting replies.
-            self.clients.barrier_moved(self.node.barrier(self.clock.now()));
+            self.state.clients.barrier_moved(self.node.barrier(self.state.clock.now()));
         }
         if new.maxclients != old.maxclients {
             clients_allowed(&new);
-            connection_limits.set_bounds(client_bounds(&new));
+            self.state.permits.set_bounds(client_bounds(&new));
         }
         if new.client_buffers_total != old.client_buffers_total {
-            self.clients.set_buffers_limit(new.client_buffers_total);
+            self.state.clients.set_buffers_limit(new.client_buffers_total);
         }
         if new.wal_segment_bytes != old.wal_segment_bytes {
             self.log.batch.set_segment_bytes(new.wal_segment_bytes);
             self.log.space.forget_failures();
         }
         if new.wal_keep_bytes != old.wal_keep_bytes {
-            self.housekeeping.send(Task::SetKeepBytes {
+            self.backend.housekeeping.send(Task::SetKeepBytes {
                 bytes: new.wal_keep_bytes,
             });
-            self.housekeeping.send(Task::Retain {
+            self.backend.housekeeping.send(Task::Retain {
                 end: self.node.synced(),
             });
         }
-        if new.link_login() != old.link_login()
-            && let Some(upstream) = &mut self.state.replication.upstream
-        {
-            upstream.retry_now(now);
+        if new.link_login() != old.link_login() {
+            self.drive(RoleEvent::LoginChanged);
         }
         if new.thresholds() != old.thresholds() {
             self.state.monitoring.set_thresholds(new.thresholds());
         }
-        self.snapshots.set_every_bytes(new.snapshot_wal_bytes);
-        self.levels.set(new.log_level);
+        self.state.levels.set(new.log_level.into());
         if client_limits(&new) != client_limits(&old) {
-            self.clients.wake_all();
+            self.state.clients.wake_all();
         }
     }
 
     /// Performs `CONFIG RESETSTAT`.
-    pub fn reset_statistics(&mut self) {
+    pub(crate) fn reset_statistics(&mut self) {
         self.node.reset_counters();
-        self.stats.reset_totals();
+        self.state.stats.reset_totals();
         self.state.acl.denials.reset_totals();
         // As in Redis, the reset is the first call of the new period.
         let spec = command::spec(CommandId::Config);
@@ -119,7 +115,7 @@ fn client_limits(options: &Options) -> [usize; 3] {
 
 /// Sets the node's memory limit. Existing data above the limit only causes a warning, so that the server can always
 /// start and the operator can always lower the limit.
-pub(crate) fn limit_memory(node: &mut Node, options: &Options) {
+pub(super) fn limit_memory(node: &mut Node, options: &Options) {
     let (used, limit) = (node.used_bytes(), options.maxmemory);
     if limit != 0 && used > limit {
         tracing::warn!(

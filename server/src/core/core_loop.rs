@@ -4,14 +4,16 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::mpsc::UnboundedReceiver;
+use idem_wal::storage::DiskStorage;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::Sleep;
 
-use super::Shared;
 use super::events::Event;
+use super::shared::Shared;
+use super::snapshot_task;
 use crate::os::liveness::Liveness;
-use crate::shutdown::Signals;
-use crate::snapshot;
+use crate::os::signals::Signals;
+use crate::stats::log_size;
 
 /// Maximum scheduler rounds spent gathering a group.
 const GATHER_ROUNDS_MAX: u32 = 16;
@@ -22,16 +24,15 @@ const FEW_RECORDS: u32 = 8;
 /// Maximum gathering time. Under a flood of commands, sixteen rounds would leave the disk idle for too long.
 const GATHER_TIME_MAX: Duration = Duration::from_millis(1);
 
-/// The task that handles a shard's events.
-pub struct CoreLoop {
-    /// The shared.
-    pub shared: Rc<Shared>,
+/// The task that handles the events of a run.
+pub(crate) struct CoreLoop {
+    shared: Rc<Shared>,
     /// Events from background threads.
-    pub events: UnboundedReceiver<Event>,
-    /// Process signals.
-    pub signals: Signals,
-    /// A signal or SHUTDOWN has arrived.
-    pub signalled: bool,
+    events: UnboundedReceiver<Event>,
+    sender: UnboundedSender<Event>,
+    signals: Signals,
+    /// [`CoreLoop::turn`] has reported the begin of a shutdown.
+    is_shutdown_reported: bool,
     /// The timer for the next deadline. It is reused, because creating one makes the runtime wake itself with a system
     /// call.
     timer: Pin<Box<Sleep>>,
@@ -39,29 +40,45 @@ pub struct CoreLoop {
 }
 
 impl CoreLoop {
-    /// Creates the loop for `shard`.
-    pub fn new(
-        shared: Rc<Shared>,
-        events: UnboundedReceiver<Event>,
-        signals: Signals,
-        liveness: Liveness,
-    ) -> CoreLoop {
+    pub(crate) fn new(shared: Rc<Shared>, signals: Signals, liveness: Liveness) -> CoreLoop {
         liveness.beat();
-        let timer = Box::pin(tokio::time::sleep_until(Instant::now().into()));
+        let (sender, events) = unbounded_channel();
         CoreLoop {
             shared,
             events,
+            sender,
             signals,
-            signalled: false,
-            timer,
+            is_shutdown_reported: false,
+            timer: Box::pin(tokio::time::sleep_until(Instant::now().into())),
             liveness,
         }
     }
 
-    /// Waits for an event, handles it and submits the open group if possible. Returns true for a signal.
+    pub(crate) fn shared(&self) -> &Rc<Shared> {
+        &self.shared
+    }
+
+    /// The channel for the background threads of this run.
+    pub(crate) fn sender(&self) -> &UnboundedSender<Event> {
+        &self.sender
+    }
+
+    /// Continues with the next run. The threads of the previous one can no longer report.
+    pub(crate) fn switch_to(&mut self, next: Rc<Shared>) {
+        (self.sender, self.events) = unbounded_channel();
+        self.shared = next;
+    }
+
+    /// Makes a turn end at `deadline` at the latest.
+    pub(crate) fn set_deadline(&self, deadline: Instant) {
+        self.shared.core.borrow_mut().timers.set_shutdown_deadline(deadline);
+    }
+
+    /// Waits for an event, handles it and submits the open group if possible. Returns true for each signal, and once for
+    /// SHUTDOWN.
     ///
-    /// Not cancel-safe: it yields between handling the event and submitting.
-    pub async fn turn(&mut self) -> bool {
+    /// Not cancel-safe while the log is open: it yields between handling the event and submitting.
+    pub(crate) async fn turn(&mut self) -> bool {
         let now = Instant::now();
         let deadline = self.shared.core.borrow().next_deadline(now);
         if self.timer.deadline() != deadline.into() {
@@ -75,36 +92,52 @@ impl CoreLoop {
             () = std::future::ready(()), if deadline <= now => Event::Timer,
             () = self.timer.as_mut() => Event::Timer,
             Some(event) = self.events.recv() => event,
-            () = self.shared.wake_core.notified() => Event::Work,
+            () = self.shared.work.notified() => Event::Work,
         };
         if matches!(event, Event::Timer) {
             self.liveness.beat();
         }
-        let mut signalled = matches!(event, Event::Signal);
-        let can_submit = {
-            let mut core = self.shared.core.borrow_mut();
+        let mut must_stop = matches!(event, Event::Signal);
+        let (can_submit, is_tick_due) = {
+            let core = &mut *self.shared.core.borrow_mut();
+            if must_stop {
+                core.state.shutdown.begin(false);
+            }
             // SHUTDOWN acts as the first signal, but never as the second one, which drops clients.
-            signalled |= core.state.shutdown.begun && !self.signalled;
-            self.signalled |= signalled;
-            core.state.shutdown.begun = self.signalled;
+            must_stop |= core.state.shutdown.has_begun() && !self.is_shutdown_reported;
+            self.is_shutdown_reported |= must_stop;
             core.handle(event);
             while let Ok(event) = self.events.try_recv() {
                 core.handle(event);
             }
-            core.measure_log();
-            if core.snapshots.take_request() {
-                tokio::task::spawn_local(snapshotter::run(Rc::clone(&self.shared)));
+            if let Some(backend) = &mut core.backend
+                && std::mem::take(&mut backend.is_size_outdated)
+            {
+                self.measure_log(backend.storage.clone());
             }
-            core.can_submit()
+            if core.state.snapshots.take_request() {
+                self.shared.tasks.spawn(snapshot_task::run(Rc::clone(&self.shared)));
+            }
+            (core.can_submit(), core.timers.is_tick_due(Instant::now()))
         };
-        if self.shared.core.borrow().tick_is_due() {
+        if is_tick_due {
             tokio::task::yield_now().await;
         }
         if can_submit {
             self.gather().await;
-            self.shared.core.borrow_mut().submit();
+            self.shared.core.borrow_mut().serving().submit();
         }
-        signalled
+        must_stop
+    }
+
+    /// Measures the log directory on another thread. After an error, INFO keeps the previous values.
+    fn measure_log(&self, storage: DiskStorage) {
+        let events = self.sender.clone();
+        let _ = self.shared.tasks.spawn_thread("idem-measure", move || {
+            if let Ok((segments, bytes)) = log_size(&storage) {
+                let _ = events.send(Event::LogSize { segments, bytes });
+            }
+        });
     }
 
     /// Yields while other tasks keep adding records to the open group, which saves syncs.
@@ -113,7 +146,7 @@ impl CoreLoop {
     async fn gather(&self) {
         let state = || {
             let core = self.shared.core.borrow();
-            let (batch, clients) = (&core.log.batch, &core.clients);
+            let (batch, clients) = (&core.log.batch, &core.state.clients);
             (
                 batch.appended(),
                 batch.open_records(),

@@ -1,67 +1,74 @@
 //! The events that wake the core, and their handlers.
 //!
-//! Connections borrow the core and run their commands directly. All other changes go through [`Core::handle`], which
+//! Connections borrow the core and run their commands directly. All other changes go through [`Serving::handle`], which
 //! never waits.
 
-use std::time::{Duration, Instant};
+use std::rc::Rc;
+use std::time::Instant;
 
+use idem_cluster::Event as RaftEvent;
+use idem_cluster::role::{Event as RoleEvent, LinkId};
+use idem_engine::Node;
 use idem_protocol::lsn::Lsn;
+use idem_replica::LinkEvent;
 use idem_wal::housekeeping::{Task, TaskEvent};
 use idem_wal::storage::Storage;
 use idem_wal::thread::WalEvent;
 
-use super::Core;
-use crate::clients::DeferredResult;
-use crate::os::clock::{boot_time, wall_time};
-use crate::os::logging::ClientLine;
-use crate::replication::LinkEvent;
-
-/// The interval between node ticks.
-pub(super) const TICK_EVERY: Duration = Duration::from_millis(100);
-
-/// The interval between checks of client timeouts and the wall clock.
-pub(super) const SWEEP_EVERY: Duration = Duration::from_secs(1);
+use super::Ending;
+use super::backend::Backend;
+use super::log::ServerLog;
+use super::state::State;
+use super::timers::Timers;
+use crate::clients::{BackgroundResult, ClientLine, Wait};
+use crate::config::Options;
+use crate::replication::Report;
 
 /// Every event that can wake the core.
 #[derive(Debug)]
-pub enum Event {
+pub(crate) enum Event {
     /// The wal thread wrote, synced, sealed, stalled, resumed or closed.
     Wal(WalEvent),
     /// The housekeeping thread made a spare, published a snapshot, or failed to.
     Task(TaskEvent),
-    /// The thread of the replication link with this number has a report.
-    Link(u64, LinkEvent),
+    /// The thread of a replication link has a report.
+    Link(LinkId, Report),
     /// The Raft thread has a new register, or the status of another node.
-    Raft(idem_cluster::Event),
+    Raft(RaftEvent),
     /// The Raft thread has finished the NODES command with this number.
-    VotersChanged(u64, DeferredResult),
-    /// A background thread measured the log directory.
-    LogSize {
-        /// The number of segment files.
-        segments: u64,
-        /// The total size of all log files.
-        bytes: u64,
-    },
-    /// A session has opened a group, asked for a snapshot, or waits for the log.
+    VotersChanged(u64, BackgroundResult),
+    /// A background thread counted the segment files and the bytes of all log files.
+    LogSize { segments: u64, bytes: u64 },
+    /// A connection has opened a group, asked for a snapshot, or waits for the log.
     Work,
-    /// [`Core::next_deadline`] was reached.
+    /// The next deadline was reached.
     Timer,
     /// SIGTERM or SIGINT.
     Signal,
 }
 
-impl Core {
-    /// Handles one event. The caller then checks [`Core::can_submit`] and
-    /// [`Snapshots::take_request`](crate::snapshot::Snapshots::take_request).
-    pub fn handle(&mut self, event: Event) {
-        let now = Instant::now();
+/// A core whose log is open, borrowed for one event.
+pub(crate) struct Serving<'a> {
+    pub(super) node: &'a mut Node,
+    pub(super) log: &'a mut ServerLog,
+    pub(super) state: &'a mut State,
+    pub(super) backend: &'a mut Backend,
+    pub(super) timers: &'a mut Timers,
+    pub(super) applied_options: &'a mut Rc<Options>,
+    pub(super) ending: &'a mut Option<Ending>,
+}
+
+impl Serving<'_> {
+    pub(super) fn handle(&mut self, event: Event, now: Instant) {
         match event {
-            Event::Wal(event) => self.wal_event(event),
+            Event::Wal(event) => self.wal_event(event, now),
             Event::Task(event) => self.task_event(event, now),
-            Event::Link(link, event) => self.link_event(link, event, now),
-            Event::Raft(event) => self.raft_event(event),
-            Event::VotersChanged(number, result) => self.finish_change(number, result),
-            Event::LogSize { segments, bytes } => self.stats.set_log_size(segments, bytes),
+            Event::Link(link, report) => self.link_event(link, report),
+            Event::Raft(RaftEvent::Topology(topology)) => self.drive(RoleEvent::Topology(topology)),
+            Event::Raft(RaftEvent::Status(node, status)) => self.drive(RoleEvent::Status(node, status)),
+            Event::Raft(RaftEvent::Refused(reason)) => *self.ending = Some(Ending::Refused(reason)),
+            Event::VotersChanged(number, result) => self.drive(RoleEvent::VotersChanged(number, result)),
+            Event::LogSize { segments, bytes } => self.state.stats.set_log_size(segments, bytes),
             // The core loop handles these two itself.
             Event::Work | Event::Signal => {}
             Event::Timer => self.timer(now),
@@ -69,160 +76,163 @@ impl Core {
         self.start_due_work(now);
     }
 
-    fn wal_event(&mut self, event: WalEvent) {
+    fn wal_event(&mut self, event: WalEvent, now: Instant) {
+        let (state, commit) = (&mut *self.state, &mut self.backend.commit);
         match event {
-            WalEvent::Progress {
-                written,
-                synced,
-                buffer,
-                sync_usec,
-                records,
-            } => {
+            WalEvent::Progress { written, synced, buffer, sync_usec, records } => {
                 if let Some(usec) = sync_usec {
-                    self.stats.count_sync(usec);
-                    self.state.monitoring.record_sync(usec, self.clock.now());
+                    state.stats.count_sync(usec);
+                    state.monitoring.record_sync(usec, state.clock.now());
                 }
                 if let Some(buffer) = buffer {
-                    self.stats.count_group(u64::from(records));
-                    self.commit.returned(Some(buffer), Instant::now());
+                    state.stats.count_group(u64::from(records));
+                    commit.returned(Some(buffer), now);
                 }
                 self.progress(written, synced);
             }
             WalEvent::Sealed { synced } => {
-                self.commit.returned(None, Instant::now());
-                let written = self.node.written();
-                self.progress(written, synced.max(self.node.synced()));
+                commit.returned(None, now);
+                self.progress(self.node.written(), synced.max(self.node.synced()));
             }
             WalEvent::Stalled { reason } => {
-                tracing::error!(
-                    "the log cannot be written: {reason}; retrying, and writes get MISCONF meanwhile"
-                );
+                tracing::error!("the log cannot be written: {reason}; retrying, and writes get MISCONF meanwhile");
                 self.log.space.set_stalled(true);
-                self.clients.log_moved();
+                state.clients.waits.wake(Wait::LogSpace);
             }
             WalEvent::Resumed => {
                 tracing::info!("the log can be written again");
                 self.log.space.set_stalled(false);
-                self.clients.log_moved();
+                state.clients.waits.wake(Wait::LogSpace);
             }
-            WalEvent::Closed(result) => self.commit.closed(result),
+            WalEvent::Closed(result) => commit.closed(result),
         }
     }
 
     fn progress(&mut self, written: Lsn, synced: Lsn) {
-        let now = self.clock.now();
+        let now = self.state.clock.now();
         self.node.progress(written, synced, now);
-        self.clients.barrier_moved(self.node.barrier(now));
-        self.advance_links();
-        self.wake_waiters();
-        self.snapshots.progress.notify_waiters();
+        self.state.clients.barrier_moved(self.node.barrier(now));
+        // WAITAOF also waits for the local sync.
+        self.state.clients.waits.wake(Wait::Replicas);
+        self.state.snapshots.note_progress();
     }
 
     fn task_event(&mut self, event: TaskEvent, now: Instant) {
+        let (state, backend, log) = (&mut *self.state, &mut *self.backend, &mut *self.log);
         match event {
             TaskEvent::SpareReady(spare) => {
-                let had_failed = self.log.space.has_failed();
-                self.log.space.ready(spare.bytes);
+                let had_failed = log.space.has_failed();
+                log.space.ready(spare.bytes);
                 // A small spare does not clear the failure of a larger one.
-                if had_failed && !self.log.space.has_failed() {
-                    tracing::info!(
-                        "log space is available again: a spare segment of {} bytes is ready",
-                        spare.bytes
-                    );
+                if had_failed && !log.space.has_failed() {
+                    tracing::info!("log space is available again: a spare segment of {} bytes is ready", spare.bytes);
                 }
-                self.log.batch.spare_ready(spare);
-                while let Some(superseded) = self.log.batch.take_superseded_spare() {
-                    self.housekeeping.send(Task::RemoveSpare(superseded));
+                log.batch.spare_ready(spare);
+                while let Some(superseded) = log.batch.take_superseded_spare() {
+                    backend.housekeeping.send(Task::RemoveSpare(superseded));
                 }
-                self.log_size_wanted = true;
-                self.clients.log_moved();
+                backend.is_size_outdated = true;
+                state.clients.waits.wake(Wait::LogSpace);
             }
             TaskEvent::SpareFailed { bytes, reason } => {
-                if self.log.space.failed(bytes, now) {
+                if log.space.failed(bytes, now) {
                     tracing::error!(
                         "cannot allocate log space ({bytes} bytes): {reason}; writes that need it get MISCONF until \
                          disk space is freed"
                     );
                 }
-                self.clients.log_moved();
+                state.clients.waits.wake(Wait::LogSpace);
             }
-            TaskEvent::SnapshotPublished {
-                start,
-                removed_segments,
-            } => {
-                self.client_log.write(ClientLine::Snapshot, now, || {
+            TaskEvent::SnapshotPublished { start, removed_segments } => {
+                state.client_log.write(ClientLine::Snapshot, now, || {
                     tracing::info!(start = start.get(), removed_segments, "snapshot published");
                 });
-                self.snapshots.published(start, Ok(()));
-                self.log_size_wanted = true;
+                state.snapshots.published(start, Ok(()));
+                backend.is_size_outdated = true;
             }
-            TaskEvent::SnapshotFailed { start, reason } => self.snapshots.published(start, Err(reason)),
-            TaskEvent::Failed { what } => {
-                self.client_log
-                    .write(ClientLine::SnapshotFailed, now, || tracing::error!("{what}"));
+            TaskEvent::SnapshotFailed { start, reason } => state.snapshots.published(start, Err(reason)),
+            TaskEvent::Failed { what } => state.client_log.write(ClientLine::SnapshotFailed, now, || tracing::error!("{what}")),
+        }
+    }
+
+    fn link_event(&mut self, link: LinkId, report: Report) {
+        if let Some(event) = self.backend.links.receive(link, report) {
+            if let LinkEvent::Joined { is_copying, had_log, .. } = event {
+                self.state.stats.count_replica(is_copying, had_log);
             }
+            self.drive(RoleEvent::Link(link, event));
         }
     }
 
     fn timer(&mut self, now: Instant) {
-        if now >= self.tick_at && !self.stopping {
-            let server_now = self.clock.now();
-            // A switchover waits until the members have every record, so the tick must not append a Clock record.
-            let cluster = self.state.replication.cluster.as_ref();
-            let is_paused = cluster.is_some_and(|cluster| cluster.is_paused());
-            // A cluster detects a frozen disk by a late sync, but a command that waits for a spare causes no sync. The
-            // wait alone proves nothing: a large spare takes long on a healthy disk too.
-            if cluster.is_some() && !is_paused && self.log.space.is_waited_for() && !self.log.is_disk_full() {
-                self.node.probe_disk(server_now, &mut self.log);
+        let (role, time) = (&self.state.role, self.state.clock.now());
+        if self.timers.is_tick_due(now) {
+            let mut has_more = false;
+            // The tick can append a Clock record.
+            if !role.is_paused() {
+                // A cluster detects a frozen disk by a late sync, but a command that waits for a spare causes no sync.
+                // The wait alone proves nothing: a large spare takes long on a healthy disk too.
+                if role.is_cluster_node() && self.log.space.is_waited_for() && !self.log.is_disk_full() {
+                    self.node.probe_disk(time, self.log);
+                }
+                self.node.set_has_replicas(role.has_incoming_links());
+                has_more = self.node.tick(time, self.log).more;
             }
-            let has_more = !is_paused && self.node.tick(server_now, &mut self.log).more;
-            self.tick_at = now + if has_more { Duration::ZERO } else { TICK_EVERY };
-            self.stats.sample(now, self.node.counters().commands);
+            self.timers.ticked(now, has_more);
+            self.state.stats.sample(now, self.node.counters().commands);
         }
-        let is_over = |until| self.clock.now() >= until;
-        if self.state.pause.until().is_some_and(is_over) {
-            self.resume();
-        }
+        self.timers.role_ticked(now);
         // Under `everysec`, the barrier also depends on the time.
-        self.clients.barrier_moved(self.node.barrier(self.clock.now()));
-        if now >= self.sweep_at {
-            self.sweep_at = now + SWEEP_EVERY;
-            self.clients.sweep(now, self.config.options().timeout);
-            self.client_log.report(now);
-            if let Some(step_ms) = self.clock.observe_wall(wall_time(), boot_time()) {
-                tracing::warn!(
-                    "the wall clock was stepped by {step_ms} ms; deadlines follow the server's own clock, which does not \
-                     step ({} ms ahead now)",
-                    self.clock.ahead_ms()
-                );
-            }
-            self.store_clock_offset();
-        }
+        self.state.clients.barrier_moved(self.node.barrier(time));
     }
 
     /// Starts the work that any event can make due: replication, spare segments, seals and snapshots.
     fn start_due_work(&mut self, now: Instant) {
-        self.replication_work(now);
+        self.tick_role();
+        let (state, backend, log) = (&mut *self.state, &mut *self.backend, &mut *self.log);
         // A witness never writes a record, and a first copy replaces an empty log.
-        let is_unused = self.state.replication.cluster.is_some() && self.log.batch.history().is_empty();
-        let ahead = self.log.wants_spare().filter(|_| !is_unused);
-        if let Some(bytes) = self.log.space.next_spare(ahead, now) {
+        let is_unused = state.role.is_cluster_node() && log.batch.history().is_empty();
+        let ahead = log.wants_spare().filter(|_| !is_unused);
+        if let Some(bytes) = log.space.next_spare(ahead, now) {
             // After a failure, check the free space first. Each failed attempt would fill the disk with zeros again.
-            let full =
-                self.log.space.has_failed() && self.storage.available_bytes().is_ok_and(|left| left < bytes);
-            if full {
-                self.log.space.failed(bytes, now);
-                self.clients.log_moved();
+            if log.space.has_failed() && backend.storage.available_bytes().is_ok_and(|left| left < bytes) {
+                log.space.failed(bytes, now);
+                state.clients.waits.wake(Wait::LogSpace);
             } else {
-                self.housekeeping.send(Task::MakeSpare { bytes });
+                backend.housekeeping.send(Task::MakeSpare { bytes });
             }
         }
-        self.housekeeping
-            .set_urgent(self.log.space.is_waited_for() || self.log.batch.needs_spare_soon());
-        self.stats.log_stalled = self.log.space.is_stalled() || self.log.space.has_failed();
-        self.commit.seal_if_due(&mut self.log, self.node.synced(), now);
-        if !self.stopping {
-            self.snapshots.start_if_due(self.node.appended(), now);
+        backend.housekeeping.set_urgent(log.space.is_waited_for() || log.batch.needs_spare_soon());
+        state.stats.log_stalled = log.is_failing();
+        backend.commit.seal_if_due(log, self.node.synced(), now);
+        if self.timers.is_ticking() {
+            let every_bytes = state.config.options().snapshot_wal_bytes;
+            state.snapshots.start_if_due(self.node.appended(), every_bytes, now);
         }
+    }
+
+    /// Submits the waiting groups and wakes the clients that wait for the log.
+    pub(super) fn submit(&mut self) {
+        if self.backend.commit.submit(self.log, Instant::now()) {
+            self.state.clients.waits.wake(Wait::LogSpace);
+        }
+    }
+
+    /// Whether the log is synced up to `end`. Otherwise requests the sync, which `appendfsync no` would never begin.
+    pub(crate) fn sync_to(&self, end: Lsn) -> bool {
+        if self.node.synced() < end && self.node.written() >= end {
+            self.backend.commit.sync();
+        }
+        self.node.synced() >= end
+    }
+
+    /// Stops the links. Closes the log once every group is written, and returns the result once the log is closed.
+    pub(crate) fn close_log(&mut self) -> Option<Result<(), String>> {
+        self.backend.links.stop_all();
+        if self.backend.commit.is_free() && !self.log.has_group() {
+            self.backend.housekeeping.send(Task::Stop);
+            self.backend.commit.shut_down();
+        }
+        self.backend.commit.outcome().cloned()
     }
 }

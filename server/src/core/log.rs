@@ -13,6 +13,7 @@ use idem_protocol::lsn::Lsn;
 use idem_protocol::time::UnixMs;
 use idem_protocol::wal::{RawRecord, Record};
 use idem_wal::batch::{Batch, COMPLETION_BYTES, Group, Headroom, NotReserved};
+use idem_wal::storage::{DiskStorage, Storage};
 
 use super::space::Space;
 
@@ -21,37 +22,67 @@ const CLOSED_GROUPS_MAX: usize = 64;
 /// Maximum bytes in closed groups: about one full group.
 const CLOSED_BYTES_MAX: usize = 8 << 20;
 
-/// The appending side of a shard's log.
-pub struct ServerLog {
+/// The appending side of the log.
+pub(crate) struct ServerLog {
     /// The open commit group.
-    pub batch: Batch,
+    pub(super) batch: Batch,
     /// The state of spare segment allocation.
-    pub space: Space,
+    pub(super) space: Space,
     /// Groups that were closed early and are not submitted yet.
-    pub closed: Vec<Group>,
+    pub(super) closed: Vec<Group>,
     /// This primary depends on a member whose disk is full. That member's remaining space is kept for completions.
-    pub members_lack_space: bool,
+    members_lack_space: bool,
 }
 
 impl ServerLog {
+    fn new(batch: Batch, space: Space) -> ServerLog {
+        ServerLog { batch, space, closed: Vec::new(), members_lack_space: false }
+    }
+
+    /// Continues the log at the end of `batch`.
+    pub(super) fn open(batch: Batch, storage: &DiskStorage) -> ServerLog {
+        // The newest segment may be a former completion spare. A BEGIN must not enter it before the first allocation has
+        // failed.
+        let is_low = |bytes| storage.available_bytes().is_ok_and(|left| left < bytes);
+        let space = Space::new(batch.wants_completion_spare().is_some_and(is_low));
+        ServerLog::new(batch, space)
+    }
+
+    /// The log of a loading server. It rejects every record.
+    pub(super) fn unopened() -> ServerLog {
+        let mut log = ServerLog::new(Batch::default(), Space::default());
+        log.space.set_stalled(true);
+        log
+    }
+
+    /// Rejects or allows the writes other than completions.
+    pub(super) fn limit_to_completions(&mut self, is_limited: bool) {
+        self.members_lack_space = is_limited;
+    }
+
+    /// Whether the wal thread is stalled or an allocation has failed.
+    pub(super) fn is_failing(&self) -> bool {
+        self.space.is_stalled() || self.space.has_failed()
+    }
+
     /// Whether there is a group to submit.
-    pub fn has_group(&self) -> bool {
+    pub(super) fn has_group(&self) -> bool {
         !self.batch.is_empty() || !self.closed.is_empty()
     }
 
     /// The file length of the next spare to preallocate.
-    pub fn wants_spare(&self) -> Option<u64> {
+    pub(super) fn wants_spare(&self) -> Option<u64> {
         self.batch.wants_completion_spare().or(self.batch.wants_spare())
     }
 
     /// Whether the last allocation of a regular spare has failed.
-    pub fn is_disk_full(&self) -> bool {
+    pub(super) fn is_disk_full(&self) -> bool {
         self.space
             .has_failed_up_to(self.batch.segment_bytes_for(0).max(COMPLETION_BYTES))
     }
 
     /// Whether a used spare cannot be replaced. The log may still have room for many records.
-    pub fn lacks_space(&self) -> bool {
+    pub(super) fn lacks_space(&self) -> bool {
         self.wants_spare()
             .is_some_and(|bytes| self.space.has_failed_up_to(bytes))
     }
@@ -61,7 +92,7 @@ impl ServerLog {
         match self.batch.headroom() {
             Headroom::Spare => true,
             // On a healthy disk, a write does not wait for a spare that is being allocated, for example after a start.
-            Headroom::Segment => !self.is_disk_full() && !self.space.is_low,
+            Headroom::Segment => !self.is_disk_full() && !self.space.is_low(),
             Headroom::Insufficient => false,
         }
     }

@@ -1,4 +1,4 @@
-//! The core of a shard: the node, its log, and all other state of the shard's thread.
+//! The core: the owner of all state of one run, and the loop that turns events into effects.
 //!
 //! ```text
 //!            connections (local tasks)                      core loop (one local task)
@@ -10,310 +10,182 @@
 //!
 //! # Invariants
 //!
-//! * One thread owns the core. [`Shard::core`] is never borrowed across an await.
+//! * One thread owns the core. It is never borrowed across an await.
 //! * Only the [`Node`] appends records, and it applies them in the same call.
 //! * The core never writes to a socket. A connection sends a reply once [`Node::barrier`] reaches its lsn.
-//!
-//! There are no locks or globals, so a process could run a second [`Shard`] on another thread.
+//! * Until the log is open, the node is empty, and the [`Phase`] keeps commands away from it.
 
-pub mod commit;
+mod action;
+mod backend;
+mod commit;
 mod configure;
-pub mod core_loop;
-mod deliver;
-pub mod events;
-pub mod log;
-pub mod space;
+mod core_loop;
+mod discovery;
+mod effects;
+mod events;
+mod log;
+mod shared;
+mod shutdown;
+mod snapshot_task;
+mod space;
+mod state;
+mod timers;
 
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use idem_cluster::role::Event as RoleEvent;
 use idem_engine::Node;
-use idem_wal::batch::Batch;
-use idem_wal::housekeeping::Housekeeping;
-use idem_wal::storage::DiskStorage;
-use tokio::sync::Notify;
-use tokio::sync::mpsc::UnboundedSender;
+use idem_protocol::Lsn;
 
-use self::commit::Commit;
-pub(crate) use self::configure::limit_memory;
-pub use self::core_loop::CoreLoop;
-use self::events::{Event, SWEEP_EVERY, TICK_EVERY};
+pub use self::action::{ServerAction, WaitCommand};
+pub(crate) use self::backend::Backend;
+pub(crate) use self::core_loop::CoreLoop;
+use self::events::{Event, Serving};
 use self::log::ServerLog;
-use self::space::Space;
-use crate::acl::Acl;
-use crate::clients::Client;
-use crate::clients::Clients;
-use crate::os::clock::Clock;
-use crate::commands::{Context, ServerState};
-use crate::config::{Configuration, Options, SharedOptions};
-use crate::clients::permits::ConnectionLimits;
-use crate::clients::descriptors::client_bounds;
-use crate::os::logging::{ClientLog, Levels};
-use crate::snapshot::Snapshots;
-use crate::stats::{Stats, Traffic};
-use crate::stats::stopwatch::tick_length;
+pub(crate) use self::shared::Shared;
+pub use self::shutdown::{ShutdownOptions, ShutdownState};
+pub(crate) use self::state::ExecUsage;
+pub use self::state::{Phase, State};
+use self::timers::Timers;
+use crate::clients::Wait;
+use crate::config::Options;
 
-/// The mutable state of a shard.
-pub struct Core {
-    /// The keyspace and the barrier.
-    pub node: Node,
-    /// Pub/Sub, pause and monitoring.
-    pub state: ServerState,
-    /// The appending side of the log.
-    pub log: ServerLog,
-    /// The server's clock.
-    pub clock: Clock,
-    /// The handle to the wal thread.
-    pub commit: Commit,
-    /// The thread for spare segments, snapshot files and retention.
-    pub housekeeping: Housekeeping,
-    /// The data directory.
-    pub storage: DiskStorage,
-    /// The connected clients.
-    pub clients: Clients,
-    /// The snapshot schedule.
-    pub snapshots: Snapshots,
-    /// Statistics for INFO.
-    pub stats: Stats,
-    /// Rate limits for log lines that clients cause.
-    pub client_log: ClientLog,
-    /// The channel from background threads to the core loop.
-    pub events: UnboundedSender<Event>,
-    /// The current options.
-    pub config: Configuration,
-    /// The options as of the last [`Core::configure`]. They lag behind `config` only until a command has committed.
-    applied_options: Rc<Options>,
-    /// The handle that changes the log level.
-    pub levels: Levels,
-    /// Shutdown has begun, so no ticks or snapshots start.
-    pub stopping: bool,
-    tick_at: Instant,
-    sweep_at: Instant,
-    /// The resolution of the kernel's coarse clock.
-    pub tick_length: Duration,
-    pause_ends: Option<Instant>,
-    /// The time at which shutdown drops the remaining clients.
-    shutdown_deadline: Option<Instant>,
-    log_size_wanted: bool,
+/// The reason why a run ends without a signal or SHUTDOWN.
+#[derive(Clone, Debug)]
+pub(crate) enum Ending {
+    /// The server loads a new copy, or truncates its log at this lsn.
+    Restart { truncate_at: Option<Lsn> },
+    /// The node cannot form or join its cluster, for this reason.
+    Refused(String),
 }
 
-/// The arguments of [`Core::new`].
-pub struct Parts {
-    /// The recovered and opened node.
-    pub node: Node,
-    /// An empty batch at the end of the log.
-    pub batch: Batch,
-    /// The server's clock.
-    pub clock: Clock,
-    /// The handle to the running wal thread.
-    pub commit: Commit,
-    /// The running housekeeping thread.
-    pub housekeeping: Housekeeping,
-    /// The data directory.
-    pub storage: DiskStorage,
-    /// Statistics for INFO.
-    pub stats: Stats,
-    /// The snapshot schedule.
-    pub snapshots: Snapshots,
-    /// The channel from background threads to the core loop.
-    pub events: UnboundedSender<Event>,
-    /// The users.
-    pub acl: Acl,
-    /// The startup options.
-    pub config: Configuration,
-    /// The handle that changes the log level.
-    pub levels: Levels,
+/// The mutable state of a run.
+pub(crate) struct Core {
+    /// The keyspace and the barrier.
+    pub(crate) node: Node,
+    /// The appending side of the log.
+    pub(crate) log: ServerLog,
+    pub(crate) state: State,
+    /// `None` until the log is open.
+    backend: Option<Backend>,
+    timers: Timers,
+    ending: Option<Ending>,
+    /// The options as of the last [`Serving::configure`]. They lag behind the state only until a command has committed.
+    applied_options: Rc<Options>,
 }
 
 impl Core {
-    /// A core that is ready to serve.
-    pub fn new(parts: Parts) -> Core {
-        let now = Instant::now();
+    /// A core whose log is still loading. `node` is empty.
+    pub(crate) fn new(state: State, node: Node) -> Core {
         Core {
-            node: parts.node,
-            state: ServerState::new(parts.config.options(), parts.acl),
-            applied_options: Rc::clone(parts.config.options()),
-            log: ServerLog {
-                batch: parts.batch,
-                space: Space::default(),
-                closed: Vec::new(),
-                members_lack_space: false,
-            },
-            clock: parts.clock,
-            commit: parts.commit,
-            housekeeping: parts.housekeeping,
-            storage: parts.storage,
-            clients: Clients::new(parts.config.options().client_buffers_total),
-            snapshots: parts.snapshots,
-            stats: parts.stats,
-            client_log: ClientLog::default(),
-            events: parts.events,
-            config: parts.config,
-            levels: parts.levels,
-            stopping: false,
-            tick_at: now + TICK_EVERY,
-            sweep_at: now + SWEEP_EVERY,
-            tick_length: tick_length(),
-            pause_ends: None,
-            shutdown_deadline: None,
-            log_size_wanted: true,
+            node,
+            log: ServerLog::unopened(),
+            applied_options: Rc::clone(state.config.options()),
+            state,
+            backend: None,
+            timers: Timers::new(),
+            ending: None,
         }
     }
 
-    /// Borrows the parts that one command of `client` needs.
-    pub fn split<'a>(&'a mut self, client: &'a Client) -> (Context<'a>, &'a mut Node, &'a mut ServerLog) {
-        let context = Context {
-            client,
+    /// Begins to serve. The state already has the role and the clock of this log.
+    pub(crate) fn open(&mut self, node: Node, log: ServerLog, backend: Backend) {
+        (self.node, self.log, self.backend) = (node, log, Some(backend));
+        let options = self.state.config.options();
+        configure::limit_memory(&mut self.node, options);
+        self.node.limit_transactions(options.client_query_buffer_limit);
+        self.state.phase = Phase::Serving;
+        self.timers.start_ticks(self.state.role.is_cluster_node());
+        self.serving().perform_effects();
+        self.handle(Event::Work);
+    }
+
+    /// Gives up the data and the threads of a run whose log is closed.
+    pub(crate) fn retire(self) -> (Node, Option<Backend>) {
+        (self.node, self.backend)
+    }
+
+    /// Borrows the parts of a core whose log is open. Only such a core has links or runs commands that need the disk.
+    pub(crate) fn serving(&mut self) -> Serving<'_> {
+        Serving {
+            node: &mut self.node,
+            log: &mut self.log,
             state: &mut self.state,
-            config: &mut self.config,
-            clients: &mut self.clients,
-            stats: &self.stats,
-            snapshots: &self.snapshots,
-            clock: &self.clock,
-        };
-        (context, &mut self.node, &mut self.log)
+            backend: self.backend.as_mut().expect("the log is open"),
+            timers: &mut self.timers,
+            applied_options: &mut self.applied_options,
+            ending: &mut self.ending,
+        }
     }
 
-    /// Whether a group is waiting and the wal thread can accept it.
-    pub fn can_submit(&self) -> bool {
-        self.commit.is_free() && self.log.has_group()
+    /// Handles one event. The caller then checks [`Core::can_submit`].
+    fn handle(&mut self, event: Event) {
+        let now = Instant::now();
+        if let Event::Timer = event {
+            self.check_timeouts(now);
+        }
+        if self.backend.is_some() {
+            self.serving().handle(event, now);
+        }
     }
 
-    /// Submits the waiting groups and wakes the clients that wait for the log.
-    pub fn submit(&mut self) {
-        if self.commit.submit(&mut self.log, Instant::now()) {
-            self.clients.log_moved();
+    fn check_timeouts(&mut self, now: Instant) {
+        if self.state.pause.until().is_some_and(|until| self.state.clock.now() >= until) {
+            self.end_pause();
+        }
+        if self.timers.take_sweep(now) {
+            let state = &mut self.state;
+            state.clients.sweep(now, state.config.options().timeout);
+            state.client_log.report(now);
+            state.clock.warn_about_step();
         }
     }
 
     /// The time of the next [`Event::Timer`].
-    pub fn next_deadline(&self, now: Instant) -> Instant {
-        let tick = (!self.stopping).then_some(self.tick_at);
-        let cluster = self
-            .state
-            .replication
-            .cluster
-            .as_ref()
-            .map(|cluster| cluster.tick_at);
-        // Overdue work waits for another event. Using its deadline would make the loop spin.
-        let later = [
-            self.commit.deadline(),
-            self.log.space.retry_at(),
-            self.shutdown_deadline,
-            self.pause_ends,
-        ];
-        let later = later.into_iter().flatten().filter(|at| *at > now);
-        tick.into_iter()
-            .chain(cluster)
-            .chain(later)
-            .fold(self.sweep_at, Instant::min)
+    fn next_deadline(&self, now: Instant) -> Instant {
+        let seal_at = self.backend.as_ref().and_then(|backend| backend.commit.deadline());
+        self.timers.next([seal_at, self.log.space.retry_at()], now)
     }
 
-    fn tick_is_due(&self) -> bool {
-        !self.stopping && self.tick_at <= Instant::now()
+    /// Whether a group is waiting and the wal thread can accept it.
+    pub(crate) fn can_submit(&self) -> bool {
+        self.log.has_group() && self.backend.as_ref().is_some_and(|backend| backend.commit.is_free())
+    }
+
+    /// The age of the unfinished log write, or zero.
+    pub(crate) fn write_wait(&self) -> Duration {
+        self.backend.as_ref().map_or(Duration::ZERO, |backend| backend.commit.busy_for())
     }
 
     /// Schedules a timer for the end of the current pause.
-    pub fn start_pause_timer(&mut self) {
+    pub(crate) fn start_pause_timer(&mut self) {
         let left = self.state.pause.until().map(|until| {
-            let ms = until.get().saturating_sub(self.clock.now().get());
+            let ms = until.get().saturating_sub(self.state.clock.now().get());
             // Add a millisecond, because the clock rounds down.
             Duration::from_millis(ms.saturating_add(1))
         });
-        self.pause_ends = left.and_then(|left| Instant::now().checked_add(left));
+        self.timers.set_pause_end(left.and_then(|left| Instant::now().checked_add(left)));
     }
 
-    /// Ends the pause and wakes the paused clients in arrival order.
-    pub fn resume(&mut self) {
+    fn end_pause(&mut self) {
         self.state.pause.end();
-        self.pause_ends = None;
-        self.clients.resume();
+        self.timers.set_pause_end(None);
+        self.state.clients.waits.wake(Wait::Pause);
     }
 
-    /// Schedules a timer for the shutdown deadline.
-    pub fn set_shutdown_deadline(&mut self, until: Instant) {
-        self.shutdown_deadline = Some(until);
+    /// The reason why the run must end, if there is one.
+    pub(crate) fn ending(&self) -> Option<&Ending> {
+        self.ending.as_ref()
     }
 
-    /// Measures the log directory on a blocking thread if its size may have changed.
-    fn measure_log(&mut self) {
-        if !std::mem::take(&mut self.log_size_wanted) {
-            return;
-        }
-        let (storage, events) = (self.storage.clone(), self.events.clone());
-        // On an error, INFO keeps the previous values.
-        tokio::task::spawn_blocking(move || {
-            if let Ok((segments, bytes)) = crate::stats::log_size(&storage) {
-                let _ = events.send(Event::LogSize { segments, bytes });
-            }
-        });
-    }
-}
-
-/// The state that the tasks of one shard share.
-pub struct Shard {
-    /// Never borrowed across an await.
-    pub core: RefCell<Core>,
-    /// The current options, readable without borrowing the core.
-    pub options: SharedOptions,
-    /// Permits for client sockets.
-    pub connection_limits: ConnectionLimits,
-    /// Network byte counters.
-    pub traffic: Rc<Traffic>,
-    /// [`Event::Work`] for the core loop.
-    pub wake_core: Notify,
-    /// Wakes [`Shard::wake_subscribers`].
-    pub published: Notify,
-    /// Stops the listener.
-    pub stop: Notify,
-    stopping: Cell<bool>,
-}
-
-impl Shard {
-    /// Wraps `core` for sharing between tasks.
-    pub fn new(core: Core) -> Rc<Shard> {
-        let options = core.config.shared();
-        Rc::new(Shard {
-            traffic: Rc::clone(&core.stats.traffic),
-            core: RefCell::new(core),
-            connection_limits: ConnectionLimits::new(client_bounds(&options.get())),
-            options,
-            wake_core: Notify::new(),
-            published: Notify::new(),
-            stop: Notify::new(),
-            stopping: Cell::new(false),
-        })
-    }
-
-    /// The task that wakes subscribers in batches. Other clients run between two batches.
-    pub async fn wake_subscribers(self: Rc<Shard>) {
-        loop {
-            self.published.notified().await;
-            while self.core.borrow_mut().clients.wake_subscribers() {
-                tokio::task::yield_now().await;
-            }
-        }
-    }
-
-    /// Whether shutdown has begun.
-    pub fn is_stopping(&self) -> bool {
-        self.stopping.get()
-    }
-
-    /// Begins shutdown. The listener stops. Connections answer the commands that have arrived, then close.
-    pub fn begin_stop(&self) {
-        self.stopping.set(true);
-        self.stop.notify_one();
-        let mut core = self.core.borrow_mut();
-        core.stopping = true;
-        if let Some(upstream) = &mut core.state.replication.upstream {
-            upstream.close_link();
-        }
+    fn begin_stop(&mut self) {
+        self.timers.stop_ticks();
+        self.serving().drive(RoleEvent::Stop);
         // Paused commands have arrived, so they are answered too.
-        core.resume();
-        core.clients.wake_all();
+        self.end_pause();
+        self.state.clients.wake_all();
         // Wake a snapshot that waits for the disk, so that it can stop.
-        core.snapshots.progress.notify_waiters();
+        self.state.snapshots.note_progress();
     }
 }

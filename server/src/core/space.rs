@@ -21,7 +21,7 @@ struct Failure {
 
 /// The allocation state. All sizes are file sizes in bytes.
 #[derive(Debug, Default)]
-pub struct Space {
+pub(super) struct Space {
     /// The size that housekeeping is allocating.
     allocating: Option<u64>,
     /// A command waits for that allocation.
@@ -33,33 +33,42 @@ pub struct Space {
     reported: Option<u64>,
     /// The wal thread cannot write, so no record may be appended.
     stalled: bool,
-    /// The start found too little free space for a completion spare, and no allocation has succeeded since.
-    pub is_low: bool,
+    is_low: bool,
 }
 
 impl Space {
+    /// With `is_low`, the start found too little free space for a completion spare.
+    pub(super) fn new(is_low: bool) -> Space {
+        Space { is_low, ..Space::default() }
+    }
+
+    /// Whether space was low at the start, and no allocation has succeeded since.
+    pub(super) fn is_low(&self) -> bool {
+        self.is_low
+    }
+
     /// Whether the wal thread cannot write.
-    pub fn is_stalled(&self) -> bool {
+    pub(super) fn is_stalled(&self) -> bool {
         self.stalled
     }
 
     /// Records whether the wal thread is stalled.
-    pub fn set_stalled(&mut self, stalled: bool) {
+    pub(super) fn set_stalled(&mut self, stalled: bool) {
         self.stalled = stalled;
     }
 
     /// Whether an allocation failed and none of at least that size has succeeded since.
-    pub fn has_failed(&self) -> bool {
+    pub(super) fn has_failed(&self) -> bool {
         self.reported.is_some()
     }
 
     /// Like [`Space::has_failed`], but ignores allocations above `bytes`.
-    pub fn has_failed_up_to(&self, bytes: u64) -> bool {
+    pub(super) fn has_failed_up_to(&self, bytes: u64) -> bool {
         self.reported.is_some_and(|reported| reported <= bytes)
     }
 
     /// Requests a spare of `bytes` for a command. Returns `NoSpace` if that size recently failed, otherwise `Wait`.
-    pub fn need(&mut self, bytes: u64) -> Reservation {
+    pub(super) fn need(&mut self, bytes: u64) -> Reservation {
         if self
             .failure
             .as_ref()
@@ -72,13 +81,13 @@ impl Space {
     }
 
     /// Whether a command waits for a spare.
-    pub fn is_waited_for(&self) -> bool {
+    pub(super) fn is_waited_for(&self) -> bool {
         self.wanted.is_some() || (self.allocating.is_some() && self.allocation_is_urgent)
     }
 
     /// Returns the size to allocate next, which the caller must pass to housekeeping. `ahead` is the size that the
     /// batch wants preallocated.
-    pub fn next_spare(&mut self, ahead: Option<u64>, now: Instant) -> Option<u64> {
+    pub(super) fn next_spare(&mut self, ahead: Option<u64>, now: Instant) -> Option<u64> {
         if self.allocating.is_some() {
             return None;
         }
@@ -103,7 +112,7 @@ impl Space {
     }
 
     /// A spare of `bytes` is ready.
-    pub fn ready(&mut self, bytes: u64) {
+    pub(super) fn ready(&mut self, bytes: u64) {
         self.is_low = false;
         self.allocating = None;
         if self.reported.is_some_and(|reported| bytes >= reported) {
@@ -122,7 +131,7 @@ impl Space {
     }
 
     /// Records a failed allocation. Returns true if the failure is new and should be logged.
-    pub fn failed(&mut self, bytes: u64, now: Instant) -> bool {
+    pub(super) fn failed(&mut self, bytes: u64, now: Instant) -> bool {
         self.allocating = None;
         let is_new = self.reported.is_none_or(|reported| bytes < reported);
         if is_new {
@@ -139,13 +148,13 @@ impl Space {
     }
 
     /// Clears the failures after `wal-segment-bytes` has changed.
-    pub fn forget_failures(&mut self) {
+    pub(super) fn forget_failures(&mut self) {
         self.failure = None;
         self.reported = None;
     }
 
     /// The time at which [`Space::next_spare`] retries a failed allocation.
-    pub fn retry_at(&self) -> Option<Instant> {
+    pub(super) fn retry_at(&self) -> Option<Instant> {
         self.failure.as_ref().map(|failure| failure.retry_at)
     }
 }

@@ -1,93 +1,141 @@
-//! The state that server commands work on.
+//! The state that server commands work on. It needs no socket or disk, so a loading server has one, and so can a test.
+
+use std::rc::Rc;
+
+use idem_cluster::role::RoleMachine;
+use idem_protocol::{Lsn, UnixMs};
 
 use super::action::ServerAction;
+use super::shutdown::ShutdownState;
 use crate::acl::Acl;
-use crate::clients::Client;
-use crate::clients::Clients;
-use crate::os::clock::Clock;
-use crate::config::{Configuration, Options};
-use crate::stats::Monitoring;
-use crate::clients::Pause;
-use crate::pubsub::PubSub;
-use crate::replication::Replication;
-use crate::replication::cluster::Overview;
-use crate::shutdown::ShutdownState;
+use crate::clients::{ClientLog, Clients, Pause, Permits, client_bounds};
+use crate::config::Configuration;
+use crate::os::clock::{Clock, boot_time, wall_time};
+use crate::os::logging::Levels;
+use crate::pubsub::{PubSub, Publication, ServiceNames};
+use crate::replication::ControlStore;
 use crate::snapshot::Snapshots;
-use crate::stats::Stats;
+use crate::stats::{Identity, Monitoring, Stats};
 
-const NO_CLUSTER: &str =
-    "ERR This server is not a cluster node; the command needs a server started with --cluster-nodes";
+/// The part of its life that a run is in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// The first run is recovering its log.
+    Loading,
+    /// A new replica is making its first copy.
+    Copying,
+    /// The log is open.
+    Serving,
+    /// One run is closing its log, or the next one is loading it.
+    Restarting,
+    /// The process is about to exit. Commands still run.
+    Stopping,
+}
 
-/// The shard-wide state that belongs to server commands. It is never logged.
-#[derive(Debug, Default)]
-pub struct ServerState {
+impl Phase {
+    /// Whether commands that need the log get `LOADING`.
+    #[inline]
+    pub fn is_loading(self) -> bool {
+        !matches!(self, Phase::Serving | Phase::Stopping)
+    }
+}
+
+/// The state of a run, except for the data and the threads. None of it is logged.
+pub struct State {
+    /// The part of its life that the run is in.
+    pub phase: Phase,
+    /// The options.
+    pub config: Configuration,
+    /// The handle that changes the log level.
+    pub levels: Levels,
     /// The users.
     pub acl: Acl,
+    /// The connected clients.
+    pub clients: Clients,
+    /// Permits for client sockets. Consecutive runs share them, because their connections overlap.
+    pub permits: Rc<Permits>,
+    /// Rate limits for log lines that clients cause.
+    pub client_log: ClientLog,
     /// All subscriptions.
     pub pubsub: PubSub,
+    /// The service names that Sentinel clients have used.
+    pub service_names: ServiceNames,
     /// The role and the links.
-    pub replication: Replication,
+    pub role: RoleMachine,
+    /// The stored role.
+    pub control: ControlStore,
     /// `CLIENT PAUSE`.
     pub pause: Pause,
     /// `SHUTDOWN`.
     pub shutdown: ShutdownState,
     /// The slow log and the latency history.
     pub monitoring: Monitoring,
-    /// The last command's actions, in order. The caller of [`execute`](super::execute) must take and perform them.
+    /// Statistics for INFO.
+    pub stats: Stats,
+    /// The snapshot schedule.
+    pub snapshots: Snapshots,
+    /// The server's clock.
+    pub clock: Clock,
+    /// The last command's actions, in order. The caller of the command must take and perform them.
     pub actions: Vec<ServerAction>,
     /// The work of the running EXEC, or `None` for any other command.
-    pub(super) exec_usage: Option<ExecUsage>,
-}
-
-impl ServerState {
-    /// The state at startup.
-    pub fn new(options: &Options, acl: Acl) -> Self {
-        let mut state = ServerState {
-            acl,
-            ..ServerState::default()
-        };
-        state.monitoring.set_thresholds(options.thresholds());
-        state
-    }
+    pub(crate) exec_usage: Option<ExecUsage>,
 }
 
 /// The expensive work of one transaction. It is limited, because EXEC cannot yield to other clients.
 #[derive(Debug, Default)]
-pub(super) struct ExecUsage {
+pub(crate) struct ExecUsage {
     /// Message bytes, counted once per receiver.
-    pub(super) message_bytes: usize,
-    pub(super) matching_steps: usize,
-    pub(super) config_rewrites: usize,
-    pub(super) users_file_uses: usize,
-    pub(super) role_changes: usize,
+    pub(crate) message_bytes: usize,
+    pub(crate) matching_steps: usize,
+    pub(crate) config_rewrites: usize,
+    pub(crate) users_file_uses: usize,
+    pub(crate) role_changes: usize,
 }
 
-/// The server's state, borrowed for one command. It needs no socket or disk, so tests can build one.
-pub struct Context<'a> {
-    /// The client that sent the command.
-    pub client: &'a Client,
-    /// Pub/Sub, pause and monitoring.
-    pub state: &'a mut ServerState,
-    /// The options.
-    pub config: &'a mut Configuration,
-    /// All clients, including the sender.
-    pub clients: &'a mut Clients,
-    /// Statistics for INFO.
-    pub stats: &'a Stats,
-    /// The snapshot schedule.
-    pub snapshots: &'a Snapshots,
-    /// The server's clock, for its offset from the wall clock.
-    pub clock: &'a Clock,
-}
-
-impl Context<'_> {
-    /// This node's view of its cluster, or the error reply of a server that is not a cluster node.
-    pub(super) fn cluster(&self) -> Result<Overview<'_>, &'static str> {
-        Overview::new(&self.state.replication, self.config.options()).ok_or(NO_CLUSTER)
+impl State {
+    /// A primary without clients, replicas or snapshots.
+    pub fn new(phase: Phase, config: Configuration, acl: Acl, identity: Identity) -> State {
+        let options = config.options();
+        let mut monitoring = Monitoring::default();
+        monitoring.set_thresholds(options.thresholds());
+        State {
+            phase,
+            levels: Levels::default(),
+            acl,
+            clients: Clients::new(options.client_buffers_total),
+            permits: Rc::new(Permits::new(client_bounds(options))),
+            client_log: ClientLog::default(),
+            pubsub: PubSub::default(),
+            service_names: ServiceNames::default(),
+            role: RoleMachine::default(),
+            control: ControlStore::default(),
+            pause: Pause::default(),
+            shutdown: ShutdownState::default(),
+            monitoring,
+            stats: Stats::new(identity),
+            snapshots: Snapshots::new(None),
+            clock: Clock::start(wall_time(), UnixMs::ZERO, boot_time()),
+            actions: Vec::new(),
+            exec_usage: None,
+            config,
+        }
     }
 
-    /// Schedules `action` for after the commit.
-    pub(super) fn defer(&mut self, action: ServerAction) {
-        self.state.actions.push(action);
+    /// The state of the run after a restart inside the process. It keeps the options and the users.
+    pub(crate) fn successor(&self) -> State {
+        let identity = self.stats.identity.clone();
+        State {
+            permits: Rc::clone(&self.permits),
+            levels: self.levels.clone(),
+            ..State::new(Phase::Restarting, self.config.clone(), self.acl.clone(), identity)
+        }
+    }
+
+    /// Queues a message that waits for `lsn`. Returns the number of newly scheduled subscribers and the queued bytes.
+    /// The caller must wake the subscribers.
+    pub(crate) fn publish(&mut self, publication: &Publication, lsn: Lsn) -> (usize, usize) {
+        let limit = self.config.options().client_output_buffer_limit;
+        self.clients.publish(publication, self.pubsub.receivers(publication), lsn, limit)
     }
 }

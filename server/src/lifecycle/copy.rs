@@ -14,9 +14,9 @@ use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use super::directory;
 use super::error::StartError;
-use crate::config::Configuration;
+use crate::config::Options;
+use idem_transport::Dialer;
 use crate::replication::{announced_address, copy_params, is_own_address};
-use crate::shutdown::exit_on_signal_during;
 
 /// The delay between two attempts to truncate the log on a full disk.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -53,10 +53,10 @@ fn retry_on_full_disk<T>(
     let result = match step() {
         Err(error) if can_retry(&error) => {
             tracing::error!(
-                "cannot truncate the diverged log in {}: {error}; the node serves no clients until disk space is freed",
+                "cannot truncate the diverged log in {}: {error}; commands get LOADING until disk space is freed",
                 dir.display()
             );
-            exit_on_signal_during(retry).map_err(StartError::signals)?
+            retry()
         }
         result => result,
     };
@@ -98,10 +98,10 @@ pub(super) fn discard_incomplete(dir: &Path) {
 pub(super) fn make_first(
     dir: &Path,
     primary: &Address,
-    config: &Configuration,
+    dialer: &Dialer,
+    options: &Options,
     port: u16,
 ) -> Result<(), StartError> {
-    let options = config.options();
     if is_own_address(primary, options, port) {
         return Err(StartError::usage(format!(
             "replicaof: {primary} is this node; a node cannot replicate itself"
@@ -110,8 +110,8 @@ pub(super) fn make_first(
     tracing::info!("copying the primary {primary}");
     let (began, mut last_errors) = (Instant::now(), BTreeMap::new());
     let (mut primary, mut nodes) = (primary.clone(), NodeList::default());
-    let copy = || loop {
-        let (address, params) = (announced_address(options, port), copy_params(&primary, config));
+    loop {
+        let (address, params) = (announced_address(options, port), copy_params(&primary, dialer, options));
         let error = match first_copy::into_new_directory(dir, LinkKind::Replica, address, params) {
             Ok(_) => return Ok(()),
             Err(error @ (LinkError::Disk(_) | LinkError::Fatal(_))) => {
@@ -124,6 +124,5 @@ pub(super) fn make_first(
         }
         primary = nodes.next_after(&primary, &error);
         std::thread::sleep(nodes.retry_delay(began.elapsed()));
-    };
-    exit_on_signal_during(copy).map_err(StartError::signals)?
+    }
 }

@@ -1,174 +1,141 @@
-//! Builds a running shard from a locked directory. This can happen several times in one process.
+//! The blocking steps that turn a locked directory into an open log. They run on their own thread, once per run.
 
-use std::net::SocketAddr;
-use std::time::Instant;
+use std::thread::JoinHandle;
 
+use idem_cluster::Consensus;
+use idem_cluster::role::ClusterSettings;
 use idem_engine::{Node, NodeConfig};
-use idem_protocol::{Lsn, UnixMs};
-use idem_wal::housekeeping::{Housekeeping, HousekeepingParams};
+use idem_protocol::Lsn;
+use idem_protocol::control::{Control, PENDING_UNPROVEN};
+use idem_replica::Address;
+use idem_transport::{Dialer, Tls};
+use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::DirLock;
 use idem_wal::recovery::{self, LogReport, Opened, Verdict};
-use idem_wal::storage::{DiskStorage, Storage};
-use idem_wal::thread::WalThread;
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use idem_wal::storage::{Dir, DiskStorage, Storage};
 
-use super::cluster::{self, ClusterNode, Start};
 use super::error::StartError;
-use super::ready::Ready;
 use super::settings::Settings;
-use super::sockets::Addresses;
+use super::voter::{self, Start, Voter};
 use super::{copy, directory, recover};
-use crate::acl::Acl;
+use crate::config::Options;
+use crate::core::{Backend, Core, State};
 use crate::os::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
-use crate::config::{Configuration, Options};
-use crate::core::commit::Commit;
-use crate::core::events::Event;
-use crate::core::{Core, CoreLoop, Parts, Shard, limit_memory};
 use crate::os::entropy::{open_params, random};
-use crate::os::exit::end_at_once;
-use crate::os::liveness::Liveness;
-use crate::metrics::{MetricsPort, Phase};
-use crate::replication::Replication;
-use crate::shutdown::Signals;
-use crate::snapshot::Snapshots;
-use crate::stats::{Identity, Stats};
 
-/// The state that outlives a restart inside the process.
-pub(super) struct Process {
-    pub(super) settings: Settings,
-    pub(super) lock: DirLock,
+/// The owner of the data directory. It moves to the loading thread for each step.
+pub(super) struct Loader {
+    lock: DirLock,
     /// The data directory existed before this process.
-    pub(super) existed: bool,
-    /// The address that other nodes connect to.
-    pub(super) address: SocketAddr,
-    pub(super) addresses: Addresses,
-    pub(super) run_id: String,
-    /// The users that the next shard starts with.
-    pub(super) acl: Acl,
-    pub(super) liveness: Liveness,
-    pub(super) metrics: Option<MetricsPort>,
-    /// Present on a cluster node, from the first start on.
-    pub(super) cluster: Option<ClusterNode>,
+    existed: bool,
+    options: Options,
+    settings: Settings,
+    tls: Option<Tls>,
+    dialer: Dialer,
+    /// The port that other nodes connect to.
+    port: u16,
+    /// Present on a cluster node, from the first load on.
+    voter: Option<Voter>,
+    previous: Option<PreviousRun>,
 }
 
-impl Process {
-    /// Recovers the log, opens it and starts the background threads.
-    pub(super) fn start_shard(
-        &mut self,
-        config: Configuration,
-        signals: Signals,
-    ) -> Result<(CoreLoop, Ready), StartError> {
-        let (began, options) = (Instant::now(), &*config.options().clone());
-        let dir = options.dir.display();
-        let (storage, mut node, report) = self.recover(&config)?;
-        let (records, clock) = (report.records, start_clock(&report));
-        let snapshots = Snapshots::new(
-            options.snapshot_wal_bytes,
-            report.snapshot.as_ref().map(|snapshot| snapshot.start),
-        );
-        let opened = recovery::open(&storage, report, open_params(clock.now(), options))
-            .map_err(|error| StartError::failure(format!("cannot open the log in {dir}: {error}")))?;
-        for note in &opened.notes {
-            tracing::info!("{note}");
-        }
-        let replication = Replication::load(&opened.control).map_err(|error| {
-            StartError::usage(format!("cannot use the role that is stored in {dir}: {error}"))
-        })?;
-        if replication.upstream.is_some() && !options.has_tcp_port() {
-            return Err(StartError::usage(format!(
-                "the replica in {dir} needs port or tls-port"
-            )));
-        }
-        node.open(opened.end_lsn, opened.log_time, opened.epoch);
-        limit_memory(&mut node, options);
-        node.limit_transactions(options.client_query_buffer_limit);
+/// The remains of a run that has closed its log for a restart.
+struct PreviousRun {
+    node: Node,
+    backend: Option<Backend>,
+    threads: Vec<JoinHandle<()>>,
+    truncate_at: Option<Lsn>,
+}
 
-        let (events, receiver) = unbounded_channel();
-        let housekeeping = spawn_housekeeping(&storage, &opened, options, events.clone())?;
-        let sender = events.clone();
-        // A send fails only after the shard has stopped.
-        let report = move |event| drop(sender.send(Event::Wal(event)));
-        let wal = WalThread::spawn(opened.writer, options.appendfsync.into(), report, |reason| {
-            end_at_once(&reason)
-        })
-        .map_err(|error| StartError::failure(format!("cannot start the wal thread: {error}")))?;
-        let identity = Identity {
-            run_id: self.run_id.clone(),
-            tcp_port: self.address.port(),
-            cluster: opened.control.read().cluster,
-        };
-        let mut core = Core::new(Parts {
-            node,
-            batch: opened.batch,
-            clock,
-            commit: Commit::new(wal, options.appendfsync.into()),
-            housekeeping,
-            storage,
-            stats: Stats::new(identity),
-            snapshots,
-            events,
-            acl: self.acl.clone(),
-            config,
-            levels: self.settings.levels.clone(),
-        });
-        check_free_space(&mut core);
-        let role = match &self.cluster {
-            Some(node) => node.join(&mut core, replication, &opened.control.read(), &self.settings),
-            None => self.take_role(&mut core, replication),
-        };
-        let ready = Ready {
-            address: self.addresses.first(),
-            tls: self.addresses.tls,
-            unixsocket: options.unixsocket.clone(),
-            role,
-            epoch: opened.epoch,
-            lsn: opened.end_lsn,
-            records,
-            took: began.elapsed(),
-            metrics: self.metrics.as_ref().map(|port| port.address),
-            dir: dir.to_string(),
-        };
-        let core_loop = CoreLoop::new(Shard::new(core), receiver, signals, self.liveness.clone());
-        if let Some(port) = &self.metrics {
-            port.attach(&core_loop.shard);
-        }
-        Ok((core_loop, ready))
-    }
+/// The result of [`Loader::recover`].
+pub(super) enum Recovery {
+    Done(Box<Recovered>),
+    /// The directory has no log, and must first copy this primary.
+    NeedsCopy(Address),
+}
 
-    /// Makes `/readyz` fail until the next shard runs.
-    pub(super) fn report(&self, phase: Phase) {
-        if let Some(port) = &self.metrics {
-            port.detach(phase);
+pub(super) struct Recovered {
+    storage: DiskStorage,
+    node: Node,
+    report: LogReport,
+}
+
+/// An open log and its data.
+pub(super) struct Loaded {
+    pub(super) storage: DiskStorage,
+    pub(super) node: Node,
+    pub(super) opened: Opened<DiskStorage>,
+    pub(super) clock: Clock,
+    /// The start of the newest snapshot.
+    pub(super) snapshot: Option<Lsn>,
+    pub(super) records: u64,
+}
+
+impl Loader {
+    pub(super) fn new(lock: DirLock, existed: bool, state: &State, settings: Settings) -> Loader {
+        Loader {
+            lock,
+            existed,
+            options: Options::clone(state.config.options()),
+            settings,
+            tls: state.config.tls().cloned(),
+            dialer: state.config.dialer().clone(),
+            port: state.stats.identity.tcp_port,
+            voter: None,
+            previous: None,
         }
     }
 
-    /// Notes the truncation that a cluster node has asked for. The log is closed.
-    pub(super) fn prepare_restart(
-        &mut self,
-        truncate_at: Option<Lsn>,
-        options: &Options,
-    ) -> Result<(), StartError> {
-        let storage = self.storage(options)?;
-        let Some(node) = &mut self.cluster else {
-            return Ok(());
-        };
-        node.can_truncate = true;
-        if let Some(lsn) = truncate_at
-            && !copy::begin_rewind(&storage, &options.dir, lsn)?
+    /// The control file, if it is readable. Recovery reports any damage.
+    pub(super) fn stored_control(&self) -> Option<Control> {
+        let file = self.lock.storage().ok()?.open(Dir::Root, CONTROL_NAME).ok()?;
+        Control::from_copies(read_copies(&file).into_iter().flatten()).ok()
+    }
+
+    /// The Raft thread and the settings of a cluster node.
+    pub(super) fn voter(&self) -> Option<(Consensus, ClusterSettings)> {
+        let voter = self.voter.as_ref()?;
+        #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
+        let mut settings = voter.settings.clone();
+        #[cfg(feature = "sabotage")]
         {
-            tracing::warn!("no snapshot or log start lies below lsn {lsn}; this node needs a new copy");
-            node.can_truncate = false;
+            settings.fault = self.settings.sabotage.cluster;
+        }
+        Some((voter.consensus.clone(), settings))
+    }
+
+    /// Takes the remains of a run. The next [`Loader::recover`] frees them, which can take seconds.
+    pub(super) fn prepare_restart(&mut self, core: Core, threads: Vec<JoinHandle<()>>, truncate_at: Option<Lsn>) {
+        self.options = Options::clone(core.state.config.options());
+        let (node, backend) = core.retire();
+        self.previous = Some(PreviousRun { node, backend, threads, truncate_at });
+    }
+
+    /// Waits for the threads of the previous run, frees its data, and notes the truncation that it has asked for.
+    fn finish_restart(&mut self, previous: PreviousRun) -> Result<(), StartError> {
+        previous.backend.into_iter().for_each(Backend::join);
+        for thread in previous.threads {
+            // The panic hook has already ended the process after any panic.
+            let _ = thread.join();
+        }
+        drop(previous.node);
+        let storage = self.storage()?;
+        if let Some(voter) = &mut self.voter {
+            voter.settings.can_truncate = true;
+            if let Some(lsn) = previous.truncate_at
+                && !copy::begin_rewind(&storage, &self.options.dir, lsn)?
+            {
+                tracing::warn!("no snapshot or log start lies below lsn {lsn}; this node needs a new copy");
+                voter.settings.can_truncate = false;
+            }
         }
         Ok(())
     }
 
     /// Each log needs its own storage, which caches the descriptors of `wal` and `snap` on first use.
-    fn storage(&self, options: &Options) -> Result<DiskStorage, StartError> {
+    fn storage(&self) -> Result<DiskStorage, StartError> {
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
-        let mut storage = self
-            .lock
-            .storage()
-            .map_err(|error| directory::cannot("open", &options.dir, &error))?;
+        let mut storage = self.lock.storage().map_err(|error| directory::cannot("open", &self.options.dir, &error))?;
         #[cfg(feature = "sabotage")]
         if self.settings.sabotage.no_directory_sync {
             storage.set_sabotage_no_directory_sync();
@@ -176,119 +143,84 @@ impl Process {
         Ok(storage)
     }
 
-    /// Replays the log. A new replica first copies its primary, and a new cluster node first creates an empty log.
-    fn recover(&mut self, config: &Configuration) -> Result<(DiskStorage, Node, LogReport), StartError> {
-        let options = config.options();
-        let storage = self.storage(options)?;
+    /// Replays the log. A new cluster node first creates an empty one.
+    pub(super) fn recover(&mut self) -> Result<Recovery, StartError> {
+        if let Some(previous) = self.previous.take() {
+            self.finish_restart(previous)?;
+        }
+        let (storage, options) = (self.storage()?, &self.options);
         let path = storage.current_path();
         copy::install_committed(&path)?;
         copy::finish_rewind(&storage, &path)?;
-        let (node, report) = recover::recover(&storage, options, self.node_config(options))?;
-        if self.cluster.is_none() {
-            match cluster::start(&storage, &report, options, config)? {
+        let (node, report) = recover::recover(&storage, options, node_config(options, &self.settings))?;
+        if self.voter.is_none() {
+            match voter::start(&storage, &report, options, self.tls.as_ref(), &self.dialer)? {
                 Start::NoCluster => {}
-                Start::Started(node) => self.cluster = Some(node),
-                Start::StartedEmpty(started) => {
-                    self.cluster = Some(started);
+                Start::Started(voter) => self.voter = Some(voter),
+                Start::StartedEmpty(voter) => {
+                    self.voter = Some(voter);
                     drop(node);
-                    return self.recover(config);
+                    return self.recover();
                 }
             }
         }
         if report.verdict == Verdict::New {
             if let Some(primary) = &options.replicaof {
-                self.report(Phase::Copying);
-                copy::make_first(&path, primary, config, self.address.port())?;
-                self.report(Phase::Loading);
-                return self.recover(config);
+                return Ok(Recovery::NeedsCopy(primary.clone()));
             } else if self.existed {
                 directory::warn_empty_log(&options.dir);
             }
         }
         copy::discard_incomplete(&path);
-        Ok((storage, node, report))
+        Ok(Recovery::Done(Box::new(Recovered { storage, node, report })))
     }
 
-    fn node_config(&self, options: &Options) -> NodeConfig {
-        NodeConfig {
-            databases: options.databases,
-            hash_seed: std::array::from_fn(|_| u64::from_le_bytes(random())),
-            policy: options.appendfsync.into(),
-            bulk_bytes_max: options.proto_max_bulk_len,
-            #[cfg(feature = "sabotage")]
-            sabotage: self.settings.sabotage.node,
+    /// Copies `primary` into the directory. Retries until the primary answers.
+    pub(super) fn make_first_copy(&self, primary: &Address) -> Result<(), StartError> {
+        let dir = self.storage()?.current_path();
+        copy::make_first(&dir, primary, &self.dialer, &self.options, self.port)
+    }
+
+    /// Truncates a torn tail, and on a primary begins a new epoch.
+    pub(super) fn open(&self, recovered: Recovered) -> Result<Loaded, StartError> {
+        let Recovered { storage, mut node, report } = recovered;
+        let (records, clock) = (report.records, start_clock(&report));
+        let snapshot = report.snapshot.as_ref().map(|snapshot| snapshot.start);
+        let params = open_params(clock.now(), self.options.wal_segment_bytes);
+        let opened = recovery::open(&storage, report, params).map_err(|error| {
+            StartError::failure(format!("cannot open the log in {}: {error}", self.options.dir.display()))
+        })?;
+        for note in &opened.notes {
+            tracing::info!("{note}");
         }
-    }
-
-    /// Returns the role for the ready line.
-    fn take_role(&self, core: &mut Core, replication: Replication) -> &'static str {
-        let stored = replication.upstream.as_ref().map(|upstream| &upstream.address);
-        if let Some(option) = core
-            .config
-            .options()
-            .replicaof
-            .as_ref()
-            .filter(|option| Some(*option) != stored && replication.nodes_with(option).is_empty())
-        {
-            let role = stored.map_or("primary".to_owned(), |address| format!("replica of {address}"));
+        if self.voter.is_some() && opened.control.read().pending_change == PENDING_UNPROVEN {
             tracing::warn!(
-                "replicaof is {option}, but the stored role wins: {role}. The REPLICAOF command changes the role"
+                "a start truncated an unproven tail, so this node may lack acknowledged records. It cannot become the \
+                 primary until it has compared its log with another member's, unless it is the only member"
             );
         }
-        core.state.replication = replication;
+        node.open(opened.end_lsn, opened.log_time, opened.epoch);
+        Ok(Loaded { storage, node, opened, clock, snapshot, records })
+    }
+}
+
+#[cfg_attr(not(feature = "sabotage"), allow(unused_variables))]
+pub(super) fn node_config(options: &Options, settings: &Settings) -> NodeConfig {
+    NodeConfig {
+        databases: options.databases,
+        hash_seed: std::array::from_fn(|_| u64::from_le_bytes(random())),
+        policy: options.appendfsync.into(),
+        bulk_bytes_max: options.proto_max_bulk_len,
         #[cfg(feature = "sabotage")]
-        {
-            core.state.replication.ignores_epochs = self.settings.sabotage.follower_ignores_epoch;
-        }
-        if core.state.replication.upstream.is_some() {
-            core.node.demote();
-            core.update_sync_policy();
-            core.replication_work(Instant::now());
-            return "replica";
-        }
-        "primary"
+        sabotage: settings.sabotage.node,
     }
-}
-
-/// The newest segment may be a former completion spare. A BEGIN must not enter it before the first allocation has failed.
-fn check_free_space(core: &mut Core) {
-    if let Some(bytes) = core.log.batch.wants_completion_spare() {
-        core.log.space.is_low = core.storage.available_bytes().is_ok_and(|left| left < bytes);
-    }
-}
-
-fn spawn_housekeeping(
-    storage: &DiskStorage,
-    opened: &Opened<DiskStorage>,
-    options: &Options,
-    events: UnboundedSender<Event>,
-) -> Result<Housekeeping, StartError> {
-    let params = HousekeepingParams {
-        keep_bytes: options.wal_keep_bytes,
-        first_spare: opened.batch.next_spare_number(),
-    };
-    let report = move |event| drop(events.send(Event::Task(event)));
-    Housekeeping::spawn(
-        storage.clone(),
-        opened.control.clone(),
-        params,
-        report,
-        |reason| end_at_once(&reason),
-    )
-    .map_err(|error| StartError::failure(format!("cannot start the housekeeping thread: {error}")))
 }
 
 fn start_clock(report: &LogReport) -> Clock {
-    let (wall, boot, log_time) = (wall_time(), boot_time(), report.log_time);
-    let offset_ms = report
-        .control
-        .as_ref()
-        .map_or(0, |control| control.clock_offset_ms);
-    let corrected = UnixMs::new(wall.get().saturating_add_signed(offset_ms).min(UnixMs::MAX.get()));
-    let mut clock = Clock::start(corrected, log_time, boot);
-    // The stored offset is not a step of the wall clock.
-    clock.observe_wall(wall, boot);
-    if log_time.get() > corrected.get().saturating_add(AHEAD_MS_MAX) {
+    let (wall, log_time) = (wall_time(), report.log_time);
+    let offset_ms = report.control.as_ref().map_or(0, |control| control.clock_offset_ms);
+    let clock = Clock::resume(wall, offset_ms, log_time, boot_time());
+    if log_time.get() > wall.get().saturating_add_signed(offset_ms).saturating_add(AHEAD_MS_MAX) {
         tracing::error!(
             "the log's time ({log_time}) is {} ms ahead of the wall clock ({wall}); check the system clock. \
              The server continues from the log's time and computes deadlines from it.",

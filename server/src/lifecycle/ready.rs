@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use idem_protocol::{Epoch, Lsn};
 
-/// The line that the server prints on stdout when it accepts connections.
+/// The line that the server prints on stdout when its log is open.
 #[derive(Clone, Debug)]
 pub struct Ready {
     /// The plaintext address, or the TLS address with `port off`. Without either, its port is 0.

@@ -16,7 +16,6 @@ use idem_wal::storage::DiskStorage;
 use super::error::StartError;
 use crate::config::Options;
 use crate::os::exit::Exit;
-use crate::shutdown::exit_on_signal_during;
 
 /// The number of replayed records between two removals of expired keys.
 const EXPIRY_INTERVAL: u32 = 256;
@@ -86,12 +85,8 @@ pub(super) fn recover(
         retain_tail: true,
         ..VerifyOptions::default()
     };
-    // Verification only reads, so a signal can end the process immediately.
-    let report = exit_on_signal_during(|| {
-        tracing::info!("reading the log in {}", options.dir.display());
-        recovery::verify_log(storage, &verify_options, &mut rebuild)
-    })
-    .map_err(StartError::signals)?;
+    tracing::info!("reading the log in {}", options.dir.display());
+    let report = recovery::verify_log(storage, &verify_options, &mut rebuild);
     check_verdict(&report, options)?;
     // A replica or cluster node holds all databases of its primary, even those that its own clients cannot select.
     let is_replica = report

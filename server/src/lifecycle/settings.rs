@@ -2,8 +2,6 @@
 
 use std::path::PathBuf;
 
-use idem_transport::Tls;
-
 use crate::os::logging::Levels;
 
 /// The bugs that a test build injects. The default injects no bug.
@@ -27,8 +25,6 @@ pub struct Settings {
     pub config_file: Option<PathBuf>,
     /// The handle that CONFIG SET log-level uses.
     pub levels: Levels,
-    /// The certificates. The start loads them if the options need them.
-    pub tls: Option<Tls>,
     /// The injected bugs of a test build.
     #[cfg(feature = "sabotage")]
     pub sabotage: Sabotage,

@@ -9,7 +9,8 @@ use idem_transport::{ClientAuth, Tls, Uses};
 use super::error::StartError;
 use crate::clients::UNIX_ADDRESS;
 use crate::config::Options;
-use super::listener::{self, Bound, Listener};
+use crate::conn::Listener;
+use crate::os::tcp::{self, Bound};
 use crate::os::reload;
 use crate::os::unix_socket::{self, SocketFile};
 
@@ -76,12 +77,12 @@ pub(super) struct Sockets {
 
 impl Sockets {
     pub(super) fn bind(options: &Options) -> Result<Sockets, StartError> {
-        let tcp = |port: Option<u16>, option| {
+        let bind = |port: Option<u16>, option| {
             port.map(|port| bind_tcp(SocketAddr::new(options.bind, port), option))
         };
         let (plain, tls) = (
-            tcp(options.port, "port").transpose()?,
-            tcp(options.tls_port, "tls-port").transpose()?,
+            bind(options.port, "port").transpose()?,
+            bind(options.tls_port, "tls-port").transpose()?,
         );
         let unix = options.unixsocket.as_ref().map(|path| {
             unix_socket::bind(path, options.unixsocket_mode)
@@ -120,7 +121,7 @@ impl Sockets {
 }
 
 fn bind_tcp(address: SocketAddr, option: &str) -> Result<(Bound, SocketAddr), StartError> {
-    let bound = listener::bind(address).map_err(|error| match error.kind() {
+    let bound = tcp::bind(address).map_err(|error| match error.kind() {
         ErrorKind::AddrInUse => cannot_listen(
             address,
             format!("{error}; choose another with --{option}, or any free port with --{option} 0"),

@@ -13,11 +13,10 @@
 
 use std::net::IpAddr;
 use std::path::Path;
-use std::time::Instant;
 use std::{fs, io};
 
 use idem_cluster::{Config, Consensus, FILE_NAME, Identity};
-use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
+use idem_protocol::control::{Control, Role};
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_replica::{Address, install};
 use idem_wal::control::CONTROL_NAME;
@@ -26,31 +25,26 @@ use idem_wal::storage::DiskStorage;
 
 use super::directory;
 use super::error::StartError;
-use super::settings::Settings;
 use super::sockets::check_certificate;
-use crate::config::{Configuration, Options, check_cluster_node};
-use crate::core::Core;
+use crate::config::{Options, check_cluster_node};
 use crate::os::entropy::open_params;
 use crate::os::exit::end_at_once;
-use crate::replication::Replication;
-use crate::replication::cluster::{Cluster, ClusterParts};
+use idem_cluster::role::ClusterSettings;
+use idem_transport::{Dialer, Tls};
 
 /// The part of a cluster node that outlives a restart inside the process.
-pub(super) struct ClusterNode {
-    consensus: Consensus,
-    address: Address,
-    is_witness: bool,
-    /// See [`ClusterParts::can_truncate`].
-    pub(super) can_truncate: bool,
+pub(super) struct Voter {
+    pub(super) consensus: Consensus,
+    pub(super) settings: ClusterSettings,
 }
 
 /// The result of [`start`].
 pub(super) enum Start {
     /// The server is a single server or a replica.
     NoCluster,
-    Started(ClusterNode),
+    Started(Voter),
     /// The node has a new, empty log. The caller must verify the directory again.
-    StartedEmpty(ClusterNode),
+    StartedEmpty(Voter),
 }
 
 /// The Raft file, in relation to the log.
@@ -109,7 +103,8 @@ pub(super) fn start(
     storage: &DiskStorage,
     report: &LogReport,
     options: &Options,
-    live: &Configuration,
+    tls: Option<&Tls>,
+    dialer: &Dialer,
 ) -> Result<Start, StartError> {
     let (dir, control) = (storage.current_path(), report.control.as_ref());
     let raft = RaftFile::read(&dir, report)?;
@@ -135,7 +130,7 @@ pub(super) fn start(
         )));
     }
     warn_if_unreachable(&address, options);
-    if let Some(tls) = live.tls() {
+    if let Some(tls) = tls {
         check_certificate(tls, options, Some(&address.host));
     }
     let kept = control.filter(|_| stored.is_some() || has_data);
@@ -155,16 +150,12 @@ pub(super) fn start(
         is_witness,
         has_data,
         must_join: knows_of_cluster(&control),
-        dialer: live.dialer().clone(),
+        dialer: dialer.clone(),
         on_fatal: end_at_once,
     };
     let consensus = Consensus::start(config).map_err(|error| raft_error(&options.dir, &error))?;
-    let node = ClusterNode {
-        consensus,
-        address,
-        is_witness,
-        can_truncate: true,
-    };
+    let settings = ClusterSettings { address, is_witness, can_truncate: true, fault: None };
+    let node = Voter { consensus, settings };
     Ok(if kept.is_some() {
         Start::Started(node)
     } else {
@@ -235,7 +226,7 @@ fn start_empty(
         number: u64::from(must_join),
         nonce: 0,
     };
-    let params = open_params(UnixMs::ZERO, options);
+    let params = open_params(UnixMs::ZERO, options.wal_segment_bytes);
     let create = || {
         if let Some(end) = &report.end {
             let kept = loss.is_some().then_some((end.epoch.number, report.end_lsn));
@@ -288,41 +279,5 @@ fn warn_if_unreachable(address: &Address, options: &Options) {
              On a trusted network, add --bind 0.0.0.0 --protected-mode no",
             options.bind
         );
-    }
-}
-
-impl ClusterNode {
-    /// Makes a new shard act as this node. Returns the role for the ready line.
-    #[cfg_attr(not(feature = "sabotage"), allow(unused_variables))]
-    pub(super) fn join(
-        &self,
-        core: &mut Core,
-        replication: Replication,
-        control: &Control,
-        settings: &Settings,
-    ) -> &'static str {
-        if control.pending_change == PENDING_UNPROVEN {
-            tracing::warn!(
-                "a start truncated an unproven tail, so this node may lack acknowledged records. It cannot become the \
-                 primary until it has compared its log with another member's, unless it is the only member"
-            );
-        }
-        let parts = ClusterParts {
-            consensus: self.consensus.clone(),
-            address: self.address.clone(),
-            is_witness: self.is_witness,
-            can_truncate: self.can_truncate,
-            #[cfg(feature = "sabotage")]
-            fault: settings.sabotage.cluster,
-        };
-        core.state.replication = replication;
-        #[cfg(feature = "sabotage")]
-        {
-            core.state.replication.ignores_epochs = settings.sabotage.follower_ignores_epoch;
-        }
-        core.config.restrict_to_cluster();
-        core.join_cluster(Cluster::new(parts, control, core.config.options()));
-        core.replication_work(Instant::now());
-        if self.is_witness { "witness" } else { "replica" }
     }
 }

@@ -1,4 +1,4 @@
-//! The metrics of a running shard. This code runs on the shard's thread, so it visits no key, client or file.
+//! The metrics of a running server. This code runs on the main thread, so it visits no key, client or file.
 //!
 //! The client libraries use the names `idem_outcomes_total`, `idem_settled_total`, `idem_unsettled_*` and `idem_http_*`.
 
@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use idem_engine::counters::ERROR_CODES;
 
 use super::page::Page;
-use super::readiness::{ROLES, role};
+use super::readiness::{ROLES, replica_lag, role};
 use crate::acl::Reason;
 use crate::core::Core;
-use crate::replication::LinkState;
-use crate::replication::cluster::{ClusterState, NodeState};
+use idem_cluster::role::LinkState;
+use idem_cluster::role::{ClusterState, NodeState};
 
 pub(super) fn collect(core: &Core) -> Page {
     let mut page = Page::default();
@@ -59,7 +59,7 @@ fn idempotency(page: &mut Page, core: &Core) {
 }
 
 fn clients(page: &mut Page, core: &Core) {
-    let (counters, stats) = (core.node.counters(), &core.stats);
+    let (counters, stats) = (core.node.counters(), &core.state.stats);
     // Zeros are included, because `increase` misses the first value of a new series.
     let mut errors = BTreeMap::from(ERROR_CODES.map(|code| (code, 0)));
     errors.extend(counters.errors.iter());
@@ -76,16 +76,16 @@ fn clients(page: &mut Page, core: &Core) {
     page.counter("idem_error_replies_total", "Error replies.")
         .set_by("code", errors);
     page.gauge("idem_clients", "Connected clients.")
-        .set(core.clients.len());
+        .set(core.state.clients.len());
     page.gauge("idem_clients_limit", "The option maxclients.")
-        .set(core.config.options().maxclients);
+        .set(core.state.config.options().maxclients);
     page.gauge(
         "idem_clients_blocked",
         "Clients that wait for space, a pause or replicas.",
     )
-    .set(core.clients.blocked_count() + core.state.replication.waiters.len());
+    .set(core.state.clients.blocked_count());
     page.gauge("idem_client_buffers_bytes", "Memory of all client buffers.")
-        .set(core.clients.buffers_bytes());
+        .set(core.state.clients.buffers_bytes());
     page.counter("idem_connections_accepted_total", "Accepted connections.")
         .set(stats.accepted);
     page.counter("idem_connections_rejected_total", "Connections above maxclients.")
@@ -125,11 +125,11 @@ fn memory(page: &mut Page, core: &Core) {
         "idem_clock_ahead_seconds",
         "The server's lead over the wall clock.",
     )
-    .set(std::time::Duration::from_millis(core.clock.ahead_ms()));
+    .set(std::time::Duration::from_millis(core.state.clock.ahead_ms()));
 }
 
 fn log(page: &mut Page, core: &Core) {
-    let (node, stats) = (&core.node, &core.stats);
+    let (node, stats) = (&core.node, &core.state.stats);
     page.gauge("idem_wal_lsn", "The end of the log.")
         .set(node.appended().get());
     page.gauge("idem_wal_synced_lsn", "The end of the synced log.")
@@ -146,11 +146,11 @@ fn log(page: &mut Page, core: &Core) {
         "idem_wal_write_wait_seconds",
         "Age of the unfinished log write, or 0.",
     )
-    .set(core.commit.busy_for());
+    .set(core.write_wait());
 }
 
 fn snapshots(page: &mut Page, core: &Core) {
-    let snapshots = &core.snapshots;
+    let snapshots = &core.state.snapshots;
     let start = snapshots.last_start().unwrap_or_default();
     page.counter("idem_snapshots_total", "Snapshots written.")
         .set(snapshots.count());
@@ -165,47 +165,45 @@ fn snapshots(page: &mut Page, core: &Core) {
 }
 
 fn replication(page: &mut Page, core: &Core) {
-    let (replication, end) = (&core.state.replication, core.node.appended().get());
+    let (machine, end) = (&core.state.role, core.node.appended().get());
     // Two links can announce one address, and Prometheus rejects duplicate series.
     let mut lags = BTreeMap::new();
-    for member in replication.members.iter().filter(|member| !member.is_copying) {
-        let lag = lags.entry(member.address.to_string()).or_insert(0);
-        *lag = end.saturating_sub(member.durable.get()).max(*lag);
+    for replica in machine.replicas().filter(|replica| !replica.is_copying) {
+        let lag = lags.entry(replica.address.to_string()).or_insert(0);
+        *lag = end.saturating_sub(replica.durable.get()).max(*lag);
     }
     page.gauge("idem_role", "1 for the role of this node.")
         .set_by("role", ROLES.map(|name| (name, name == role(core))));
     page.gauge("idem_replicas", "Connected replicas.")
-        .set(replication.members.iter().len());
+        .set(machine.replicas().count());
     page.gauge(
         "idem_replica_lag_bytes",
         "Log that a replica has not acknowledged.",
     )
     .set_by("address", lags);
     page.counter("idem_replica_copies_total", "Full copies that replicas began.")
-        .set(core.stats.sync_full);
+        .set(core.state.stats.sync_full);
     if role(core) == "replica" {
         page.gauge(
             "idem_replica_link_up",
             "1 while this replica follows its primary.",
         )
         .set(
-            replication
-                .upstream
-                .as_ref()
-                .is_some_and(|link| link.state == LinkState::Up),
+            machine.upstream()
+                .is_some_and(|link| link.state() == LinkState::Up),
         );
     }
-    if let Some(lag) = core.replica_lag() {
+    if let Some(lag) = replica_lag(core) {
         page.gauge("idem_replica_lag_seconds", "Age of this replica's data.")
             .set(lag);
     }
 }
 
 fn cluster(page: &mut Page, core: &Core) {
-    let Some(cluster) = &core.state.replication.cluster else {
+    let Some(overview) = core.state.role.cluster() else {
         return;
     };
-    let (overview, register) = (core.overview(), &cluster.view.register);
+    let register = &overview.topology().register;
     let present = overview.state();
     page.gauge("idem_cluster_state", "1 for the state of this node.")
         .set_by(
@@ -213,7 +211,7 @@ fn cluster(page: &mut Page, core: &Core) {
             ClusterState::ALL.map(|state| (state.name(), state == present)),
         );
     page.counter("idem_cluster_elections_won_total", "Epochs that this node began.")
-        .set(core.stats.elections_won);
+        .set(core.state.stats.elections_won);
     // A jump from zero to the cluster's epoch would look like many elections.
     if register.epoch == 0 {
         return;
@@ -228,7 +226,7 @@ fn cluster(page: &mut Page, core: &Core) {
     page.gauge("idem_cluster_members_minimum", "Members that the primary needs.")
         .set(register.minimum);
     page.gauge("idem_cluster_voters", "Voters, including witnesses.")
-        .set(cluster.view.voters.len());
+        .set(overview.topology().voters.len());
     page.gauge("idem_cluster_voters_down", "Voters that this node does not hear.")
         .set(
             overview

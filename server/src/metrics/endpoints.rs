@@ -1,4 +1,4 @@
-//! The three endpoints, and the metrics that need no shard.
+//! The three endpoints, and the metrics that need no core.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use prometheus::TextEncoder;
 use rustix::fs::statvfs;
 use tokio::sync::watch;
 
-use super::histograms::Histograms;
+use crate::stats::Histograms;
 use super::page::Page;
 use super::readiness::ROLES;
 use super::sampler::{self, Source};

@@ -20,12 +20,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use super::endpoints::Endpoints;
-use crate::os::logging::{ClientLine, ClientLog};
-
-const CONNECTIONS_MAX: usize = 32;
-
-/// The descriptors of the connections, the listener, the runtime and one file in `/proc`.
-pub(crate) const DESCRIPTORS: usize = CONNECTIONS_MAX + 8;
+use crate::clients::{ClientLine, ClientLog, METRICS_CONNECTIONS_MAX};
 
 /// The limit for the request line and the headers. No endpoint reads a body.
 const REQUEST_BYTES_MAX: usize = 16 << 10;
@@ -33,7 +28,7 @@ const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// The time for the handshake, the request and the response together.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The pause after each `accept`. It bounds the CPU time that a flood takes from the shard.
+/// The pause after each `accept`. It bounds the CPU time that a flood takes from the core.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(2);
 
 struct Server {
@@ -58,7 +53,7 @@ pub(super) fn spawn(
         log: RefCell::default(),
     };
     let (report, started) = std::sync::mpsc::channel();
-    // The thread builds its own runtime, because dropping one inside the shard's runtime would panic.
+    // The thread builds its own runtime, because dropping one inside the main runtime would panic.
     let run = move || {
         let started = Builder::new_current_thread()
             .enable_all()
@@ -102,7 +97,7 @@ async fn accept(listener: TcpListener, server: Rc<Server>) {
 /// Closes the oldest connection without a request. If new connections were refused, idle sockets could fail a liveness probe.
 async fn make_room(connections: &mut Vec<Connection>) {
     connections.retain(|connection| !connection.task.is_finished());
-    if connections.len() >= CONNECTIONS_MAX {
+    if connections.len() >= METRICS_CONNECTIONS_MAX {
         let idle = connections
             .iter()
             .position(|connection| !connection.has_request.get());

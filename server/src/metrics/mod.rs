@@ -1,19 +1,18 @@
 //! The metrics port: `/metrics`, `/healthz` and `/readyz`. `docs/monitoring.md` describes them.
 //!
 //! ```text
-//!   HTTP client ─▶ metrics thread ── request ──▶ sampler task on the shard: copies about sixty numbers
+//!   HTTP client ─▶ metrics thread ── request ──▶ sampler task on the core: copies about sixty numbers
 //!                  encodes text  ◀── sample ───┘
 //! ```
 //!
 //! # Invariants
 //!
-//! * The port has its own thread, so it answers while recovery or a hung core loop blocks the shard.
-//! * The shard takes at most fifty samples a second, regardless of the number of requests. A sample reads no key.
+//! * The port has its own thread, so it answers while the core loop hangs.
+//! * The core takes at most fifty samples a second, regardless of the number of requests. A sample reads no key.
 //! * Commands do no work for metrics. A sample reads the counters of INFO.
 
 mod collect;
 mod endpoints;
-mod histograms;
 mod http;
 mod page;
 mod readiness;
@@ -27,13 +26,11 @@ use idem_transport::Tls;
 use tokio::sync::watch;
 
 use self::endpoints::Endpoints;
-pub(crate) use self::histograms::Histograms;
-pub(crate) use self::http::DESCRIPTORS;
-pub(crate) use self::sampler::Phase;
 use self::sampler::Source;
 use crate::config::Options;
-use crate::core::Shard;
-use super::listener;
+use crate::core::Shared;
+use crate::os::tcp;
+use crate::stats::Histograms;
 use crate::os::liveness::Liveness;
 
 /// The handle to the metrics thread, which runs until the process exits.
@@ -44,17 +41,17 @@ pub(crate) struct MetricsPort {
 }
 
 impl MetricsPort {
-    /// Listens on `address` and reports [`Phase::Loading`].
+    /// Listens on `address`.
     pub(crate) fn open(
         address: SocketAddr,
         options: &Options,
         tls: Option<Tls>,
         liveness: Liveness,
     ) -> io::Result<MetricsPort> {
-        let bound = listener::bind(address)?;
+        let bound = tcp::bind(address)?;
         let port = MetricsPort {
             address: bound.address()?,
-            source: watch::Sender::new(Source::Unavailable(Phase::Loading)),
+            source: watch::Sender::new(None),
             histograms: Histograms::new(),
         };
         let endpoints = Endpoints {
@@ -71,14 +68,9 @@ impl MetricsPort {
         Ok(port)
     }
 
-    /// Reports the state of `shard`, which accepts clients.
-    pub(crate) fn attach(&self, shard: &Rc<Shard>) {
-        shard.core.borrow_mut().stats.histograms = Some(self.histograms.clone());
-        self.source.send_replace(sampler::spawn(shard));
-    }
-
-    /// Reports that no shard accepts clients.
-    pub(crate) fn detach(&self, phase: Phase) {
-        self.source.send_replace(Source::Unavailable(phase));
+    /// Reports the state of this run from now on.
+    pub(crate) fn attach(&self, shared: &Rc<Shared>) {
+        shared.core.borrow_mut().state.stats.histograms = Some(self.histograms.clone());
+        self.source.send_replace(sampler::spawn(shared));
     }
 }

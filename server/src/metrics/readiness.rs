@@ -1,13 +1,16 @@
-//! Decides whether a running shard should get clients.
+//! Decides whether a running server should get clients.
 
 use std::time::Duration;
 
-use crate::core::Core;
-use crate::replication::LinkState;
-use crate::replication::cluster::ClusterState;
+use crate::core::{Core, Phase};
+use idem_protocol::Lsn;
+use idem_cluster::role::LinkState;
+use idem_cluster::role::ClusterState;
 
 /// A log write that takes longer than this indicates a frozen disk.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+pub(super) const LOADING: &str = "loading: the server is recovering its log";
 
 pub(super) const ROLES: [&str; 3] = ["primary", "replica", "witness"];
 
@@ -16,20 +19,33 @@ pub(super) type Readiness = Result<&'static str, &'static str>;
 
 /// One of [`ROLES`].
 pub(super) fn role(core: &Core) -> &'static str {
-    match &core.state.replication.cluster {
-        Some(cluster) if cluster.is_witness => "witness",
+    match core.state.role.cluster() {
+        Some(cluster) if cluster.is_witness() => "witness",
         _ if core.node.is_replica() => "replica",
         _ => "primary",
     }
 }
 
+/// The age of a replica's data. `None` without a primary or without data.
+pub(super) fn replica_lag(core: &Core) -> Option<Duration> {
+    let upstream = core.state.role.upstream().filter(|_| core.node.appended() > Lsn::ZERO)?;
+    Some(upstream.lag(core.state.clock.now(), core.node.log_time()))
+}
+
 /// A primary with full memory or a full disk stays ready, because running operations must still reach it to complete.
 pub(super) fn readiness(core: &Core) -> Readiness {
-    if core.commit.busy_for() > WRITE_WAIT_MAX {
+    match core.state.phase {
+        Phase::Serving => {}
+        Phase::Loading => return Err(LOADING),
+        Phase::Copying => return Err("copying: this replica is making its first copy"),
+        Phase::Restarting => return Err("restarting: the server is loading a new copy or truncating its log"),
+        Phase::Stopping => return Err("stopping: the server is shutting down"),
+    }
+    if core.write_wait() > WRITE_WAIT_MAX {
         return Err("disk: a log write does not finish");
     }
-    if let Some(cluster) = &core.state.replication.cluster {
-        check_cluster(core.overview().state(), cluster.refuses_outdated_reads())?;
+    if let Some(cluster) = core.state.role.cluster() {
+        check_cluster(cluster.state(), cluster.refuses_outdated_reads())?;
     }
     if role(core) == "replica" {
         check_replica(core)?;
@@ -53,14 +69,14 @@ fn check_cluster(state: ClusterState, is_outdated: bool) -> Result<(), &'static 
 }
 
 fn check_replica(core: &Core) -> Result<(), &'static str> {
-    let upstream = core.state.replication.upstream.as_ref();
+    let upstream = core.state.role.upstream();
     let link = upstream.ok_or("disconnected: this replica follows no primary")?;
-    let lag_max = Duration::from_millis(core.config.options().ready_max_lag_ms);
-    match link.state {
-        _ if link.is_disk_full => Err("disk: the log disk of this replica is full"),
+    let lag_max = Duration::from_millis(core.state.config.options().ready_max_lag_ms);
+    match link.state() {
+        _ if core.state.role.is_replica_disk_full() => Err("disk: the log disk of this replica is full"),
         LinkState::Down | LinkState::Connecting => Err("disconnected: the link to the primary is down"),
         LinkState::Copying => Err("copying: this replica is making a new copy"),
-        LinkState::Up if core.replica_lag().is_some_and(|lag| lag <= lag_max) => Ok(()),
+        LinkState::Up if replica_lag(core).is_some_and(|lag| lag <= lag_max) => Ok(()),
         LinkState::Up => Err("lagging: the data of this replica is older than ready-max-lag-ms"),
     }
 }

@@ -1,4 +1,4 @@
-//! Carries the state of the shard to the metrics thread. A sample is always newer than its request.
+//! Carries the state of the core to the metrics thread. A sample is always newer than its request.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,39 +8,19 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::collect::collect;
 use super::page::Page;
-use super::readiness::{Readiness, readiness};
-use crate::core::Shared;
+use super::readiness::{LOADING, Readiness, readiness};
+use crate::core::{Phase, Shared};
 
 /// The shortest time between two samples. Requests that arrive meanwhile share the next sample.
 const SAMPLE_PAUSE: Duration = Duration::from_millis(20);
 
-/// The time that the shard gets to take a sample.
+/// The time that the core gets to take a sample.
 const SAMPLE_WITHIN: Duration = Duration::from_secs(2);
 
-/// Bounds the abandoned requests that pile up while the shard hangs.
+/// Bounds the abandoned requests that pile up while the core hangs.
 const REQUESTS_MAX: usize = 64;
 
-/// The reason why no shard accepts clients.
-#[derive(Clone, Copy)]
-pub(crate) enum Phase {
-    Loading,
-    Copying,
-    Restarting,
-    Stopping,
-}
-
-impl Phase {
-    fn reason(self) -> &'static str {
-        match self {
-            Phase::Loading => "loading: the server is recovering its log",
-            Phase::Copying => "copying: this replica is making its first copy",
-            Phase::Restarting => "restarting: the server is loading a new copy or truncating its log",
-            Phase::Stopping => "stopping: the server is shutting down",
-        }
-    }
-}
-
-/// The state of the shard at one instant.
+/// The state of the core at one instant.
 pub(super) struct Sample {
     pub(super) readiness: Readiness,
     pub(super) page: Page,
@@ -48,23 +28,17 @@ pub(super) struct Sample {
 
 type Request = oneshot::Sender<Arc<Sample>>;
 
-#[derive(Clone)]
-pub(super) enum Source {
-    Unavailable(Phase),
-    Shared(mpsc::Sender<Request>),
-}
+/// The sampler of the current run, or `None` before the first one.
+pub(super) type Source = Option<mpsc::Sender<Request>>;
 
-/// Starts the task that samples `shard`. It ends when the result is dropped.
+/// Starts the task that samples a run.
 pub(super) fn spawn(shared: &Rc<Shared>) -> Source {
-    // A restart must free the old keyspace before it loads the new one.
-    let shard = Rc::downgrade(shared);
     let (sender, mut receiver) = mpsc::channel::<Request>(REQUESTS_MAX);
-    tokio::task::spawn_local(async move {
+    let run = Rc::clone(shared);
+    shared.tasks.spawn(async move {
         let mut requests = Vec::new();
         while receiver.recv_many(&mut requests, REQUESTS_MAX).await > 0 {
-            let Some(sample) = shared.upgrade().map(|shard| take(&shared)) else {
-                return;
-            };
+            let sample = take(&run);
             for request in requests.drain(..) {
                 // The HTTP client may have left.
                 let _ = request.send(Arc::clone(&sample));
@@ -72,28 +46,26 @@ pub(super) fn spawn(shared: &Rc<Shared>) -> Source {
             tokio::time::sleep(SAMPLE_PAUSE).await;
         }
     });
-    Source::Shared(sender)
+    Some(sender)
 }
 
 fn take(shared: &Shared) -> Arc<Sample> {
     let core = shared.core.borrow();
     Arc::new(Sample {
         readiness: readiness(&core),
-        page: collect(&core),
+        page: if core.state.phase == Phase::Serving { collect(&core) } else { Page::default() },
     })
 }
 
-/// Asks the shard for a sample. Without an answer, the sample has no metrics and is not ready.
+/// Asks the core for a sample. Without an answer, the sample has no metrics and is not ready.
 pub(super) async fn request(mut sources: watch::Receiver<Source>) -> Arc<Sample> {
     let reason = loop {
-        let source = sources.borrow_and_update().clone();
-        let shard = match source {
-            Source::Shared(shared) => shared,
-            Source::Unavailable(phase) => break phase.reason(),
+        let Some(sampler) = sources.borrow_and_update().clone() else {
+            break LOADING;
         };
         let ask = async {
             let (request, sample) = oneshot::channel();
-            shared.send(request).await.ok()?;
+            sampler.send(request).await.ok()?;
             sample.await.ok()
         };
         tokio::select! {

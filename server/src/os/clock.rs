@@ -56,6 +56,14 @@ impl Clock {
         }
     }
 
+    /// Like [`Clock::start`], but adds the stored offset to the wall clock.
+    pub fn resume(wall: UnixMs, offset_ms: i64, log_time: UnixMs, boot: Duration) -> Clock {
+        let mut clock = Clock::start(clamped(wall.get().saturating_add_signed(offset_ms)), log_time, boot);
+        // The stored offset is not a step of the wall clock.
+        clock.observe_wall(wall, boot);
+        clock
+    }
+
     /// Sets the clock. A replica takes the time from its primary.
     pub fn set(&mut self, time: UnixMs, wall: UnixMs, boot: Duration) {
         *self = Clock {
@@ -87,6 +95,17 @@ impl Clock {
         let step = offset_ms.saturating_sub(self.offset_ms);
         self.offset_ms = offset_ms;
         (step.abs() >= STEP_MS_MIN).then_some(step)
+    }
+
+    /// Logs a step of the wall clock since the last call.
+    pub(crate) fn warn_about_step(&mut self) {
+        if let Some(step_ms) = self.observe_wall(wall_time(), boot_time()) {
+            tracing::warn!(
+                "the wall clock was stepped by {step_ms} ms; deadlines follow the server's own clock, which does not \
+                 step ({} ms ahead now)",
+                self.ahead_ms()
+            );
+        }
     }
 
     /// Milliseconds by which the server clock led the wall clock at the last observation, or 0.

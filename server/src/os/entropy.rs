@@ -3,7 +3,6 @@
 use idem_protocol::UnixMs;
 use idem_wal::recovery::OpenParams;
 
-use crate::config::Options;
 use crate::os::exit::end_at_once;
 
 /// Exits if the operating system has no random bytes. With a repeated id or salt, recovery could accept a stale file.
@@ -16,10 +15,10 @@ pub(crate) fn random<const N: usize>() -> [u8; N] {
 }
 
 /// The parameters of a log that takes its ids and salts from [`random`].
-pub(crate) fn open_params(now: UnixMs, options: &Options) -> OpenParams {
+pub(crate) fn open_params(now: UnixMs, segment_bytes: u64) -> OpenParams {
     OpenParams {
         now,
-        segment_bytes: options.wal_segment_bytes,
+        segment_bytes,
         entropy: Box::new(random),
     }
 }

@@ -4,15 +4,15 @@
 const USER_HZ: f64 = 100.0;
 
 /// Memory of this process, in bytes.
-pub struct Memory {
+pub(crate) struct Memory {
     /// The current resident set size.
-    pub resident: u64,
+    pub(crate) resident: u64,
     /// The peak resident set size.
-    pub peak: u64,
+    pub(crate) peak: u64,
 }
 
 /// Memory of this process.
-pub fn memory() -> Memory {
+pub(crate) fn memory() -> Memory {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     Memory {
         resident: kilobytes(&status, "VmRSS:"),
@@ -21,7 +21,7 @@ pub fn memory() -> Memory {
 }
 
 /// Memory of the machine, in bytes.
-pub fn total_memory() -> u64 {
+pub(crate) fn total_memory() -> u64 {
     kilobytes(
         &std::fs::read_to_string("/proc/meminfo").unwrap_or_default(),
         "MemTotal:",
@@ -38,7 +38,7 @@ fn kilobytes(text: &str, name: &str) -> u64 {
 }
 
 /// CPU seconds of this process: user, system.
-pub fn cpu_seconds() -> (f64, f64) {
+pub(crate) fn cpu_seconds() -> (f64, f64) {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     // The second field is the program name in parentheses. It may contain spaces.
     let fields: Vec<&str> = stat
@@ -58,7 +58,7 @@ pub fn cpu_seconds() -> (f64, f64) {
 }
 
 /// The kernel's name, release and architecture.
-pub fn operating_system() -> String {
+pub(crate) fn operating_system() -> String {
     let name = rustix::system::uname();
     let text = |part: &std::ffi::CStr| part.to_string_lossy().into_owned();
     format!(

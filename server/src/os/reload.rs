@@ -1,6 +1,6 @@
 //! SIGHUP. Log rotation, `systemctl reload` and a closed terminal send it, so it never ends the server.
 //!
-//! A separate thread handles the signal, because recovery and a first copy block the shard's runtime.
+//! A separate thread handles the signal, because reading the files can block.
 
 use std::io;
 use std::sync::OnceLock;

@@ -9,8 +9,6 @@ use sd_notify::NotifyState::{self, Ready, Status, Stopping, Watchdog};
 use crate::os::liveness::Liveness;
 
 /// Feeds the watchdog until the process exits, except while the core loop is silent for half of `WatchdogSec`.
-///
-/// A separate thread does this, because a restart inside the process blocks the shard's thread for a whole recovery.
 pub(crate) fn feed_watchdog(liveness: Liveness) -> io::Result<()> {
     let Some(timeout) = sd_notify::watchdog_enabled().filter(|timeout| !timeout.is_zero()) else {
         return Ok(());

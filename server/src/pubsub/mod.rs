@@ -1,4 +1,4 @@
-//! The Pub/Sub registry: channels, patterns and their subscribers. [`queue`] holds the messages in transit.
+//! The Pub/Sub registry: channels, patterns and their subscribers.
 //!
 //! A *receiver* is one subscription that matches a message. A client with a matching channel and two matching patterns
 //! gets the message three times.
@@ -20,9 +20,10 @@ use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
 use smallvec::SmallVec;
 
+pub use self::service_names::ServiceNames;
 pub use self::subscriber::{SUBSCRIPTIONS_BYTES_MAX, Subscriber, Topic, subscription_bytes};
 
-pub mod queue;
+mod service_names;
 mod subscriber;
 
 /// Maximum distinct patterns over all clients. Every PUBLISH matches its channel against all of them. The limit exceeds

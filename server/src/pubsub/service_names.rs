@@ -8,7 +8,7 @@ const NAME_BYTES_MAX: usize = 128;
 
 /// The names that clients have asked about, the most recent one last.
 #[derive(Debug, Default)]
-pub(crate) struct ServiceNames(VecDeque<String>);
+pub struct ServiceNames(VecDeque<String>);
 
 /// Spaces separate the fields of an event.
 fn is_listable(name: &str) -> bool {

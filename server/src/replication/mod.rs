@@ -1,23 +1,16 @@
-//! Connects [`idem_replica`] to the core.
-//!
-//! Each link has a thread, which reports through [`Event::Link`](crate::core::events::Event::Link). Only the core
-//! changes the role, appends records and commits a copy. It ignores the events of a link that it has stopped.
+//! The threads, sockets and files that perform the effects of [`idem_cluster::role`]. Nothing here decides anything.
 //!
 //! ```text
-//! primary:  barrier moves ─▶ sender thread ══▶ … ack ══▶ Members ─▶ WAIT, CLIENT DURABILITY
-//! replica:  receiver thread ─▶ Node::replicate ─▶ wal thread syncs ─▶ receiver thread acks
+//! primary:  Effect::Advance ─▶ sender thread ══▶ … ack ══▶ Report ─▶ the state machine
+//! replica:  receiver thread ─▶ Report ─▶ inbox ─▶ Node::replicate ─▶ wal thread ─▶ Effect::Advance ─▶ ack
 //! ```
 
 mod address;
-pub mod cluster;
-mod lag;
-mod primary;
-mod replica;
-mod role;
-mod state;
-mod threads;
+mod control;
+mod links;
+mod receiver;
 
 pub(crate) use address::{announced_address, is_own_address};
-pub use state::{LinkState, Replication, Upstream};
-pub use threads::LinkEvent;
-pub(crate) use threads::copy_params;
+pub use control::ControlStore;
+pub(crate) use links::Links;
+pub(crate) use receiver::{Report, copy_params};

@@ -17,7 +17,7 @@ pub(crate) struct Histograms {
 }
 
 impl Histograms {
-    pub(super) fn new() -> Histograms {
+    pub(crate) fn new() -> Histograms {
         let histogram = |name: &str, help: &str, buckets: &[f64]| {
             Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets.to_vec()))
                 .expect("the name and the buckets are valid")
@@ -36,7 +36,7 @@ impl Histograms {
         }
     }
 
-    pub(super) fn families(&self) -> impl Iterator<Item = MetricFamily> {
+    pub(crate) fn families(&self) -> impl Iterator<Item = MetricFamily> {
         [&self.sync_seconds, &self.group_records]
             .into_iter()
             .flat_map(Collector::collect)

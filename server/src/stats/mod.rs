@@ -1,5 +1,11 @@
 //! Statistics about connections, traffic and log syncs. INFO reports them.
 
+mod histograms;
+pub mod latency;
+mod monitoring;
+pub mod slowlog;
+pub(crate) mod stopwatch;
+
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
@@ -10,8 +16,8 @@ use hdrhistogram::Histogram;
 use idem_protocol::ClusterId;
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
-use crate::clients::DropReason;
-use crate::metrics::Histograms;
+pub(crate) use self::histograms::Histograms;
+pub use self::monitoring::Monitoring;
 
 /// Samples kept for the rates. At one per tick they cover about 1.6 seconds, as in Redis.
 const RATE_SAMPLES: usize = 16;
@@ -122,11 +128,14 @@ impl Stats {
         self.query_limit_drops += 1;
     }
 
-    /// Counts a dropped client.
-    pub fn count_drop(&mut self, reason: DropReason) {
-        if matches!(reason, DropReason::OutputLimit | DropReason::OutputFull) {
-            self.output_limit_drops += 1;
-        }
+    /// Counts a connection closed by `client-output-buffer-limit`.
+    pub fn count_output_limit(&mut self) {
+        self.output_limit_drops += 1;
+    }
+
+    /// Counts an epoch that this cluster node began.
+    pub fn count_election(&mut self) {
+        self.elections_won += 1;
     }
 
     /// Counts a sync that took `usec` microseconds.

@@ -1,14 +1,11 @@
 //! Records slow commands and slow log syncs for `SLOWLOG` and `LATENCY`.
 
-pub mod latency;
-pub mod slowlog;
-
 use idem_protocol::UnixMs;
 use idem_protocol::command::{self, Flags};
 use idem_protocol::resp::Args;
 
-use self::latency::{Latency, LatencyEvent};
-use self::slowlog::SlowLog;
+use super::latency::{Latency, LatencyEvent};
+use super::slowlog::SlowLog;
 
 /// The monitoring options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

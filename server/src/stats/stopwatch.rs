@@ -18,7 +18,7 @@ const TICKS_MIN: u32 = 2;
 
 /// Times the commands in one time slice of a connection.
 #[derive(Debug)]
-pub struct Stopwatch {
+pub(crate) struct Stopwatch {
     /// The smallest limit that uses the coarse clock.
     coarse_limit_min: Duration,
     /// The last precise reading, as [`boot_time`].
@@ -29,16 +29,16 @@ pub struct Stopwatch {
 
 /// The timing of one command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lap {
+pub(crate) struct Lap {
     /// [`boot_time`] after the command, if the stopwatch read the precise clock.
-    pub ended: Option<Duration>,
+    pub(crate) ended: Option<Duration>,
     /// The command's duration, if it reached the limit.
-    pub took: Option<Duration>,
+    pub(crate) took: Option<Duration>,
 }
 
 impl Stopwatch {
     /// Starts timing. `boot` is the current [`boot_time`], and `tick_length` comes from [`tick_length`].
-    pub fn begin(boot: Duration, tick_length: Duration) -> Stopwatch {
+    pub(crate) fn begin(boot: Duration, tick_length: Duration) -> Stopwatch {
         Stopwatch {
             coarse_limit_min: tick_length.saturating_mul(TICKS_MIN),
             last_reading: boot,
@@ -47,7 +47,7 @@ impl Stopwatch {
     }
 
     /// Ends the timing of one command and starts the next.
-    pub fn lap(&mut self, limit: Duration) -> Lap {
+    pub(crate) fn lap(&mut self, limit: Duration) -> Lap {
         if limit >= self.coarse_limit_min {
             let tick = last_tick();
             if tick == self.tick {
@@ -66,7 +66,7 @@ impl Stopwatch {
 }
 
 /// The resolution of the coarse clock.
-pub fn tick_length() -> Duration {
+pub(crate) fn tick_length() -> Duration {
     duration(clock_getres(ClockId::MonotonicCoarse))
 }
 

@@ -10,11 +10,11 @@ use idem_protocol::resp::{Args, Protocol};
 use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs, command};
 use idem_server::acl::Users;
-use idem_server::clients::{Client, Endpoint};
 use idem_server::clients::Clients;
-use idem_server::os::clock::{Clock, boot_time};
+use idem_server::clients::{Client, Endpoint};
 use idem_server::commands::{self, Blocked, Context, ServerAction, ServerState};
 use idem_server::config::{Configuration, Options};
+use idem_server::os::clock::{Clock, boot_time};
 use idem_server::snapshot::Snapshots;
 use idem_server::stats::{Identity, Stats};
 

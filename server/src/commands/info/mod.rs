@@ -42,6 +42,10 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &No
     let default = names.is_empty() || is_named("default");
     let mut page = Page::default();
     for (section, fill) in SECTIONS {
+        // The empty node of a loading server would report an empty log.
+        if context.state.phase.is_loading() && matches!(section, "Keyspace" | "Idempotency" | "Wal") {
+            continue;
+        }
         if all || (default && section != "Commandstats") || is_named(section) {
             page.begin(section);
             fill(&mut page, context, node);

@@ -9,8 +9,10 @@ use super::page::Page;
 use crate::acl::Reason;
 use crate::commands::context::Context;
 use crate::os::procfs;
-use crate::replication::LinkState;
-use crate::replication::cluster::{NodeState, Overview};
+use idem_cluster::role::LinkState;
+use crate::commands::replication::shown_primary;
+use crate::os::clock::boot_time;
+use idem_cluster::role::{NodeState, Overview};
 use crate::stats::approximate;
 
 /// The server name in HELLO and INFO.
@@ -20,7 +22,7 @@ pub(crate) const SERVER_NAME: &str = "idemd";
 pub(crate) const REDIS_VERSION: &str = "7.2.0";
 
 pub(super) fn server(page: &mut Page, context: &Context<'_>, _: &Node) {
-    let stats = context.stats;
+    let stats = &context.state.stats;
     let uptime = stats.started.elapsed().as_secs();
     page.line("redis_version", REDIS_VERSION);
     page.line("server_name", SERVER_NAME);
@@ -31,27 +33,27 @@ pub(super) fn server(page: &mut Page, context: &Context<'_>, _: &Node) {
     page.line("process_id", std::process::id());
     page.line("run_id", &stats.identity.run_id);
     page.line("tcp_port", stats.identity.tcp_port);
-    page.line("server_time_usec", u128::from(context.clock.now().get()) * 1000);
+    page.line("server_time_usec", u128::from(context.state.clock.now().get()) * 1000);
     page.line("uptime_in_seconds", uptime);
     page.line("uptime_in_days", uptime / 86_400);
     page.line(
         "executable",
         std::env::current_exe().unwrap_or_default().display(),
     );
-    page.line("config_file", context.config.file_name());
-    if let Some(seconds) = context.config.tls().and_then(|tls| tls.expires_at()) {
+    page.line("config_file", context.state.config.file_name());
+    if let Some(seconds) = context.state.config.tls().and_then(|tls| tls.expires_at()) {
         page.line("tls_cert_expiry_time", seconds);
     }
 }
 
 pub(super) fn clients(page: &mut Page, context: &Context<'_>, _: &Node) {
-    page.line("connected_clients", context.clients.len());
+    page.line("connected_clients", context.state.clients.len());
     page.line("cluster_connections", 0);
-    page.line("maxclients", context.config.options().maxclients);
-    page.line("client_buffers_bytes", context.clients.buffers_bytes());
+    page.line("maxclients", context.state.config.options().maxclients);
+    page.line("client_buffers_bytes", context.state.clients.buffers_bytes());
     page.line(
         "blocked_clients",
-        context.clients.blocked_count() + context.state.replication.waiters.len(),
+        context.state.clients.blocked_count(),
     );
     page.line("pubsub_clients", context.state.pubsub.client_count());
 }
@@ -83,17 +85,17 @@ pub(super) fn memory(page: &mut Page, context: &Context<'_>, node: &Node) {
         i128::from(process.resident) - i128::from(node.used_bytes()),
     );
     page.line("mem_not_counted_for_evict", node.uncounted_bytes());
-    page.line("mem_clients_normal", context.clients.buffers_bytes());
+    page.line("mem_clients_normal", context.state.clients.buffers_bytes());
     page.line("idem_evictable", u8::from(limit.idem_evictable));
 }
 
 pub(super) fn persistence(page: &mut Page, context: &Context<'_>, _: &Node) {
-    let (stats, snapshots) = (context.stats, context.snapshots);
+    let (stats, snapshots) = (&context.state.stats, &context.state.snapshots);
     let status = |failed| if failed { "err" } else { "ok" };
     let seconds = |time: Option<Duration>| time.map_or(-1, |time| i128::from(time.as_secs()));
-    page.line("loading", 0);
+    page.line("loading", u8::from(context.state.phase.is_loading()));
     page.line("async_loading", 0);
-    page.line("clock_ahead_ms", context.clock.ahead_ms());
+    page.line("clock_ahead_ms", context.state.clock.ahead_ms());
     page.line(
         "rdb_changes_since_last_save",
         stats.records().saturating_sub(snapshots.records_at_last()),
@@ -110,7 +112,7 @@ pub(super) fn persistence(page: &mut Page, context: &Context<'_>, _: &Node) {
 }
 
 pub(super) fn stats(page: &mut Page, context: &Context<'_>, node: &Node) {
-    let stats = context.stats;
+    let stats = &context.state.stats;
     let (command_rate, input_rate, output_rate) = stats.rates();
     page.line("total_connections_received", stats.accepted);
     page.line("total_commands_processed", node.counters().commands);
@@ -163,15 +165,16 @@ pub(crate) fn replication_offset(node: &Node, lsn: Lsn) -> u64 {
 
 /// Sentinel 7.0 crashes on `role:slave` without `master_host`.
 fn replica(page: &mut Page, context: &Context<'_>, offset: u64) {
-    let replication = &context.state.replication;
-    let (primary, upstream) = (replication.shown_primary(), replication.upstream.as_ref());
+    let role = &context.state.role;
+    let (primary, upstream) = (shown_primary(role), role.upstream());
     let error = match upstream {
+        _ if context.state.phase.is_loading() => Some("this node is loading its data"),
         None => Some("this node follows no primary"),
-        Some(link) if link.is_disk_full => Some("the replica's log disk is full"),
-        Some(link) => (link.state != LinkState::Up).then_some(link.error.as_str()),
+        Some(_) if role.is_replica_disk_full() => Some("the replica's log disk is full"),
+        Some(link) => (link.state() != LinkState::Up).then_some(link.error()),
     };
-    let silent_seconds = upstream.map_or(-1, |link| i128::from(link.last_contact.elapsed().as_secs()));
-    let is_copying = upstream.is_some_and(|link| link.state == LinkState::Copying);
+    let silent_seconds = upstream.map_or(-1, |link| i128::from(link.silent_for(boot_time()).as_secs()));
+    let is_copying = upstream.is_some_and(|link| link.state() == LinkState::Copying);
     page.line("role", "slave");
     page.line("master_host", primary.host);
     page.line("master_port", primary.port);
@@ -184,17 +187,17 @@ fn replica(page: &mut Page, context: &Context<'_>, offset: u64) {
         page.line("master_link_down_since_seconds", silent_seconds);
         page.line("master_link_error", error);
     }
-    let is_candidate = replication.cluster.is_none()
-        && upstream.is_some_and(|link| !link.has_diverged && !link.is_disk_full);
-    let priority = context.config.options().replica_priority;
+    let is_candidate = !role.is_cluster_node() && !context.state.phase.is_loading()
+        && upstream.is_some_and(|link| !link.has_diverged() && !role.is_replica_disk_full());
+    let priority = context.state.config.options().replica_priority;
     page.line("slave_priority", if is_candidate { priority } else { 0 });
     page.line("slave_read_only", 1);
     page.line("replica_announced", 1);
 }
 
 fn cluster_node(page: &mut Page, overview: Overview<'_>) {
-    let (cluster, register) = (overview.cluster, &overview.cluster.view.register);
-    let primary = cluster
+    let (topology, register) = (overview.topology(), &overview.topology().register);
+    let primary = topology
         .address_of(register.primary)
         .map(|address| address.to_string());
     page.line("cluster_state", overview.state().name());
@@ -204,7 +207,7 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
     page.line("cluster_primary", primary.unwrap_or_default());
     page.line("cluster_members", register.members.len());
     page.line("cluster_minimum", register.minimum);
-    page.line("cluster_voters", cluster.view.voters.len());
+    page.line("cluster_voters", topology.voters.len());
     page.line(
         "cluster_voters_down",
         overview
@@ -215,13 +218,13 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
     );
     page.line(
         "cluster_committed_lsn",
-        cluster.coordinator.rules().committed().lsn,
+        overview.committed(),
     );
 }
 
 pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
-    let (replication, own_offset) = (
-        &context.state.replication,
+    let (role, own_offset) = (
+        &context.state.role,
         replication_offset(node, node.appended()),
     );
     if node.is_replica() {
@@ -229,25 +232,22 @@ pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
     } else {
         page.line("role", "master");
     }
-    page.line("connected_slaves", replication.members.iter().len());
-    for (index, member) in replication.members.iter().enumerate() {
-        let (ip, port) = (&member.address.host, member.address.port);
-        let state = if member.is_copying { "send_bulk" } else { "online" };
+    page.line("connected_slaves", role.replicas().count());
+    for (index, replica) in role.replicas().enumerate() {
+        let (ip, port) = (&replica.address.host, replica.address.port);
+        let state = if replica.is_copying { "send_bulk" } else { "online" };
         let (offset, lag) = (
-            replication_offset(node, member.durable),
-            member.last_contact.elapsed().as_secs(),
+            replication_offset(node, replica.durable),
+            boot_time().saturating_sub(replica.last_contact).as_secs(),
         );
         page.line(
             format_args!("slave{index}"),
             format_args!("ip={ip},port={port},state={state},offset={offset},lag={lag}"),
         );
     }
-    let is_paused = context
-        .cluster()
-        .is_ok_and(|overview| overview.cluster.is_paused());
     page.line(
         "master_failover_state",
-        if is_paused {
+        if role.is_paused() {
             "failover-in-progress"
         } else {
             "no-failover"
@@ -256,7 +256,7 @@ pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
     // Tools expect forty characters, so the cluster id is padded.
     page.line(
         "master_replid",
-        format_args!("{}00000000", context.stats.identity.cluster),
+        format_args!("{}00000000", context.state.stats.identity.cluster),
     );
     page.line("master_replid2", format_args!("{:040}", 0));
     page.line("master_repl_offset", own_offset);
@@ -302,7 +302,7 @@ pub(super) fn keyspace(page: &mut Page, context: &Context<'_>, node: &Node) {
     let keyspace = node.keyspace();
     for db in (0..=u8::MAX).filter(|db| keyspace.len(*db) > 0) {
         let (keys, expires) = (keyspace.len(db), keyspace.expires(db));
-        let ttl_ms = keyspace.ttl_ms_avg(db, context.clock.now());
+        let ttl_ms = keyspace.ttl_ms_avg(db, context.state.clock.now());
         page.line(
             format_args!("db{db}"),
             format_args!("keys={keys},expires={expires},avg_ttl={ttl_ms}"),
@@ -325,7 +325,7 @@ pub(super) fn idempotency(page: &mut Page, _: &Context<'_>, node: &Node) {
 }
 
 pub(super) fn wal(page: &mut Page, context: &Context<'_>, node: &Node) {
-    let stats = context.stats;
+    let stats = &context.state.stats;
     page.line("wal_lsn", node.appended());
     page.line("wal_written_lsn", node.written());
     page.line("wal_synced_lsn", node.synced());
@@ -343,7 +343,7 @@ pub(super) fn wal(page: &mut Page, context: &Context<'_>, node: &Node) {
     page.line("wal_sync_usec_max", stats.sync_usec.max());
     page.line(
         "wal_last_snapshot_lsn",
-        context.snapshots.last_start().unwrap_or(Lsn::ZERO),
+        context.state.snapshots.last_start().unwrap_or(Lsn::ZERO),
     );
 }
 

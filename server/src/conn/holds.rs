@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 use idem_protocol::Lsn;
 use idem_protocol::resp::encode::Reply;
 
-use crate::clients::Quorum;
-use crate::commands::Wait;
-use crate::core::Core;
-use crate::clients::OutputBuffer;
-use crate::replication::Replication;
+use idem_cluster::role::RoleMachine;
+use crate::clients::{OutputBuffer, Quorum};
+use crate::commands::check_wait;
+use crate::core::{Core, WaitCommand};
 
 /// The most holds per connection. Later replies share the last one, which may delay them but never releases one early.
 const HOLDS_MAX: usize = 256;
@@ -31,7 +30,7 @@ struct Hold {
 /// A blocked WAIT or WAITAOF.
 #[derive(Debug)]
 struct Blocked {
-    wait: Wait,
+    wait: WaitCommand,
     lsn: Lsn,
     deadline: Option<Instant>,
     needs_sync: bool,
@@ -39,21 +38,21 @@ struct Blocked {
 
 /// The waits of one connection.
 #[derive(Debug, Default)]
-pub(super) struct ReplicaWaits {
+pub(super) struct ReplicaHolds {
     holds: VecDeque<Hold>,
-    /// Output positions, and the heartbeat round that the replies from there on wait for. Both increase.
-    rounds: VecDeque<(u64, u64)>,
+    /// Output positions, and the read index that the replies from there on wait for. Both increase.
+    read_indexes: VecDeque<(u64, u64)>,
     command: Option<Blocked>,
     abandon_at: Option<Instant>,
 }
 
-impl ReplicaWaits {
+impl ReplicaHolds {
     pub(super) fn is_empty(&self) -> bool {
-        self.holds.is_empty() && self.command.is_none() && self.rounds.is_empty()
+        self.holds.is_empty() && self.command.is_none() && self.read_indexes.is_empty()
     }
 
     /// Whether a WAIT or WAITAOF blocks the next command.
-    pub(super) fn blocks(&self) -> bool {
+    fn blocks(&self) -> bool {
         self.command.is_some()
     }
 
@@ -70,7 +69,7 @@ impl ReplicaWaits {
         self.holds
             .iter()
             .filter_map(|hold| hold.deadline)
-            // The failover timeout already bounds the wait for a round.
+            // The failover timeout already bounds the wait for a read index.
             .chain(
                 self.abandon_at
                     .filter(|_| self.blocks() || !self.holds.is_empty()),
@@ -99,39 +98,36 @@ impl ReplicaWaits {
         }
     }
 
-    /// Holds the reply at `position`, and all later ones, until the members confirm `round`. Returns true for a new round.
-    pub(super) fn hold_for_round(&mut self, position: u64, round: u64) -> bool {
-        let is_new = round > self.newest_round();
+    /// Holds the reply at `position`, and all later ones, until the members confirm `read_index`. Returns true for a new read index.
+    pub(super) fn hold_for_read_index(&mut self, position: u64, read_index: u64) -> bool {
+        let is_new = read_index > self.newest_read_index();
         if is_new {
-            self.rounds.push_back((position, round));
+            self.read_indexes.push_back((position, read_index));
         }
         is_new
     }
 
-    /// The highest round that a reply waits for, or 0.
-    pub(super) fn newest_round(&self) -> u64 {
-        self.rounds.back().map_or(0, |(_, round)| *round)
+    /// The highest read index that a reply waits for, or 0.
+    pub(super) fn newest_read_index(&self) -> u64 {
+        self.read_indexes.back().map_or(0, |(_, read_index)| *read_index)
     }
 
     /// Lifts the holds that the replicas have satisfied. Call it before every send.
-    pub(super) fn release(&mut self, replication: &Replication, output: &mut OutputBuffer) {
+    pub(super) fn release(&mut self, role: &RoleMachine, output: &mut OutputBuffer) {
         while self
             .holds
-            .pop_front_if(|hold| replication.members.count_durable(hold.lsn) >= hold.replicas)
+            .pop_front_if(|hold| role.count_durable(hold.lsn) >= hold.replicas)
             .is_some()
         {}
-        let confirmed = replication
-            .cluster
-            .as_ref()
-            .map_or(0, |cluster| cluster.confirmed_round);
+        let confirmed = role.confirmed_read_index();
         while self
-            .rounds
-            .pop_front_if(|(_, round)| *round <= confirmed)
+            .read_indexes
+            .pop_front_if(|(_, read_index)| *read_index <= confirmed)
             .is_some()
         {}
         let positions = [
             self.holds.front().map(|hold| hold.position),
-            self.rounds.front().map(|(position, _)| *position),
+            self.read_indexes.front().map(|(position, _)| *position),
         ];
         output.hold_from(positions.into_iter().flatten().min());
     }
@@ -142,7 +138,7 @@ impl ReplicaWaits {
     }
 
     /// Begins a WAIT or WAITAOF for the log up to `lsn`.
-    pub(super) fn block(&mut self, wait: Wait, lsn: Lsn) {
+    pub(super) fn block(&mut self, wait: WaitCommand, lsn: Lsn) {
         self.command = Some(Blocked {
             wait,
             lsn,
@@ -152,20 +148,16 @@ impl ReplicaWaits {
     }
 
     /// Returns the reply of the blocked command once its wait is over.
-    pub(super) fn unblock<'a>(&mut self, core: &Core) -> Option<Reply<'a>> {
+    pub(super) fn unblock<'a>(&mut self, core: &mut Core, is_stopping: bool) -> Option<Reply<'a>> {
         let command = self.command.as_mut()?;
-        let (is_met, mut reply) =
-            command
-                .wait
-                .check(command.lsn, &core.node, &core.state.replication.members);
+        let (is_met, mut reply) = check_wait(command.wait, command.lsn, &core.node, &core.state.role);
         if core.node.is_replica() {
             reply = Reply::error(
                 "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
             );
-        } else if !is_met && !core.stopping && !has_passed(command.deadline) {
-            // With `appendfsync no`, the log is synced only on request.
+        } else if !is_met && !is_stopping && !has_passed(command.deadline) {
             if core.node.written() >= command.lsn && std::mem::take(&mut command.needs_sync) {
-                core.commit.sync();
+                core.serving().sync_to(command.lsn);
             }
             return None;
         }

@@ -1,0 +1,70 @@
+//! Decides whether a command runs now, waits, or gets an error before the engine sees it.
+
+use idem_cluster::role::{Access, Admission};
+use idem_engine::{Node, Request, Session};
+use idem_protocol::command::errors::Text;
+use idem_protocol::command::{CommandId, Flags, SubcommandId};
+
+use super::access::{self, Moment};
+use super::context::Context;
+use super::pubsub;
+use crate::clients::Wait;
+
+pub(super) const LOADING: &str = "LOADING The server is loading its data; the command was not executed. Retry later.";
+
+/// The error reply, if the command must not run. Permissions come first, because the other errors reveal the node's state.
+#[inline]
+pub(super) fn refusal(
+    request: Request<'_>,
+    context: &mut Context<'_>,
+    session: &Session,
+    node: &Node,
+) -> Result<Option<Text>, Wait> {
+    if let Err(error) = access::check(request, context, session, Moment::Arrival) {
+        return Ok(Some(error));
+    }
+    let state = &context.state;
+    if state.phase.is_loading() && !runs_while_loading(request) {
+        return Ok(Some(LOADING.into()));
+    }
+    // A paused login would run into its timeout.
+    if state.pause.blocks(request.route, session, request.now) && !context.client.login.is_pending() {
+        return Err(Wait::Pause);
+    }
+    if state.role.is_cluster_node()
+        && let Some(access) = access_of(request)
+    {
+        match state.role.admit(access, node.appended()) {
+            Admission::Run => {}
+            Admission::Pause => return Err(Wait::Pause),
+            Admission::Refuse(error) => return Ok(Some(error.into())),
+        }
+    }
+    Ok(pubsub::check_allowed(request.route, session).err())
+}
+
+/// The commands with which libraries set up a connection, and those that report or stop the load. None of them uses the
+/// data, the links or the disk, and none changes state that the next run has already copied.
+#[cold]
+fn runs_while_loading(request: Request<'_>) -> bool {
+    use CommandId::{Auth, Client, Command, Config, Hello, Info, Quit, Reset, Select, Shutdown};
+    match request.route.spec.id {
+        Auth | Command | Hello | Info | Quit | Reset | Select | Shutdown => true,
+        Client => request.subcommand() != Some(SubcommandId::ClientKill),
+        Config => request.subcommand() == Some(SubcommandId::ConfigGet),
+        _ => false,
+    }
+}
+
+/// `None` for a command that reveals no data.
+fn access_of(request: Request<'_>) -> Option<Access> {
+    if request.route.spec.id == CommandId::Exec {
+        Some(Access::Transaction)
+    } else if !request.route.flags().intersects(Flags::WRITE.with(Flags::READONLY)) {
+        (request.subcommand() == Some(SubcommandId::SlowlogGet)).then_some(Access::History)
+    } else if request.may_write() {
+        Some(Access::Write)
+    } else {
+        Some(Access::Read)
+    }
+}

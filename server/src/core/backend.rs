@@ -1,0 +1,82 @@
+//! The threads and files of an open log.
+
+use std::io;
+
+use idem_cluster::Consensus;
+use idem_wal::housekeeping::{Housekeeping, HousekeepingParams};
+use idem_wal::recovery::Opened;
+use idem_wal::storage::DiskStorage;
+use idem_wal::thread::WalThread;
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::commit::Commit;
+use super::events::Event;
+use super::log::ServerLog;
+use crate::config::Options;
+use crate::os::exit::end_at_once;
+use crate::replication::Links;
+
+/// The parts of a run that exist only while its log is open.
+pub(crate) struct Backend {
+    /// The handle to the wal thread.
+    pub(super) commit: Commit,
+    /// The thread for spare segments, snapshot files and retention.
+    pub(super) housekeeping: Housekeeping,
+    pub(super) storage: DiskStorage,
+    pub(super) links: Links,
+    /// The Raft thread of a cluster node. It outlives the run.
+    pub(super) consensus: Option<Consensus>,
+    pub(super) events: UnboundedSender<Event>,
+    /// The log directory may have changed since it was measured.
+    pub(super) is_size_outdated: bool,
+    /// DELIBERATE BUG: the follower ignores epochs.
+    #[cfg(feature = "sabotage")]
+    pub(crate) ignores_epochs: bool,
+}
+
+impl Backend {
+    /// Starts the threads of `opened`, and subscribes to Raft. All of them report to `events`.
+    pub(crate) fn start(
+        storage: DiskStorage,
+        opened: Opened<DiskStorage>,
+        consensus: Option<Consensus>,
+        options: &Options,
+        events: &UnboundedSender<Event>,
+    ) -> io::Result<(Backend, ServerLog)> {
+        // A send fails only after the run has ended.
+        let sender = events.clone();
+        let send = move |event| drop(sender.send(event));
+        let (for_tasks, for_wal, for_raft) = (send.clone(), send.clone(), send.clone());
+        let params = HousekeepingParams {
+            keep_bytes: options.wal_keep_bytes,
+            first_spare: opened.batch.next_spare_number(),
+        };
+        let report = move |event| for_tasks(Event::Task(event));
+        let housekeeping = Housekeeping::spawn(storage.clone(), opened.control, params, report, |reason| end_at_once(&reason))?;
+        let (policy, report) = (options.appendfsync.into(), move |event| for_wal(Event::Wal(event)));
+        let wal = WalThread::spawn(opened.writer, policy, report, |reason| end_at_once(&reason))?;
+        if let Some(consensus) = &consensus {
+            consensus.subscribe(Box::new(move |event| for_raft(Event::Raft(event))));
+        }
+        let log = ServerLog::open(opened.batch, &storage);
+        let backend = Backend {
+            commit: Commit::new(wal, policy),
+            housekeeping,
+            storage,
+            links: Links::new(move |link, report| send(Event::Link(link, report))),
+            consensus,
+            events: events.clone(),
+            is_size_outdated: true,
+            #[cfg(feature = "sabotage")]
+            ignores_epochs: false,
+        };
+        Ok((backend, log))
+    }
+
+    /// Blocks until no thread writes to the data directory. One could otherwise put the old state into the new control
+    /// file. The log must be closed.
+    pub(crate) fn join(self) {
+        self.housekeeping.join();
+        self.links.join();
+    }
+}

@@ -1,0 +1,52 @@
+//! Moves Sentinel clients to the current primary, by Sentinel's events and by closing connections.
+
+use idem_cluster::role::Announcement;
+use idem_protocol::Lsn;
+use idem_replica::Address;
+
+use super::state::State;
+use crate::clients::{Clients, DropReason};
+use crate::pubsub::Publication;
+
+/// Publishes Sentinel's events.
+///
+/// node-redis does not receive `+switch-master`, because its pattern lacks the plus. It needs the other events.
+pub(super) fn announce(state: &mut State, announcement: &Announcement) {
+    let spaced = |address: &Address| format!("{} {}", address.host, address.port);
+    match announcement {
+        Announcement::Down(primary) => publish(state, "+sdown", |name| format!("master {name} {}", spaced(primary))),
+        Announcement::Up(primary) => publish(state, "-sdown", |name| format!("master {name} {}", spaced(primary))),
+        Announcement::Switched { old, new } => {
+            let (from, to) = (spaced(old), spaced(new));
+            publish(state, "+switch-master", |name| format!("{name} {from} {to}"));
+            publish(state, "+slave", |name| format!("slave {old} {from} @ {name} {to}"));
+        }
+    }
+}
+
+/// Publishes one message per service name, because some clients ignore the events of other services.
+fn publish(state: &mut State, channel: &str, message: impl Fn(&str) -> String) {
+    let options = state.config.options();
+    let receivers = state.pubsub.event_receivers(channel.as_bytes());
+    for name in state.service_names.with(&options.sentinel_names) {
+        let event = Publication::event(channel, &message(&name));
+        let receivers = receivers.iter().map(|(pattern, ids)| (*pattern, ids.as_slice()));
+        state.clients.publish(&event, receivers, Lsn::ZERO, options.client_output_buffer_limit);
+    }
+    while state.clients.wake_subscribers() {}
+}
+
+/// Closes the connections that would otherwise stay on a node that no longer serves as the primary.
+///
+/// A real Sentinel closes all connections of a replaced primary. Here, other clients get an error that is safe to retry.
+pub(super) fn drop_stranded_clients(clients: &Clients, is_timed_out: bool, except: &[u64]) {
+    // These libraries do not look for another primary after NOREPLICAS, or after READONLY.
+    let libraries: &[&str] = if is_timed_out { &["ioredis", "redis-py"] } else { &["ioredis"] };
+    // A subscriber may wait for the events.
+    for client in clients.active(None).filter(|client| !client.is_subscribed() && !except.contains(&client.id)) {
+        let library = &client.state.borrow().library_name;
+        if libraries.iter().any(|name| library.starts_with(name)) {
+            client.disconnect(DropReason::PrimaryLost);
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! Drives the role state machine: passes it events, and performs its effects.
+
+use std::time::Instant;
+
+use idem_cluster::Consensus;
+use idem_cluster::failover::{LogState, Timeouts};
+use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Terms, VoterChange};
+use idem_engine::{Log, NotReplicated, Reservation};
+use idem_protocol::repl::{Hello, LinkKind};
+use idem_protocol::{ClusterId, Epoch};
+use idem_replica::sender::{Source, SourceRole};
+use idem_replica::{Address, Inbox, LinkError, LinkEvent, NodeList, Progress, history};
+use idem_transport::Stream;
+use idem_wal::recovery::epoch_start_bytes;
+use idem_wal::thread::Policy;
+
+use super::events::{Event, Serving};
+use super::state::Phase;
+use super::{Ending, discovery};
+use crate::clients::{ClientLine, DropReason, Wait};
+use crate::os::clock::{boot_time, wall_time};
+use crate::os::entropy::random;
+use crate::os::exit::end_at_once;
+use crate::replication::{announced_address, copy_params};
+
+impl Serving<'_> {
+    /// Passes `event` to the state machine, and performs all effects.
+    pub(crate) fn drive(&mut self, event: RoleEvent) {
+        let inputs = self.inputs();
+        self.state.role.handle(event, inputs);
+        self.perform_effects();
+    }
+
+    /// Appends the received records that fit, and lets the state machine start its due work.
+    pub(crate) fn tick_role(&mut self) {
+        if let Some((link, inbox)) = self.backend.links.inbox_mut()
+            && let Err(error) = inbox.drain(|raw| NotReplicated::check(self.node.replicate(raw, self.log)))
+        {
+            self.drive(ended(link, error));
+        }
+        self.drive(RoleEvent::Tick);
+    }
+
+    pub(super) fn perform_effects(&mut self) {
+        while let Some(effect) = self.state.role.next_effect() {
+            if let Some(result) = self.perform(effect) {
+                let inputs = self.inputs();
+                self.state.role.handle(result, inputs);
+            }
+        }
+    }
+
+    fn inputs(&mut self) -> Inputs {
+        let is_full = self.is_disk_full();
+        let (node, clock, options) = (&*self.node, &self.state.clock, self.state.config.options());
+        let now = boot_time();
+        let time = clock.at(now);
+        Inputs {
+            now,
+            time,
+            clock_lead_ms: clock.lead_ms(),
+            log: LogState {
+                epoch: node.epoch().number,
+                appended: node.appended(),
+                written: node.written(),
+                synced: node.synced(),
+                is_full,
+                lacks_space: self.log.lacks_space(),
+            },
+            epoch: node.epoch(),
+            log_time: node.log_time(),
+            barrier: node.barrier(time),
+            inbox_bytes: self.backend.links.inbox().map_or(0, Inbox::bytes),
+            timeouts: Timeouts::from_millis(options.member_timeout_ms, options.failover_timeout_ms),
+        }
+    }
+
+    /// Whether the disk has no room for the next received record or for an EpochStart.
+    fn is_disk_full(&mut self) -> bool {
+        // The attempt can request a spare, which a single primary has no use for.
+        if !self.log.is_failing() || !(self.node.is_replica() || self.state.role.is_cluster_node()) {
+            return false;
+        }
+        let next = self.backend.links.inbox().and_then(Inbox::next_record_bytes);
+        self.log.reserve_completion(next.unwrap_or(0).max(epoch_start_bytes())) != Reservation::Granted
+    }
+
+    /// Returns the effect's result, if the state machine needs one.
+    fn perform(&mut self, effect: Effect) -> Option<RoleEvent> {
+        let state = &mut *self.state;
+        match effect {
+            Effect::Store(change) => {
+                if let Err(error) = state.control.store(&change) {
+                    end_at_once(&format!("cannot update the control file: {error}"));
+                }
+            }
+            Effect::TryStore(change) => {
+                let result = state.control.store(&change).map_err(|error| error.to_string());
+                return Some(RoleEvent::Stored(change, result));
+            }
+            Effect::SetClock(time) => state.clock.set(time, wall_time(), boot_time()),
+            Effect::AppendEpochStart { number, awaits_members } => {
+                return self.promote(number, awaits_members).then_some(RoleEvent::EpochStarted);
+            }
+            Effect::Demote => {
+                self.node.demote();
+                self.update_sync_policy();
+            }
+            Effect::LimitWrites(is_limited) => self.log.limit_to_completions(is_limited),
+            Effect::CommitCopy(link) => {
+                let committed = self.backend.links.commit_copy(self.node.epoch(), self.node.appended());
+                return Some(committed.map_or_else(|error| ended(link, error), RoleEvent::CopyCommitted));
+            }
+            Effect::Restart { truncate_at } => {
+                state.phase = Phase::Restarting;
+                self.ending.get_or_insert(Ending::Restart { truncate_at });
+            }
+
+            Effect::Connect { link, address, terms } => return self.connect(link, &address, terms),
+            Effect::Serve { link, role, cluster } => return self.serve(link, role, cluster),
+            Effect::Advance(link, position) => self.backend.links.advance(link, position),
+            Effect::Close(link) => self.backend.links.close(link),
+
+            Effect::ReleaseReplies(lsn) => {
+                self.node.set_replicated(lsn);
+                state.clients.barrier_moved(lsn);
+            }
+            Effect::WakeReplicaWaiters => state.clients.waits.wake(Wait::Replicas),
+            Effect::ResumeClients => state.clients.waits.wake(Wait::Pause),
+            Effect::DropWaitingClients(released) => self.drop_waiting_clients(released),
+            Effect::DropStrandedClients { is_timed_out, except } => {
+                discovery::drop_stranded_clients(&state.clients, is_timed_out, &except);
+            }
+            Effect::Announce(announcement) => discovery::announce(state, &announcement),
+            Effect::Answer { client, result } => state.clients.finish_background(client, result),
+
+            Effect::Propose(proposal) => self.consensus().propose(proposal),
+            Effect::Publish(status) => self.consensus().publish(status),
+            Effect::ChangeVoters(number, change) => self.change_voters(number, change),
+
+            Effect::Log(level, text) => log(level, &text),
+            Effect::LogLink(level, text) => state.client_log.write(ClientLine::Link, Instant::now(), || log(level, &text)),
+        }
+        None
+    }
+
+    /// Returns false without log space.
+    fn promote(&mut self, number: u64, awaits_members: bool) -> bool {
+        let nonce = u64::from_le_bytes(random());
+        let (id, now) = (self.state.role.node_id(), self.state.clock.now());
+        if !self.node.promote(Epoch { number, nonce }, id, now, self.log) {
+            return false;
+        }
+        if awaits_members {
+            self.node.await_members();
+            self.state.stats.count_election();
+        }
+        self.update_sync_policy();
+        true
+    }
+
+    /// A replica syncs every group, so that its acks do not depend on `appendfsync`.
+    pub(super) fn update_sync_policy(&mut self) {
+        let policy = match (self.node.is_replica(), self.state.role.is_cluster_node()) {
+            (true, _) => Policy::Always,
+            (false, true) => Policy::Pipelined,
+            (false, false) => self.state.config.options().appendfsync.into(),
+        };
+        self.backend.commit.set_policy(policy, Instant::now());
+    }
+
+    fn drop_waiting_clients(&self, released: Progress) {
+        let is_unconfirmed = released.lsn < self.node.appended();
+        for client in self.state.clients.active(None) {
+            // A queued Pub/Sub message may announce an unconfirmed write.
+            if !released.covers(client.depends_on()) || (is_unconfirmed && !client.messages.is_empty()) {
+                client.disconnect(DropReason::NotCommitted);
+            }
+        }
+    }
+
+    fn connect(&mut self, link: LinkId, primary: &Address, terms: Terms) -> Option<RoleEvent> {
+        let config = &self.state.config;
+        let mut params = copy_params(primary, config.dialer(), config.options());
+        params.cluster_node = self.state.role.is_cluster_node().then(|| self.state.role.node_id());
+        #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
+        let mut follower = terms.follower(self.hello());
+        #[cfg(feature = "sabotage")]
+        if self.backend.ignores_epochs {
+            follower.ignore_epochs();
+        }
+        let started = self.backend.links.connect(link, follower, params, self.backend.storage.clone());
+        started.err().map(|error| ended(link, error.into()))
+    }
+
+    fn serve(&mut self, link: LinkId, role: SourceRole, cluster: Option<(NodeList, ClusterId)>) -> Option<RoleEvent> {
+        let (mut hello, clock) = (self.hello(), self.state.clock.clone());
+        if let Some(((voters, id), overview)) = cluster.zip(self.state.role.cluster()) {
+            (hello.address, hello.cluster) = (voters.join(overview.own_address()), id);
+        }
+        let source = Source {
+            storage: self.backend.storage.clone(),
+            hello,
+            snapshot: self.state.snapshots.last_start(),
+            role,
+            clock: Box::new(move || clock.now()),
+        };
+        let started = self.backend.links.serve(link, source);
+        started.err().map(|error| ended(link, error.into()))
+    }
+
+    fn hello(&self) -> Hello {
+        let (role, identity) = (&self.state.role, &self.state.stats.identity);
+        let address = match role.cluster() {
+            Some(overview) => overview.own_address().to_string(),
+            None => announced_address(self.state.config.options(), identity.tcp_port),
+        };
+        history::hello(role.node_id(), LinkKind::Replica, address, Some((identity.cluster, &self.log.batch)))
+    }
+
+    fn consensus(&self) -> &Consensus {
+        self.backend.consensus.as_ref().expect("a cluster node has a Raft thread")
+    }
+
+    fn change_voters(&self, number: u64, change: VoterChange) {
+        let events = self.backend.events.clone();
+        // A send fails only after the run has ended.
+        let done = Box::new(move |result| drop(events.send(Event::VotersChanged(number, result))));
+        match change {
+            VoterChange::Add(address) => self.consensus().add_voter(address.to_string(), done),
+            VoterChange::Remove(node) => self.consensus().remove_voter(node, done),
+        }
+    }
+
+    /// Takes a connection after `IDEMREPL`. `input` holds the bytes after that command.
+    ///
+    /// A cluster node has already read the `peer`'s hello into `input`, because the hello decides how it serves the link.
+    pub(crate) fn accept_link(&mut self, stream: Stream, input: Vec<u8>, peer: Option<&Hello>, user: &str) {
+        // The user may have changed since `IDEMREPL`.
+        if !self.state.acl.users.may_link(user) {
+            return;
+        }
+        if peer.is_some_and(|peer| peer.kind == LinkKind::Voter) {
+            self.state.acl.note_voter(user);
+            return self.consensus().accept(stream, input);
+        }
+        let link = self.state.role.new_link();
+        let peer = peer.filter(|peer| peer.kind == LinkKind::Replica).map(|peer| peer.node);
+        self.backend.links.hold(link, stream, input, user);
+        self.drive(RoleEvent::Incoming { link, peer });
+    }
+
+    /// Closes the links of the `killed` user, and of the users that were deleted or have lost `+idemrepl`.
+    pub(crate) fn close_revoked_links(&mut self, killed: Option<&str>) {
+        let acl = &self.state.acl;
+        for link in self.backend.links.opened_by(|user| acl.is_revoked(user, killed)) {
+            self.drive(ended(link, LinkError::Stopped));
+        }
+        // The Raft thread does not know users. Voters that still have the permission reconnect.
+        if self.state.acl.take_revoked_voters(killed) {
+            self.consensus().close_accepted();
+        }
+    }
+}
+
+fn ended(link: LinkId, error: LinkError) -> RoleEvent {
+    RoleEvent::Link(link, LinkEvent::Ended(error))
+}
+
+fn log(level: Level, text: &str) {
+    match level {
+        Level::Info => tracing::info!("{text}"),
+        Level::Warn => tracing::warn!("{text}"),
+        Level::Error => tracing::error!("{text}"),
+    }
+}

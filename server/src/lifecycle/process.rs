@@ -1,0 +1,252 @@
+//! The runs of one process. Each run loads the log, serves, and closes the log.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use idem_cluster::role::RoleMachine;
+use idem_engine::Node;
+use idem_protocol::control::{self, Control};
+use tokio::sync::oneshot;
+
+use super::error::StartError;
+use super::load::{Loaded, Loader, Recovery, node_config};
+use super::ready::Ready;
+use super::settings::Settings;
+use super::shutdown;
+use super::sockets::Addresses;
+use crate::config::Options;
+use crate::conn::{self, Listener};
+use crate::core::{Backend, Core, CoreLoop, Ending, Phase, Shared, State};
+use crate::metrics::MetricsPort;
+use crate::os::clock::boot_time;
+use crate::os::exit::Exit;
+use crate::os::liveness::Liveness;
+use crate::os::signals::Signals;
+use crate::os::systemd;
+use crate::replication::ControlStore;
+use crate::snapshot::Snapshots;
+
+/// The state that outlives a restart inside the process, besides the [`Loader`].
+pub(super) struct Process {
+    settings: Settings,
+    addresses: Addresses,
+    listeners: Rc<[Listener]>,
+    metrics: Option<MetricsPort>,
+}
+
+impl Process {
+    pub(super) fn new(settings: Settings, addresses: Addresses, listeners: Vec<Listener>, metrics: Option<MetricsPort>) -> Process {
+        Process { settings, addresses, listeners: listeners.into(), metrics }
+    }
+
+    /// Runs until the process must exit.
+    pub(super) async fn serve(
+        mut self,
+        state: State,
+        mut loader: Loader,
+        signals: Signals,
+        liveness: Liveness,
+        on_ready: impl FnOnce(&Ready),
+    ) -> Result<Exit, StartError> {
+        let mut on_ready = Some(on_ready);
+        let mut core_loop = CoreLoop::new(self.begin_run(state, loader.stored_control()), signals, liveness);
+        loop {
+            let began = Instant::now();
+            let Some((returned, loaded)) = load(&mut core_loop, loader).await? else {
+                tracing::info!("stopped while the log was being read");
+                return Ok(Exit::Clean);
+            };
+            loader = returned;
+            let ready = self.open(&core_loop, &loader, loaded, began)?;
+            on_ready.take().into_iter().for_each(|announce| announce(&ready));
+            tracing::info!("{ready}");
+            systemd::ready(ready.address);
+
+            let shared = Rc::clone(core_loop.shared());
+            let ending = loop {
+                let core = shared.core.borrow();
+                match core.ending() {
+                    _ if core.state.shutdown.has_begun() => break None,
+                    Some(ending) => break Some(ending.clone()),
+                    None => drop(core),
+                }
+                core_loop.turn().await;
+            };
+            let (exit, next) = self.end_run(&mut core_loop, ending.as_ref(), &loader).await;
+            let must_exit = exit != Exit::Clean || shared.core.borrow().state.shutdown.has_begun();
+            let (Some(next), Some(Ending::Restart { truncate_at }), false) = (next, ending.clone(), must_exit) else {
+                // Other threads may still write to the directory, so the lock must last until the process exits. Freeing
+                // millions of entries would only delay the exit.
+                std::mem::forget((loader, shared));
+                return match ending {
+                    Some(Ending::Refused(reason)) => Err(StartError::usage(reason)),
+                    _ => Ok(exit),
+                };
+            };
+            core_loop.switch_to(next);
+            let threads = shared.tasks.end().await;
+            let old = Rc::into_inner(shared).expect("only the tasks of a run share its core").core.into_inner();
+            loader.prepare_restart(old, threads, truncate_at);
+        }
+    }
+
+    /// Starts the tasks of a run. It answers `LOADING` until [`Process::open`].
+    fn begin_run(&self, mut state: State, stored: Option<Control>) -> Rc<Shared> {
+        systemd::loading();
+        let options = state.config.options();
+        let mut node = Node::new(node_config(options, &self.settings));
+        // Sentinel would reconfigure a loading replica whose INFO called it a primary.
+        let control = stored.unwrap_or_else(|| first_control(options));
+        if control.role != control::Role::Primary || !options.cluster_nodes.is_empty() {
+            node.demote();
+        }
+        state.role = RoleMachine::new(&control, None, boot_time()).unwrap_or_default();
+        let shared = Shared::start(Core::new(state, node));
+        shared.tasks.spawn(conn::accept(Rc::clone(&shared), Rc::clone(&self.listeners)));
+        if let Some(port) = &self.metrics {
+            port.attach(&shared);
+        }
+        shared
+    }
+
+    /// Makes the run serve the loaded log.
+    fn open(&self, core_loop: &CoreLoop, loader: &Loader, loaded: Loaded, began: Instant) -> Result<Ready, StartError> {
+        let Loaded { storage, node, opened, clock, snapshot, records } = loaded;
+        let core = &mut *core_loop.shared().core.borrow_mut();
+        let options = Rc::clone(core.state.config.options());
+        let (control, dir) = (opened.control.read(), options.dir.display());
+        let (consensus, cluster) = loader.voter().unzip();
+        let role_name = match &cluster {
+            Some(settings) if settings.is_witness => "witness",
+            None if control.role != control::Role::Replica => "primary",
+            _ => "replica",
+        };
+        let role = RoleMachine::new(&control, cluster, boot_time())
+            .map_err(|error| StartError::usage(format!("cannot use the role that is stored in {dir}: {error}")))?;
+        check_stored_role(&role, &options)?;
+        let ready = Ready {
+            address: self.addresses.first(),
+            tls: self.addresses.tls,
+            unixsocket: options.unixsocket.clone(),
+            role: role_name,
+            epoch: opened.epoch,
+            lsn: opened.end_lsn,
+            records,
+            took: began.elapsed(),
+            metrics: self.metrics.as_ref().map(|port| port.address),
+            dir: dir.to_string(),
+        };
+        let state = &mut core.state;
+        if role.is_cluster_node() {
+            state.config.restrict_to_cluster();
+        }
+        (state.role, state.control) = (role, ControlStore::new(opened.control.clone()));
+        (state.clock, state.snapshots) = (clock, Snapshots::new(snapshot));
+        state.stats.identity.cluster = control.cluster;
+        #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
+        let (mut backend, log) = Backend::start(storage, opened, consensus, &options, core_loop.sender())
+            .map_err(|error| StartError::failure(format!("cannot start the threads of the log: {error}")))?;
+        #[cfg(feature = "sabotage")]
+        {
+            backend.ignores_epochs = self.settings.sabotage.follower_ignores_epoch;
+        }
+        core.open(node, log, backend);
+        core_loop.shared().wake_core();
+        Ok(ready)
+    }
+
+    /// Closes the connections and the log. Before a restart, also begins the next run, which takes the new connections.
+    async fn end_run(&mut self, core_loop: &mut CoreLoop, ending: Option<&Ending>, loader: &Loader) -> (Exit, Option<Rc<Shared>>) {
+        let shared = Rc::clone(core_loop.shared());
+        let next = if let Some(Ending::Restart { .. }) = ending {
+            let state = shared.core.borrow().state.successor();
+            Some(self.begin_run(state, loader.stored_control()))
+        } else {
+            shared.core.borrow_mut().state.phase = Phase::Stopping;
+            // The port closes when the listener's task ends.
+            self.listeners = Rc::new([]);
+            shutdown::leave(core_loop).await;
+            None
+        };
+        (shutdown::stop(core_loop).await, next)
+    }
+}
+
+/// Runs the steps of a load while the core loop answers clients. Returns `None` after a signal or SHUTDOWN.
+async fn load(core_loop: &mut CoreLoop, mut loader: Loader) -> Result<Option<(Loader, Loaded)>, StartError> {
+    let phase = core_loop.shared().core.borrow().state.phase;
+    let recovered = loop {
+        // These steps are crash-safe, and can take minutes or wait for a primary. A signal therefore abandons them.
+        let Some((returned, recovery)) = on_thread(core_loop, loader, true, Loader::recover).await? else {
+            return Ok(None);
+        };
+        let primary = match recovery {
+            Recovery::Done(recovered) => {
+loader = returned;
+break recovered;
+}
+            Recovery::NeedsCopy(primary) => primary,
+        };
+        core_loop.shared().core.borrow_mut().state.phase = Phase::Copying;
+        let copy = move |loader: &mut Loader| loader.make_first_copy(&primary);
+        let Some((returned, ())) = on_thread(core_loop, returned, true, copy).await? else {
+            return Ok(None);
+        };
+        loader = returned;
+        core_loop.shared().core.borrow_mut().state.phase = phase;
+    };
+    // Opening removes the clean mark, so a shutdown must wait for it and write the mark again.
+    on_thread(core_loop, loader, false, |loader| loader.open(*recovered)).await
+}
+
+/// Runs `step` on a new thread. Returns `None` if a shutdown begins meanwhile and the step `can_abandon`.
+async fn on_thread<T: Send + 'static>(
+    core_loop: &mut CoreLoop,
+    mut loader: Loader,
+    can_abandon: bool,
+    step: impl FnOnce(&mut Loader) -> Result<T, StartError> + Send + 'static,
+) -> Result<Option<(Loader, T)>, StartError> {
+    let (report, mut done) = oneshot::channel();
+    let work = move || {
+        let result = step(&mut loader);
+        let _ = report.send(result.map(|value| (loader, value)));
+    };
+    let spawned = core_loop.shared().tasks.spawn_thread("idem-load", work);
+    spawned.map_err(|error| StartError::failure(format!("cannot start the thread that loads the log: {error}")))?;
+    loop {
+        tokio::select! {
+            // A signal wins if the step finishes at the same moment.
+            biased;
+            must_stop = core_loop.turn() => if must_stop && can_abandon {
+                return Ok(None);
+            },
+            result = &mut done => return result.expect("a panic ends the process").map(Some),
+        }
+    }
+}
+
+/// The role that a directory without a log will get.
+fn first_control(options: &Options) -> Control {
+    let primary = options.replicaof.as_ref();
+    Control {
+        role: primary.map_or(control::Role::Primary, |_| control::Role::Replica),
+        primary_address: primary.map(ToString::to_string).unwrap_or_default(),
+        ..Control::default()
+    }
+}
+
+fn check_stored_role(role: &RoleMachine, options: &Options) -> Result<(), StartError> {
+    let stored = role.upstream();
+    if stored.is_some() && !options.has_tcp_port() {
+        let dir = options.dir.display();
+        return Err(StartError::usage(format!("the replica in {dir} needs port or tls-port")));
+    }
+    if let Some(option) = &options.replicaof
+        && !role.is_cluster_node()
+        && stored.is_none_or(|stored| stored.address() != option && stored.nodes_with(option).is_empty())
+    {
+        let role = stored.map_or("primary".to_owned(), |stored| format!("replica of {}", stored.address()));
+        tracing::warn!("replicaof is {option}, but the stored role wins: {role}. The REPLICAOF command changes the role");
+    }
+    Ok(())
+}

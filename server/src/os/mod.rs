@@ -1,0 +1,14 @@
+//! The server's use of the operating system and of the async runtime. Nothing here knows the server's state.
+
+pub mod clock;
+pub(crate) mod entropy;
+pub mod exit;
+pub(crate) mod liveness;
+pub mod logging;
+pub(crate) mod procfs;
+pub mod reload;
+pub(crate) mod signals;
+pub(crate) mod systemd;
+pub(crate) mod tasks;
+pub(crate) mod tcp;
+pub(crate) mod unix_socket;

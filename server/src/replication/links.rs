@@ -1,0 +1,165 @@
+//! The open links of a node. Each link has a thread, because reading the log and writing a copy block on the disk.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use idem_cluster::role::LinkId;
+use idem_protocol::{Epoch, Lsn};
+use idem_replica::first_copy::{Copied, CopyParams};
+use idem_replica::follower::Follower;
+use idem_replica::sender::{self, Source};
+use idem_replica::{Inbox, LinkError, LinkEvent, LinkHandle, Progress};
+use idem_transport::Stream;
+use idem_wal::storage::DiskStorage;
+
+use super::receiver::{self, Report};
+use crate::os::exit::end_at_once;
+
+/// Carries a report to the core loop, from any thread.
+type Reporter = Arc<dyn Fn(LinkId, Report) + Send + Sync>;
+
+/// The link to the primary, and the data that it has delivered.
+struct Outgoing {
+    link: LinkId,
+    inbox: Inbox,
+    copy: Option<Box<Copied>>,
+}
+
+pub(crate) struct Links {
+    report: Reporter,
+    threads: BTreeMap<LinkId, LinkHandle>,
+    /// The user that opened each incoming link.
+    users: BTreeMap<LinkId, String>,
+    /// Incoming links that the state machine has not answered, with the bytes after `IDEMREPL`.
+    unanswered: BTreeMap<LinkId, (Stream, Vec<u8>)>,
+    outgoing: Option<Outgoing>,
+    /// Held while a thread writes `next/`. A closed link may still be writing when its successor starts.
+    copy_lock: Arc<Mutex<()>>,
+}
+
+impl Links {
+    pub(crate) fn new(report: impl Fn(LinkId, Report) + Send + Sync + 'static) -> Links {
+        Links {
+            report: Arc::new(report),
+            threads: BTreeMap::new(),
+            users: BTreeMap::new(),
+            unanswered: BTreeMap::new(),
+            outgoing: None,
+            copy_lock: Arc::default(),
+        }
+    }
+
+    /// Keeps an incoming connection until [`Links::serve`] or [`Links::close`].
+    pub(crate) fn hold(&mut self, link: LinkId, stream: Stream, input: Vec<u8>, user: &str) {
+        self.unanswered.insert(link, (stream, input));
+        self.users.insert(link, user.to_owned());
+    }
+
+    /// Starts the thread of a held link.
+    pub(crate) fn serve(&mut self, link: LinkId, source: Source) -> io::Result<()> {
+        let (stream, input) = self.unanswered.remove(&link).expect("the link has just arrived");
+        self.spawn(link, move |handle, report| {
+            let Err(error) = sender::serve(stream, input, &source, handle, &|event| report(Report::Event(event)));
+            Err(error)
+        })
+    }
+
+    /// Starts the thread of a link to the primary.
+    pub(crate) fn connect(&mut self, link: LinkId, follower: Follower, params: CopyParams, storage: DiskStorage) -> io::Result<()> {
+        self.outgoing = Some(Outgoing {
+            link,
+            inbox: Inbox::default(),
+            copy: None,
+        });
+        let lock = Arc::clone(&self.copy_lock);
+        self.spawn(link, move |handle, report| {
+            receiver::receive(follower, params, &storage, &lock, &handle, report)
+        })
+    }
+
+    /// Runs `body` on a new thread. Its result is the link's last report.
+    fn spawn(
+        &mut self,
+        link: LinkId,
+        body: impl FnOnce(LinkHandle, &dyn Fn(Report)) -> Result<Report, LinkError> + Send + 'static,
+    ) -> io::Result<()> {
+        let (handle, reporter) = (LinkHandle::new()?, Arc::clone(&self.report));
+        self.threads.insert(link, handle.clone());
+        std::thread::Builder::new().name("link".to_owned()).spawn(move || {
+            let report = |report| reporter(link, report);
+            match body(handle, &report) {
+                Ok(last) => report(last),
+                Err(LinkError::Fatal(error)) => end_at_once(&error.to_string()),
+                Err(error) => report(Report::Event(LinkEvent::Ended(error))),
+            }
+        })?;
+        Ok(())
+    }
+
+    pub(crate) fn advance(&self, link: LinkId, position: Progress) {
+        if let Some(handle) = self.threads.get(&link) {
+            handle.advance(position.lsn);
+            handle.send_read_index(position.read_index);
+        }
+    }
+
+    pub(crate) fn close(&mut self, link: LinkId) {
+        self.threads.remove(&link).inspect(LinkHandle::stop);
+        self.users.remove(&link);
+        self.unanswered.remove(&link);
+        self.outgoing.take_if(|outgoing| outgoing.link == link);
+    }
+
+    /// Keeps the records or the copy of a report, unless the link is closed. Returns the event for the state machine.
+    pub(crate) fn receive(&mut self, link: LinkId, report: Report) -> Option<LinkEvent> {
+        match (report, self.outgoing.as_mut().filter(|outgoing| outgoing.link == link)) {
+            (Report::Event(event), _) => return Some(event),
+            (Report::Records(records), Some(outgoing)) => outgoing.inbox.push(records),
+            (Report::Copied(copy), Some(outgoing)) => {
+                outgoing.copy = Some(copy);
+                return Some(LinkEvent::Copied);
+            }
+            (_, None) => {}
+        }
+        None
+    }
+
+    /// The received records that wait for log space.
+    pub(crate) fn inbox(&self) -> Option<&Inbox> {
+        self.outgoing.as_ref().map(|outgoing| &outgoing.inbox)
+    }
+
+    /// The same, and their link.
+    pub(crate) fn inbox_mut(&mut self) -> Option<(LinkId, &mut Inbox)> {
+        self.outgoing.as_mut().map(|outgoing| (outgoing.link, &mut outgoing.inbox))
+    }
+
+    /// Makes the finished copy replace the log at the next start, and returns its end. The arguments describe the old log.
+    pub(crate) fn commit_copy(&mut self, old_epoch: Epoch, old_end: Lsn) -> Result<Lsn, LinkError> {
+        let copy = self.outgoing.as_mut().and_then(|outgoing| outgoing.copy.take());
+        let copy = copy.expect("the link has reported a copy");
+        let end = copy.end;
+        match copy.commit(old_epoch, old_end) {
+            Err(LinkError::Fatal(error)) => end_at_once(&error.to_string()),
+            result => result.map(|()| end),
+        }
+    }
+
+    /// The incoming links whose user is selected.
+    pub(crate) fn opened_by(&self, is_selected: impl Fn(&str) -> bool) -> Vec<LinkId> {
+        let selected = self.users.iter().filter(|(_, user)| is_selected(user));
+        selected.map(|(link, _)| *link).collect()
+    }
+
+    /// Stops every thread. Each one still reports its end.
+    pub(crate) fn stop_all(&self) {
+        self.threads.values().for_each(LinkHandle::stop);
+    }
+
+    /// Blocks until no stopped thread writes to the data directory. A thread may still wait for a name or a connection.
+    pub(crate) fn join(self) {
+        self.stop_all();
+        drop(self.copy_lock.lock());
+    }
+}
