@@ -9,7 +9,6 @@ use idem_replica::Address;
 use idem_transport::{ClientAuth, Login, TlsFiles};
 
 use super::secret::Secret;
-use crate::monitoring::Thresholds;
 use idem_wal::thread::Policy;
 
 /// When the server syncs the log. `docs/durability.md` states the guarantee of each policy.
@@ -88,6 +87,23 @@ pub enum LogFormat {
     Text,
     /// One JSON object per line.
     Json,
+}
+
+/// The monitoring options.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Thresholds {
+    /// `slowlog-log-slower-than` in microseconds. `None` logs no command, and 0 logs all.
+    pub slowlog_usec: Option<u64>,
+    /// `slowlog-max-len`.
+    pub slowlog_entries: usize,
+    /// `latency-monitor-threshold` in milliseconds. 0 disables latency monitoring.
+    pub latency_ms: u64,
+}
+
+impl Default for Thresholds {
+    fn default() -> Self {
+        Options::default().thresholds()
+    }
 }
 
 /// The settings of one server. Each value is valid on its own; [`check`](super::check) validates combinations.

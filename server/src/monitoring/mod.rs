@@ -9,28 +9,7 @@ use idem_protocol::resp::Args;
 
 use self::latency::{Latency, LatencyEvent};
 use self::slowlog::SlowLog;
-
-/// The monitoring options.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Thresholds {
-    /// `slowlog-log-slower-than` in microseconds. `None` logs no command, and 0 logs all.
-    pub slowlog_usec: Option<u64>,
-    /// `slowlog-max-len`.
-    pub slowlog_entries: usize,
-    /// `latency-monitor-threshold` in milliseconds. 0 disables latency monitoring.
-    pub latency_ms: u64,
-}
-
-impl Default for Thresholds {
-    /// The defaults of Redis.
-    fn default() -> Self {
-        Thresholds {
-            slowlog_usec: Some(10_000),
-            slowlog_entries: 128,
-            latency_ms: 0,
-        }
-    }
-}
+pub use crate::config::Thresholds;
 
 /// The slow log and the latency history.
 #[derive(Debug, Default)]

@@ -3,8 +3,8 @@
 use idem_replica::Address;
 
 use super::row::{Kind, OptionRow};
+use crate::config::service_names;
 use crate::config::values::{format_switch, set_number, set_switch};
-use crate::replication::cluster::ServiceNames;
 
 /// A timeout must span at least two heartbeats.
 const TIMEOUT_MS_MIN: u64 = 200;
@@ -115,7 +115,7 @@ pub(super) const SENTINEL_NAMES: OptionRow = OptionRow {
     kind: Kind::Text,
     at_run_time: true,
     set: |options, text| {
-        options.sentinel_names = ServiceNames::parse_list(text)?;
+        options.sentinel_names = service_names::parse_list(text)?;
         Ok(())
     },
     get: |options| options.sentinel_names.join(","),

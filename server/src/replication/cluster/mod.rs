@@ -17,6 +17,5 @@ mod state;
 
 pub use changes::Change;
 pub(crate) use overview::{ClusterState, NodeRow, NodeState, Overview};
-pub(crate) use service_names::ServiceNames;
 pub(crate) use state::Admission;
 pub use state::{Cluster, ClusterParts};

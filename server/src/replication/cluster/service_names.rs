@@ -2,31 +2,13 @@
 
 use std::collections::VecDeque;
 
-/// The limit for the configured names, and for the remembered ones.
-const NAMES_MAX: usize = 16;
-const NAME_BYTES_MAX: usize = 128;
+use crate::config::service_names::{NAMES_MAX, is_listable};
 
 /// The names that clients have asked about, the most recent one last.
 #[derive(Debug, Default)]
 pub(crate) struct ServiceNames(VecDeque<String>);
 
-/// Spaces separate the fields of an event.
-fn is_listable(name: &str) -> bool {
-    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic())
-}
-
 impl ServiceNames {
-    /// Parses the value of `sentinel-names`.
-    pub(crate) fn parse_list(text: &str) -> Result<Vec<String>, String> {
-        let names = text.split(',').map(str::trim);
-        if names.clone().count() > NAMES_MAX || !names.clone().all(is_listable) {
-            return Err(format!(
-                "expected 1 to {NAMES_MAX} names of 1 to {NAME_BYTES_MAX} ASCII characters without spaces"
-            ));
-        }
-        Ok(names.map(str::to_owned).collect())
-    }
-
     /// Adds `name` if an event can carry it. A full list drops its least recently used name.
     pub(crate) fn remember(&mut self, name: &[u8]) {
         if let Some(name) = str::from_utf8(name).ok().filter(|name| is_listable(name)) {
@@ -64,13 +46,10 @@ mod tests {
                 names.remember(name.as_bytes());
             }
         }
-        let all = names.with(&ServiceNames::parse_list("a, b").unwrap());
+        let all = names.with(&["a".to_owned(), "b".to_owned()]);
         assert_eq!(
             all.join(" "),
             "a b 86 87 88 89 90 91 92 93 94 95 96 97 98 99 used"
         );
-        for invalid in ["", "a,,b", "a b", &["a"; 17].join(",")] {
-            assert!(ServiceNames::parse_list(invalid).is_err(), "{invalid}");
-        }
     }
 }
