@@ -4,13 +4,13 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::path::PathBuf;
 
+use clap::builder::{PossibleValue, StringValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, Command, value_parser};
 use idem_replica::Address;
 
-use super::choices::{SuggestChoices, choices};
+use super::Options;
 use super::error::ConfigError;
-use super::options::Options;
 use super::table::{Kind, OPTIONS};
 
 /// An output of `--generate`.
@@ -69,7 +69,7 @@ pub fn command() -> Command {
         let mut arg = Arg::new(row.name)
             .long(row.name)
             .value_name(row.value)
-            .value_parser(SuggestChoices(choices(row)))
+            .value_parser(SuggestChoices((row.choices)()))
             .allow_negative_numbers(true)
             .help(format!("{} [default: {default}]", row.help));
         if row.kind == Kind::Switch {
@@ -89,6 +89,30 @@ pub fn command() -> Command {
             ))
             .help("Print shell completions or the man page to stdout and exit"),
     )
+}
+
+/// A clap parser that suggests choices but accepts any string. The option's syntax does the validation.
+#[derive(Clone, Debug)]
+struct SuggestChoices(Vec<&'static str>);
+
+impl TypedValueParser for SuggestChoices {
+    type Value = String;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &std::ffi::OsStr,
+    ) -> Result<String, clap::Error> {
+        StringValueParser::new().parse_ref(command, arg, value)
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        if self.0.is_empty() {
+            return None;
+        }
+        Some(Box::new(self.0.iter().map(|word| PossibleValue::new(*word))))
+    }
 }
 
 fn after_help() -> String {

@@ -13,8 +13,8 @@ use std::path::Path;
 use rustix::fs::{Mode, OFlags, open};
 use toml_edit::{Document, Item, Value};
 
+use super::Options;
 use super::error::ConfigError;
-use super::options::Options;
 use super::table::option;
 
 /// Size limit of a configuration file. A file with every option needs under 1% of it.

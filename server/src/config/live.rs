@@ -12,9 +12,9 @@ use std::rc::Rc;
 use idem_protocol::command::errors::Text;
 use idem_transport::{Dialer, Tls};
 
+use super::Options;
 use super::changes::Changes;
 use super::error::ConfigError;
-use super::options::Options;
 use super::rewrite::rewrite;
 use super::settings::{fixed_option, settings};
 use super::table::{OptionRow, option};

@@ -1,33 +1,34 @@
 //! Configuration. At startup, [`load`] applies the defaults, the file and the flags, in this order. It then checks for
 //! contradictions.
 //!
-//! [`table`] defines each option once. [`live`] uses the same definitions and checks for CONFIG SET. Validation opens
+//! [`table`] declares each option once. [`live`] uses the same declarations and checks for CONFIG SET. Validation opens
 //! no directory or socket.
 
 mod changes;
-pub mod choices;
 pub mod cli;
 mod error;
 pub mod file;
 pub mod live;
 pub mod options;
 pub mod rewrite;
+mod row;
 mod secret;
 pub(crate) mod service_names;
 pub mod settings;
 pub mod size;
+mod syntax;
 pub mod table;
 mod validate;
 mod validate_tls;
-mod values;
 
 pub use changes::Changes;
 pub use cli::{Flags, Generate};
 pub use error::ConfigError;
 pub use live::{Configuration, SharedOptions};
-pub use options::{DebugAccess, FsyncPolicy, LogFormat, LogLevel, Options, Thresholds};
+pub use options::{DebugAccess, FsyncPolicy, LogFormat, LogLevel, Thresholds};
 pub use secret::Secret;
 pub use settings::settings;
+pub use table::Options;
 pub use validate::{check, check_cluster_node, warnings};
 
 /// Builds the options from the flags and the `--config` file.

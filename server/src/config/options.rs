@@ -1,15 +1,13 @@
-//! The settings of one server, and their defaults. Names, help and parsing are in [`table`](super::table).
+//! The types of option values, and the settings that follow from several options.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
-use std::time::Duration;
 
-use idem_engine::{Durability, EvictionPolicy, MemoryLimit};
+use idem_engine::{Durability, MemoryLimit};
 use idem_replica::Address;
-use idem_transport::{ClientAuth, Login, TlsFiles};
-
-use super::secret::Secret;
+use idem_transport::{ClientAuth, Login};
 use idem_wal::thread::Policy;
+
+use super::table::Options;
 
 /// When the server syncs the log. `docs/durability.md` states the guarantee of each policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +18,14 @@ pub enum FsyncPolicy {
     Everysec,
     /// The kernel decides.
     No,
+}
+
+impl FsyncPolicy {
+    pub(super) const ALL: &[(&str, Self)] = &[
+        ("always", Self::Always),
+        ("everysec", Self::Everysec),
+        ("no", Self::No),
+    ];
 }
 
 impl From<FsyncPolicy> for Policy {
@@ -54,6 +60,8 @@ pub enum DebugAccess {
 }
 
 impl DebugAccess {
+    pub(super) const ALL: &[(&str, Self)] = &[("no", Self::No), ("local", Self::Local), ("yes", Self::Yes)];
+
     /// Whether a client at `address` may use DEBUG.
     pub fn allows(self, address: IpAddr) -> bool {
         match self {
@@ -80,6 +88,16 @@ pub enum LogLevel {
     Trace,
 }
 
+impl LogLevel {
+    pub(super) const ALL: &[(&str, Self)] = &[
+        ("error", Self::Error),
+        ("warn", Self::Warn),
+        ("info", Self::Info),
+        ("debug", Self::Debug),
+        ("trace", Self::Trace),
+    ];
+}
+
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
@@ -88,6 +106,16 @@ pub enum LogFormat {
     /// One JSON object per line.
     Json,
 }
+
+impl LogFormat {
+    pub(super) const ALL: &[(&str, Self)] = &[("text", Self::Text), ("json", Self::Json)];
+}
+
+pub(super) const CLIENT_AUTHS: &[(&str, ClientAuth)] = &[
+    ("yes", ClientAuth::Required),
+    ("no", ClientAuth::Off),
+    ("optional", ClientAuth::Optional),
+];
 
 /// The monitoring options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,165 +131,6 @@ pub struct Thresholds {
 impl Default for Thresholds {
     fn default() -> Self {
         Options::default().thresholds()
-    }
-}
-
-/// The settings of one server. Each value is valid on its own; [`check`](super::check) validates combinations.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Options {
-    /// Address to listen on.
-    pub bind: IpAddr,
-    /// Plaintext port; `None` = off; 0 = any free port, printed in the ready line.
-    pub port: Option<u16>,
-    /// TLS port, with the same special values as `port`.
-    pub tls_port: Option<u16>,
-    /// The certificate, key and CA files.
-    pub tls_files: TlsFiles,
-    /// Whether TLS clients need a certificate.
-    pub tls_auth_clients: ClientAuth,
-    /// Connections to other nodes use TLS.
-    pub tls_replication: bool,
-    /// The path of the Unix socket.
-    pub unixsocket: Option<PathBuf>,
-    /// The permission bits of the Unix socket.
-    pub unixsocket_mode: u32,
-    /// Data directory.
-    pub dir: PathBuf,
-    /// When the log is synced.
-    pub appendfsync: FsyncPolicy,
-    /// The primary that a new data directory copies. An existing directory keeps its stored role.
-    pub replicaof: Option<Address>,
-    /// Sentinel promotes the replica with the lowest priority, and never one with 0.
-    pub replica_priority: u32,
-    /// The host that the primary lists for this replica; empty = automatic.
-    pub replica_announce_ip: String,
-    /// The port that the primary lists for this replica; 0 = the listening port.
-    pub replica_announce_port: u16,
-    /// The user for outgoing links; empty = the default user.
-    pub primaryuser: String,
-    /// The password for outgoing links; empty = links do not log in.
-    pub primaryauth: Secret,
-    /// The nodes of the cluster to form or join; empty = none.
-    pub cluster_nodes: Vec<Address>,
-    /// This node's address in the cluster.
-    pub announce: Option<Address>,
-    /// The cluster node holds no data.
-    pub witness: bool,
-    /// The primary removes a member that is late by this many milliseconds.
-    pub member_timeout_ms: u64,
-    /// A member replaces a primary that is silent for this many milliseconds.
-    pub failover_timeout_ms: u64,
-    /// The service names that `SENTINEL MASTERS` always lists.
-    pub sentinel_names: Vec<String>,
-    /// Number of databases, 1 to 256.
-    pub databases: u16,
-    /// Longest argument in bytes, 1kb to 256mb.
-    pub proto_max_bulk_len: usize,
-    /// Memory limit for data in bytes; 0 = no limit.
-    pub maxmemory: u64,
-    /// The behaviour at `maxmemory`.
-    pub maxmemory_policy: EvictionPolicy,
-    /// Keys sampled per eviction, 1 to 64.
-    pub maxmemory_samples: usize,
-    /// Whether IDEM records may be evicted.
-    pub idem_evictable: bool,
-    /// Maximum number of connected clients, at least 1.
-    pub maxclients: usize,
-    /// Idle time after which a client is closed; zero = never.
-    pub timeout: Duration,
-    /// Bytes that may wait to be sent to one client.
-    pub client_output_buffer_limit: usize,
-    /// Bytes of one client's unfinished command.
-    pub client_query_buffer_limit: usize,
-    /// Bytes of all clients' buffers together.
-    pub client_buffers_total: usize,
-    /// Length of a new segment file, its header included.
-    pub wal_segment_bytes: u64,
-    /// Bytes of log to retain before the snapshot.
-    pub wal_keep_bytes: u64,
-    /// Bytes of new log that trigger a snapshot.
-    pub snapshot_wal_bytes: u64,
-    /// The HTTP port for metrics and health checks; 0 = any free port.
-    pub metrics_port: Option<u16>,
-    /// The metrics port uses TLS.
-    pub tls_metrics: bool,
-    /// A replica with older data is not ready.
-    pub ready_max_lag_ms: u64,
-    /// The lowest severity that is logged.
-    pub log_level: LogLevel,
-    /// The format of log lines.
-    pub log_format: LogFormat,
-    /// Slow log threshold in microseconds; `None` disables the slow log.
-    pub slowlog_usec: Option<u64>,
-    /// Maximum number of slow log entries.
-    pub slowlog_max_len: usize,
-    /// Latency monitor threshold in milliseconds; 0 disables the monitor.
-    pub latency_monitor_ms: u64,
-    /// Refuse to start on an UNPROVEN_TAIL (row E of `docs/recovery.md`).
-    pub strict_recovery: bool,
-    /// The file with the users.
-    pub users_file: Option<PathBuf>,
-    /// The default user's password.
-    pub requirepass: Secret,
-    /// Refuse to serve a non-loopback address without authentication.
-    pub protected_mode: bool,
-    /// Which clients may use DEBUG.
-    pub enable_debug_command: DebugAccess,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Options {
-            bind: IpAddr::from([127, 0, 0, 1]),
-            port: Some(6379),
-            tls_port: None,
-            tls_files: TlsFiles::default(),
-            tls_auth_clients: ClientAuth::Required,
-            tls_replication: false,
-            unixsocket: None,
-            unixsocket_mode: 0o700,
-            dir: PathBuf::from("./idem-data"),
-            appendfsync: FsyncPolicy::Always,
-            replicaof: None,
-            replica_priority: 100,
-            replica_announce_ip: String::new(),
-            replica_announce_port: 0,
-            primaryuser: String::new(),
-            primaryauth: Secret::default(),
-            cluster_nodes: Vec::new(),
-            announce: None,
-            witness: false,
-            member_timeout_ms: 1000,
-            failover_timeout_ms: 2000,
-            sentinel_names: ["mymaster", "idemd", "idem"].map(str::to_owned).into(),
-            databases: 16,
-            proto_max_bulk_len: 16 << 20,
-            maxmemory: 0,
-            maxmemory_policy: EvictionPolicy::NoEviction,
-            maxmemory_samples: 5,
-            idem_evictable: false,
-            maxclients: 10_000,
-            timeout: Duration::ZERO,
-            client_output_buffer_limit: 64 << 20,
-            client_query_buffer_limit: 32 << 20,
-            client_buffers_total: 1 << 30,
-            wal_segment_bytes: 64 << 20,
-            wal_keep_bytes: 1 << 30,
-            snapshot_wal_bytes: 256 << 20,
-            metrics_port: None,
-            tls_metrics: false,
-            ready_max_lag_ms: 5000,
-            log_level: LogLevel::Info,
-            log_format: LogFormat::Text,
-            slowlog_usec: Some(10_000),
-            slowlog_max_len: 128,
-            latency_monitor_ms: 0,
-            strict_recovery: false,
-            users_file: None,
-            requirepass: Secret::default(),
-            protected_mode: true,
-            enable_debug_command: DebugAccess::No,
-        }
     }
 }
 

@@ -12,8 +12,8 @@ use rustix::fs::{Access, access};
 use tempfile::NamedTempFile;
 use toml_edit::{DocumentMut, Item, Value};
 
+use super::Options;
 use super::file::{apply_text, read};
-use super::options::Options;
 use super::size::format_size;
 use super::table::{Kind, OPTIONS, OptionRow};
 
@@ -278,17 +278,8 @@ mod tests {
     #[test]
     fn every_option_round_trips() {
         let changed = |row: &crate::config::table::OptionRow| {
-            let values = [
-                "7",
-                "1500",
-                "9mb",
-                "no",
-                "yes",
-                "everysec",
-                "debug",
-                "allkeys-lru",
-            ];
-            values.into_iter().find_map(|value| {
+            let values = ["7", "1500", "9mb"];
+            values.into_iter().chain((row.choices)()).find_map(|value| {
                 let mut options = Options::default();
                 (row.set)(&mut options, value).ok()?;
                 (options != Options::default()).then_some(options)

@@ -15,13 +15,12 @@ impl Secret {
         &self.0
     }
 
-    pub(super) fn set(&mut self, text: &str) -> Result<(), String> {
+    pub(super) fn parse(text: &str) -> Result<Secret, String> {
         // A tool that copies CONFIG GET into CONFIG SET would install a publicly known password.
         if text == REDACTED {
             return Err(format!("`{REDACTED}` is a placeholder; pass the real password"));
         }
-        text.clone_into(&mut self.0);
-        Ok(())
+        Ok(Secret(text.to_owned()))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The names and values that `CONFIG GET` shows.
 
-use super::options::Options;
+use super::Options;
 use super::table::OPTIONS;
 
 /// Redis options with a fixed value here. Clients and monitoring tools read them to learn whether data is persistent.

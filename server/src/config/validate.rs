@@ -3,9 +3,9 @@
 use idem_engine::EvictionPolicy;
 
 use super::error::ConfigError;
-use super::options::{FsyncPolicy, Options};
 use super::size::format_size;
 use super::validate_tls;
+use super::{FsyncPolicy, Options};
 
 /// Checks that the options do not contradict each other.
 ///

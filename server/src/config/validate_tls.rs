@@ -2,8 +2,8 @@
 
 use idem_transport::{ClientAuth, TlsFiles};
 
+use super::Options;
 use super::error::ConfigError;
-use super::options::Options;
 
 const PORT_ZERO: &str =
     "port 0 opens a plaintext port with a random number, unlike in Redis; set port to off to close it";

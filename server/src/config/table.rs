@@ -1,0 +1,346 @@
+//! The declaration of every option, in the order of the help.
+//!
+//! [`Options`], its defaults, the flags, the file, CONFIG, `--help`, completions and the man page derive from this list.
+//!
+//! ```text
+//! /// The text for --help
+//! "name" "PLACEHOLDER", default "as on the command line", MUTABLE or IMMUTABLE for CONFIG SET
+//!     => field: Type as Syntax;
+//! ```
+//!
+//! `syntax.rs` has the syntaxes. An entry without `: Type` adds no field, but sets an existing field or a part of one.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use idem_engine::EvictionPolicy;
+use idem_replica::Address;
+use idem_transport::{ClientAuth, TlsFiles};
+
+use super::options::{CLIENT_AUTHS, DebugAccess, FsyncPolicy, LogFormat, LogLevel};
+pub use super::row::OptionRow;
+use super::row::{IMMUTABLE, MUTABLE, choices, kind, options};
+use super::secret::Secret;
+use super::service_names;
+pub use super::syntax::Kind;
+use super::syntax::*;
+
+const KB: u64 = 1 << 10;
+const MB: u64 = 1 << 20;
+
+/// A bound for sums of buffer sizes, so that they never overflow.
+const BUFFER_BYTES_MAX: u64 = 1 << 40;
+
+/// Redis stores the monitoring thresholds as signed integers.
+const THRESHOLD_MAX: u64 = i64::MAX as u64;
+
+/// A timeout must span at least two heartbeats.
+const CLUSTER_TIMEOUT_MS: Number<u64> = Number(200, 600_000);
+
+options! {
+    shared {
+        /// The certificate, key and CA files.
+        tls_files: TlsFiles,
+    }
+
+    /// IP address to listen on. A non-loopback address needs authentication or --protected-mode no
+    "bind" "ADDRESS", default "127.0.0.1", IMMUTABLE
+        => bind: IpAddr as Text(ip_address);
+
+    /// Plaintext TCP port, or off; 0 picks a free port and prints it in the ready line
+    "port" "PORT", default "6379", IMMUTABLE
+        => port: Option<u16> as Or("off", Number(0, u16::MAX));
+
+    /// Data directory; created if missing, and locked while the server runs
+    "dir" "DIR", default "./idem-data", IMMUTABLE
+        => dir: PathBuf as Path(not_empty);
+
+    /// When to sync the log: always (before every reply), everysec (a power loss can lose the last second), no (the
+    /// kernel decides)
+    "appendfsync" "POLICY", default "always", MUTABLE
+        => appendfsync: FsyncPolicy as Choice(FsyncPolicy::ALL);
+
+    /// Create a new data directory as a replica of this primary. An existing directory keeps its role; the REPLICAOF
+    /// command changes it
+    "replicaof" "HOST:PORT", default "", IMMUTABLE
+        => replicaof: Option<Address> as Or("", Text(address));
+
+    /// Sentinel promotes the replica with the lowest priority, and never one with 0
+    "replica-priority" "NUMBER", default "100", MUTABLE
+        => replica_priority: u32 as Number(0, i32::MAX.cast_unsigned());
+
+    /// Host that the primary lists for this replica. Without it, the primary lists the bind address or the link's
+    /// source address
+    "replica-announce-ip" "HOST", default "", MUTABLE
+        => replica_announce_ip: String as Text(host);
+
+    /// Port that the primary lists for this replica; 0 means the listening port
+    "replica-announce-port" "PORT", default "0", MUTABLE
+        => replica_announce_port: u16 as Number(0, u16::MAX);
+
+    /// User for links to the primary and to other cluster nodes; it needs +idemrepl. Without it, links use the
+    /// default user
+    "primaryuser" "NAME", default "", MUTABLE
+        => primaryuser: String as Text(user_name);
+
+    /// Password of --primaryuser. Other local users can read flags, so prefer the --config file
+    "primaryauth" "PASSWORD", default "", MUTABLE
+        => primaryauth: Secret as Password;
+
+    /// Redis's name for --primaryuser
+    "masteruser" "NAME", default "", MUTABLE
+        => primaryuser as Text(user_name);
+
+    /// Redis's name for --primaryauth
+    "masterauth" "PASSWORD", default "", MUTABLE
+        => primaryauth as Password;
+
+    /// Form or join a cluster of these nodes, witness included. Once the node belongs to a cluster, the stored
+    /// addresses win
+    "cluster-nodes" "HOST:PORT,...", default "", IMMUTABLE
+        => cluster_nodes: Vec<Address> as List(addresses);
+
+    /// This node's entry in cluster-nodes. Clients and the other nodes connect to it. Without it, the node uses bind
+    /// and port
+    "announce" "HOST:PORT", default "", IMMUTABLE
+        => announce: Option<Address> as Or("", Text(padded_address));
+
+    /// Vote in the cluster, but hold no data
+    "witness" "YES|NO", default "no", IMMUTABLE
+        => witness: bool as Switch;
+
+    /// The primary of a cluster removes a member that is late by this many milliseconds
+    "member-timeout-ms" "MS", default "1000", MUTABLE
+        => member_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
+
+    /// A member replaces a primary that is silent for this many milliseconds; must be above member-timeout-ms
+    "failover-timeout-ms" "MS", default "2000", MUTABLE
+        => failover_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
+
+    /// The service names that a cluster node lists in SENTINEL MASTERS. redis-py and redis-rs must use one of them
+    "sentinel-names" "NAME,...", default "mymaster,idemd,idem", MUTABLE
+        => sentinel_names: Vec<String> as List(service_names::parse_list);
+
+    /// TCP port for TLS, or off; 0 picks a free port and prints it in the ready line
+    "tls-port" "PORT", default "off", IMMUTABLE
+        => tls_port: Option<u16> as Or("off", Number(0, u16::MAX));
+
+    /// PEM file with this server's certificate, followed by its intermediates; SIGHUP reloads it
+    "tls-cert-file" "FILE", default "", IMMUTABLE
+        => tls_files.cert as Or("", Path(printable));
+
+    /// PEM file with the certificate's unencrypted private key; SIGHUP reloads it
+    "tls-key-file" "FILE", default "", IMMUTABLE
+        => tls_files.key as Or("", Path(printable));
+
+    /// PEM file with the CAs that sign the certificates of clients and other nodes; SIGHUP reloads it
+    "tls-ca-cert-file" "FILE", default "", IMMUTABLE
+        => tls_files.ca as Or("", Path(printable));
+
+    /// Whether a TLS client needs a certificate; optional verifies one only if the client sends it
+    "tls-auth-clients" "MODE", default "yes", IMMUTABLE
+        => tls_auth_clients: ClientAuth as Choice(CLIENT_AUTHS);
+
+    /// Connect to the primary and to other cluster nodes with TLS, and announce tls-port
+    "tls-replication" "YES|NO", default "no", IMMUTABLE
+        => tls_replication: bool as Switch;
+
+    /// Also listen on a Unix socket at this path
+    "unixsocket" "PATH", default "", IMMUTABLE
+        => unixsocket: Option<PathBuf> as Or("", Path(printable));
+
+    /// Octal permissions of the Unix socket
+    "unixsocketperm" "MODE", default "700", IMMUTABLE
+        => unixsocket_mode: u32 as Permissions;
+
+    /// Number of databases (1 to 256); startup fails if the log uses more
+    "databases" "COUNT", default "16", IMMUTABLE
+        => databases: u16 as Number(1, 256);
+
+    /// Maximum size of a command argument (1kb to 256mb); IDEM results are also limited to 4 MiB
+    "proto-max-bulk-len" "SIZE", default "16mb", MUTABLE
+        => proto_max_bulk_len: usize as Size(KB, 256 * MB);
+
+    /// Memory limit for data, excluding client buffers; 0 = no limit
+    "maxmemory" "SIZE", default "0", MUTABLE
+        => maxmemory: u64 as Size(0, 1 << 50);
+
+    /// Behaviour at maxmemory: noeviction rejects writes; the other policies evict keys
+    "maxmemory-policy" "POLICY", default "noeviction", MUTABLE
+        => maxmemory_policy: EvictionPolicy as Choice(&EvictionPolicy::ALL);
+
+    /// Number of keys to sample per eviction (1 to 64)
+    "maxmemory-samples" "COUNT", default "5", MUTABLE
+        => maxmemory_samples: usize as Number(1, 64);
+
+    /// Allow eviction of IDEM records; an operation whose record was evicted can run again
+    "idem-evictable" "YES|NO", default "no", MUTABLE
+        => idem_evictable: bool as Switch;
+
+    /// Maximum number of connected clients; further connections get an error and are closed
+    "maxclients" "COUNT", default "10000", MUTABLE
+        => maxclients: usize as Number(1, 1_000_000);
+
+    /// Close clients that are idle for this many seconds; 0 = never. A client with a partial command older than 60 s
+    /// is always closed
+    "timeout" "SECONDS", default "0", MUTABLE
+        => timeout: Duration as Seconds;
+
+    /// Size of unsent replies at which a client's commands wait; 10 s without reading then disconnect it
+    "client-output-buffer-limit" "SIZE", default "64mb", MUTABLE
+        => client_output_buffer_limit: usize as NormalClass(Size(16 * KB, BUFFER_BYTES_MAX));
+
+    /// Maximum size of a partial command per client; a client that exceeds it is disconnected
+    "client-query-buffer-limit" "SIZE", default "32mb", MUTABLE
+        => client_query_buffer_limit: usize as Size(16 * KB, BUFFER_BYTES_MAX);
+
+    /// Maximum size of all client buffers; above it, the client that uses the most is disconnected
+    "client-buffers-total" "SIZE", default "1gb", MUTABLE
+        => client_buffers_total: usize as Size(MB, BUFFER_BYTES_MAX);
+
+    /// Size of new log segments, including the header (1mb to 4gb)
+    "wal-segment-bytes" "SIZE", default "64mb", MUTABLE
+        => wal_segment_bytes: u64 as Size(MB, 4096 * MB);
+
+    /// Amount of log older than the snapshots to retain, for history and point-in-time recovery
+    "wal-keep-bytes" "SIZE", default "1gb", MUTABLE
+        => wal_keep_bytes: u64 as Size(0, 1 << 50);
+
+    /// Start a snapshot after this much new log
+    "snapshot-wal-bytes" "SIZE", default "256mb", MUTABLE
+        => snapshot_wal_bytes: u64 as Size(4 * KB, 1 << 50);
+
+    /// HTTP port for /metrics, /healthz and /readyz; 0 picks a free port and prints it in the ready line
+    "metrics-port" "PORT", default "", IMMUTABLE
+        => metrics_port: Option<u16> as Or("", Number(0, u16::MAX));
+
+    /// Serve HTTPS on metrics-port; tls-auth-clients applies to it too
+    "tls-metrics" "YES|NO", default "no", IMMUTABLE
+        => tls_metrics: bool as Switch;
+
+    /// /readyz fails on a replica whose data is older than this (500 to 86400000)
+    "ready-max-lag-ms" "MILLISECONDS", default "5000", MUTABLE
+        => ready_max_lag_ms: u64 as Number(500, 86_400_000);
+
+    /// Lowest severity to log
+    "log-level" "LEVEL", default "info", MUTABLE
+        => log_level: LogLevel as Choice(LogLevel::ALL);
+
+    /// Format of log lines on stderr
+    "log-format" "FORMAT", default "text", IMMUTABLE
+        => log_format: LogFormat as Choice(LogFormat::ALL);
+
+    /// Record commands that take at least this long in SLOWLOG; 0 records all, -1 disables it
+    "slowlog-log-slower-than" "MICROSECONDS", default "10000", MUTABLE
+        => slowlog_usec: Option<u64> as Or("-1", Number(0, THRESHOLD_MAX));
+
+    /// Maximum number of SLOWLOG entries (0 to 100000); each uses up to 5 kB
+    "slowlog-max-len" "COUNT", default "128", MUTABLE
+        => slowlog_max_len: usize as Number(0, 100_000);
+
+    /// Record commands and syncs that take at least this long in LATENCY; 0 disables it
+    "latency-monitor-threshold" "MILLISECONDS", default "0", MUTABLE
+        => latency_monitor_ms: u64 as Number(0, THRESHOLD_MAX);
+
+    /// Refuse to start, instead of truncating, when the log ends in invalid data that may have been synced
+    /// (UNPROVEN_TAIL)
+    "strict-recovery" "YES|NO", default "no", IMMUTABLE
+        => strict_recovery: bool as Switch;
+
+    /// Users, passwords and permissions, in the format of Redis's ACL file
+    "users-file" "FILE", default "", IMMUTABLE
+        => users_file: Option<PathBuf> as Or("", Path(not_empty));
+
+    /// Redis's name for --users-file
+    "aclfile" "FILE", default "", IMMUTABLE
+        => users_file as Or("", Path(not_empty));
+
+    /// Password of the default user, for a server without --users-file. Other local users can read flags, so prefer
+    /// the --config file
+    "requirepass" "PASSWORD", default "", MUTABLE
+        => requirepass: Secret as Password;
+
+    /// Refuse to serve a non-loopback address without authentication
+    "protected-mode" "YES|NO", default "yes", IMMUTABLE
+        => protected_mode: bool as Switch;
+
+    /// Allow DEBUG, which can block the server for 30 s; local allows only clients on this machine
+    "enable-debug-command" "NO|LOCAL|YES", default "no", IMMUTABLE
+        => enable_debug_command: DebugAccess as Choice(DebugAccess::ALL);
+}
+
+/// The row of the option called `name`.
+pub fn option(name: &str) -> Option<&'static OptionRow> {
+    OPTIONS.iter().find(|row| row.name == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{OPTIONS, option};
+    use crate::config::Options;
+
+    #[test]
+    fn documented_defaults_match_the_real_defaults() {
+        for row in OPTIONS {
+            let mut options = Options::default();
+            (row.set)(&mut options, row.default).unwrap();
+            assert_eq!(options, Options::default(), "{}", row.name);
+        }
+    }
+
+    #[test]
+    fn values_round_trip() {
+        for row in OPTIONS {
+            let values = [
+                row.default,
+                "yes",
+                "no",
+                "local",
+                "everysec",
+                "debug",
+                "json",
+                "::1",
+                "12mb",
+                "7",
+            ];
+            for value in values {
+                let mut options = Options::default();
+                if (row.set)(&mut options, value).is_ok() {
+                    let mut again = Options::default();
+                    (row.set)(&mut again, &(row.get)(&options)).unwrap();
+                    assert_eq!(again, options, "{}: {value}", row.name);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn suggested_choices_match_the_accepted_values() {
+        for row in OPTIONS {
+            let mut options = Options::default();
+            // `dir` accepts any name, so there may be no error.
+            let refused = (row.set)(&mut options, "neither").err().unwrap_or_default();
+            let offered = (row.choices)();
+            let expected = match refused.split_once(" is not one of ") {
+                Some((_, all)) => all.split(", ").collect(),
+                None if refused.contains("neither yes nor no") => vec!["yes", "no"],
+                None => Vec::new(),
+            };
+            assert_eq!(offered, expected, "{}", row.name);
+            for word in offered {
+                (row.set)(&mut options, word).unwrap();
+            }
+        }
+    }
+
+    #[test]
+    fn option_names_are_unique() {
+        let mut names: Vec<&str> = OPTIONS.iter().map(|row| row.name).collect();
+        let count = names.len();
+        names.sort_unstable();
+        names.dedup();
+        assert_eq!(names.len(), count);
+        assert!(option("no-such-option").is_none());
+    }
+}
