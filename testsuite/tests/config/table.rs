@@ -177,9 +177,9 @@ fn config_set_accepts_the_same_values_as_a_start() {
     let mut client = server.client();
     let initial = get(&mut client, "*");
     assert_eq!(initial["client-output-buffer-limit"], "normal 67108864 0 0");
-    let named: Vec<&str> = TABLE.iter().map(|row| row.0).collect();
-    for row in OPTIONS {
-        assert_eq!(named.contains(&row.name), row.at_run_time, "{}", row.name);
+    // This also covers the options that `TABLE` does not list.
+    for row in OPTIONS.iter().filter(|row| row.at_run_time) {
+        must_set(&mut client, &[(row.name, &initial[row.name])]);
     }
     for (name, good, bad) in TABLE {
         for (value, shown) in *good {
