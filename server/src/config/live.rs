@@ -2,7 +2,7 @@
 //!
 //! `CONFIG SET` validates a copy of the options with the same checks as startup, so a rejected command changes nothing.
 //! Components either read an option on each use ([`SharedOptions`]) or receive the new value from
-//! [`Core::configure`](crate::core::Core::configure).
+//! `Core::configure`.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -12,9 +12,9 @@ use std::rc::Rc;
 use idem_protocol::command::errors::Text;
 use idem_transport::{Dialer, Tls};
 
+use super::Options;
 use super::changes::Changes;
 use super::error::ConfigError;
-use super::options::Options;
 use super::rewrite::rewrite;
 use super::settings::{fixed_option, settings};
 use super::table::{OptionRow, option};
