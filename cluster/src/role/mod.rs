@@ -284,9 +284,11 @@ impl RoleMachine {
         match &mut self.role {
             Role::ClusterNode(node) => node.link_event(link, event, &mut self.downstream, &mut self.local),
             Role::Replica(upstream) if upstream.owns(link) => {
-                drop(upstream.receive(link, event, &mut self.local))
+                upstream.receive(link, event, &mut self.local);
             }
-            _ => drop(self.downstream.receive(link, event, &mut self.local)),
+            _ => {
+                self.downstream.receive(link, event, &mut self.local);
+            }
         }
     }
 }

@@ -155,7 +155,10 @@ impl User {
             }
         };
         let mut names = args.tail(1).iter().take(count);
-        deny(Reason::Channel, names.find(|name| !self.may_use(is_pattern, name)))
+        deny(
+            Reason::Channel,
+            names.find(|name| !self.may_use(is_pattern, name)),
+        )
     }
 
     /// Whether the user may use a channel, or subscribe to a pattern.

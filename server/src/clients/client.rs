@@ -9,7 +9,6 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use idem_engine::Session;
-use idem_protocol::lsn::Lsn;
 use idem_replica::Progress;
 
 use super::login::Login;

@@ -2,8 +2,8 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::config::Options;
 use super::permits::{Bounds, descriptors_allowed};
+use crate::config::Options;
 
 /// The connections that the metrics port keeps open.
 pub(crate) const METRICS_CONNECTIONS_MAX: usize = 32;

@@ -23,8 +23,12 @@ use std::time::{Duration, Instant};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::resp::Protocol;
 
-pub use self::client::{BackgroundResult, Client, DropReason, Endpoint, FULL_AFTER, PARTIAL_AFTER, STUCK_AFTER, UNIX_ADDRESS};
-pub(crate) use self::descriptors::{METRICS_CONNECTIONS_MAX, client_bounds, clients_allowed, clients_possible};
+pub use self::client::{
+    BackgroundResult, Client, DropReason, Endpoint, FULL_AFTER, PARTIAL_AFTER, STUCK_AFTER, UNIX_ADDRESS,
+};
+pub(crate) use self::descriptors::{
+    METRICS_CONNECTIONS_MAX, client_bounds, clients_allowed, clients_possible,
+};
 pub use self::log::{ClientLine, ClientLog};
 pub use self::login::Login;
 use self::login::PendingLogins;
@@ -278,7 +282,11 @@ impl Clients {
     /// Registers the client to be woken when the barrier reaches `lsn`.
     #[inline]
     pub fn wait_for_barrier(&mut self, client: &Rc<Client>, lsn: Lsn) {
-        let wait = if client.is_subscribed() { Wait::SubscriberBarrier } else { Wait::Barrier };
+        let wait = if client.is_subscribed() {
+            Wait::SubscriberBarrier
+        } else {
+            Wait::Barrier
+        };
         self.waits.add(wait, client, lsn.get());
     }
 

@@ -1,12 +1,13 @@
 //! Client eviction, timeouts and wake-ups.
 
-use super::{Client, Clients, DropReason, Rc};
-use crate::clients::{PARTIAL_AFTER, STUCK_AFTER};
-use crate::clients::PubSubQueue;
-use crate::pubsub::{PubSub, Topic};
-use idem_protocol::lsn::Lsn;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
+
+use idem_protocol::lsn::Lsn;
+
+use super::{Client, Clients, DropReason, Rc};
+use crate::clients::{PARTIAL_AFTER, PubSubQueue, STUCK_AFTER};
+use crate::pubsub::{PubSub, Topic};
 
 fn address() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 9))

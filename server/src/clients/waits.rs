@@ -90,7 +90,9 @@ impl WaitLists {
     fn remove_from(&mut self, list: usize, client: &Client) {
         if let Some(index) = client.slots.0[list].take().map(|index| index as usize) {
             self.0[list].swap_remove(index);
-            self.0[list].get(index).inspect(|moved| moved.set_index(list, Some(index)));
+            self.0[list]
+                .get(index)
+                .inspect(|moved| moved.set_index(list, Some(index)));
         }
     }
 

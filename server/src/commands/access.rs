@@ -6,11 +6,11 @@ use idem_engine::{Request, Session};
 use idem_protocol::command::Flags;
 use idem_protocol::command::errors::Text;
 
-use crate::core::ServerAction;
 use super::client_list::describe;
 use super::context::Context;
 use crate::acl::{Denial, Reason, User};
 use crate::clients::{Client, DropReason};
+use crate::core::ServerAction;
 use crate::pubsub::Topic;
 
 /// The moment of a check.

@@ -10,7 +10,8 @@ use super::context::Context;
 use super::pubsub;
 use crate::clients::Wait;
 
-pub(super) const LOADING: &str = "LOADING The server is loading its data; the command was not executed. Retry later.";
+pub(super) const LOADING: &str =
+    "LOADING The server is loading its data; the command was not executed. Retry later.";
 
 /// The error reply, if the command must not run. Permissions come first, because the other errors reveal the node's state.
 #[inline]
@@ -60,7 +61,11 @@ fn runs_while_loading(request: Request<'_>) -> bool {
 fn access_of(request: Request<'_>) -> Option<Access> {
     if request.route.spec.id == CommandId::Exec {
         Some(Access::Transaction)
-    } else if !request.route.flags().intersects(Flags::WRITE.with(Flags::READONLY)) {
+    } else if !request
+        .route
+        .flags()
+        .intersects(Flags::WRITE.with(Flags::READONLY))
+    {
         (request.subcommand() == Some(SubcommandId::SlowlogGet)).then_some(Access::History)
     } else if request.may_write() {
         Some(Access::Write)

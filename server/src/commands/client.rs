@@ -10,14 +10,12 @@ use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 
-use crate::core::ServerAction;
 use super::client_list;
 use super::context::Context;
 use super::reply::{CommandResult, int, unknown_arguments};
 use super::wait::parse_durability;
-use crate::clients::{ClientState, ReplyMode};
-use crate::clients::Clients;
-use crate::clients::PauseScope;
+use crate::clients::{ClientState, Clients, PauseScope, ReplyMode};
+use crate::core::ServerAction;
 
 /// Maximum length of a client name, library name or library version. Unlike in Redis, their memory is bounded.
 const NAME_BYTES_MAX: usize = 1024;

@@ -13,11 +13,11 @@ use idem_protocol::command::args::{is, parse_i64, parse_i64_in};
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
 
-use crate::core::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
 use crate::acl::Users;
 use crate::clients::{Client, DropReason, UNIX_ADDRESS};
+use crate::core::ServerAction;
 
 /// The `TYPE` filter. No client is a replication link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +109,8 @@ pub(super) fn kill<'a>(request: Request<'a>, context: &mut Context<'_>) -> Comma
     };
     let mut killed = 0;
     for client in context
-        .state.clients
+        .state
+        .clients
         .active(filter.id)
         .filter(|client| filter.matches(client))
     {

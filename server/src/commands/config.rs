@@ -11,11 +11,11 @@ use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 
 use super::access::users_changed;
-use crate::core::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
-use crate::config::Configuration;
 use crate::clients::clients_possible;
+use crate::config::Configuration;
+use crate::core::ServerAction;
 
 /// Each rewrite blocks all clients for two syncs.
 const REWRITES_PER_EXEC_MAX: usize = 16;

@@ -8,13 +8,13 @@ use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::Reply;
 
 use super::access::log_in;
-use crate::core::ServerAction;
 use super::client::parse_name;
 use super::context::Context;
 use super::info::{REDIS_VERSION, SERVER_NAME};
 use super::reply::{CommandResult, int};
 use crate::acl::DEFAULT_USER;
 use crate::clients::ReplyMode;
+use crate::core::ServerAction;
 
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you sure \
                            your configuration is correct?";
@@ -66,7 +66,8 @@ pub(super) fn reset<'a>(context: &mut Context<'_>) -> CommandResult<'a> {
     context.client.set_durability(None);
     context.state.clients.set_no_evict(context.client, false);
     context
-        .state.clients
+        .state
+        .clients
         .set_user(context.client, context.state.acl.users.automatic());
     Ok(Reply::Simple("RESET"))
 }

@@ -9,9 +9,9 @@ use idem_protocol::command::args::is;
 use idem_protocol::command::errors::Text;
 use idem_protocol::resp::encode::Reply;
 
-use crate::core::ServerAction;
 use super::context::Context;
 use super::reply::{CommandResult, unknown_arguments};
+use crate::core::ServerAction;
 
 /// Half of the 60-second client timeouts, so that one sleep drops no client.
 const SLEEP_SECONDS_MAX: f64 = 30.0;

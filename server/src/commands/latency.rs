@@ -1,8 +1,7 @@
 //! `LATENCY LATEST`, `HISTORY` and `RESET`.
 
 use idem_engine::Request;
-use idem_protocol::command::SubcommandId;
-use idem_protocol::command::errors;
+use idem_protocol::command::{SubcommandId, errors};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 

@@ -1,6 +1,7 @@
 //! `NODES` and `FAILOVER`.
 
 use idem_cluster::register::Register;
+use idem_cluster::role::{Change, NodeRow, VoterChange};
 use idem_engine::Request;
 use idem_protocol::NodeId;
 use idem_protocol::command::SubcommandId;
@@ -8,10 +9,9 @@ use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;
 use idem_replica::Address;
 
-use crate::core::ServerAction;
 use super::context::Context;
 use super::reply::{CommandResult, int, text};
-use idem_cluster::role::{Change, NodeRow, VoterChange};
+use crate::core::ServerAction;
 
 /// `NODES`, `NODES ADD host:port` and `NODES REMOVE id`.
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {

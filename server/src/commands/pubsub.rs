@@ -14,10 +14,9 @@ use idem_protocol::command::{CommandId, Route, SubcommandId};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::resp::{Args, Protocol};
 
-use crate::core::ServerAction;
 use super::context::Context;
-use crate::core::State;
 use super::reply::{CommandResult, unknown_arguments};
+use crate::core::{ServerAction, State};
 use crate::pubsub::{
     MATCHING_STEPS_MAX, PATTERNS_MAX, PubSub, SUBSCRIPTIONS_BYTES_MAX, Subscriber, Topic, backtracking_len,
     steps, subscription_bytes,

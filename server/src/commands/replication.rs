@@ -1,18 +1,17 @@
 //! `REPLICAOF`, `ROLE`, `REPLICAS`, `WAIT`, `WAITAOF` and `IDEMREPL`.
 
+use idem_cluster::role::{ConnectedReplica, LinkState, RoleMachine, Upstream};
 use idem_engine::{Node, Request};
 use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;
 use idem_replica::Address;
-use idem_cluster::role::{ConnectedReplica, LinkState, RoleMachine, Upstream};
-use crate::core::State;
-use crate::os::clock::boot_time;
 
-use crate::core::ServerAction;
 use super::context::Context;
 use super::info::replication_offset;
 use super::reply::{CommandResult, int, text};
 use super::wait::{check_wait, parse_wait};
+use crate::core::{ServerAction, State};
+use crate::os::clock::boot_time;
 use crate::replication::is_own_address;
 
 /// Each role change syncs the control file while all clients wait.
@@ -56,9 +55,11 @@ pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> 
             "MISCONF Log disk is full; the replica was not promoted. Free disk space and retry.".into(),
         );
     }
-    control.store(&role.replica_of(primary.as_ref())).map_err(|error| {
-        format!("ERR cannot store the role: {error}; repeat the command before the next restart")
-    })?;
+    control
+        .store(&role.replica_of(primary.as_ref()))
+        .map_err(|error| {
+            format!("ERR cannot store the role: {error}; repeat the command before the next restart")
+        })?;
     context.defer(ServerAction::SetPrimary(primary));
     Ok(Reply::Ok)
 }
@@ -69,7 +70,10 @@ pub(super) fn shown_primary(role: &RoleMachine) -> Address {
         Some(overview) => overview.other_primary(),
         None => role.upstream().map(|upstream| upstream.address().clone()),
     };
-    known.unwrap_or_else(|| Address { host: "?".to_owned(), port: 0 })
+    known.unwrap_or_else(|| Address {
+        host: "?".to_owned(),
+        port: 0,
+    })
 }
 
 pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
@@ -90,8 +94,7 @@ pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
             Reply::Array(replicas.map(entry).collect()),
         ]);
     }
-    let state = match role.upstream().map_or(LinkState::Down, Upstream::state)
-    {
+    let state = match role.upstream().map_or(LinkState::Down, Upstream::state) {
         LinkState::Down => "connect",
         LinkState::Connecting => "connecting",
         LinkState::Copying => "sync",
@@ -109,7 +112,8 @@ pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
 
 pub(super) fn replicas<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {
     let entry = |replica: &ConnectedReplica| {
-        let silent_ms = u64::try_from(boot_time().saturating_sub(replica.last_contact).as_millis()).unwrap_or(u64::MAX);
+        let silent_ms =
+            u64::try_from(boot_time().saturating_sub(replica.last_contact).as_millis()).unwrap_or(u64::MAX);
         Reply::Map(vec![
             (text("id"), text(replica.node)),
             (text("address"), text(&replica.address)),
@@ -149,7 +153,11 @@ pub(super) fn idemrepl<'a>(request: Request<'a>, context: &mut Context<'_>) -> C
     }
     // Other cluster nodes are exempt from the limit, and only the hello identifies them.
     if !context.state.role.is_cluster_node() {
-        context.state.role.check_link_limit().map_err(|error| format!("ERR {error}"))?;
+        context
+            .state
+            .role
+            .check_link_limit()
+            .map_err(|error| format!("ERR {error}"))?;
     }
     context.defer(ServerAction::StartLink);
     Ok(Reply::Ok)

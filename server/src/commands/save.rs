@@ -5,9 +5,9 @@ use idem_protocol::command::args::is;
 use idem_protocol::command::errors;
 use idem_protocol::resp::encode::Reply;
 
-use crate::core::ServerAction;
 use super::context::Context;
 use super::reply::CommandResult;
+use crate::core::ServerAction;
 
 const ALREADY_RUNNING: &str = "ERR Background save already in progress";
 

@@ -9,6 +9,7 @@
 //! | redis-py | `MASTERS` | a list without its name | an error |
 //! | redis-rs | `ROLE`, then `MASTERS` | an error | a list without its name |
 
+use idem_cluster::role::{NodeRow, NodeState};
 use idem_engine::{Node, Request};
 use idem_protocol::command::SubcommandId;
 use idem_protocol::resp::encode::Reply;
@@ -16,7 +17,6 @@ use idem_protocol::resp::encode::Reply;
 use super::context::Context;
 use super::info::replication_offset;
 use super::reply::{CommandResult, text};
-use idem_cluster::role::{NodeRow, NodeState};
 
 const NO_PRIMARY: &str = "MASTERDOWN This node sees no working primary; ask another node of the cluster.";
 
@@ -73,13 +73,17 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
 /// requires `master`. Only the nodes other than the primary can therefore be its Sentinels.
 pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Option<Reply<'a>> {
     let is_first_command = context.client.state.borrow().last_command == Some("client|setinfo");
-    (context.state.role.is_cluster_node() && node.is_replica() && is_first_command && is_redis_rs(context)).then(|| {
-        let names = context.state.service_names.with(&context.state.config.options().sentinel_names);
-        Reply::Array(vec![
-            text("sentinel"),
-            Reply::Array(names.iter().map(text).collect()),
-        ])
-    })
+    (context.state.role.is_cluster_node() && node.is_replica() && is_first_command && is_redis_rs(context))
+        .then(|| {
+            let names = context
+                .state
+                .service_names
+                .with(&context.state.config.options().sentinel_names);
+            Reply::Array(vec![
+                text("sentinel"),
+                Reply::Array(names.iter().map(text).collect()),
+            ])
+        })
 }
 
 fn is_redis_rs(context: &Context<'_>) -> bool {

@@ -5,11 +5,10 @@ use idem_protocol::command::args::is;
 use idem_protocol::command::errors;
 use idem_protocol::resp::encode::Reply;
 
-use crate::core::ServerAction;
+use super::admission::LOADING;
 use super::context::Context;
 use super::reply::CommandResult;
-use crate::core::ShutdownOptions;
-use super::admission::LOADING;
+use crate::core::{ServerAction, ShutdownOptions};
 
 /// As in Redis, a successful shutdown has no reply.
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use idem_cluster::role::RoleMachine;
 use idem_engine::request::count;
 use idem_engine::{Node, Request};
 use idem_protocol::Lsn;
@@ -9,10 +10,9 @@ use idem_protocol::command::CommandId;
 use idem_protocol::command::args::{is, parse_i64};
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
-use idem_cluster::role::RoleMachine;
-use crate::core::WaitCommand;
 
 use crate::clients::Quorum;
+use crate::core::WaitCommand;
 
 // An error starts with the text of Redis, which clients may compare, and ends with one of these ranges.
 const LOCAL_RANGE: &str = "numlocal must be 0 or 1";
@@ -21,42 +21,47 @@ const TIMEOUT_RANGE: &str = "use 0 (no limit) or more milliseconds";
 
 /// `WAIT` or `WAITAOF`.
 pub(super) fn parse_wait(request: Request<'_>) -> Result<WaitCommand, Text> {
-        let number = |index, range| {
-            parse_i64(request.arg(index)).ok_or_else(|| format!("{}: {range}", errors::not_an_integer()))
-        };
-        let is_aof = request.route.spec.id == CommandId::Waitaof;
-        let local = match is_aof.then(|| number(1, LOCAL_RANGE)).transpose()? {
-            local @ (None | Some(0 | 1)) => local.map(|local| local == 1),
-            Some(_) => return Err(format!("ERR value is out of range: {LOCAL_RANGE}").into()),
-        };
-        let at = 1 + usize::from(is_aof);
-        let replicas = match usize::try_from(number(at, REPLICAS_RANGE)?) {
-            Err(_) if is_aof => {
-                return Err(format!("ERR value is out of range, must be positive: {REPLICAS_RANGE}").into());
-            }
-            replicas => replicas.unwrap_or(0),
-        };
-        Ok(WaitCommand {
-            quorum: Quorum {
-                replicas,
-                timeout: parse_timeout(request.arg(at + 1))?,
-            },
-            local,
-        })
-    }
+    let number = |index, range| {
+        parse_i64(request.arg(index)).ok_or_else(|| format!("{}: {range}", errors::not_an_integer()))
+    };
+    let is_aof = request.route.spec.id == CommandId::Waitaof;
+    let local = match is_aof.then(|| number(1, LOCAL_RANGE)).transpose()? {
+        local @ (None | Some(0 | 1)) => local.map(|local| local == 1),
+        Some(_) => return Err(format!("ERR value is out of range: {LOCAL_RANGE}").into()),
+    };
+    let at = 1 + usize::from(is_aof);
+    let replicas = match usize::try_from(number(at, REPLICAS_RANGE)?) {
+        Err(_) if is_aof => {
+            return Err(format!("ERR value is out of range, must be positive: {REPLICAS_RANGE}").into());
+        }
+        replicas => replicas.unwrap_or(0),
+    };
+    Ok(WaitCommand {
+        quorum: Quorum {
+            replicas,
+            timeout: parse_timeout(request.arg(at + 1))?,
+        },
+        local,
+    })
+}
 
-    /// Returns whether the log up to `lsn` is as durable as requested, and the reply with the present counts.
-    pub(crate) fn check_wait<'a>(wait: WaitCommand, lsn: Lsn, node: &Node, role: &RoleMachine) -> (bool, Reply<'a>) {
-        let (replicas, is_synced) = (role.count_durable(lsn), node.synced() >= lsn);
-        let reply = match wait.local {
-            None => Reply::Int(count(replicas)),
-            Some(_) => Reply::Array(vec![Reply::Int(is_synced.into()), Reply::Int(count(replicas))]),
-        };
-        (
-            replicas >= wait.quorum.replicas && (is_synced || wait.local != Some(true)),
-            reply,
-        )
-    }
+/// Returns whether the log up to `lsn` is as durable as requested, and the reply with the present counts.
+pub(crate) fn check_wait<'a>(
+    wait: WaitCommand,
+    lsn: Lsn,
+    node: &Node,
+    role: &RoleMachine,
+) -> (bool, Reply<'a>) {
+    let (replicas, is_synced) = (role.count_durable(lsn), node.synced() >= lsn);
+    let reply = match wait.local {
+        None => Reply::Int(count(replicas)),
+        Some(_) => Reply::Array(vec![Reply::Int(is_synced.into()), Reply::Int(count(replicas))]),
+    };
+    (
+        replicas >= wait.quorum.replicas && (is_synced || wait.local != Some(true)),
+        reply,
+    )
+}
 
 /// `CLIENT DURABILITY REPLICAS n [TIMEOUT ms]`. Returns `None` for 0 replicas.
 pub(super) fn parse_durability(request: Request<'_>) -> Result<Option<Quorum>, Text> {

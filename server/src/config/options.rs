@@ -1,12 +1,12 @@
 //! The types of option values, and the settings that follow from several options.
 
-use tracing::level_filters::LevelFilter;
 use std::net::IpAddr;
 
 use idem_engine::{Durability, MemoryLimit};
 use idem_replica::Address;
 use idem_transport::{ClientAuth, Login};
 use idem_wal::thread::Policy;
+use tracing::level_filters::LevelFilter;
 
 use super::table::Options;
 

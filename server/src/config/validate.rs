@@ -4,8 +4,7 @@ use idem_engine::EvictionPolicy;
 
 use super::error::ConfigError;
 use super::size::format_size;
-use super::validate_tls;
-use super::{FsyncPolicy, Options};
+use super::{FsyncPolicy, Options, validate_tls};
 
 /// Checks that the options do not contradict each other.
 ///

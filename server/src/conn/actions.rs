@@ -4,11 +4,10 @@ use idem_cluster::role::Event as RoleEvent;
 
 use super::Connection;
 use super::execute::Stopped;
-use crate::core::ServerAction;
-use crate::clients::Wait;
-use crate::core::{Core, ShutdownOptions};
-use crate::pubsub::Publication;
 use super::time_slice::CommandBatch;
+use crate::clients::Wait;
+use crate::core::{Core, ServerAction, ShutdownOptions};
+use crate::pubsub::Publication;
 
 impl Connection {
     /// Performs all pending actions. Returns an error if the connection must not run its next command now.
@@ -61,7 +60,7 @@ impl Connection {
                     result = Err(Stopped::Closing);
                 }
                 ServerAction::WaitForReplicas(command) => {
-                    self.holds.block(command, self.output.highest());
+                    self.replica_waits.block(command, self.output.highest());
                     self.blocked = Some(Wait::Replicas);
                     // The next batch checks the condition, which may already hold.
                     result = Err(Stopped::Yield);

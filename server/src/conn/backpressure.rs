@@ -15,9 +15,8 @@ use std::time::{Duration, Instant};
 use idem_transport::AsyncStream;
 
 use super::limits::ClientLimits;
-use crate::clients::FULL_AFTER;
-use crate::clients::OutputBuffer;
 use super::socket;
+use crate::clients::{FULL_AFTER, OutputBuffer};
 
 /// Enough unsent replies to keep a socket busy. As many bytes of waiting requests indicate a long pipeline.
 const AHEAD_BYTES: usize = 1 << 20;

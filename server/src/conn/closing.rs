@@ -14,10 +14,9 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::timeout;
 
-use super::Connection;
 use super::execute::Stopped;
+use super::{Connection, socket};
 use crate::clients::{DropReason, Wait};
-use super::socket;
 
 /// During shutdown, a client that is silent for this long has written its whole pipeline.
 const QUIET: Duration = Duration::from_secs(1);
@@ -31,7 +30,7 @@ const HANG_UP_CHECK_EVERY: Duration = Duration::from_secs(1);
 impl Connection {
     /// Whether the connection waits for an event that may never come. It must then notice a disconnect itself.
     pub(super) fn may_wait_forever(&self) -> bool {
-        self.blocked == Some(Wait::Pause) || !self.holds.is_empty()
+        self.blocked == Some(Wait::Pause) || !self.replica_waits.is_empty()
     }
 
     /// Whether a full query buffer keeps such a connection from reading up to the end of input.

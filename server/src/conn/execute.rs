@@ -10,17 +10,14 @@ use idem_protocol::resp::decode::Step;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs, command};
 
-use super::Connection;
 use super::limits::MESSAGES_UNSENT_BYTES_MAX;
-use crate::clients::DropReason;
-use crate::os::clock::boot_time;
-use crate::clients::Wait;
+use super::time_slice::CommandBatch;
+use super::{Connection, socket};
+use crate::clients::{Drained, DropReason, Wait};
 use crate::commands::{self, Context};
 use crate::core::Core;
-use crate::clients::Drained;
-use super::socket;
+use crate::os::clock::boot_time;
 use crate::stats::stopwatch::Stopwatch;
-use super::time_slice::CommandBatch;
 
 /// The reason why command execution stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +59,15 @@ impl Connection {
         }
         self.drain_messages()?;
         if let Some(position) = self.wake_position {
-            if !self.shared.core.borrow().state.clients.wake_list.has_reached(position) {
+            if !self
+                .shared
+                .core
+                .borrow()
+                .state
+                .clients
+                .wake_list
+                .has_reached(position)
+            {
                 return Err(Stopped::Yield);
             }
             self.wake_position = None;
@@ -166,14 +171,20 @@ impl Connection {
             client: &self.client,
             state: &mut core.state,
         };
-        let depends_on =
-            match commands::execute(&mut context, &mut core.node, &mut core.log, args, now, self.output.buffer()) {
-                Ok(depends_on) => depends_on,
-                Err(wait) => return Err(self.block(core, wait, is_retry)),
-            };
+        let depends_on = match commands::execute(
+            &mut context,
+            &mut core.node,
+            &mut core.log,
+            args,
+            now,
+            self.output.buffer(),
+        ) {
+            Ok(depends_on) => depends_on,
+            Err(wait) => return Err(self.block(core, wait, is_retry)),
+        };
         self.output.mark(depends_on);
         if let Some(read_index) = core.state.role.require_read_index(depends_on, appended)
-            && self.holds.hold_for_read_index(position, read_index)
+            && self.replica_waits.hold_for_read_index(position, read_index)
         {
             self.shared.wake_core();
         }
@@ -182,7 +193,7 @@ impl Connection {
             && depends_on > Lsn::ZERO
             && !core.node.is_replica()
         {
-            self.holds.hold(position, depends_on, quorum);
+            self.replica_waits.hold(position, depends_on, quorum);
         }
         Ok(())
     }
@@ -243,7 +254,9 @@ impl Connection {
 
     /// Replies to WAIT or WAITAOF once its wait is over.
     fn finish_wait_command(&mut self) -> Result<(), Stopped> {
-        let reply = self.holds.unblock(&mut self.shared.core.borrow_mut(), self.shared.is_stopping());
+        let reply = self
+            .replica_waits
+            .unblock(&mut self.shared.core.borrow_mut(), self.shared.is_stopping());
         self.append_deferred(&reply.ok_or(Stopped::Blocked)?);
         Ok(())
     }
@@ -269,7 +282,13 @@ impl Connection {
     /// Appends the reply of a command that has blocked, and ends its wait.
     fn append_deferred(&mut self, reply: &Reply<'_>) {
         if let Some(wait) = self.blocked.take() {
-            self.shared.core.borrow_mut().state.clients.waits.remove(wait, &self.client);
+            self.shared
+                .core
+                .borrow_mut()
+                .state
+                .clients
+                .waits
+                .remove(wait, &self.client);
         }
         if !self.client.state.borrow().reply_suppressed {
             socket::append(&mut self.output, self.client.session.borrow().protocol, reply);

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::decode::Limits;
 
-use crate::config::{Options, SharedOptions};
 use crate::clients::Login;
+use crate::config::{Options, SharedOptions};
 
 /// Above this many unsent bytes, messages stay in the Pub/Sub queue, where subscribers share their memory.
 pub(super) const MESSAGES_UNSENT_BYTES_MAX: usize = 256 << 10;

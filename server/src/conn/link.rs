@@ -28,7 +28,11 @@ pub(super) async fn start(shared: Rc<Shared>, mut socket: Socket, mut input: Vec
         peer = Some(hello);
     }
     if let Ok(stream) = socket.stream.into_std() {
-        shared.core.borrow_mut().serving().accept_link(stream, input, peer.as_ref(), user.name());
+        shared
+            .core
+            .borrow_mut()
+            .serving()
+            .accept_link(stream, input, peer.as_ref(), user.name());
         // The next tick lets the link send.
         shared.wake_core();
     }

@@ -11,11 +11,11 @@ use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use super::limits::{BEFORE_LOGIN, QUERY_BYTES_BEFORE_LOGIN};
-use crate::acl::{DEFAULT_USER, Denial, Reason, User};
-use crate::commands::describe_unregistered;
-use crate::clients::Socket;
-use crate::core::{Core, Shared};
 use super::socket;
+use crate::acl::{DEFAULT_USER, Denial, Reason, User};
+use crate::clients::Socket;
+use crate::commands::describe_unregistered;
+use crate::core::{Core, Shared};
 
 /// A silent client gets its error after this time.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(250);
@@ -32,8 +32,8 @@ pub(super) async fn read(
     let mut input = Vec::new();
     let mut words = read_command(socket, &mut input).await?;
     let user = if is(&words[0], "AUTH") {
-        let user = log_in(&mut shared.core.borrow_mut(), &words[1..], address)
-            .filter(|user| user.may_link())?;
+        let user =
+            log_in(&mut shared.core.borrow_mut(), &words[1..], address).filter(|user| user.may_link())?;
         socket::send_first(&mut socket.stream, &Reply::Ok).await.ok()?;
         words = read_command(socket, &mut input).await?;
         user
@@ -60,7 +60,8 @@ fn log_in(core: &mut Core, credentials: &[Vec<u8>], address: SocketAddr) -> Opti
         };
         // Libraries parse the line and expect every field.
         let client = describe_unregistered(address);
-        acl.denials.record(denial, name, false, client, core.state.clock.now());
+        acl.denials
+            .record(denial, name, false, client, core.state.clock.now());
         core.state.client_log.login_failed(address);
     }
     user

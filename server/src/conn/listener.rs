@@ -15,11 +15,11 @@ use idem_transport::{AsyncStream, Tls};
 use socket2::{SockRef, Socket, TcpKeepalive};
 use tokio::net::{TcpListener, UnixListener};
 
-use crate::clients::{Endpoint, UNIX_ADDRESS};
 use super::overflow::Overflow;
 use crate::clients;
-use crate::os::tcp::BACKLOG;
+use crate::clients::{Endpoint, UNIX_ADDRESS};
 use crate::core::Shared;
+use crate::os::tcp::BACKLOG;
 use crate::os::unix_socket::SocketFile;
 
 /// The delay after a failed `accept`, usually for lack of file descriptors. The connection stays queued, so the loop
@@ -75,7 +75,10 @@ pub(crate) async fn accept(shared: Rc<Shared>, listeners: Rc<[Listener]>) {
         // Each turn begins with another listener, so that a flood on one does not starve the others.
         let (later, first) = listeners.split_at(turn);
         let poll_any = |context: &mut Context<'_>| {
-            let mut polls = first.iter().chain(later).map(|listener| listener.poll_accept(context));
+            let mut polls = first
+                .iter()
+                .chain(later)
+                .map(|listener| listener.poll_accept(context));
             polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
         };
         let accepted = tokio::select! {
@@ -108,7 +111,8 @@ async fn make_room(shared: &Shared) {
     let Some(id) = shared
         .core
         .borrow()
-        .state.clients
+        .state
+        .clients
         .displace(shared.options.get().maxclients)
     else {
         return;
@@ -137,5 +141,7 @@ fn admit(shared: &Rc<Shared>, socket: clients::Socket, address: SocketAddr) {
         .automatic()
         .filter(|_| !socket.stream.is_tls());
     core.state.clients.set_user(&client, user);
-    shared.tasks.spawn(super::serve(Rc::clone(shared), socket, client));
+    shared
+        .tasks
+        .spawn(super::serve(Rc::clone(shared), socket, client));
 }

@@ -17,13 +17,13 @@ mod actions;
 mod backpressure;
 mod closing;
 mod execute;
-mod holds;
 mod limits;
 mod link;
 mod link_request;
 mod listener;
 mod overflow;
 mod query_buffer;
+mod replica_waits;
 mod socket;
 mod time_slice;
 mod tls;
@@ -44,14 +44,14 @@ use self::backpressure::Backpressure;
 use self::execute::Stopped;
 use self::limits::{ClientLimits, MESSAGES_UNSENT_BYTES_MAX};
 pub(crate) use self::listener::{Listener, accept};
-use self::holds::ReplicaHolds;
-use crate::clients::{Client, DropReason};
-use crate::clients::Socket;
-use crate::core::Shared;
-use crate::clients::OutputBuffer;
 use self::query_buffer::QueryBuffer;
-use crate::clients::Wait;
+use self::replica_waits::ReplicaWaits;
 use self::time_slice::TimeSlice;
+use crate::clients::OutputBuffer;
+use crate::clients::Socket;
+use crate::clients::Wait;
+use crate::clients::{Client, DropReason};
+use crate::core::Shared;
 
 /// Maximum decoder memory kept between commands. A command with a million arguments needs much more.
 const DECODER_BYTES_KEPT: usize = 16 << 10;
@@ -76,7 +76,7 @@ struct Connection {
     backpressure: Backpressure,
     stopped: Stopped,
     slice: TimeSlice,
-    holds: ReplicaHolds,
+    replica_waits: ReplicaWaits,
     /// `IDEMREPL` has ended the commands. A sender thread gets the socket.
     becomes_link: bool,
     /// The wait of the current command.
@@ -108,7 +108,7 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         backpressure: Backpressure::default(),
         stopped: Stopped::NeedsInput,
         slice: TimeSlice::default(),
-        holds: ReplicaHolds::default(),
+        replica_waits: ReplicaWaits::default(),
         becomes_link: false,
         blocked: None,
         has_sent_shutdown: false,
@@ -150,7 +150,9 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
     {
         let input = connection.input.bytes().to_vec();
         let shared = &connection.shared;
-        shared.tasks.spawn(link::start(Rc::clone(shared), connection.socket, input, user));
+        shared
+            .tasks
+            .spawn(link::start(Rc::clone(shared), connection.socket, input, user));
         return;
     }
     connection.shared.wake_core();
@@ -214,7 +216,9 @@ impl Connection {
                     return Box::pin(self.finish_transmitting()).await;
                 }
                 // The client left during a pause, so its blocked command is discarded.
-                Stopped::Blocked if self.blocked == Some(Wait::Pause) && self.has_left() && self.output.is_empty() => {
+                Stopped::Blocked
+                    if self.blocked == Some(Wait::Pause) && self.has_left() && self.output.is_empty() =>
+                {
                     return Ok(None);
                 }
                 // Shutdown has more input to read, and no event would wake this task for it.
@@ -225,7 +229,7 @@ impl Connection {
                 self.yield_now().await;
             }
             let deadlines = [
-                self.holds.deadline(),
+                self.replica_waits.deadline(),
                 self.backpressure.deadline(),
                 self.hang_up_deadline(),
             ];
@@ -269,7 +273,7 @@ impl Connection {
     fn send(&mut self) -> io::Result<()> {
         self.client.note_depends_on(Progress {
             lsn: self.output.highest(),
-            read_index: self.holds.newest_read_index(),
+            read_index: self.replica_waits.newest_read_index(),
         });
         if !self.output.is_empty() {
             let mut core = self.shared.core.borrow_mut();
@@ -279,16 +283,15 @@ impl Connection {
                 core.state.clients.wait_for_barrier(&self.client, lsn);
             }
         }
-        if !self.holds.is_empty() {
+        if !self.replica_waits.is_empty() {
             let core = &mut *self.shared.core.borrow_mut();
-            self.holds
-                .release(&core.state.role, &mut self.output);
+            self.replica_waits.release(&core.state.role, &mut self.output);
             if self.has_left() {
-                self.holds.note_eof();
+                self.replica_waits.note_eof();
             }
-            if self.holds.has_failed(core.node.is_replica()) {
+            if self.replica_waits.has_failed(core.node.is_replica()) {
                 self.client.disconnect(DropReason::NotReplicated);
-            } else if !self.holds.is_empty() {
+            } else if !self.replica_waits.is_empty() {
                 core.state.clients.waits.add(Wait::Replicas, &self.client, 0);
             }
         }
@@ -300,8 +303,7 @@ impl Connection {
             add(&self.shared.traffic.output, sent);
         }
         self.client.note_stuck(!self.output.sendable().is_empty());
-        self.client
-            .note_output(!self.output.is_empty());
+        self.client.note_output(!self.output.is_empty());
         Ok(())
     }
 
@@ -335,7 +337,8 @@ impl Connection {
         self.shared
             .core
             .borrow_mut()
-            .state.clients
+            .state
+            .clients
             .set_buffers(&self.client, input_bytes, output_bytes);
     }
 
@@ -350,9 +353,7 @@ impl Connection {
             // The client may be unable to read before it has written its whole pipeline.
             Stopped::Backpressure => reads_ahead,
             // Keep reading during a pause or a wait for replicas to notice disconnects. Dead clients must not fill `maxclients`.
-            Stopped::Blocked | Stopped::Closing if self.may_wait_forever() => {
-                reads_ahead
-            }
+            Stopped::Blocked | Stopped::Closing if self.may_wait_forever() => reads_ahead,
             Stopped::Blocked | Stopped::Yield | Stopped::Closing => false,
         };
         let writes = !self.output.sendable().is_empty();

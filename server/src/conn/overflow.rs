@@ -14,10 +14,9 @@ use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, yield_now};
 use tokio::time::timeout;
 
-use super::{link, link_request};
+use super::{link, link_request, socket};
 use crate::clients::Socket;
 use crate::core::Shared;
-use super::socket;
 
 /// Handshakes have few permits, so a dead peer must release its permit soon.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -50,7 +49,9 @@ impl Overflow {
         }
         if let Some(socket) = permits.refuse(stream) {
             let (keep, evicted) = oneshot::channel();
-            let task = shared.tasks.spawn(screen(Rc::clone(shared), socket, address, evicted));
+            let task = shared
+                .tasks
+                .spawn(screen(Rc::clone(shared), socket, address, evicted));
             self.0.push_back((keep, task));
         }
     }
@@ -59,7 +60,9 @@ impl Overflow {
 fn count_refusal(shared: &Shared, address: SocketAddr) {
     let mut core = shared.core.borrow_mut();
     core.state.stats.count_rejected();
-    core.state.client_log.refused(address, shared.options.get().maxclients);
+    core.state
+        .client_log
+        .refused(address, shared.options.get().maxclients);
 }
 
 async fn screen(
@@ -90,6 +93,8 @@ async fn screen(
                 link::start(run, socket, input, user).await;
             }
         };
-        shared.tasks.spawn(async { drop(timeout(HELLO_TIMEOUT, link).await) });
+        shared
+            .tasks
+            .spawn(async { drop(timeout(HELLO_TIMEOUT, link).await) });
     }
 }

@@ -15,8 +15,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::clients::Socket;
-use crate::clients::OutputBuffer;
+use crate::clients::{OutputBuffer, Socket};
 
 /// How long a closing connection discards input. Unread input would cause a TCP reset, and the client might lose the
 /// last reply.

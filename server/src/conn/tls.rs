@@ -24,7 +24,8 @@ impl Connection {
             let error = match result {
                 Ok(Ok(())) => {
                     let core = &mut *self.shared.core.borrow_mut();
-                    core.state.clients
+                    core.state
+                        .clients
                         .set_user(&self.client, core.state.acl.users.automatic());
                     return Ok(true);
                 }
@@ -39,7 +40,8 @@ impl Connection {
                 self.shared
                     .core
                     .borrow_mut()
-                    .state.client_log
+                    .state
+                    .client_log
                     .handshake_failed(&self.client, &error);
                 // A TCP reset could discard the alert that tells the client why.
                 self.lingers = true;

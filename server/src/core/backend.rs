@@ -52,8 +52,12 @@ impl Backend {
             first_spare: opened.batch.next_spare_number(),
         };
         let report = move |event| for_tasks(Event::Task(event));
-        let housekeeping = Housekeeping::spawn(storage.clone(), opened.control, params, report, |reason| end_at_once(&reason))?;
-        let (policy, report) = (options.appendfsync.into(), move |event| for_wal(Event::Wal(event)));
+        let housekeeping = Housekeeping::spawn(storage.clone(), opened.control, params, report, |reason| {
+            end_at_once(&reason)
+        })?;
+        let (policy, report) = (options.appendfsync.into(), move |event| {
+            for_wal(Event::Wal(event))
+        });
         let wal = WalThread::spawn(opened.writer, policy, report, |reason| end_at_once(&reason))?;
         if let Some(consensus) = &consensus {
             consensus.subscribe(Box::new(move |event| for_raft(Event::Raft(event))));

@@ -44,7 +44,8 @@ impl Serving<'_> {
             .into_iter()
             .filter(|warning| !warned.contains(warning))
         {
-            self.state.client_log
+            self.state
+                .client_log
                 .write(ClientLine::Configured, now, || tracing::warn!("{warning}"));
         }
         if new.memory_limit() != old.memory_limit() {
@@ -56,7 +57,9 @@ impl Serving<'_> {
             self.node.set_policy(new.appendfsync.into());
             self.update_sync_policy();
             // A weaker policy may release waiting replies.
-            self.state.clients.barrier_moved(self.node.barrier(self.state.clock.now()));
+            self.state
+                .clients
+                .barrier_moved(self.node.barrier(self.state.clock.now()));
         }
         if new.maxclients != old.maxclients {
             clients_allowed(&new);

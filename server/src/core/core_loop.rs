@@ -71,7 +71,11 @@ impl CoreLoop {
 
     /// Makes a turn end at `deadline` at the latest.
     pub(crate) fn set_deadline(&self, deadline: Instant) {
-        self.shared.core.borrow_mut().timers.set_shutdown_deadline(deadline);
+        self.shared
+            .core
+            .borrow_mut()
+            .timers
+            .set_shutdown_deadline(deadline);
     }
 
     /// Waits for an event, handles it and submits the open group if possible. Returns true for each signal, and once for
@@ -116,7 +120,9 @@ impl CoreLoop {
                 self.measure_log(backend.storage.clone());
             }
             if core.state.snapshots.take_request() {
-                self.shared.tasks.spawn(snapshot_task::run(Rc::clone(&self.shared)));
+                self.shared
+                    .tasks
+                    .spawn(snapshot_task::run(Rc::clone(&self.shared)));
             }
             (core.can_submit(), core.timers.is_tick_due(Instant::now()))
         };

@@ -14,12 +14,18 @@ use crate::pubsub::Publication;
 pub(super) fn announce(state: &mut State, announcement: &Announcement) {
     let spaced = |address: &Address| format!("{} {}", address.host, address.port);
     match announcement {
-        Announcement::Down(primary) => publish(state, "+sdown", |name| format!("master {name} {}", spaced(primary))),
-        Announcement::Up(primary) => publish(state, "-sdown", |name| format!("master {name} {}", spaced(primary))),
+        Announcement::Down(primary) => publish(state, "+sdown", |name| {
+            format!("master {name} {}", spaced(primary))
+        }),
+        Announcement::Up(primary) => publish(state, "-sdown", |name| {
+            format!("master {name} {}", spaced(primary))
+        }),
         Announcement::Switched { old, new } => {
             let (from, to) = (spaced(old), spaced(new));
             publish(state, "+switch-master", |name| format!("{name} {from} {to}"));
-            publish(state, "+slave", |name| format!("slave {old} {from} @ {name} {to}"));
+            publish(state, "+slave", |name| {
+                format!("slave {old} {from} @ {name} {to}")
+            });
         }
     }
 }
@@ -31,7 +37,9 @@ fn publish(state: &mut State, channel: &str, message: impl Fn(&str) -> String) {
     for name in state.service_names.with(&options.sentinel_names) {
         let event = Publication::event(channel, &message(&name));
         let receivers = receivers.iter().map(|(pattern, ids)| (*pattern, ids.as_slice()));
-        state.clients.publish(&event, receivers, Lsn::ZERO, options.client_output_buffer_limit);
+        state
+            .clients
+            .publish(&event, receivers, Lsn::ZERO, options.client_output_buffer_limit);
     }
     while state.clients.wake_subscribers() {}
 }
@@ -41,9 +49,16 @@ fn publish(state: &mut State, channel: &str, message: impl Fn(&str) -> String) {
 /// A real Sentinel closes all connections of a replaced primary. Here, other clients get an error that is safe to retry.
 pub(super) fn drop_stranded_clients(clients: &Clients, is_timed_out: bool, except: &[u64]) {
     // These libraries do not look for another primary after NOREPLICAS, or after READONLY.
-    let libraries: &[&str] = if is_timed_out { &["ioredis", "redis-py"] } else { &["ioredis"] };
+    let libraries: &[&str] = if is_timed_out {
+        &["ioredis", "redis-py"]
+    } else {
+        &["ioredis"]
+    };
     // A subscriber may wait for the events.
-    for client in clients.active(None).filter(|client| !client.is_subscribed() && !except.contains(&client.id)) {
+    for client in clients
+        .active(None)
+        .filter(|client| !client.is_subscribed() && !except.contains(&client.id))
+    {
         let library = &client.state.borrow().library_name;
         if libraries.iter().any(|name| library.starts_with(name)) {
             client.disconnect(DropReason::PrimaryLost);

@@ -82,7 +82,9 @@ impl Serving<'_> {
             return false;
         }
         let next = self.backend.links.inbox().and_then(Inbox::next_record_bytes);
-        self.log.reserve_completion(next.unwrap_or(0).max(epoch_start_bytes())) != Reservation::Granted
+        self.log
+            .reserve_completion(next.unwrap_or(0).max(epoch_start_bytes()))
+            != Reservation::Granted
     }
 
     /// Returns the effect's result, if the state machine needs one.
@@ -99,8 +101,13 @@ impl Serving<'_> {
                 return Some(RoleEvent::Stored(change, result));
             }
             Effect::SetClock(time) => state.clock.set(time, wall_time(), boot_time()),
-            Effect::AppendEpochStart { number, awaits_members } => {
-                return self.promote(number, awaits_members).then_some(RoleEvent::EpochStarted);
+            Effect::AppendEpochStart {
+                number,
+                awaits_members,
+            } => {
+                return self
+                    .promote(number, awaits_members)
+                    .then_some(RoleEvent::EpochStarted);
             }
             Effect::Demote => {
                 self.node.demote();
@@ -108,7 +115,10 @@ impl Serving<'_> {
             }
             Effect::LimitWrites(is_limited) => self.log.limit_to_completions(is_limited),
             Effect::CommitCopy(link) => {
-                let committed = self.backend.links.commit_copy(self.node.epoch(), self.node.appended());
+                let committed = self
+                    .backend
+                    .links
+                    .commit_copy(self.node.epoch(), self.node.appended());
                 return Some(committed.map_or_else(|error| ended(link, error), RoleEvent::CopyCommitted));
             }
             Effect::Restart { truncate_at } => {
@@ -139,7 +149,9 @@ impl Serving<'_> {
             Effect::ChangeVoters(number, change) => self.change_voters(number, change),
 
             Effect::Log(level, text) => log(level, &text),
-            Effect::LogLink(level, text) => state.client_log.write(ClientLine::Link, Instant::now(), || log(level, &text)),
+            Effect::LogLink(level, text) => state
+                .client_log
+                .write(ClientLine::Link, Instant::now(), || log(level, &text)),
         }
         None
     }
@@ -182,18 +194,30 @@ impl Serving<'_> {
     fn connect(&mut self, link: LinkId, primary: &Address, terms: Terms) -> Option<RoleEvent> {
         let config = &self.state.config;
         let mut params = copy_params(primary, config.dialer(), config.options());
-        params.cluster_node = self.state.role.is_cluster_node().then(|| self.state.role.node_id());
+        params.cluster_node = self
+            .state
+            .role
+            .is_cluster_node()
+            .then(|| self.state.role.node_id());
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
         let mut follower = terms.follower(self.hello());
         #[cfg(feature = "sabotage")]
         if self.backend.ignores_epochs {
             follower.ignore_epochs();
         }
-        let started = self.backend.links.connect(link, follower, params, self.backend.storage.clone());
+        let started = self
+            .backend
+            .links
+            .connect(link, follower, params, self.backend.storage.clone());
         started.err().map(|error| ended(link, error.into()))
     }
 
-    fn serve(&mut self, link: LinkId, role: SourceRole, cluster: Option<(NodeList, ClusterId)>) -> Option<RoleEvent> {
+    fn serve(
+        &mut self,
+        link: LinkId,
+        role: SourceRole,
+        cluster: Option<(NodeList, ClusterId)>,
+    ) -> Option<RoleEvent> {
         let (mut hello, clock) = (self.hello(), self.state.clock.clone());
         if let Some(((voters, id), overview)) = cluster.zip(self.state.role.cluster()) {
             (hello.address, hello.cluster) = (voters.join(overview.own_address()), id);
@@ -215,11 +239,19 @@ impl Serving<'_> {
             Some(overview) => overview.own_address().to_string(),
             None => announced_address(self.state.config.options(), identity.tcp_port),
         };
-        history::hello(role.node_id(), LinkKind::Replica, address, Some((identity.cluster, &self.log.batch)))
+        history::hello(
+            role.node_id(),
+            LinkKind::Replica,
+            address,
+            Some((identity.cluster, &self.log.batch)),
+        )
     }
 
     fn consensus(&self) -> &Consensus {
-        self.backend.consensus.as_ref().expect("a cluster node has a Raft thread")
+        self.backend
+            .consensus
+            .as_ref()
+            .expect("a cluster node has a Raft thread")
     }
 
     fn change_voters(&self, number: u64, change: VoterChange) {
@@ -245,7 +277,9 @@ impl Serving<'_> {
             return self.consensus().accept(stream, input);
         }
         let link = self.state.role.new_link();
-        let peer = peer.filter(|peer| peer.kind == LinkKind::Replica).map(|peer| peer.node);
+        let peer = peer
+            .filter(|peer| peer.kind == LinkKind::Replica)
+            .map(|peer| peer.node);
         self.backend.links.hold(link, stream, input, user);
         self.drive(RoleEvent::Incoming { link, peer });
     }

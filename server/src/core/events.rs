@@ -79,7 +79,13 @@ impl Serving<'_> {
     fn wal_event(&mut self, event: WalEvent, now: Instant) {
         let (state, commit) = (&mut *self.state, &mut self.backend.commit);
         match event {
-            WalEvent::Progress { written, synced, buffer, sync_usec, records } => {
+            WalEvent::Progress {
+                written,
+                synced,
+                buffer,
+                sync_usec,
+                records,
+            } => {
                 if let Some(usec) = sync_usec {
                     state.stats.count_sync(usec);
                     state.monitoring.record_sync(usec, state.clock.now());
@@ -95,7 +101,9 @@ impl Serving<'_> {
                 self.progress(self.node.written(), synced.max(self.node.synced()));
             }
             WalEvent::Stalled { reason } => {
-                tracing::error!("the log cannot be written: {reason}; retrying, and writes get MISCONF meanwhile");
+                tracing::error!(
+                    "the log cannot be written: {reason}; retrying, and writes get MISCONF meanwhile"
+                );
                 self.log.space.set_stalled(true);
                 state.clients.waits.wake(Wait::LogSpace);
             }
@@ -125,7 +133,10 @@ impl Serving<'_> {
                 log.space.ready(spare.bytes);
                 // A small spare does not clear the failure of a larger one.
                 if had_failed && !log.space.has_failed() {
-                    tracing::info!("log space is available again: a spare segment of {} bytes is ready", spare.bytes);
+                    tracing::info!(
+                        "log space is available again: a spare segment of {} bytes is ready",
+                        spare.bytes
+                    );
                 }
                 log.batch.spare_ready(spare);
                 while let Some(superseded) = log.batch.take_superseded_spare() {
@@ -143,7 +154,10 @@ impl Serving<'_> {
                 }
                 state.clients.waits.wake(Wait::LogSpace);
             }
-            TaskEvent::SnapshotPublished { start, removed_segments } => {
+            TaskEvent::SnapshotPublished {
+                start,
+                removed_segments,
+            } => {
                 state.client_log.write(ClientLine::Snapshot, now, || {
                     tracing::info!(start = start.get(), removed_segments, "snapshot published");
                 });
@@ -151,13 +165,18 @@ impl Serving<'_> {
                 backend.is_size_outdated = true;
             }
             TaskEvent::SnapshotFailed { start, reason } => state.snapshots.published(start, Err(reason)),
-            TaskEvent::Failed { what } => state.client_log.write(ClientLine::SnapshotFailed, now, || tracing::error!("{what}")),
+            TaskEvent::Failed { what } => state
+                .client_log
+                .write(ClientLine::SnapshotFailed, now, || tracing::error!("{what}")),
         }
     }
 
     fn link_event(&mut self, link: LinkId, report: Report) {
         if let Some(event) = self.backend.links.receive(link, report) {
-            if let LinkEvent::Joined { is_copying, had_log, .. } = event {
+            if let LinkEvent::Joined {
+                is_copying, had_log, ..
+            } = event
+            {
                 self.state.stats.count_replica(is_copying, had_log);
             }
             self.drive(RoleEvent::Link(link, event));
@@ -202,12 +221,16 @@ impl Serving<'_> {
                 backend.housekeeping.send(Task::MakeSpare { bytes });
             }
         }
-        backend.housekeeping.set_urgent(log.space.is_waited_for() || log.batch.needs_spare_soon());
+        backend
+            .housekeeping
+            .set_urgent(log.space.is_waited_for() || log.batch.needs_spare_soon());
         state.stats.log_stalled = log.is_failing();
         backend.commit.seal_if_due(log, self.node.synced(), now);
         if self.timers.is_ticking() {
             let every_bytes = state.config.options().snapshot_wal_bytes;
-            state.snapshots.start_if_due(self.node.appended(), every_bytes, now);
+            state
+                .snapshots
+                .start_if_due(self.node.appended(), every_bytes, now);
         }
     }
 

@@ -36,7 +36,12 @@ pub(crate) struct ServerLog {
 
 impl ServerLog {
     fn new(batch: Batch, space: Space) -> ServerLog {
-        ServerLog { batch, space, closed: Vec::new(), members_lack_space: false }
+        ServerLog {
+            batch,
+            space,
+            closed: Vec::new(),
+            members_lack_space: false,
+        }
     }
 
     /// Continues the log at the end of `batch`.

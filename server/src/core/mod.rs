@@ -131,7 +131,12 @@ impl Core {
     }
 
     fn check_timeouts(&mut self, now: Instant) {
-        if self.state.pause.until().is_some_and(|until| self.state.clock.now() >= until) {
+        if self
+            .state
+            .pause
+            .until()
+            .is_some_and(|until| self.state.clock.now() >= until)
+        {
             self.end_pause();
         }
         if self.timers.take_sweep(now) {
@@ -144,18 +149,27 @@ impl Core {
 
     /// The time of the next [`Event::Timer`].
     fn next_deadline(&self, now: Instant) -> Instant {
-        let seal_at = self.backend.as_ref().and_then(|backend| backend.commit.deadline());
+        let seal_at = self
+            .backend
+            .as_ref()
+            .and_then(|backend| backend.commit.deadline());
         self.timers.next([seal_at, self.log.space.retry_at()], now)
     }
 
     /// Whether a group is waiting and the wal thread can accept it.
     pub(crate) fn can_submit(&self) -> bool {
-        self.log.has_group() && self.backend.as_ref().is_some_and(|backend| backend.commit.is_free())
+        self.log.has_group()
+            && self
+                .backend
+                .as_ref()
+                .is_some_and(|backend| backend.commit.is_free())
     }
 
     /// The age of the unfinished log write, or zero.
     pub(crate) fn write_wait(&self) -> Duration {
-        self.backend.as_ref().map_or(Duration::ZERO, |backend| backend.commit.busy_for())
+        self.backend
+            .as_ref()
+            .map_or(Duration::ZERO, |backend| backend.commit.busy_for())
     }
 
     /// Schedules a timer for the end of the current pause.
@@ -165,7 +179,8 @@ impl Core {
             // Add a millisecond, because the clock rounds down.
             Duration::from_millis(ms.saturating_add(1))
         });
-        self.timers.set_pause_end(left.and_then(|left| Instant::now().checked_add(left)));
+        self.timers
+            .set_pause_end(left.and_then(|left| Instant::now().checked_add(left)));
     }
 
     fn end_pause(&mut self) {

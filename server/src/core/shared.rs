@@ -3,7 +3,6 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
-use crate::stats::stopwatch::tick_length;
 
 use tokio::sync::Notify;
 
@@ -12,6 +11,7 @@ use crate::clients::Permits;
 use crate::config::SharedOptions;
 use crate::os::tasks::Tasks;
 use crate::stats::Traffic;
+use crate::stats::stopwatch::tick_length;
 
 /// The core, and the few things that a task uses without borrowing it.
 pub(crate) struct Shared {

@@ -52,7 +52,9 @@ impl ShutdownState {
     /// Takes the result of the snapshot that `client` has waited for.
     pub(super) fn saved(&mut self, client: u64, is_saved: bool) {
         match *self {
-            ShutdownState::Saving(id, options) if id == client && (is_saved || options.force) => self.begin(options.now),
+            ShutdownState::Saving(id, options) if id == client && (is_saved || options.force) => {
+                self.begin(options.now)
+            }
             ShutdownState::Saving(id, _) if id == client => {
                 tracing::warn!("SHUTDOWN SAVE is cancelled, because the snapshot failed");
                 *self = ShutdownState::Running;
@@ -65,7 +67,9 @@ impl ShutdownState {
     pub(crate) fn abort(&mut self) -> Result<(), &'static str> {
         match self {
             ShutdownState::Running => Err("ERR No shutdown in progress."),
-            ShutdownState::Begun { .. } => Err("ERR The server is already stopping; the shutdown cannot be aborted"),
+            ShutdownState::Begun { .. } => {
+                Err("ERR The server is already stopping; the shutdown cannot be aborted")
+            }
             ShutdownState::Saving(..) => {
                 tracing::warn!("SHUTDOWN SAVE is cancelled, because a client sent SHUTDOWN ABORT");
                 *self = ShutdownState::Running;

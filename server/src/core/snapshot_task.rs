@@ -33,13 +33,18 @@ pub(super) async fn run(shared: Rc<Shared>) {
     let result = take(&shared).await;
     let state = &mut shared.core.borrow_mut().state;
     if let Err(reason) = &result {
-        state.client_log.write(ClientLine::SnapshotFailed, Instant::now(), || {
-            tracing::error!("snapshot failed: {reason}; the log is kept instead");
-        });
+        state
+            .client_log
+            .write(ClientLine::SnapshotFailed, Instant::now(), || {
+                tracing::error!("snapshot failed: {reason}; the log is kept instead");
+            });
     }
     for client in state.snapshots.finish(result.as_ref().ok().copied(), records) {
         state.shutdown.saved(client, result.is_ok());
-        let reply = result.clone().map(drop).map_err(|reason| format!("the snapshot failed: {reason}"));
+        let reply = result
+            .clone()
+            .map(drop)
+            .map_err(|reason| format!("the snapshot failed: {reason}"));
         state.clients.finish_background(client, reply);
     }
     // The core loop may have to start a scheduled snapshot, or the shutdown.
@@ -50,21 +55,39 @@ async fn take(shared: &Shared) -> Result<Lsn, String> {
     let (chunks, finished) = {
         let mut core = shared.core.borrow_mut();
         let (start, cluster) = (core.node.appended(), core.state.stats.identity.cluster);
-        core.state.client_log.write(ClientLine::Snapshot, Instant::now(), || {
-            tracing::info!(start = start.get(), "snapshot begins");
-        });
-        writer::spawn(&shared.tasks, core.serving().backend.storage.clone(), cluster, start)?
+        core.state
+            .client_log
+            .write(ClientLine::Snapshot, Instant::now(), || {
+                tracing::info!(start = start.get(), "snapshot begins");
+            });
+        writer::spawn(
+            &shared.tasks,
+            core.serving().backend.storage.clone(),
+            cluster,
+            start,
+        )?
     };
     send_items(shared, chunks).await?;
-    let FinishedSnapshot { temporary, start, end } =
-        finished.await.map_err(|_| "the writer thread exited without a result".to_owned())??;
+    let FinishedSnapshot {
+        temporary,
+        start,
+        end,
+    } = finished
+        .await
+        .map_err(|_| "the writer thread exited without a result".to_owned())??;
     wait_synced(shared, end).await?;
     let published = {
         let mut core = shared.core.borrow_mut();
-        core.serving().backend.housekeeping.send(Task::PublishSnapshot { temporary, start, end });
+        core.serving().backend.housekeeping.send(Task::PublishSnapshot {
+            temporary,
+            start,
+            end,
+        });
         core.state.snapshots.await_publication(start)
     };
-    published.await.map_err(|_| "the housekeeping thread exited".to_owned())??;
+    published
+        .await
+        .map_err(|_| "the housekeeping thread exited".to_owned())??;
     Ok(start)
 }
 

@@ -39,7 +39,10 @@ pub(super) struct Space {
 impl Space {
     /// With `is_low`, the start found too little free space for a completion spare.
     pub(super) fn new(is_low: bool) -> Space {
-        Space { is_low, ..Space::default() }
+        Space {
+            is_low,
+            ..Space::default()
+        }
     }
 
     /// Whether space was low at the start, and no allocation has succeeded since.

@@ -136,6 +136,7 @@ impl State {
     /// The caller must wake the subscribers.
     pub(crate) fn publish(&mut self, publication: &Publication, lsn: Lsn) -> (usize, usize) {
         let limit = self.config.options().client_output_buffer_limit;
-        self.clients.publish(publication, self.pubsub.receivers(publication), lsn, limit)
+        self.clients
+            .publish(publication, self.pubsub.receivers(publication), lsn, limit)
     }
 }

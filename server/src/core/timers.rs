@@ -78,7 +78,9 @@ impl Timers {
     /// The earliest deadline, including `others`.
     pub(super) fn next(&self, others: [Option<Instant>; 2], now: Instant) -> Instant {
         // Overdue work waits for another event. Using its deadline would make the loop spin.
-        let later = others.into_iter().chain([self.shutdown_deadline, self.pause_ends]);
+        let later = others
+            .into_iter()
+            .chain([self.shutdown_deadline, self.pause_ends]);
         let later = later.flatten().filter(|at| *at > now);
         let repeating = self.tick_at.into_iter().chain(self.role_tick_at);
         repeating.chain(later).fold(self.sweep_at, Instant::min)

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::Lsn;
 use idem_protocol::repl::LinkKind;
 use idem_replica::{Address, LinkError, NodeList, first_copy, install};
+use idem_transport::Dialer;
 use idem_wal::recovery::{OpenError, rewind};
 use idem_wal::segment::NEW_SEGMENT_TEMPORARY;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
@@ -15,7 +16,6 @@ use idem_wal::storage::{Dir, DiskStorage, Storage};
 use super::directory;
 use super::error::StartError;
 use crate::config::Options;
-use idem_transport::Dialer;
 use crate::replication::{announced_address, copy_params, is_own_address};
 
 /// The delay between two attempts to truncate the log on a full disk.
@@ -111,7 +111,10 @@ pub(super) fn make_first(
     let (began, mut last_errors) = (Instant::now(), BTreeMap::new());
     let (mut primary, mut nodes) = (primary.clone(), NodeList::default());
     loop {
-        let (address, params) = (announced_address(options, port), copy_params(&primary, dialer, options));
+        let (address, params) = (
+            announced_address(options, port),
+            copy_params(&primary, dialer, options),
+        );
         let error = match first_copy::into_new_directory(dir, LinkKind::Replica, address, params) {
             Ok(_) => return Ok(()),
             Err(error @ (LinkError::Disk(_) | LinkError::Fatal(_))) => {

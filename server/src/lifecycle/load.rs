@@ -105,10 +105,20 @@ impl Loader {
     }
 
     /// Takes the remains of a run. The next [`Loader::recover`] frees them, which can take seconds.
-    pub(super) fn prepare_restart(&mut self, core: Core, threads: Vec<JoinHandle<()>>, truncate_at: Option<Lsn>) {
+    pub(super) fn prepare_restart(
+        &mut self,
+        core: Core,
+        threads: Vec<JoinHandle<()>>,
+        truncate_at: Option<Lsn>,
+    ) {
         self.options = Options::clone(core.state.config.options());
         let (node, backend) = core.retire();
-        self.previous = Some(PreviousRun { node, backend, threads, truncate_at });
+        self.previous = Some(PreviousRun {
+            node,
+            backend,
+            threads,
+            truncate_at,
+        });
     }
 
     /// Waits for the threads of the previous run, frees its data, and notes the truncation that it has asked for.
@@ -135,7 +145,10 @@ impl Loader {
     /// Each log needs its own storage, which caches the descriptors of `wal` and `snap` on first use.
     fn storage(&self) -> Result<DiskStorage, StartError> {
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
-        let mut storage = self.lock.storage().map_err(|error| directory::cannot("open", &self.options.dir, &error))?;
+        let mut storage = self
+            .lock
+            .storage()
+            .map_err(|error| directory::cannot("open", &self.options.dir, &error))?;
         #[cfg(feature = "sabotage")]
         if self.settings.sabotage.no_directory_sync {
             storage.set_sabotage_no_directory_sync();
@@ -172,7 +185,11 @@ impl Loader {
             }
         }
         copy::discard_incomplete(&path);
-        Ok(Recovery::Done(Box::new(Recovered { storage, node, report })))
+        Ok(Recovery::Done(Box::new(Recovered {
+            storage,
+            node,
+            report,
+        })))
     }
 
     /// Copies `primary` into the directory. Retries until the primary answers.
@@ -183,12 +200,19 @@ impl Loader {
 
     /// Truncates a torn tail, and on a primary begins a new epoch.
     pub(super) fn open(&self, recovered: Recovered) -> Result<Loaded, StartError> {
-        let Recovered { storage, mut node, report } = recovered;
+        let Recovered {
+            storage,
+            mut node,
+            report,
+        } = recovered;
         let (records, clock) = (report.records, start_clock(&report));
         let snapshot = report.snapshot.as_ref().map(|snapshot| snapshot.start);
         let params = open_params(clock.now(), self.options.wal_segment_bytes);
         let opened = recovery::open(&storage, report, params).map_err(|error| {
-            StartError::failure(format!("cannot open the log in {}: {error}", self.options.dir.display()))
+            StartError::failure(format!(
+                "cannot open the log in {}: {error}",
+                self.options.dir.display()
+            ))
         })?;
         for note in &opened.notes {
             tracing::info!("{note}");
@@ -200,7 +224,14 @@ impl Loader {
             );
         }
         node.open(opened.end_lsn, opened.log_time, opened.epoch);
-        Ok(Loaded { storage, node, opened, clock, snapshot, records })
+        Ok(Loaded {
+            storage,
+            node,
+            opened,
+            clock,
+            snapshot,
+            records,
+        })
     }
 }
 
@@ -218,9 +249,17 @@ pub(super) fn node_config(options: &Options, settings: &Settings) -> NodeConfig 
 
 fn start_clock(report: &LogReport) -> Clock {
     let (wall, log_time) = (wall_time(), report.log_time);
-    let offset_ms = report.control.as_ref().map_or(0, |control| control.clock_offset_ms);
+    let offset_ms = report
+        .control
+        .as_ref()
+        .map_or(0, |control| control.clock_offset_ms);
     let clock = Clock::resume(wall, offset_ms, log_time, boot_time());
-    if log_time.get() > wall.get().saturating_add_signed(offset_ms).saturating_add(AHEAD_MS_MAX) {
+    if log_time.get()
+        > wall
+            .get()
+            .saturating_add_signed(offset_ms)
+            .saturating_add(AHEAD_MS_MAX)
+    {
         tracing::error!(
             "the log's time ({log_time}) is {} ms ahead of the wall clock ({wall}); check the system clock. \
              The server continues from the log's time and computes deadlines from it.",

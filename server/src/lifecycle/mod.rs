@@ -52,18 +52,28 @@ use crate::stats::{Identity, run_id};
 ///
 /// # Errors
 /// Returns the error of the first start step that fails.
-pub async fn run(mut options: Options, settings: Settings, on_ready: impl FnOnce(&Ready)) -> Result<Exit, StartError> {
+pub async fn run(
+    mut options: Options,
+    settings: Settings,
+    on_ready: impl FnOnce(&Ready),
+) -> Result<Exit, StartError> {
     let acl = Acl::at_start(&options).map_err(StartError::usage)?;
     options.maxclients = clients_allowed(&options);
     let tls = sockets::load_tls(&options)?;
     let liveness = Liveness::default();
     let open_metrics = |port| {
         let address = SocketAddr::new(options.bind, port);
-        MetricsPort::open(address, &options, tls.clone(), liveness.clone())
-            .map_err(|error| StartError::failure(format!("cannot listen on {address}: {error}; check --metrics-port")))
+        MetricsPort::open(address, &options, tls.clone(), liveness.clone()).map_err(|error| {
+            StartError::failure(format!(
+                "cannot listen on {address}: {error}; check --metrics-port"
+            ))
+        })
     };
     let (lock, (bound, metrics), existed) = lock_and_bind(&options, || {
-        Ok((Sockets::bind(&options)?, options.metrics_port.map(open_metrics).transpose()?))
+        Ok((
+            Sockets::bind(&options)?,
+            options.metrics_port.map(open_metrics).transpose()?,
+        ))
     })?;
     let signals = Signals::register().map_err(StartError::signals)?;
     systemd::feed_watchdog(liveness.clone())

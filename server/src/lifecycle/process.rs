@@ -35,8 +35,18 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn new(settings: Settings, addresses: Addresses, listeners: Vec<Listener>, metrics: Option<MetricsPort>) -> Process {
-        Process { settings, addresses, listeners: listeners.into(), metrics }
+    pub(super) fn new(
+        settings: Settings,
+        addresses: Addresses,
+        listeners: Vec<Listener>,
+        metrics: Option<MetricsPort>,
+    ) -> Process {
+        Process {
+            settings,
+            addresses,
+            listeners: listeners.into(),
+            metrics,
+        }
     }
 
     /// Runs until the process must exit.
@@ -74,7 +84,9 @@ impl Process {
             };
             let (exit, next) = self.end_run(&mut core_loop, ending.as_ref(), &loader).await;
             let must_exit = exit != Exit::Clean || shared.core.borrow().state.shutdown.has_begun();
-            let (Some(next), Some(Ending::Restart { truncate_at }), false) = (next, ending.clone(), must_exit) else {
+            let (Some(next), Some(Ending::Restart { truncate_at }), false) =
+                (next, ending.clone(), must_exit)
+            else {
                 // Other threads may still write to the directory, so the lock must last until the process exits. Freeing
                 // millions of entries would only delay the exit.
                 std::mem::forget((loader, shared));
@@ -85,7 +97,10 @@ impl Process {
             };
             core_loop.switch_to(next);
             let threads = shared.tasks.end().await;
-            let old = Rc::into_inner(shared).expect("only the tasks of a run share its core").core.into_inner();
+            let old = Rc::into_inner(shared)
+                .expect("only the tasks of a run share its core")
+                .core
+                .into_inner();
             loader.prepare_restart(old, threads, truncate_at);
         }
     }
@@ -102,7 +117,9 @@ impl Process {
         }
         state.role = RoleMachine::new(&control, None, boot_time()).unwrap_or_default();
         let shared = Shared::start(Core::new(state, node));
-        shared.tasks.spawn(conn::accept(Rc::clone(&shared), Rc::clone(&self.listeners)));
+        shared
+            .tasks
+            .spawn(conn::accept(Rc::clone(&shared), Rc::clone(&self.listeners)));
         if let Some(port) = &self.metrics {
             port.attach(&shared);
         }
@@ -110,8 +127,21 @@ impl Process {
     }
 
     /// Makes the run serve the loaded log.
-    fn open(&self, core_loop: &CoreLoop, loader: &Loader, loaded: Loaded, began: Instant) -> Result<Ready, StartError> {
-        let Loaded { storage, node, opened, clock, snapshot, records } = loaded;
+    fn open(
+        &self,
+        core_loop: &CoreLoop,
+        loader: &Loader,
+        loaded: Loaded,
+        began: Instant,
+    ) -> Result<Ready, StartError> {
+        let Loaded {
+            storage,
+            node,
+            opened,
+            clock,
+            snapshot,
+            records,
+        } = loaded;
         let core = &mut *core_loop.shared().core.borrow_mut();
         let options = Rc::clone(core.state.config.options());
         let (control, dir) = (opened.control.read(), options.dir.display());
@@ -121,8 +151,9 @@ impl Process {
             None if control.role != control::Role::Replica => "primary",
             _ => "replica",
         };
-        let role = RoleMachine::new(&control, cluster, boot_time())
-            .map_err(|error| StartError::usage(format!("cannot use the role that is stored in {dir}: {error}")))?;
+        let role = RoleMachine::new(&control, cluster, boot_time()).map_err(|error| {
+            StartError::usage(format!("cannot use the role that is stored in {dir}: {error}"))
+        })?;
         check_stored_role(&role, &options)?;
         let ready = Ready {
             address: self.addresses.first(),
@@ -156,7 +187,12 @@ impl Process {
     }
 
     /// Closes the connections and the log. Before a restart, also begins the next run, which takes the new connections.
-    async fn end_run(&mut self, core_loop: &mut CoreLoop, ending: Option<&Ending>, loader: &Loader) -> (Exit, Option<Rc<Shared>>) {
+    async fn end_run(
+        &mut self,
+        core_loop: &mut CoreLoop,
+        ending: Option<&Ending>,
+        loader: &Loader,
+    ) -> (Exit, Option<Rc<Shared>>) {
         let shared = Rc::clone(core_loop.shared());
         let next = if let Some(Ending::Restart { .. }) = ending {
             let state = shared.core.borrow().state.successor();
@@ -182,9 +218,9 @@ async fn load(core_loop: &mut CoreLoop, mut loader: Loader) -> Result<Option<(Lo
         };
         let primary = match recovery {
             Recovery::Done(recovered) => {
-loader = returned;
-break recovered;
-}
+                loader = returned;
+                break recovered;
+            }
             Recovery::NeedsCopy(primary) => primary,
         };
         core_loop.shared().core.borrow_mut().state.phase = Phase::Copying;
@@ -212,7 +248,9 @@ async fn on_thread<T: Send + 'static>(
         let _ = report.send(result.map(|value| (loader, value)));
     };
     let spawned = core_loop.shared().tasks.spawn_thread("idem-load", work);
-    spawned.map_err(|error| StartError::failure(format!("cannot start the thread that loads the log: {error}")))?;
+    spawned.map_err(|error| {
+        StartError::failure(format!("cannot start the thread that loads the log: {error}"))
+    })?;
     loop {
         tokio::select! {
             // A signal wins if the step finishes at the same moment.
@@ -239,14 +277,20 @@ fn check_stored_role(role: &RoleMachine, options: &Options) -> Result<(), StartE
     let stored = role.upstream();
     if stored.is_some() && !options.has_tcp_port() {
         let dir = options.dir.display();
-        return Err(StartError::usage(format!("the replica in {dir} needs port or tls-port")));
+        return Err(StartError::usage(format!(
+            "the replica in {dir} needs port or tls-port"
+        )));
     }
     if let Some(option) = &options.replicaof
         && !role.is_cluster_node()
         && stored.is_none_or(|stored| stored.address() != option && stored.nodes_with(option).is_empty())
     {
-        let role = stored.map_or("primary".to_owned(), |stored| format!("replica of {}", stored.address()));
-        tracing::warn!("replicaof is {option}, but the stored role wins: {role}. The REPLICAOF command changes the role");
+        let role = stored.map_or("primary".to_owned(), |stored| {
+            format!("replica of {}", stored.address())
+        });
+        tracing::warn!(
+            "replicaof is {option}, but the stored role wins: {role}. The REPLICAOF command changes the role"
+        );
     }
     Ok(())
 }

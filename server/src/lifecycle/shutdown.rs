@@ -80,7 +80,13 @@ pub(super) async fn stop(core_loop: &mut CoreLoop) -> Exit {
     if turn_until(core_loop, GRACE, true, has_no_clients).await == Waited::Signalled {
         tracing::warn!("second signal: dropping the remaining clients");
     }
-    core_loop.shared().core.borrow().state.clients.drop_all(DropReason::Stopping);
+    core_loop
+        .shared()
+        .core
+        .borrow()
+        .state
+        .clients
+        .drop_all(DropReason::Stopping);
     turn_until(core_loop, DROP_WITHIN, false, has_no_clients).await;
     core_loop.shared().core.borrow_mut().state.client_log.report_all();
 
@@ -104,7 +110,10 @@ pub(super) async fn stop(core_loop: &mut CoreLoop) -> Exit {
             return Exit::Clean;
         }
         Some(Err(reason)) => tracing::error!("the log could not be closed: {reason}; there is no clean mark"),
-        None => tracing::error!("the disk did not finish within {} s; there is no clean mark", CLOSE_WITHIN.as_secs()),
+        None => tracing::error!(
+            "the disk did not finish within {} s; there is no clean mark",
+            CLOSE_WITHIN.as_secs()
+        ),
     }
     Exit::Failure
 }

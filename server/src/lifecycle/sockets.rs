@@ -10,8 +10,8 @@ use super::error::StartError;
 use crate::clients::UNIX_ADDRESS;
 use crate::config::Options;
 use crate::conn::Listener;
-use crate::os::tcp::{self, Bound};
 use crate::os::reload;
+use crate::os::tcp::{self, Bound};
 use crate::os::unix_socket::{self, SocketFile};
 
 /// Loads the certificates if the server uses TLS, and registers them for SIGHUP.

@@ -15,10 +15,12 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::{fs, io};
 
+use idem_cluster::role::ClusterSettings;
 use idem_cluster::{Config, Consensus, FILE_NAME, Identity};
 use idem_protocol::control::{Control, Role};
 use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_replica::{Address, install};
+use idem_transport::{Dialer, Tls};
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::{LogReport, create_cluster_log, epoch_start_bytes};
 use idem_wal::storage::DiskStorage;
@@ -29,8 +31,6 @@ use super::sockets::check_certificate;
 use crate::config::{Options, check_cluster_node};
 use crate::os::entropy::open_params;
 use crate::os::exit::end_at_once;
-use idem_cluster::role::ClusterSettings;
-use idem_transport::{Dialer, Tls};
 
 /// The part of a cluster node that outlives a restart inside the process.
 pub(super) struct Voter {
@@ -154,7 +154,12 @@ pub(super) fn start(
         on_fatal: end_at_once,
     };
     let consensus = Consensus::start(config).map_err(|error| raft_error(&options.dir, &error))?;
-    let settings = ClusterSettings { address, is_witness, can_truncate: true, fault: None };
+    let settings = ClusterSettings {
+        address,
+        is_witness,
+        can_truncate: true,
+        fault: None,
+    };
     let node = Voter { consensus, settings };
     Ok(if kept.is_some() {
         Start::Started(node)

@@ -4,14 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use idem_cluster::role::{ClusterState, LinkState, NodeState};
 use idem_engine::counters::ERROR_CODES;
 
 use super::page::Page;
 use super::readiness::{ROLES, replica_lag, role};
 use crate::acl::Reason;
 use crate::core::Core;
-use idem_cluster::role::LinkState;
-use idem_cluster::role::{ClusterState, NodeState};
 
 pub(super) fn collect(core: &Core) -> Page {
     let mut page = Page::default();
@@ -189,7 +188,8 @@ fn replication(page: &mut Page, core: &Core) {
             "1 while this replica follows its primary.",
         )
         .set(
-            machine.upstream()
+            machine
+                .upstream()
                 .is_some_and(|link| link.state() == LinkState::Up),
         );
     }

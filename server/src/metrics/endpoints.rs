@@ -11,12 +11,12 @@ use prometheus::TextEncoder;
 use rustix::fs::statvfs;
 use tokio::sync::watch;
 
-use crate::stats::Histograms;
 use super::page::Page;
 use super::readiness::ROLES;
 use super::sampler::{self, Source};
 use crate::os::liveness::Liveness;
 use crate::os::procfs;
+use crate::stats::Histograms;
 
 /// `/healthz` fails after this much silence of the core loop.
 const SILENCE_MAX: Duration = Duration::from_secs(5);

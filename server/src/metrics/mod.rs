@@ -29,9 +29,9 @@ use self::endpoints::Endpoints;
 use self::sampler::Source;
 use crate::config::Options;
 use crate::core::Shared;
+use crate::os::liveness::Liveness;
 use crate::os::tcp;
 use crate::stats::Histograms;
-use crate::os::liveness::Liveness;
 
 /// The handle to the metrics thread, which runs until the process exits.
 pub(crate) struct MetricsPort {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::core::{Core, Phase};
+use idem_cluster::role::{ClusterState, LinkState};
 use idem_protocol::Lsn;
-use idem_cluster::role::LinkState;
-use idem_cluster::role::ClusterState;
+
+use crate::core::{Core, Phase};
 
 /// A log write that takes longer than this indicates a frozen disk.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -28,7 +28,11 @@ pub(super) fn role(core: &Core) -> &'static str {
 
 /// The age of a replica's data. `None` without a primary or without data.
 pub(super) fn replica_lag(core: &Core) -> Option<Duration> {
-    let upstream = core.state.role.upstream().filter(|_| core.node.appended() > Lsn::ZERO)?;
+    let upstream = core
+        .state
+        .role
+        .upstream()
+        .filter(|_| core.node.appended() > Lsn::ZERO)?;
     Some(upstream.lag(core.state.clock.now(), core.node.log_time()))
 }
 
@@ -38,7 +42,9 @@ pub(super) fn readiness(core: &Core) -> Readiness {
         Phase::Serving => {}
         Phase::Loading => return Err(LOADING),
         Phase::Copying => return Err("copying: this replica is making its first copy"),
-        Phase::Restarting => return Err("restarting: the server is loading a new copy or truncating its log"),
+        Phase::Restarting => {
+            return Err("restarting: the server is loading a new copy or truncating its log");
+        }
         Phase::Stopping => return Err("stopping: the server is shutting down"),
     }
     if core.write_wait() > WRITE_WAIT_MAX {

@@ -53,7 +53,11 @@ fn take(shared: &Shared) -> Arc<Sample> {
     let core = shared.core.borrow();
     Arc::new(Sample {
         readiness: readiness(&core),
-        page: if core.state.phase == Phase::Serving { collect(&core) } else { Page::default() },
+        page: if core.state.phase == Phase::Serving {
+            collect(&core)
+        } else {
+            Page::default()
+        },
     })
 }
 

@@ -58,7 +58,11 @@ impl Clock {
 
     /// Like [`Clock::start`], but adds the stored offset to the wall clock.
     pub fn resume(wall: UnixMs, offset_ms: i64, log_time: UnixMs, boot: Duration) -> Clock {
-        let mut clock = Clock::start(clamped(wall.get().saturating_add_signed(offset_ms)), log_time, boot);
+        let mut clock = Clock::start(
+            clamped(wall.get().saturating_add_signed(offset_ms)),
+            log_time,
+            boot,
+        );
         // The stored offset is not a step of the wall clock.
         clock.observe_wall(wall, boot);
         clock

@@ -39,4 +39,3 @@ pub fn install(level: LevelFilter, is_json: bool) -> Levels {
     }
     Levels(Some(handle))
 }
-

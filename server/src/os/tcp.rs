@@ -49,4 +49,3 @@ impl Bound {
         TcpListener::from_std(self.0.into())
     }
 }
-

@@ -20,10 +20,14 @@ impl ControlStore {
 
     /// Updates the file. This blocks all clients for two syncs, so only rare changes may use it.
     pub(crate) fn store(&self, change: &ControlChange) -> io::Result<()> {
-        let file = self.0.as_ref().ok_or_else(|| io::Error::other("the log is not open"))?;
-        file.try_update(|control| change.apply(control)).map_err(|error| match error {
-            WriteError::Retry(error) => error,
-            WriteError::Fatal(error) => end_at_once(&error.to_string()),
-        })
+        let file = self
+            .0
+            .as_ref()
+            .ok_or_else(|| io::Error::other("the log is not open"))?;
+        file.try_update(|control| change.apply(control))
+            .map_err(|error| match error {
+                WriteError::Retry(error) => error,
+                WriteError::Fatal(error) => end_at_once(&error.to_string()),
+            })
     }
 }

@@ -60,13 +60,21 @@ impl Links {
     pub(crate) fn serve(&mut self, link: LinkId, source: Source) -> io::Result<()> {
         let (stream, input) = self.unanswered.remove(&link).expect("the link has just arrived");
         self.spawn(link, move |handle, report| {
-            let Err(error) = sender::serve(stream, input, &source, handle, &|event| report(Report::Event(event)));
+            let Err(error) = sender::serve(stream, input, &source, handle, &|event| {
+                report(Report::Event(event))
+            });
             Err(error)
         })
     }
 
     /// Starts the thread of a link to the primary.
-    pub(crate) fn connect(&mut self, link: LinkId, follower: Follower, params: CopyParams, storage: DiskStorage) -> io::Result<()> {
+    pub(crate) fn connect(
+        &mut self,
+        link: LinkId,
+        follower: Follower,
+        params: CopyParams,
+        storage: DiskStorage,
+    ) -> io::Result<()> {
         self.outgoing = Some(Outgoing {
             link,
             inbox: Inbox::default(),
@@ -86,14 +94,16 @@ impl Links {
     ) -> io::Result<()> {
         let (handle, reporter) = (LinkHandle::new()?, Arc::clone(&self.report));
         self.threads.insert(link, handle.clone());
-        std::thread::Builder::new().name("link".to_owned()).spawn(move || {
-            let report = |report| reporter(link, report);
-            match body(handle, &report) {
-                Ok(last) => report(last),
-                Err(LinkError::Fatal(error)) => end_at_once(&error.to_string()),
-                Err(error) => report(Report::Event(LinkEvent::Ended(error))),
-            }
-        })?;
+        std::thread::Builder::new()
+            .name("link".to_owned())
+            .spawn(move || {
+                let report = |report| reporter(link, report);
+                match body(handle, &report) {
+                    Ok(last) => report(last),
+                    Err(LinkError::Fatal(error)) => end_at_once(&error.to_string()),
+                    Err(error) => report(Report::Event(LinkEvent::Ended(error))),
+                }
+            })?;
         Ok(())
     }
 
@@ -113,7 +123,10 @@ impl Links {
 
     /// Keeps the records or the copy of a report, unless the link is closed. Returns the event for the state machine.
     pub(crate) fn receive(&mut self, link: LinkId, report: Report) -> Option<LinkEvent> {
-        match (report, self.outgoing.as_mut().filter(|outgoing| outgoing.link == link)) {
+        match (
+            report,
+            self.outgoing.as_mut().filter(|outgoing| outgoing.link == link),
+        ) {
             (Report::Event(event), _) => return Some(event),
             (Report::Records(records), Some(outgoing)) => outgoing.inbox.push(records),
             (Report::Copied(copy), Some(outgoing)) => {
@@ -132,7 +145,9 @@ impl Links {
 
     /// The same, and their link.
     pub(crate) fn inbox_mut(&mut self) -> Option<(LinkId, &mut Inbox)> {
-        self.outgoing.as_mut().map(|outgoing| (outgoing.link, &mut outgoing.inbox))
+        self.outgoing
+            .as_mut()
+            .map(|outgoing| (outgoing.link, &mut outgoing.inbox))
     }
 
     /// Makes the finished copy replace the log at the next start, and returns its end. The arguments describe the old log.

@@ -59,7 +59,9 @@ pub(super) fn receive(
                 Report::Event(LinkEvent::Heartbeat(time))
             }
             Step::FullResync(reason) => break reason,
-            Step::Snapshot(_) | Step::SnapshotData(_) => unreachable!("a snapshot follows only a full resync"),
+            Step::Snapshot(_) | Step::SnapshotData(_) => {
+                unreachable!("a snapshot follows only a full resync")
+            }
         });
     };
     report(Report::Event(LinkEvent::Copying(reason)));

@@ -17,14 +17,14 @@ use idem_protocol::resp::Args;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::wal::{EpochReason, RawRecord, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
+use idem_server::acl::Acl;
 use idem_server::clients::Client;
-use idem_server::clients::Clients;
-use idem_server::commands::{self, Context, ServerAction, ServerState};
+use idem_server::commands::{self, Context};
 use idem_server::config::{Configuration, Options};
+use idem_server::core::{Phase, ServerAction, State};
 use idem_server::os::clock::{Clock, boot_time};
 use idem_server::pubsub::Publication;
-use idem_server::snapshot::Snapshots;
-use idem_server::stats::{Identity, Stats};
+use idem_server::stats::Identity;
 
 use super::run::{Connection, Target};
 
@@ -34,15 +34,12 @@ const START_MS: u64 = 1_750_000_000_000;
 const SNAPSHOT_STEP_BYTES: usize = 256;
 
 /// A node and its log.
-pub struct NodeTarget(Rc<RefCell<Shard>>);
+pub struct NodeTarget(Rc<RefCell<Server>>);
 
-struct Shard {
+struct Server {
     node: Node,
     log: Stream,
-    state: ServerState,
-    config: Configuration,
-    clients: Clients,
-    stats: Stats,
+    state: State,
     snapshot: Option<Snapshot>,
     now: UnixMs,
     epoch: Epoch,
@@ -78,20 +75,22 @@ impl Log for Stream {
 impl NodeTarget {
     /// An empty node.
     pub fn new() -> NodeTarget {
-        let mut shard = Shard {
+        let mut server = Server {
             node: new_node(0),
             log: Stream::default(),
-            state: ServerState::default(),
-            config: Configuration::new(Options::default(), None),
-            clients: Clients::new(usize::MAX),
-            stats: Stats::new(Identity::default()),
+            state: State::new(
+                Phase::Serving,
+                Configuration::new(Options::default(), None),
+                Acl::default(),
+                Identity::default(),
+            ),
             snapshot: None,
             now: UnixMs::new(START_MS),
             epoch: Epoch::default(),
             messages: BTreeMap::new(),
         };
-        shard.open();
-        NodeTarget(Rc::new(RefCell::new(shard)))
+        server.open();
+        NodeTarget(Rc::new(RefCell::new(server)))
     }
 }
 
@@ -113,7 +112,7 @@ fn new_node(start: u64) -> Node {
     })
 }
 
-impl Shard {
+impl Server {
     fn open(&mut self) {
         let previous = self.epoch;
         self.epoch = Epoch {
@@ -160,7 +159,7 @@ impl Shard {
     /// Messages need no barrier, because the log is always synced.
     fn deliver(&mut self, publication: &Publication) {
         for (pattern, receivers) in self.state.pubsub.receivers(publication) {
-            for client in receivers.iter().filter_map(|id| self.clients.get(*id)) {
+            for client in receivers.iter().filter_map(|id| self.state.clients.get(*id)) {
                 let frame = publication.encode(pattern, client.session.borrow().protocol);
                 self.messages.entry(client.id).or_default().extend(frame);
             }
@@ -171,14 +170,10 @@ impl Shard {
         let mut out = Vec::new();
         let (node, log, now) = (&mut self.node, &mut self.log, self.now);
         node.tick(now, log);
+        self.state.clock = Clock::start(now, now, boot_time());
         let mut context = Context {
             client,
             state: &mut self.state,
-            config: &mut self.config,
-            clients: &mut self.clients,
-            stats: &self.stats,
-            snapshots: &Snapshots::new(u64::MAX, None),
-            clock: &Clock::start(now, now, boot_time()),
         };
         let depends_on = commands::execute(&mut context, node, log, Args::from(args), now, &mut out)
             .expect("the log is never busy, and no case blocks on a pause");
@@ -190,7 +185,9 @@ impl Shard {
         for action in std::mem::take(&mut self.state.actions) {
             match action {
                 ServerAction::Publish(publication) => self.deliver(&publication),
-                ServerAction::Configure(_) => self.node.limit_memory(self.config.options().memory_limit()),
+                ServerAction::Configure(_) => {
+                    self.node.limit_memory(self.state.config.options().memory_limit())
+                }
                 ServerAction::BackgroundSave => self.take_snapshot(),
                 ServerAction::Save => {
                     self.take_snapshot();
@@ -214,7 +211,7 @@ fn recover(node: &mut Node, mut bytes: &[u8], reaches: impl Fn(&RawRecord<'_>) -
 
 /// A client of the in-process node.
 pub struct NodeConnection {
-    shard: Rc<RefCell<Shard>>,
+    server: Rc<RefCell<Server>>,
     client: Rc<Client>,
     replies: VecDeque<Value>,
     decoder: ReplyDecoder,
@@ -222,7 +219,7 @@ pub struct NodeConnection {
 
 impl NodeConnection {
     fn take_messages(&mut self) -> Result<(), String> {
-        let bytes = self.shard.borrow_mut().messages.remove(&self.client.id);
+        let bytes = self.server.borrow_mut().messages.remove(&self.client.id);
         self.take(&bytes.unwrap_or_default())
     }
 
@@ -242,23 +239,23 @@ impl NodeConnection {
 
 impl Drop for NodeConnection {
     fn drop(&mut self) {
-        let mut shard = self.shard.borrow_mut();
-        shard
+        let mut server = self.server.borrow_mut();
+        server
             .node
             .discard_transaction(&mut self.client.session.borrow_mut());
-        shard
+        server
             .state
             .pubsub
             .remove_client(&mut self.client.state.borrow_mut().subscriber);
-        shard.clients.remove(&self.client);
-        shard.messages.remove(&self.client.id);
+        server.state.clients.remove(&self.client);
+        server.messages.remove(&self.client.id);
     }
 }
 
 impl Connection for NodeConnection {
     fn send(&mut self, args: &[&[u8]]) -> Result<(), String> {
         self.take_messages()?;
-        let bytes = self.shard.borrow_mut().execute(&self.client, args);
+        let bytes = self.server.borrow_mut().execute(&self.client, args);
         let before = self.replies.len();
         self.take(&bytes)?;
         let count = self.replies.len() - before;
@@ -287,7 +284,7 @@ impl Target for NodeTarget {
         let client = inner.clients.add(address, Instant::now());
         inner.clients.set_user(&client, inner.state.acl.users.automatic());
         NodeConnection {
-            shard: Rc::clone(&self.0),
+            server: Rc::clone(&self.0),
             client,
             replies: VecDeque::new(),
             decoder: ReplyDecoder::new(),
@@ -295,9 +292,9 @@ impl Target for NodeTarget {
     }
 
     fn idle(&mut self, time: Duration) {
-        let mut shard = self.0.borrow_mut();
+        let mut server = self.0.borrow_mut();
         let ms = u64::try_from(time.as_millis()).expect("cases wait for seconds at most");
-        shard.now = UnixMs::new(shard.now.get() + ms);
+        server.now = UnixMs::new(server.now.get() + ms);
     }
 
     fn restart(&mut self) {

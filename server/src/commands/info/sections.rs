@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
+use idem_cluster::role::{LinkState, NodeState, Overview};
 use idem_engine::Node;
 use idem_protocol::Lsn;
 
 use super::page::Page;
 use crate::acl::Reason;
 use crate::commands::context::Context;
-use crate::os::procfs;
-use idem_cluster::role::LinkState;
 use crate::commands::replication::shown_primary;
 use crate::os::clock::boot_time;
-use idem_cluster::role::{NodeState, Overview};
+use crate::os::procfs;
 use crate::stats::approximate;
 
 /// The server name in HELLO and INFO.
@@ -33,7 +32,10 @@ pub(super) fn server(page: &mut Page, context: &Context<'_>, _: &Node) {
     page.line("process_id", std::process::id());
     page.line("run_id", &stats.identity.run_id);
     page.line("tcp_port", stats.identity.tcp_port);
-    page.line("server_time_usec", u128::from(context.state.clock.now().get()) * 1000);
+    page.line(
+        "server_time_usec",
+        u128::from(context.state.clock.now().get()) * 1000,
+    );
     page.line("uptime_in_seconds", uptime);
     page.line("uptime_in_days", uptime / 86_400);
     page.line(
@@ -51,10 +53,7 @@ pub(super) fn clients(page: &mut Page, context: &Context<'_>, _: &Node) {
     page.line("cluster_connections", 0);
     page.line("maxclients", context.state.config.options().maxclients);
     page.line("client_buffers_bytes", context.state.clients.buffers_bytes());
-    page.line(
-        "blocked_clients",
-        context.state.clients.blocked_count(),
-    );
+    page.line("blocked_clients", context.state.clients.blocked_count());
     page.line("pubsub_clients", context.state.pubsub.client_count());
 }
 
@@ -187,7 +186,8 @@ fn replica(page: &mut Page, context: &Context<'_>, offset: u64) {
         page.line("master_link_down_since_seconds", silent_seconds);
         page.line("master_link_error", error);
     }
-    let is_candidate = !role.is_cluster_node() && !context.state.phase.is_loading()
+    let is_candidate = !role.is_cluster_node()
+        && !context.state.phase.is_loading()
         && upstream.is_some_and(|link| !link.has_diverged() && !role.is_replica_disk_full());
     let priority = context.state.config.options().replica_priority;
     page.line("slave_priority", if is_candidate { priority } else { 0 });
@@ -216,17 +216,11 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
             .filter(|row| row.state == NodeState::Down)
             .count(),
     );
-    page.line(
-        "cluster_committed_lsn",
-        overview.committed(),
-    );
+    page.line("cluster_committed_lsn", overview.committed());
 }
 
 pub(super) fn replication(page: &mut Page, context: &Context<'_>, node: &Node) {
-    let (role, own_offset) = (
-        &context.state.role,
-        replication_offset(node, node.appended()),
-    );
+    let (role, own_offset) = (&context.state.role, replication_offset(node, node.appended()));
     if node.is_replica() {
         replica(page, context, own_offset);
     } else {

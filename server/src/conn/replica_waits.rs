@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use idem_cluster::role::RoleMachine;
 use idem_protocol::Lsn;
 use idem_protocol::resp::encode::Reply;
 
-use idem_cluster::role::RoleMachine;
 use crate::clients::{OutputBuffer, Quorum};
 use crate::commands::check_wait;
 use crate::core::{Core, WaitCommand};
@@ -38,7 +38,7 @@ struct Blocked {
 
 /// The waits of one connection.
 #[derive(Debug, Default)]
-pub(super) struct ReplicaHolds {
+pub(super) struct ReplicaWaits {
     holds: VecDeque<Hold>,
     /// Output positions, and the read index that the replies from there on wait for. Both increase.
     read_indexes: VecDeque<(u64, u64)>,
@@ -46,7 +46,7 @@ pub(super) struct ReplicaHolds {
     abandon_at: Option<Instant>,
 }
 
-impl ReplicaHolds {
+impl ReplicaWaits {
     pub(super) fn is_empty(&self) -> bool {
         self.holds.is_empty() && self.command.is_none() && self.read_indexes.is_empty()
     }
