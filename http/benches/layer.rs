@@ -33,20 +33,16 @@ struct StubStore {
 }
 
 impl Store for StubStore {
-    async fn begin(&self, _: &[u8], _: &[u8], _: &[u8], _: Duration) -> Result<Begin, Error> {
+    async fn begin(
+        &self,
+        _: &[u8],
+        _: &[u8],
+        _: &[u8],
+        _: Duration,
+        _: Option<Duration>,
+    ) -> Result<Begin, Error> {
         self.commands.fetch_add(1, Ordering::Relaxed);
         Ok(self.replay.clone().map_or(Begin::Acquired, Begin::Completed))
-    }
-
-    async fn begin_with_hold(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        ttl: Duration,
-        _: Duration,
-    ) -> Result<Begin, Error> {
-        self.begin(key, fingerprint, owner, ttl).await
     }
 
     async fn complete(&self, _: &[u8], _: &[u8], _: &[u8], _: &[u8]) -> Result<bool, Error> {
@@ -160,7 +156,7 @@ fn server(criterion: &mut Criterion) {
     let (fingerprint, minute) = ([b'f'; 64], Duration::from_secs(60));
     let begin = async |key: &str| {
         store
-            .begin(key.as_bytes(), &fingerprint, token.as_bytes(), minute)
+            .begin(key.as_bytes(), &fingerprint, token.as_bytes(), minute, None)
             .await
     };
 

@@ -116,8 +116,10 @@ impl MemoryStore {
     fn lock(&self) -> MutexGuard<'_, Records> {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
 
-    fn apply_begin(
+impl Store for MemoryStore {
+    async fn begin(
         &self,
         key: &[u8],
         fingerprint: &[u8],
@@ -155,29 +157,6 @@ impl MemoryStore {
                 Begin::Acquired
             }
         })
-    }
-}
-
-impl Store for MemoryStore {
-    async fn begin(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        ttl: Duration,
-    ) -> Result<Begin, Error> {
-        self.apply_begin(key, fingerprint, owner, ttl, None)
-    }
-
-    async fn begin_with_hold(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        ttl: Duration,
-        hold: Duration,
-    ) -> Result<Begin, Error> {
-        self.apply_begin(key, fingerprint, owner, ttl, Some(hold))
     }
 
     async fn complete(
@@ -258,7 +237,7 @@ mod tests {
         let (store, now) = store_with_manual_clock();
         let begin = async |owner: &[u8]| {
             store
-                .begin(b"k", b"f", owner, Duration::from_millis(50))
+                .begin(b"k", b"f", owner, Duration::from_millis(50), None)
                 .await
                 .unwrap()
         };
@@ -281,7 +260,9 @@ mod tests {
         let (store, now) = store_with_manual_clock();
         for number in 0..100_000_u64 {
             let key = number.to_le_bytes();
-            let reply = store.begin(&key, b"f", b"o", Duration::from_millis(10)).await;
+            let reply = store
+                .begin(&key, b"f", b"o", Duration::from_millis(10), None)
+                .await;
             assert_eq!(reply.unwrap(), Begin::Acquired);
             now.fetch_add(1, Ordering::SeqCst);
         }

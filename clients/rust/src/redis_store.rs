@@ -127,24 +127,11 @@ where
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
+        hold: Option<Duration>,
     ) -> Result<Begin, Error> {
         self.connection
             .clone()
-            .idempotency_begin(key, fingerprint, owner, ttl)
-            .await
-    }
-
-    async fn begin_with_hold(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        ttl: Duration,
-        hold: Duration,
-    ) -> Result<Begin, Error> {
-        self.connection
-            .clone()
-            .idempotency_begin_with_hold(key, fingerprint, owner, ttl, hold)
+            .idempotency_begin(key, fingerprint, owner, ttl, hold)
             .await
     }
 

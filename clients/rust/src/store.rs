@@ -14,23 +14,15 @@ use crate::outcome::Begin;
 ///
 /// The trait is not `dyn`-compatible. Use an enum to choose a store at run time.
 pub trait Store: Clone + Send + Sync + 'static {
-    /// `IDEM key BEGIN fingerprint owner ttl`. Fingerprint and owner have 1 to 128 bytes, `ttl` 1 ms to 7 days.
+    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold]`. Fingerprint and owner have 1 to 128 bytes. `ttl` is 1 ms to
+    /// 7 days, and `hold` 1 ms to `ttl`. Only a call with a hold can return [`Begin::Abandoned`].
     fn begin(
         &self,
         key: &[u8],
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
-    ) -> impl Future<Output = Result<Begin, Error>> + Send;
-
-    /// `IDEM key BEGIN fingerprint owner ttl HOLD hold`. `hold` is 1 ms to `ttl`.
-    fn begin_with_hold(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        ttl: Duration,
-        hold: Duration,
+        hold: Option<Duration>,
     ) -> impl Future<Output = Result<Begin, Error>> + Send;
 
     /// `IDEM key COMPLETE fingerprint owner result`. Returns false if the record is missing, belongs to another
@@ -59,19 +51,9 @@ impl<S: Store> Store for Arc<S> {
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
+        hold: Option<Duration>,
     ) -> Result<Begin, Error> {
-        S::begin(self, key, fingerprint, owner, ttl).await
-    }
-
-    async fn begin_with_hold(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        ttl: Duration,
-        hold: Duration,
-    ) -> Result<Begin, Error> {
-        S::begin_with_hold(self, key, fingerprint, owner, ttl, hold).await
+        S::begin(self, key, fingerprint, owner, ttl, hold).await
     }
 
     async fn complete(

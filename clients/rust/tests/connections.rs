@@ -31,11 +31,11 @@ impl<C> DerefMut for Pooled<C> {
 const TTL: Duration = Duration::from_secs(60);
 
 async fn with_async(connection: &mut (impl AsyncIdempotencyCommands + ?Sized)) -> Result<Begin, Error> {
-    connection.idempotency_begin("k", "f", "o", TTL).await
+    connection.idempotency_begin("k", "f", "o", TTL, None).await
 }
 
 fn with_blocking(connection: &mut (impl IdempotencyCommands + ?Sized)) -> Result<Begin, Error> {
-    connection.idempotency_begin("k", "f", "o", TTL)
+    connection.idempotency_begin("k", "f", "o", TTL, None)
 }
 
 fn is_store<S: Store>() {}

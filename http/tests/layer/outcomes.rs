@@ -258,7 +258,7 @@ async fn an_unreadable_envelope_gives_500_without_a_rerun() {
         let ttl = Duration::from_secs(60);
         let begun = store
             .memory
-            .begin(&key, &record.fingerprint, b"o", ttl)
+            .begin(&key, &record.fingerprint, b"o", ttl, None)
             .await
             .unwrap();
         assert_eq!(begun, Begin::Acquired);

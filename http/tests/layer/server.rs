@@ -173,22 +173,17 @@ impl RecordingStore {
 }
 
 impl Store for RecordingStore {
-    async fn begin(&self, _: &[u8], _: &[u8], _: &[u8], _: Duration) -> Result<Begin, Error> {
-        unreachable!("the layer always sends HOLD")
-    }
-
-    async fn begin_with_hold(
+    async fn begin(
         &self,
         key: &[u8],
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
-        hold: Duration,
+        hold: Option<Duration>,
     ) -> Result<Begin, Error> {
+        assert!(hold.is_some(), "the layer always sends HOLD");
         self.track("BEGIN", key);
-        self.store
-            .begin_with_hold(key, fingerprint, owner, ttl, hold)
-            .await
+        self.store.begin(key, fingerprint, owner, ttl, hold).await
     }
 
     async fn complete(

@@ -144,23 +144,20 @@ impl TestStore {
 }
 
 impl Store for TestStore {
-    async fn begin(&self, _: &[u8], _: &[u8], _: &[u8], _: Duration) -> Result<Begin, Error> {
-        unreachable!("the layer always sends HOLD")
-    }
-
-    async fn begin_with_hold(
+    async fn begin(
         &self,
         key: &[u8],
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
-        hold: Duration,
+        hold: Option<Duration>,
     ) -> Result<Begin, Error> {
+        assert!(hold.is_some(), "the layer always sends HOLD");
         let gate = self.script.begin_gate.lock().unwrap().clone();
         if let Some(gate) = gate {
             gate.pass().await;
         }
-        let run = self.memory.begin_with_hold(key, fingerprint, owner, ttl, hold);
+        let run = self.memory.begin(key, fingerprint, owner, ttl, hold);
         self.intercept("BEGIN", &self.script.begin, Begin::Pending, run)
             .await
     }

@@ -41,7 +41,8 @@ macro_rules! commands {
         /// let client = redis::Client::open("redis://127.0.0.1:6379")?;
         /// let mut connection = client.get_multiplexed_async_connection().await?;
         /// let (key, fingerprint, owner) = ("order:17", "sha256:9f86d081", OwnerToken::random()?);
-        /// match connection.idempotency_begin(key, fingerprint, &owner, Duration::from_secs(86_400)).await? {
+        /// let (ttl, hold) = (Duration::from_secs(86_400), Some(Duration::from_secs(60)));
+        /// match connection.idempotency_begin(key, fingerprint, &owner, ttl, hold).await? {
         ///     Begin::Acquired => {
         ///         let stored = connection.idempotency_complete(key, fingerprint, &owner, "receipt 42").await?;
         ///         assert!(stored, "the record expired before the work finished");
@@ -121,30 +122,22 @@ impl<C: redis::aio::ConnectionLike + Send + ?Sized> AsyncIdempotencyCommands for
 impl<C: redis::ConnectionLike + ?Sized> IdempotencyCommands for C {}
 
 commands! {
-    /// `IDEM key BEGIN fingerprint owner ttl`: tries to acquire an operation.
+    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold]`: tries to acquire an operation.
     ///
     /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 7 days in whole milliseconds.
+    /// `hold` is how long the work may take: 1 ms to `ttl`.
+    ///
+    /// With a hold, the reply is [`Begin::Abandoned`] for a pending record whose own hold has ended. COMPLETE or ABORT
+    /// with that record's owner resolves it. ABORT does not stop the old worker; see
+    /// [`Resolution::RunAgain`](crate::Resolution::RunAgain).
     fn idempotency_begin(
         key: impl AsRef<[u8]>,
         fingerprint: impl AsRef<[u8]>,
         owner: impl AsRef<[u8]>,
         ttl: Duration,
+        hold: Option<Duration>,
     ) -> Begin {
-        request::begin(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), ttl) => reply::parse
-    }
-
-    /// `IDEM key BEGIN fingerprint owner ttl HOLD hold`: also sets how long the work may take (1 ms to `ttl`).
-    ///
-    /// The reply is [`Begin::Abandoned`] for a pending record whose hold has ended. COMPLETE or ABORT with that record's
-    /// owner resolves it. ABORT does not stop the old worker; see [`Resolution::RunAgain`](crate::Resolution::RunAgain).
-    fn idempotency_begin_with_hold(
-        key: impl AsRef<[u8]>,
-        fingerprint: impl AsRef<[u8]>,
-        owner: impl AsRef<[u8]>,
-        ttl: Duration,
-        hold: Duration,
-    ) -> Begin {
-        request::begin_with_hold(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), ttl, hold) => reply::parse
+        request::begin(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), ttl, hold) => reply::parse
     }
 
     /// `IDEM key COMPLETE fingerprint owner result`: stores a result of at most 4 MiB.

@@ -14,23 +14,19 @@ fn idem(key: &[u8], action: &str) -> Cmd {
     cmd
 }
 
-pub(super) fn begin(key: &[u8], fingerprint: &[u8], owner: &[u8], ttl: Duration) -> Result<Cmd, Error> {
-    validate::attempt(key, fingerprint, owner)?;
-    let ttl_ms = validate::ttl_ms(ttl)?;
-    let mut cmd = idem(key, "BEGIN");
-    cmd.arg(fingerprint).arg(owner).arg(ttl_ms);
-    Ok(cmd)
-}
-
-pub(super) fn begin_with_hold(
+pub(super) fn begin(
     key: &[u8],
     fingerprint: &[u8],
     owner: &[u8],
     ttl: Duration,
-    hold: Duration,
+    hold: Option<Duration>,
 ) -> Result<Cmd, Error> {
-    let mut cmd = begin(key, fingerprint, owner, ttl)?;
-    cmd.arg("HOLD").arg(validate::hold_ms(hold, ttl)?);
+    validate::attempt(key, fingerprint, owner)?;
+    let mut cmd = idem(key, "BEGIN");
+    cmd.arg(fingerprint).arg(owner).arg(validate::ttl_ms(ttl)?);
+    if let Some(hold) = hold {
+        cmd.arg("HOLD").arg(validate::hold_ms(hold, ttl)?);
+    }
     Ok(cmd)
 }
 

@@ -105,10 +105,7 @@ impl<S: Store> Attempt<S> {
         let begin = Box::pin(async move {
             let (key, fingerprint, owner) = (&record.key, &record.fingerprint, &record.owner);
             let (store, ttl) = (&repeater.store, record.retention);
-            match hold {
-                Some(hold) => store.begin_with_hold(key, fingerprint, owner, ttl, hold).await,
-                None => store.begin(key, fingerprint, owner, ttl).await,
-            }
+            store.begin(key, fingerprint, owner, ttl, hold).await
         });
         let mut guard = BeginGuard {
             attempt: self,

@@ -25,7 +25,7 @@ fn begin(store: &RedisStore, key: &'static str) -> JoinHandle<Result<Begin, Erro
     let store = store.clone();
     tokio::spawn(async move {
         store
-            .begin(key.as_bytes(), b"f", b"o", Duration::from_secs(3600))
+            .begin(key.as_bytes(), b"f", b"o", Duration::from_secs(3600), None)
             .await
     })
 }

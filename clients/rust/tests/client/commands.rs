@@ -34,15 +34,15 @@ macro_rules! check_all_commands {
         let connection = $connection;
         assert_eq!($send!(connection.idempotency_inspect(&key)), None);
         assert_eq!(
-            $send!(connection.idempotency_begin(&key, b"f\x00", "a", TTL)),
+            $send!(connection.idempotency_begin(&key, b"f\x00", "a", TTL, None)),
             Begin::Acquired
         );
         assert_eq!(
-            $send!(connection.idempotency_begin(&key, b"f\x00", "b", TTL)),
+            $send!(connection.idempotency_begin(&key, b"f\x00", "b", TTL, None)),
             Begin::Pending
         );
         assert_eq!(
-            $send!(connection.idempotency_begin(&key, "other", "b", TTL)),
+            $send!(connection.idempotency_begin(&key, "other", "b", TTL, None)),
             Begin::Conflict
         );
         check_pending($send!(connection.idempotency_inspect(&key)));
@@ -58,12 +58,12 @@ macro_rules! check_all_commands {
         ));
         assert!(!$send!(connection.idempotency_abort(&key, b"f\x00", "a")));
         assert_eq!(
-            $send!(connection.idempotency_begin(&key, b"f\x00", "c", TTL)),
+            $send!(connection.idempotency_begin(&key, b"f\x00", "c", TTL, None)),
             Begin::Completed(RESULT.to_vec())
         );
         let key = $server.key(concat!($name, ":aborted"));
         assert_eq!(
-            $send!(connection.idempotency_begin(&key, "f", "a", TTL)),
+            $send!(connection.idempotency_begin(&key, "f", "a", TTL, None)),
             Begin::Acquired
         );
         assert!($send!(connection.idempotency_abort(&key, "f", "a")));
@@ -166,10 +166,13 @@ async fn a_store_can_use_an_existing_connection() {
         .unwrap();
     let store = RedisStore::from_connection(connection);
     let key = server.key("k").into_bytes();
-    assert_eq!(store.begin(&key, b"f", b"a", TTL).await.unwrap(), Begin::Acquired);
+    assert_eq!(
+        store.begin(&key, b"f", b"a", TTL, None).await.unwrap(),
+        Begin::Acquired
+    );
     assert!(store.abort(&key, b"f", b"a").await.unwrap());
     assert_eq!(
-        store.clone().begin(&key, b"f", b"b", TTL).await.unwrap(),
+        store.clone().begin(&key, b"f", b"b", TTL, None).await.unwrap(),
         Begin::Acquired
     );
     assert!(store.complete(&key, b"f", b"b", RESULT).await.unwrap());
@@ -192,7 +195,7 @@ async fn in_pipelines_and_transactions() {
             pipeline.atomic();
         }
         pipeline
-            .idempotency_begin(&key, "f", "a", TTL)
+            .idempotency_begin(&key, "f", "a", TTL, None)
             .and_then(|pipeline| pipeline.idempotency_complete(&key, "f", "a", RESULT))
             .and_then(|pipeline| pipeline.idempotency_abort(&key, "f", "a"))
             .and_then(|pipeline| pipeline.once(&other, TTL))
@@ -204,7 +207,7 @@ async fn in_pipelines_and_transactions() {
             .unwrap();
         // An invalid command is not added.
         let count = pipeline.len();
-        assert!(pipeline.idempotency_begin(&key, "", "a", TTL).is_err());
+        assert!(pipeline.idempotency_begin(&key, "", "a", TTL, None).is_err());
         assert_eq!(pipeline.len(), count);
 
         type Replies = (
@@ -241,11 +244,13 @@ fn a_failed_pipeline_may_have_run() {
     let mut connection = server.client(false).get_connection().unwrap();
     let mut pipeline = redis::pipe();
     pipeline.cmd("SET").arg(&key).arg("text").ignore();
-    pipeline.idempotency_begin(&key, "f", "a", TTL).unwrap();
+    pipeline.idempotency_begin(&key, "f", "a", TTL, None).unwrap();
     let error: Error = pipeline.query::<(Begin,)>(&mut connection).unwrap_err().into();
     assert_eq!((error.kind(), error.may_have_run()), (ErrorKind::WrongType, true));
     // The same error from a single command proves that it did not run.
-    let error = connection.idempotency_begin(&key, "f", "a", TTL).unwrap_err();
+    let error = connection
+        .idempotency_begin(&key, "f", "a", TTL, None)
+        .unwrap_err();
     assert_eq!(
         (error.kind(), error.may_have_run()),
         (ErrorKind::WrongType, false)
@@ -259,11 +264,11 @@ fn arguments_are_refused_before_anything_is_sent() {
     let mut offline = redis::Client::open(format!("redis://{}/", crate::support::closed_address())).unwrap();
     let long = [b'x'; 129];
     let results = [
-        offline.idempotency_begin("k", "", "o", TTL).map(drop),
-        offline.idempotency_begin("k", long, "o", TTL).map(drop),
-        offline.idempotency_begin("k", "f", "", TTL).map(drop),
+        offline.idempotency_begin("k", "", "o", TTL, None).map(drop),
+        offline.idempotency_begin("k", long, "o", TTL, None).map(drop),
+        offline.idempotency_begin("k", "f", "", TTL, None).map(drop),
         offline
-            .idempotency_begin("k", "f", "o", Duration::from_micros(1_500))
+            .idempotency_begin("k", "f", "o", Duration::from_micros(1_500), None)
             .map(drop),
         offline
             .idempotency_complete("k", "f", "o", vec![0; 4_194_305])

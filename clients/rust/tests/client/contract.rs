@@ -218,14 +218,17 @@ async fn send(
             let Some(ttl) = millis(&args[5]) else {
                 return StepResult::Skipped;
             };
-            store.begin(&key, &args[3], &args[4], ttl).await.map(begin_reply)
+            store
+                .begin(&key, &args[3], &args[4], ttl, None)
+                .await
+                .map(begin_reply)
         }
         (b"IDEM", b"BEGIN", 8) if args[6].eq_ignore_ascii_case(b"HOLD") => {
             let (Some(ttl), Some(hold)) = (millis(&args[5]), millis(&args[7])) else {
                 return StepResult::Skipped;
             };
             store
-                .begin_with_hold(&key, &args[3], &args[4], ttl, hold)
+                .begin(&key, &args[3], &args[4], ttl, Some(hold))
                 .await
                 .map(begin_reply)
         }
@@ -272,7 +275,10 @@ pub(crate) async fn check_concurrent(store: impl Store, key: Vec<u8>) {
                 tokio::spawn(async move {
                     let owner = OwnerToken::random().unwrap();
                     let ttl = Duration::from_secs(60);
-                    let begun = store.begin(&key, b"fp", owner.as_bytes(), ttl).await.unwrap();
+                    let begun = store
+                        .begin(&key, b"fp", owner.as_bytes(), ttl, None)
+                        .await
+                        .unwrap();
                     (owner, begun)
                 })
             })

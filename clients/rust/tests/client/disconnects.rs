@@ -55,7 +55,7 @@ async fn a_command_with_a_lost_reply_may_have_run() {
     let address = server.address().parse().unwrap();
     let key = server.key("k");
     let error = store_at(proxy_dropping_reply(address))
-        .begin(key.as_bytes(), b"f", b"o", TTL)
+        .begin(key.as_bytes(), b"f", b"o", TTL, None)
         .await
         .unwrap_err();
     assert_eq!(
@@ -73,7 +73,7 @@ async fn a_command_with_a_lost_reply_may_have_run() {
     let client = redis::Client::open(format!("redis://{}/", proxy_dropping_reply(address))).unwrap();
     let mut connection = client.get_multiplexed_async_connection().await.unwrap();
     let error = connection
-        .idempotency_begin(server.key("async"), "f", "o", TTL)
+        .idempotency_begin(server.key("async"), "f", "o", TTL, None)
         .await
         .unwrap_err();
     assert_eq!(
@@ -86,7 +86,7 @@ async fn a_command_with_a_lost_reply_may_have_run() {
     let error = client
         .get_connection()
         .unwrap()
-        .idempotency_begin(key, "f", "o", TTL)
+        .idempotency_begin(key, "f", "o", TTL, None)
         .unwrap_err();
     assert_eq!(
         (error.kind(), error.may_have_run()),
@@ -125,7 +125,7 @@ async fn a_disconnect_at_any_byte_is_a_transient_error() {
     loop {
         let key = server.key(&format!("cut {bytes}"));
         let store = store_at(proxy_closing_after(bytes, address));
-        let error = match store.begin(key.as_bytes(), b"f", b"o", TTL).await {
+        let error = match store.begin(key.as_bytes(), b"f", b"o", TTL, None).await {
             Ok(begun) => break assert_eq!(begun, Begin::Acquired),
             Err(error) => error,
         };
@@ -157,7 +157,7 @@ async fn a_handshake_timeout_sends_no_command() {
     let started = Instant::now();
     let calls = (0..200).map(|_| {
         let store = store.clone();
-        tokio::spawn(async move { store.begin(b"k", b"f", b"o", TTL).await.unwrap_err() })
+        tokio::spawn(async move { store.begin(b"k", b"f", b"o", TTL, None).await.unwrap_err() })
     });
     for call in calls.collect::<Vec<_>>() {
         let error = call.await.unwrap();

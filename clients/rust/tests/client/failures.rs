@@ -26,7 +26,7 @@ async fn calls_fail_fast_until_the_server_starts() {
     let store = store_at(address);
     for _ in 0..3 {
         let started = Instant::now();
-        let error = store.begin(b"k", b"f", b"o", TTL).await.unwrap_err();
+        let error = store.begin(b"k", b"f", b"o", TTL, None).await.unwrap_err();
         assert_eq!(
             (error.kind(), error.may_have_run()),
             (ErrorKind::Connection, false),
@@ -35,7 +35,10 @@ async fn calls_fail_fast_until_the_server_starts() {
         assert!(error.is_transient() && started.elapsed() < Duration::from_secs(1));
     }
     let (_idemd, _dir) = start_idemd("late_start", options().port(address.port()));
-    assert_eq!(store.begin(b"k", b"f", b"o", TTL).await.unwrap(), Begin::Acquired);
+    assert_eq!(
+        store.begin(b"k", b"f", b"o", TTL, None).await.unwrap(),
+        Begin::Acquired
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,10 +56,16 @@ async fn killed_while_idle() {
         return;
     };
     let store = server.store();
-    assert_eq!(store.begin(b"k", b"f", b"o", TTL).await.unwrap(), Begin::Acquired);
+    assert_eq!(
+        store.begin(b"k", b"f", b"o", TTL, None).await.unwrap(),
+        Begin::Acquired
+    );
     for _ in 0..3 {
         server.restart();
-        assert_eq!(store.begin(b"k", b"f", b"p", TTL).await.unwrap(), Begin::Pending);
+        assert_eq!(
+            store.begin(b"k", b"f", b"p", TTL, None).await.unwrap(),
+            Begin::Pending
+        );
     }
 }
 
@@ -73,7 +82,7 @@ fn a_store_outlives_the_runtime() {
         (b"c", Begin::Pending),
     ] {
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let begun = runtime.block_on(store.begin(key.as_bytes(), b"f", owner, TTL));
+        let begun = runtime.block_on(store.begin(key.as_bytes(), b"f", owner, TTL, None));
         assert_eq!(begun.unwrap(), expected);
     }
 }
@@ -93,7 +102,7 @@ fn each_runtime_has_its_own_connection() {
     };
     let begin = |runtime: &tokio::runtime::Runtime, owner: &[u8]| {
         runtime.block_on(async {
-            let begun = store.begin(key.as_bytes(), b"f", owner, TTL);
+            let begun = store.begin(key.as_bytes(), b"f", owner, TTL, None);
             tokio::time::timeout(Duration::from_secs(5), begun)
                 .await
                 .unwrap()
@@ -109,7 +118,7 @@ fn each_runtime_has_its_own_connection() {
     let begun = current();
     begun.block_on(async {
         let store = server.store();
-        let mut call = std::pin::pin!(store.begin(b"never", b"f", b"o", TTL));
+        let mut call = std::pin::pin!(store.begin(b"never", b"f", b"o", TTL, None));
         let polled = std::future::poll_fn(|context| Poll::Ready(call.as_mut().poll(context)));
         assert!(polled.await.is_pending());
     });
@@ -125,7 +134,7 @@ async fn an_unknown_database_is_an_invalid_argument() {
         return;
     };
     let store = RedisStore::open(format!("redis://{}/12345", server.address())).unwrap();
-    let error = store.begin(b"k", b"f", b"o", TTL).await.unwrap_err();
+    let error = store.begin(b"k", b"f", b"o", TTL, None).await.unwrap_err();
     assert_eq!(
         (error.kind(), error.is_transient(), error.may_have_run()),
         (ErrorKind::InvalidArgument, false, false),
@@ -143,18 +152,21 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
         .with_response_timeout(Duration::from_millis(200))
         .unwrap();
     let long_timeout = server.store();
-    assert_eq!(store.begin(b"k", b"f", b"o", TTL).await.unwrap(), Begin::Acquired);
+    assert_eq!(
+        store.begin(b"k", b"f", b"o", TTL, None).await.unwrap(),
+        Begin::Acquired
+    );
     assert!(long_timeout.inspect(b"k").await.unwrap().is_some());
 
     server.freeze();
-    let error = store.begin(b"slow", b"f", b"o", TTL).await.unwrap_err();
+    let error = store.begin(b"slow", b"f", b"o", TTL, None).await.unwrap_err();
     assert_eq!(
         (error.kind(), error.may_have_run()),
         (ErrorKind::Timeout, true),
         "{error}"
     );
     // The server is killed while this call waits.
-    let waiting = tokio::spawn(async move { long_timeout.begin(b"killed", b"f", b"o", TTL).await });
+    let waiting = tokio::spawn(async move { long_timeout.begin(b"killed", b"f", b"o", TTL, None).await });
     tokio::time::sleep(Duration::from_millis(50)).await;
     server.restart();
     let error = waiting.await.unwrap().unwrap_err();
@@ -163,7 +175,10 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
         (ErrorKind::Connection, true),
         "{error}"
     );
-    assert_eq!(store.begin(b"k", b"f", b"o", TTL).await.unwrap(), Begin::Pending);
+    assert_eq!(
+        store.begin(b"k", b"f", b"o", TTL, None).await.unwrap(),
+        Begin::Pending
+    );
 }
 
 #[test]
@@ -184,17 +199,17 @@ fn real_error_replies_are_classified() {
         .exec(&mut connection)
         .unwrap();
     check(
-        connection.idempotency_begin(&key, "f", "o", TTL),
+        connection.idempotency_begin(&key, "f", "o", TTL, None),
         ErrorKind::WrongType,
     );
     let key = server.key("without-deadline");
     assert_eq!(
-        connection.idempotency_begin(&key, "f", "o", TTL).unwrap(),
+        connection.idempotency_begin(&key, "f", "o", TTL, None).unwrap(),
         Begin::Acquired
     );
     redis::cmd("PERSIST").arg(&key).exec(&mut connection).unwrap();
     check(
-        connection.idempotency_begin(&key, "f", "o", TTL),
+        connection.idempotency_begin(&key, "f", "o", TTL, None),
         ErrorKind::WrongType,
     );
     // An action that this server does not support.
@@ -219,7 +234,10 @@ fn a_failed_transaction_may_have_run() {
     let key = server.key("k");
     let mut connection = server.client(false).get_connection().unwrap();
     let mut pipeline = redis::pipe();
-    pipeline.atomic().idempotency_begin(&key, "f", "o", TTL).unwrap();
+    pipeline
+        .atomic()
+        .idempotency_begin(&key, "f", "o", TTL, None)
+        .unwrap();
     // The server rejects WATCH inside MULTI, but EXEC still runs.
     pipeline.cmd("WATCH").arg("x");
     let error = idem_client::Error::from(pipeline.exec(&mut connection).unwrap_err());
@@ -251,7 +269,7 @@ fn oom_is_a_transient_no_space_error() {
     let error = (0..1_000)
         .find_map(|number| {
             connection
-                .idempotency_begin(format!("k{number}"), "f", "o", TTL)
+                .idempotency_begin(format!("k{number}"), "f", "o", TTL, None)
                 .err()
         })
         .expect("a maxmemory of one byte rejects BEGIN");
@@ -270,7 +288,9 @@ fn plain_redis_gives_an_unsupported_error() {
     match RedisTarget::start(&dir.data()) {
         Ok(redis) => {
             let mut connection = redis::Client::open(format!("redis://{}/", redis.address())).unwrap();
-            let error = connection.idempotency_begin("secret", "f", "o", TTL).unwrap_err();
+            let error = connection
+                .idempotency_begin("secret", "f", "o", TTL, None)
+                .unwrap_err();
             assert_eq!(
                 (error.kind(), error.may_have_run()),
                 (ErrorKind::Unsupported, false),
@@ -297,7 +317,7 @@ async fn with_replicas_every_connection_waits_for_a_replica() {
     for key in [b"a", b"b"] {
         assert!(
             impatient
-                .begin(key, b"f", b"o", TTL)
+                .begin(key, b"f", b"o", TTL, None)
                 .await
                 .unwrap_err()
                 .is_transient()
@@ -307,5 +327,8 @@ async fn with_replicas_every_connection_waits_for_a_replica() {
         "durable_replica",
         options().option("replicaof", primary.address().to_string()),
     );
-    assert_eq!(store.begin(b"c", b"f", b"o", TTL).await.unwrap(), Begin::Acquired);
+    assert_eq!(
+        store.begin(b"c", b"f", b"o", TTL, None).await.unwrap(),
+        Begin::Acquired
+    );
 }

@@ -119,25 +119,10 @@ impl Store for RecordingStore {
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
+        hold: Option<Duration>,
     ) -> Result<Begin, Error> {
         let fault = self.record("begin", key, fingerprint, owner);
-        reply(fault, self.memory.begin(key, fingerprint, owner, ttl)).await
-    }
-
-    async fn begin_with_hold(
-        &self,
-        key: &[u8],
-        fingerprint: &[u8],
-        owner: &[u8],
-        ttl: Duration,
-        hold: Duration,
-    ) -> Result<Begin, Error> {
-        let fault = self.record("begin", key, fingerprint, owner);
-        reply(
-            fault,
-            self.memory.begin_with_hold(key, fingerprint, owner, ttl, hold),
-        )
-        .await
+        reply(fault, self.memory.begin(key, fingerprint, owner, ttl, hold)).await
     }
 
     async fn complete(

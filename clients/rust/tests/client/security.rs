@@ -32,7 +32,7 @@ async fn complete_is_repeated_until_the_login_works_again() {
     };
     assert!(once.execute_once("k", None, None, work).await.is_err());
     let error = store
-        .begin(b"payments:new", b"f", b"o", TIMEOUT)
+        .begin(b"payments:new", b"f", b"o", TIMEOUT, None)
         .await
         .unwrap_err();
     assert_eq!((error.kind(), error.may_have_run()), (ErrorKind::Denied, false));

@@ -28,7 +28,7 @@ async fn deliver_late_begin(store: &RecordingStore) {
     let late = store.commands().remove(0);
     let reply = store
         .memory
-        .begin(&late.key, &late.fingerprint, &late.owner, DAY)
+        .begin(&late.key, &late.fingerprint, &late.owner, DAY, None)
         .await;
     assert_eq!(reply.unwrap(), Begin::Acquired);
 }
