@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 
 use idem_protocol::NodeId;
 use idem_protocol::cluster::Register;
-use openraft::StoredMembership;
 
+use super::log::{LogId, Membership, StoredMembership};
 use super::message::{Forming, Phase};
 use super::peers::Contacts;
-use super::state::{Endpoint, Group, Id, LogId, Membership, State, voter};
+use super::state::{Endpoint, Group, Id, State, voter};
 use crate::VOTERS_MAX;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -125,7 +125,6 @@ fn plan(present: &[Applicant<'_>]) -> Result<State, String> {
         .unwrap_or(first);
     let voters: Vec<_> = nodes.iter().map(|(id, node)| voter(*id, node)).collect();
     let ids: Vec<u8> = nodes.keys().flat_map(|id| id.0).collect();
-    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
     Ok(State {
         group: Group {
             cluster: founder.forming.log_cluster,
@@ -133,7 +132,10 @@ fn plan(present: &[Applicant<'_>]) -> Result<State, String> {
         },
         applied: LogId::default(),
         register: (&Register::first(NodeId(founder.id.0), &voters)).into(),
-        nodes: StoredMembership::new(Some(LogId::default()), membership),
+        nodes: StoredMembership {
+            log_id: Some(LogId::default()),
+            membership: Membership::of_voters(nodes),
+        },
     })
 }
 

@@ -1,9 +1,9 @@
 //! The contents of the Raft file.
 
-use openraft::LeaderId;
 use serde::{Deserialize, Serialize};
 
-use super::state::{Endpoint, Entry, Id, LogId, State};
+use super::log::{Entry, LeaderId, LogId};
+use super::state::{Endpoint, Id, State};
 use crate::Config;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub(super) struct Image {
 pub(super) struct RaftImage {
     /// The file does not say whether the candidate won, so a restarted leader needs a new term. A leader that resumed
     /// its term from an old copy of the file would write different entries under the same log ids.
-    pub vote: LeaderId<Id>,
+    pub vote: LeaderId,
     pub snapshot: State,
     /// The entry before the first one of `log`. It is never after the snapshot.
     pub purged: LogId,

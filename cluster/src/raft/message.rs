@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use idem_protocol::Lsn;
 use idem_protocol::cluster::NodeStatus;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
-use openraft::{LeaderId, Vote};
 use serde::{Deserialize, Serialize};
 
-use super::state::{Endpoint, Group, Id, LogId, State, StoredRegister, Types};
+use super::log::{Entry, LeaderId, LogId, Vote};
+use super::state::{Endpoint, Group, Id, State, StoredRegister};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {
@@ -28,14 +27,29 @@ pub(super) struct Envelope {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<Id>),
-    Snapshot(Vote<Id>, State),
+    Append(AppendRequest),
+    Vote(VoteRequest),
+    Snapshot(Vote, State),
     /// The leader asks an empty node to enter the cluster with this committed state.
     Invite(State),
     /// The number counts the links that the request has crossed.
     Propose(StoredRegister, u8),
     Change(Change, u8),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct AppendRequest {
+    pub vote: Vote,
+    /// The entry before the first one of `entries`.
+    pub prev_log_id: Option<LogId>,
+    pub entries: Vec<Entry>,
+    pub leader_commit: Option<LogId>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct VoteRequest {
+    pub vote: Vote,
+    pub last_log_id: Option<LogId>,
 }
 
 /// An operator's change of the voters.
@@ -54,11 +68,26 @@ pub(super) enum Notice {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
-    Append(AppendEntriesResponse<Id>),
-    Vote(VoteResponse<Id>),
-    Snapshot(Vote<Id>),
+    Append(AppendReply),
+    Vote(VoteReply),
+    Snapshot(Vote),
     /// The leader rejects a change of the voters, for this reason.
     Rejected(String),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum AppendReply {
+    Success,
+    /// The follower lacks the entry `prev_log_id`.
+    Conflict,
+    HigherVote(Vote),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct VoteReply {
+    pub vote: Vote,
+    pub vote_granted: bool,
+    pub last_log_id: Option<LogId>,
 }
 
 /// A node's report about itself.
@@ -92,7 +121,7 @@ pub(super) struct Forming {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RaftStatus {
-    pub vote: LeaderId<Id>,
+    pub vote: LeaderId,
     pub last_log: LogId,
     pub was_voter: bool,
     /// The node has every entry known to be committed, a working disk, and links to a majority.

@@ -1,5 +1,6 @@
 //! The Raft thread. `node` has its loop. `forming`, `election` and `voters` hold the decisions, without I/O.
 
+mod convert;
 mod election;
 mod file;
 mod forming;
@@ -7,6 +8,7 @@ mod handle;
 mod image;
 mod inbound;
 mod link;
+mod log;
 mod mailbox;
 mod message;
 mod network;

@@ -11,9 +11,10 @@ use openraft::raft::{
 use openraft::{RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
 use tokio::sync::oneshot;
 
-use super::message::{Reply, Request};
+use super::convert::{Raft, Types, append_reply};
+use super::message::{AppendReply, Reply, Request};
 use super::peers::Peers;
-use super::state::{Endpoint, Id, Raft, Types};
+use super::state::{Endpoint, Id};
 use super::store::Store;
 
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -23,11 +24,14 @@ type Called<T> = Result<T, RPCError<Id, Endpoint, RaftError<Id>>>;
 /// Passes another node's request to Raft.
 pub(super) async fn answer(raft: Raft, request: Request) -> Option<Reply> {
     match request {
-        Request::Append(request) => raft.append_entries(request).await.ok().map(Reply::Append),
-        Request::Vote(request) => raft.vote(request).await.ok().map(Reply::Vote),
+        Request::Append(request) => {
+            let reply = raft.append_entries(request.into()).await.ok()?;
+            append_reply(reply).map(Reply::Append)
+        }
+        Request::Vote(request) => Some(Reply::Vote(raft.vote(request.into()).await.ok()?.into())),
         Request::Snapshot(vote, state) => {
-            let reply = raft.install_full_snapshot(vote, state.into_snapshot()).await;
-            reply.ok().map(|reply| Reply::Snapshot(reply.vote))
+            let reply = raft.install_full_snapshot(vote.into(), state.into()).await;
+            reply.ok().map(|reply| Reply::Snapshot(reply.vote.into()))
         }
         Request::Invite(_) | Request::Propose(..) | Request::Change(..) => None,
     }
@@ -58,7 +62,7 @@ pub(super) struct Client {
 impl Client {
     async fn call(&self, vote: Vote<Id>, request: Request) -> Option<Reply> {
         // The replication tasks of a deposed leader keep running, and could read the entries of its successor.
-        if vote.leader_id < self.network.store.raft().vote {
+        if vote.leader_id < self.network.store.raft().vote.into() {
             return None;
         }
         let (sender, reply) = oneshot::channel();
@@ -90,18 +94,19 @@ impl RaftNetwork<Types> for Client {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Called<AppendEntriesResponse<Id>> {
-        let Some(Reply::Append(reply)) = self.call(request.vote, Request::Append(request)).await else {
+        let Some(Reply::Append(reply)) = self.call(request.vote, Request::Append(request.into())).await
+        else {
             return Err(unreachable().into());
         };
-        if matches!(reply, AppendEntriesResponse::HigherVote(_)) {
+        if matches!(reply, AppendReply::HigherVote(_)) {
             self.await_idle_core().await;
         }
-        Ok(reply)
+        Ok(reply.into())
     }
 
     async fn vote(&mut self, request: VoteRequest<Id>, _: RPCOption) -> Called<VoteResponse<Id>> {
-        match self.call(request.vote, Request::Vote(request)).await {
-            Some(Reply::Vote(reply)) => Ok(reply),
+        match self.call(request.vote, Request::Vote(request.into())).await {
+            Some(Reply::Vote(reply)) => Ok(reply.into()),
             _ => Err(unreachable().into()),
         }
     }
@@ -115,8 +120,8 @@ impl RaftNetwork<Types> for Client {
     ) -> Result<SnapshotResponse<Id>, StreamingError<Types, Fatal<Id>>> {
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            reply = self.call(vote, Request::Snapshot(vote, *snapshot.snapshot)) => match reply {
-                Some(Reply::Snapshot(vote)) => Ok(SnapshotResponse::new(vote)),
+            reply = self.call(vote, Request::Snapshot(vote.into(), *snapshot.snapshot)) => match reply {
+                Some(Reply::Snapshot(vote)) => Ok(SnapshotResponse::new(vote.into())),
                 _ => Err(unreachable().into()),
             },
         }

@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 use openraft::{RaftMetrics, SnapshotPolicy, Vote};
 use tokio::sync::{oneshot, watch};
 
+use super::convert::Raft;
 use super::election::ElectionTimer;
 use super::message::{Change, RaftStatus, Reply, Request};
 use super::network::{Network, answer};
 use super::peers::{Contacts, Peers};
 use super::runtime::Task;
-use super::state::{Endpoint, Id, Raft, StoredRegister, has_majority};
+use super::state::{Endpoint, Id, StoredRegister, has_majority};
 use super::store::Store;
 use super::voters::{Planner, Step, is_complete};
 
@@ -153,9 +154,7 @@ impl Running {
     /// The node's condition, for the log.
     pub(super) fn condition(&self) -> String {
         let known = &self.store.raft().known;
-        let next_hop = self
-            .next_hop
-            .and_then(|id| known.nodes.membership().get_node(&id));
+        let next_hop = self.next_hop.and_then(|id| known.endpoints().get(&id));
         match next_hop.map(|node| &node.address) {
             _ if self.is_removed() => "this node was removed from the cluster; stop it".to_owned(),
             _ if !known.is_voter(self.id) => "this node is waiting to become a voter".to_owned(),
@@ -294,7 +293,9 @@ impl Running {
             && !self.store.is_stalled()
             && !self.is_removed();
         let leader_hops = match route {
-            _ if can_lead && metrics.state.is_leader() && metrics.vote.leader_id == stored.vote => Some(0),
+            _ if can_lead && metrics.state.is_leader() && metrics.vote.leader_id == stored.vote.into() => {
+                Some(0)
+            }
             Some((0, ..)) => Some(1),
             _ => None,
         };
@@ -312,7 +313,8 @@ impl Running {
 
     /// A leader appends only when its whole log is applied. Its checks then see the latest state, and its log stays bounded.
     fn is_idle(&self) -> bool {
-        self.appending.is_none() && self.metrics.borrow().last_applied == Some(self.store.raft().last_log())
+        self.appending.is_none()
+            && self.metrics.borrow().last_applied == Some(self.store.raft().last_log().into())
     }
 
     fn append_proposal(&mut self) -> Option<Task> {

@@ -1,24 +1,14 @@
 //! The replicated state. The JSON form of these types is part of the file format and of the messages.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use idem_protocol::cluster::{Register, Voter};
 use idem_protocol::{ClusterId, NodeId};
-use openraft::{EntryPayload, Snapshot, SnapshotMeta, StoredMembership};
 use serde::{Deserialize, Serialize};
 
-use super::runtime::Runtime;
+use super::log::{Entry, LogId, Payload, StoredMembership};
 use crate::View;
-
-openraft::declare_raft_types!(
-    pub(super) Types: D = StoredRegister, R = (), NodeId = Id, Node = Endpoint, SnapshotData = State, AsyncRuntime = Runtime
-);
-
-pub(super) type Raft = openraft::Raft<Types>;
-pub(super) type Entry = openraft::Entry<Types>;
-pub(super) type LogId = openraft::LogId<Id>;
-pub(super) type Membership = openraft::Membership<Id, Endpoint>;
 
 /// A node id or a cluster id: 32 hexadecimal digits in JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -100,50 +90,63 @@ pub(super) struct State {
     pub group: Group,
     pub applied: LogId,
     pub register: StoredRegister,
-    pub nodes: StoredMembership<Id, Endpoint>,
+    pub nodes: StoredMembership,
 }
 
 impl State {
     pub(super) fn apply(&mut self, entry: Entry) {
         self.applied = entry.log_id;
         match entry.payload {
-            EntryPayload::Blank => {}
-            EntryPayload::Normal(proposal) => {
+            Payload::Blank => {}
+            Payload::Normal(proposal) => {
                 if Register::from(&self.register).compare_and_set(&Register::from(&proposal)) {
                     self.register = proposal;
                 }
             }
-            EntryPayload::Membership(nodes) => self.nodes = StoredMembership::new(Some(entry.log_id), nodes),
+            Payload::Membership(membership) => {
+                self.nodes = StoredMembership {
+                    log_id: Some(entry.log_id),
+                    membership,
+                };
+            }
         }
+    }
+
+    /// The voters and the learners.
+    pub(super) fn endpoints(&self) -> &BTreeMap<Id, Endpoint> {
+        &self.nodes.membership.nodes
     }
 
     pub(super) fn is_voter(&self, id: Id) -> bool {
         self.nodes
-            .membership()
-            .get_joint_config()
+            .membership
+            .configs
             .iter()
             .any(|voters| voters.contains(&id))
     }
 
     pub(super) fn voter_at(&self, address: &str) -> Option<Id> {
-        self.nodes
-            .nodes()
+        self.endpoints()
+            .iter()
             .find(|(id, node)| node.address == address && self.is_voter(**id))
             .map(|(id, _)| *id)
     }
 
     /// The new voters, while a change needs majorities of both the old and the new voters.
     pub(super) fn next_voters(&self) -> Option<&BTreeSet<Id>> {
-        self.nodes.membership().get_joint_config().get(1)
+        self.nodes.membership.configs.get(1)
     }
 
     /// The addresses of the voters and the learners.
     pub(super) fn addresses(&self) -> BTreeSet<String> {
-        self.nodes.nodes().map(|(_, node)| node.address.clone()).collect()
+        self.endpoints()
+            .values()
+            .map(|node| node.address.clone())
+            .collect()
     }
 
     pub(super) fn voters(&self) -> Vec<Voter> {
-        let nodes = self.nodes.nodes().filter(|(id, _)| self.is_voter(**id));
+        let nodes = self.endpoints().iter().filter(|(id, _)| self.is_voter(**id));
         let mut voters: Vec<Voter> = nodes.map(|(id, node)| voter(*id, node)).collect();
         voters.sort_by(|a, b| a.address.cmp(&b.address));
         voters
@@ -154,18 +157,6 @@ impl State {
             cluster: ClusterId(self.group.cluster.0),
             register: Register::from(&self.register),
             voters: self.voters(),
-        }
-    }
-
-    pub(super) fn into_snapshot(self) -> Snapshot<Types> {
-        let meta = SnapshotMeta {
-            last_log_id: Some(self.applied),
-            last_membership: self.nodes.clone(),
-            snapshot_id: self.applied.index.to_string(),
-        };
-        Snapshot {
-            meta,
-            snapshot: Box::new(self),
         }
     }
 }

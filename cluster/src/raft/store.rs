@@ -12,14 +12,15 @@ use std::time::{Duration, Instant};
 
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
-    LogState, RaftLogReader, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError, StoredMembership,
-    Vote,
+    Entry, LogId, LogState, RaftLogReader, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
+    StoredMembership, Vote,
 };
 use tokio::sync::Notify;
 
+use super::convert::Types;
 use super::image::{Image, RaftImage};
 use super::mailbox::Mailbox;
-use super::state::{Endpoint, Entry, Id, LogId, State, Types};
+use super::state::{Endpoint, Id, State};
 
 /// A write counts as stalled after three times the duration of the previous write, within these limits.
 const STALL_MIN: Duration = Duration::from_secs(1);
@@ -161,13 +162,13 @@ impl Store {
 }
 
 impl RaftLogReader<Types> for Store {
-    async fn try_get_log_entries<R: RangeBounds<u64>>(&mut self, range: R) -> Stored<Vec<Entry>> {
+    async fn try_get_log_entries<R: RangeBounds<u64>>(&mut self, range: R) -> Stored<Vec<Entry<Types>>> {
         Ok(self
             .raft()
             .log
             .iter()
             .filter(|entry| range.contains(&entry.log_id.index))
-            .cloned()
+            .map(|entry| entry.clone().into())
             .collect())
     }
 }
@@ -178,8 +179,8 @@ impl RaftLogStorage<Types> for Store {
     async fn get_log_state(&mut self) -> Stored<LogState<Types>> {
         let raft = self.raft();
         Ok(LogState {
-            last_purged_log_id: Some(raft.purged),
-            last_log_id: Some(raft.last_log()),
+            last_purged_log_id: Some(raft.purged.into()),
+            last_log_id: Some(raft.last_log().into()),
         })
     }
 
@@ -188,8 +189,9 @@ impl RaftLogStorage<Types> for Store {
     }
 
     async fn save_vote(&mut self, vote: &Vote<Id>) -> Stored<()> {
-        let old = std::mem::replace(&mut self.raft_mut().vote, vote.leader_id);
-        if old != vote.leader_id {
+        let new = vote.leader_id.into();
+        let old = std::mem::replace(&mut self.raft_mut().vote, new);
+        if old != new {
             self.sync().await;
         }
         Ok(())
@@ -200,7 +202,7 @@ impl RaftLogStorage<Types> for Store {
         Ok(Some(Vote::new(vote.term, vote.node_id)))
     }
 
-    async fn append<I: IntoIterator<Item = Entry>>(
+    async fn append<I: IntoIterator<Item = Entry<Types>>>(
         &mut self,
         entries: I,
         done: LogFlushed<Types>,
@@ -212,22 +214,22 @@ impl RaftLogStorage<Types> for Store {
                 raft.last_log().index + 1,
                 "the Raft log has no gaps"
             );
-            raft.log.push(entry);
+            raft.log.push(entry.into());
         }
         self.sync().await;
         done.log_io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, first: LogId) -> Stored<()> {
+    async fn truncate(&mut self, first: LogId<Id>) -> Stored<()> {
         self.raft_mut()
             .log
             .retain(|entry| entry.log_id.index < first.index);
         Ok(())
     }
 
-    async fn purge(&mut self, last: LogId) -> Stored<()> {
-        self.raft_mut().purge(last);
+    async fn purge(&mut self, last: LogId<Id>) -> Stored<()> {
+        self.raft_mut().purge(last.into());
         Ok(())
     }
 }
@@ -236,22 +238,22 @@ impl RaftSnapshotBuilder<Types> for Store {
     async fn build_snapshot(&mut self) -> Stored<Snapshot<Types>> {
         let state = self.0.machine.borrow().clone();
         self.raft_mut().snapshot = state.clone();
-        Ok(state.into_snapshot())
+        Ok(state.into())
     }
 }
 
 impl RaftStateMachine<Types> for Store {
     type SnapshotBuilder = Store;
 
-    async fn applied_state(&mut self) -> Stored<(Option<LogId>, StoredMembership<Id, Endpoint>)> {
+    async fn applied_state(&mut self) -> Stored<(Option<LogId<Id>>, StoredMembership<Id, Endpoint>)> {
         let machine = self.0.machine.borrow();
-        Ok((Some(machine.applied), machine.nodes.clone()))
+        Ok((Some(machine.applied.into()), machine.nodes.clone().into()))
     }
 
-    async fn apply<I: IntoIterator<Item = Entry>>(&mut self, entries: I) -> Stored<Vec<()>> {
+    async fn apply<I: IntoIterator<Item = Entry<Types>>>(&mut self, entries: I) -> Stored<Vec<()>> {
         let (mut machine, mut replies) = (self.0.machine.borrow_mut(), Vec::new());
         for entry in entries {
-            machine.apply(entry);
+            machine.apply(entry.into());
             self.learn(&machine);
             replies.push(());
         }
@@ -276,6 +278,6 @@ impl RaftStateMachine<Types> for Store {
     }
 
     async fn get_current_snapshot(&mut self) -> Stored<Option<Snapshot<Types>>> {
-        Ok(Some(self.raft().snapshot.clone().into_snapshot()))
+        Ok(Some(self.raft().snapshot.clone().into()))
     }
 }

@@ -44,7 +44,8 @@ impl Planner<'_> {
         if let Some(voters) = self.state.next_voters() {
             return Step::Append(ChangeMembers::ReplaceAllVoters(voters.clone()));
         }
-        let mut learners: BTreeSet<Id> = self.state.nodes.membership().learner_ids().collect();
+        let mut learners: BTreeSet<Id> = self.state.endpoints().keys().copied().collect();
+        learners.retain(|id| !self.state.is_voter(*id));
         let mut steps: Vec<Step> = requested
             .and_then(|change| self.step_of(change).ok())
             .into_iter()
@@ -115,14 +116,14 @@ impl Planner<'_> {
         if raft.was_voter {
             return Err("it was removed from this cluster. Start it with an empty directory".to_owned());
         }
-        if self.state.nodes.membership().get_node(&peer.id).is_none() {
+        if !self.state.endpoints().contains_key(&peer.id) {
             return Ok(Step::Append(ChangeMembers::AddNodes(BTreeMap::from([(
                 peer.id,
                 peer.endpoint.clone(),
             )]))));
         }
         let has_caught_up =
-            Some(raft.last_log) >= *self.state.nodes.log_id() && self.reachable.contains(&peer.id);
+            Some(raft.last_log) >= self.state.nodes.log_id && self.reachable.contains(&peer.id);
         Ok(if has_caught_up { promotion } else { Step::Wait })
     }
 }

@@ -5,15 +5,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use idem_protocol::cluster::NodeStatus;
-use openraft::Vote;
-use openraft::raft::AppendEntriesRequest;
 
 use super::harness::{Cluster, is_long, until};
 use super::world::read_notice;
 use crate::FILE_NAME;
 use crate::raft::election::ElectionTimer;
 use crate::raft::link::frame;
-use crate::raft::message::{Call, Envelope, Notice, RaftStatus, Request};
+use crate::raft::log::{LeaderId, Vote};
+use crate::raft::message::{AppendRequest, Call, Envelope, Notice, RaftStatus, Request};
 use crate::raft::state::{Group, Id};
 
 #[test]
@@ -180,8 +179,14 @@ fn garbage_and_misdirected_requests_do_not_reach_raft() {
         ),
         (group, id, true),
     ] {
-        let vote = Vote::new_committed(1000, other);
-        let request = Request::Append(AppendEntriesRequest {
+        let vote = Vote {
+            leader_id: LeaderId {
+                term: 1000,
+                node_id: other,
+            },
+            committed: true,
+        };
+        let request = Request::Append(AppendRequest {
             vote,
             prev_log_id: None,
             entries: Vec::new(),

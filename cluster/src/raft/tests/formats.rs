@@ -1,4 +1,4 @@
-//! The bytes of the file and of the messages. They include openraft's types, so an upgrade of openraft could change them.
+//! The bytes of the file and of the messages. A renamed or reordered field changes them.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
-use openraft::StoredMembership;
-
 use super::harness::{Cluster, until};
 use crate::FILE_NAME;
+use crate::raft::log::{Membership, StoredMembership};
 use crate::raft::message::{Change, Phase};
-use crate::raft::state::{Endpoint, Id, Membership, State};
+use crate::raft::state::{Endpoint, Id, State};
 use crate::raft::voters::Planner;
 
 #[test]
@@ -36,14 +35,14 @@ fn a_replacement_survives_a_second_wipe_and_a_new_leader() {
         let id = Id(cluster.id(node).0);
         until(|| match cluster.gossip(leader).phase {
             Phase::Formed(state, _) if is_promoted => state.is_voter(id),
-            Phase::Formed(state, _) => state.nodes.membership().get_node(&id).is_some(),
+            Phase::Formed(state, _) => state.endpoints().contains_key(&id),
             Phase::Forming(_) => false,
         });
         cluster.wipe(node);
         cluster.stop(leader);
         cluster.start(&[leader, node]);
         cluster.await_voters(&[0, 1, 2]);
-        until(|| cluster.image(node).raft.unwrap().known.nodes.nodes().count() == 3);
+        until(|| cluster.image(node).raft.unwrap().known.endpoints().len() == 3);
     }
 }
 
@@ -109,10 +108,10 @@ fn check_rejection(kinds: &str, change: Change, expected: &str) {
         );
         reachable.extend(kind.is_uppercase().then_some(Id([number; 16])));
     }
-    let nodes = StoredMembership::new(
-        None,
-        Membership::new(vec![nodes.keys().copied().collect()], nodes),
-    );
+    let nodes = StoredMembership {
+        log_id: None,
+        membership: Membership::of_voters(nodes),
+    };
     let planner = Planner {
         state: &State {
             nodes,
