@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::state::{Endpoint, Id, StoredRegister};
 
 /// A term and its candidate. Several candidates can share a term, so the order also compares the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct LeaderId {
+    #[serde(deserialize_with = "counter")]
     pub term: u64,
     pub node_id: Id,
 }
@@ -24,6 +26,7 @@ pub(super) struct Vote {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct LogId {
     pub leader_id: LeaderId,
+    #[serde(deserialize_with = "counter")]
     pub index: u64,
 }
 
@@ -64,4 +67,9 @@ impl Membership {
 pub(super) struct StoredMembership {
     pub log_id: Option<LogId>,
     pub membership: Membership,
+}
+
+/// Accepts only numbers below 2^63, so that incrementing a peer's number cannot overflow.
+pub(super) fn counter<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    u64::try_from(i64::deserialize(deserializer)?).map_err(D::Error::custom)
 }

@@ -25,6 +25,20 @@ pub(super) struct Envelope {
     pub request: Request,
 }
 
+impl Envelope {
+    /// Whether a correct node could have sent the request. openraft and the store panic on the other requests.
+    pub(super) fn is_valid(&self) -> bool {
+        let is_other_node = |vote: &Vote| vote.leader_id.node_id != self.to;
+        let is_leader = |vote: &Vote| vote.committed && is_other_node(vote);
+        match &self.request {
+            Request::Append(append) => is_leader(&append.vote) && append.has_ordered_entries(),
+            Request::Vote(request) => is_other_node(&request.vote),
+            Request::Snapshot(vote, state) => is_leader(vote) && state.applied.leader_id <= vote.leader_id,
+            Request::Invite(_) | Request::Propose(..) | Request::Change(..) => true,
+        }
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     Append(AppendRequest),
@@ -44,6 +58,23 @@ pub(super) struct AppendRequest {
     pub prev_log_id: Option<LogId>,
     pub entries: Vec<Entry>,
     pub leader_commit: Option<LogId>,
+}
+
+impl AppendRequest {
+    /// The entries follow `prev_log_id` without a gap. Their leaders never go back, and none is newer than the sender.
+    fn has_ordered_entries(&self) -> bool {
+        let Some(mut last) = self.prev_log_id else {
+            // Every log begins with a snapshot, so only a heartbeat has no previous entry.
+            return self.entries.is_empty();
+        };
+        for Entry { log_id, .. } in &self.entries {
+            if log_id.index != last.index + 1 || log_id.leader_id < last.leader_id {
+                return false;
+            }
+            last = *log_id;
+        }
+        last.leader_id <= self.vote.leader_id
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -81,6 +112,17 @@ pub(super) enum AppendReply {
     /// The follower lacks the entry `prev_log_id`.
     Conflict,
     HigherVote(Vote),
+}
+
+impl AppendReply {
+    /// Whether a correct node could answer a request of this vote and `prev_log_id` so. openraft panics on other replies.
+    pub(super) fn is_valid(&self, vote: Vote, prev_log_id: Option<LogId>) -> bool {
+        match self {
+            AppendReply::Success => true,
+            AppendReply::Conflict => prev_log_id.is_some(),
+            AppendReply::HigherVote(higher) => *higher > vote,
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use openraft::{RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
 use tokio::sync::oneshot;
 
 use super::convert::{Raft, Types, append_reply};
-use super::message::{AppendReply, Reply, Request};
+use super::message::{AppendReply, AppendRequest, Reply, Request};
 use super::peers::Peers;
 use super::state::{Endpoint, Id};
 use super::store::Store;
@@ -94,9 +94,11 @@ impl RaftNetwork<Types> for Client {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Called<AppendEntriesResponse<Id>> {
-        let Some(Reply::Append(reply)) = self.call(request.vote, Request::Append(request.into())).await
-        else {
-            return Err(unreachable().into());
+        let request = AppendRequest::from(request);
+        let (vote, prev_log_id) = (request.vote, request.prev_log_id);
+        let reply = match self.call(vote.into(), Request::Append(request)).await {
+            Some(Reply::Append(reply)) if reply.is_valid(vote, prev_log_id) => reply,
+            _ => return Err(unreachable().into()),
         };
         if matches!(reply, AppendReply::HigherVote(_)) {
             self.await_idle_core().await;

@@ -171,7 +171,7 @@ impl Node {
     }
 
     fn take_request(&mut self, (envelope, reply): Pending) {
-        if envelope.to != self.id || self.refusal.is_some() {
+        if envelope.to != self.id || !envelope.is_valid() || self.refusal.is_some() {
             return;
         }
         if let Some(running) = &mut self.running {

@@ -7,7 +7,7 @@ use idem_protocol::cluster::{Register, Voter};
 use idem_protocol::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::log::{Entry, LogId, Payload, StoredMembership};
+use super::log::{Entry, LogId, Payload, StoredMembership, counter};
 use crate::View;
 
 /// A node id or a cluster id: 32 hexadecimal digits in JSON.
@@ -53,7 +53,9 @@ pub(super) struct Group {
 /// The serializable form of a [`Register`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StoredRegister {
+    #[serde(deserialize_with = "counter")]
     pub version: u64,
+    #[serde(deserialize_with = "counter")]
     pub epoch: u64,
     pub primary: Id,
     pub members: BTreeSet<Id>,

@@ -4,5 +4,6 @@ mod failures;
 mod formats;
 mod forming;
 mod harness;
+mod invalid;
 mod voters;
 mod world;
