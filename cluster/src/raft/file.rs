@@ -55,8 +55,10 @@ pub(super) fn read(dir: &Path) -> Result<Option<(Image, usize)>, Error> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
-    let damaged = |reason: &str| Error::Damaged(format!("{}: {reason}", path.display()));
-    let mut failure = damaged("both copies are damaged, so this node may have forgotten a vote");
+    let mut failure = Error::Damaged(format!(
+        "{}: both copies are damaged, so this node may have forgotten a vote",
+        path.display()
+    ));
     let mut slot = vec![0; SLOT_BYTES];
     for index in 0..2 {
         match file
@@ -64,8 +66,13 @@ pub(super) fn read(dir: &Path) -> Result<Option<(Image, usize)>, Error> {
             .map(|()| verify(&slot))
         {
             Ok(Some((FORMAT_VERSION, json))) => {
-                let image = serde_json::from_slice(json)
-                    .map_err(|error| damaged(&format!("invalid contents: {error}")))?;
+                // A valid checksum excludes damage. `Damaged` would make the node give up its data and start empty.
+                let image = serde_json::from_slice(json).map_err(|error| {
+                    let text = format!(
+                        "its checksum is valid, but its contents are unknown ({error}); use the idemd that wrote it"
+                    );
+                    io::Error::new(ErrorKind::Unsupported, text)
+                })?;
                 return Ok(Some((image, index)));
             }
             Ok(Some((version, _))) => {

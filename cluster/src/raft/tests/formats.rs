@@ -99,11 +99,14 @@ fn a_torn_write_leaves_the_old_image_and_a_start_repairs_the_file() {
 }
 
 #[test]
-fn a_newer_format_is_not_reported_as_damage() {
-    let (dir, file, _) = golden();
-    let mut copy = COPY[..COPY.len() - 4].to_vec();
-    copy[8] = 2;
-    copy.extend(crc32fast::hash(&copy).to_le_bytes());
-    file.write_all_at(&copy, 0).unwrap();
-    assert!(matches!(read(&dir), Err(Error::Io(error)) if error.to_string().contains("format version 2")));
+fn another_format_is_not_reported_as_damage() {
+    // Byte 8 is the version, and byte 18 is in the first JSON key.
+    for (position, byte, expected) in [(8, 2, "format version 2"), (18, b'm', "missing field `node`")] {
+        let (dir, file, _) = golden();
+        let mut copy = COPY[..COPY.len() - 4].to_vec();
+        copy[position] = byte;
+        copy.extend(crc32fast::hash(&copy).to_le_bytes());
+        file.write_all_at(&copy, 0).unwrap();
+        assert!(matches!(read(&dir), Err(Error::Io(error)) if error.to_string().contains(expected)));
+    }
 }
