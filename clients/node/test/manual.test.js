@@ -24,6 +24,7 @@ const PRELUDE = `
   const authenticate = (req, res, next) => ((req.user = { id: "ada", tenant: "acme" }), next());
 `;
 const run = (code) => node("--input-type=module", "-e", PRELUDE + code.replace("127.0.0.1:7379", server.address));
+const rejectsAnotherAmount = (code) => assert.rejects(run(`order.cents = 900; ${code}`), { stderr: /code: 'conflict'/ });
 
 function chargesOnce(name, body) {
   test(name, async () => {
@@ -35,6 +36,7 @@ function chargesOnce(name, body) {
 
 chargesOnce("the worker charges once and exits by itself", async () => {
   for (const _ of ["first", "replay"]) assert.equal(await run(`${examples[0]} console.log(receipt)`), "receipt");
+  await rejectsAnotherAmount(examples[0]);
 });
 
 chargesOnce("the next worker completes the operation of a killed worker", async () => {
@@ -47,6 +49,7 @@ chargesOnce("the next worker completes the operation of a killed worker", async 
   assert.equal(await run(`${examples[1]} console.log(receipt)`), "receipt");
   const record = await server.send("IDEM", "payments:1001", "INSPECT");
   assert.deepEqual([String(record[1]), record[5]], ["completed", owner]);
+  await rejectsAnotherAmount(examples[1]);
 });
 
 chargesOnce("the Express example replays its response", async () => {
@@ -54,9 +57,10 @@ chargesOnce("the Express example replays its response", async () => {
     import { serve } from "./support.js";
     const post = await serve({ after() {} }, app);
     for (const _ of ["first", "replay"]) console.log((await post({ path: "/payments" })).text);
+    console.log((await post({ path: "/payments", body: '{"cents":900}' })).status);
     process.exit();
   `);
-  assert.equal(output, '"receipt"\n"receipt"');
+  assert.equal(output, '"receipt"\n"receipt"\n409');
 });
 
 test("require and import give the same exports", async () => {

@@ -54,9 +54,9 @@ def free_port():
     return holder.getsockname()[1]
 
 
-def example(name, url, broker_url=""):
+def example(name, url, broker_url="", page="clients/python/README.md"):
     """Returns the README's code block that starts with `# name`."""
-    readme = (ROOT / "clients/python/README.md").read_text()
+    readme = (ROOT / page).read_text()
     code = re.search(rf"```python\n# {name}\n(.*?)```", readme, re.DOTALL)[1]
     return re.sub(r"redis://127.0.0.1:(\d+)", lambda found: url if found[1] == "7379" else broker_url, code)
 

@@ -13,7 +13,7 @@ import redis
 import rq
 from support import PATIENCE, example, free_port, lose_command, lose_reply, never, until
 
-from idemd import PendingError
+from idemd import ConflictError, PendingError
 
 SHOP = """
 def charge(order, cents):
@@ -43,14 +43,18 @@ def slowly_lose_command(forward):
     time.sleep(0.3)
 
 
-def test_worker(server):
+@pytest.mark.parametrize("page", ["README.md", "clients/python/README.md"])
+def test_worker(server, page):
     class Queue(list):
         def ack(self, order):
             acknowledged.append(order.id)
 
     charged, acknowledged = [], []
-    queue = Queue(SimpleNamespace(id=name) for name in "aab")
-    exec(example("worker.py", server.url), {"queue": queue, "charge": lambda order: charged.append(order.id)})
+    orders = [("a", 5), ("a", 5), ("b", 5), ("a", 6)]
+    queue = Queue(SimpleNamespace(id=name, card="visa", cents=cents) for name, cents in orders)
+    code = example("worker.py", server.url, page=page)
+    with pytest.raises(ConflictError):
+        exec(code, {"queue": queue, "charge": lambda order: charged.append(order.id)})
     assert (charged, acknowledged) == (["a", "b"], ["a", "a", "b"])
 
 
@@ -58,7 +62,9 @@ def test_async_worker(server):
     module = {}
     exec(example("async_worker.py", server.url), module)
     for module["charge"] in (lambda _: asyncio.sleep(0, "receipt"), never):
-        assert asyncio.run(module["handle"]({"id": "a"})) == "receipt"
+        assert asyncio.run(module["handle"]({"id": "a", "cents": 5})) == "receipt"
+    with pytest.raises(ConflictError):
+        asyncio.run(module["handle"]({"id": "a", "cents": 6}))
 
 
 def test_a_worker_is_killed_after_the_charge(server, spawn, charges):
@@ -141,6 +147,8 @@ def test_celery(server, proxy, redis_url, spawn, charges, tmp_path):
     for order in "abab":
         module["charge_order"].delay(order, cents=5)
     until(lambda: server.redis.info()["idem_replayed"] == replayed + 2)
+    with pytest.raises(ConflictError):
+        module["charge_order"]("a", cents=6)
     assert charges() == ["a", "b"]
 
 
@@ -153,6 +161,8 @@ def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
     proxy.once("ABORT", slowly_lose_command)
     assert spawn(sys.executable, "-m", "rq.cli", "worker", "--burst", "--url", redis_url).wait(PATIENCE) == 0
     assert [job.return_value() for job in jobs] == [None, {"cents": 5}, {"cents": 5}]
+    with pytest.raises(ConflictError):
+        module["charge_order"]("a", 6)
     assert charges() == ["a"]
 
 

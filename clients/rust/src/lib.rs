@@ -1,7 +1,7 @@
 //! The Rust client for idemd: an executor that runs work once per key, and typed commands for the `redis` crate.
 //!
 //! ```
-//! use idem_client::{IdempotentExecutor, MemoryStore};
+//! use idem_client::{IdempotentExecutor, MemoryStore, NotCompleted};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -17,6 +17,10 @@
 //! // A repeat returns the stored value and does not run the work.
 //! let again = once.run_once("order-17", "sha256:9f86d081", None, charge).await?;
 //! assert_eq!(again, "receipt 42");
+//!
+//! // Another request has another fingerprint, so it cannot get this order's receipt.
+//! let other = once.run_once("order-17", "sha256:60303ae2", None, charge).await;
+//! assert!(matches!(other, Err(NotCompleted::Conflict)));
 //! # Ok(()) }
 //! ```
 //!
