@@ -12,7 +12,7 @@ use idem_protocol::cluster::Register;
 use super::log::{LogId, Membership, StoredMembership};
 use super::message::{Forming, Phase};
 use super::peers::Contacts;
-use super::state::{Endpoint, Group, Id, State, voter};
+use super::state::{Endpoint, Id, Incarnation, State, voter};
 use crate::VOTERS_MAX;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -126,7 +126,7 @@ fn plan(present: &[Applicant<'_>]) -> Result<State, String> {
     let voters: Vec<_> = nodes.iter().map(|(id, node)| voter(*id, node)).collect();
     let ids: Vec<u8> = nodes.keys().flat_map(|id| id.0).collect();
     Ok(State {
-        group: Group {
+        incarnation: Incarnation {
             cluster: founder.forming.log_cluster,
             founders_crc: crc32fast::hash(&ids),
         },
@@ -142,7 +142,7 @@ fn plan(present: &[Applicant<'_>]) -> Result<State, String> {
 /// A listed node already belongs to a cluster.
 fn meet(own: Applicant<'_>, state: &State) -> Decision {
     const ADVICE: &str = "Start this node with an empty directory; it then joins as a new node";
-    let (cluster, address) = (state.group.cluster, &own.endpoint.address);
+    let (cluster, address) = (state.incarnation.cluster, &own.endpoint.address);
     let is_voter = state.is_voter(own.id);
     if is_voter && own.forming.plan.is_none() {
         Decision::Refuse(format!(

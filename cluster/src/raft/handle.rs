@@ -25,7 +25,7 @@ use crate::{Config, Done, Error, Event, FILE_NAME, Identity};
 pub fn read_identity(dir: &Path) -> Result<Option<Identity>, Error> {
     Ok(file::read(dir)?.map(|(image, _)| Identity {
         node: NodeId(image.node.0),
-        cluster: image.raft.map(|raft| ClusterId(raft.known.group.cluster.0)),
+        cluster: image.raft.map(|raft| ClusterId(raft.known.incarnation.cluster.0)),
         address: image.endpoint.address,
         is_witness: image.endpoint.is_witness,
     }))

@@ -22,7 +22,7 @@ pub(super) fn hello(image: &Image) -> Vec<u8> {
     let cluster = image
         .raft
         .as_ref()
-        .map(|raft| ClusterId(raft.known.group.cluster.0));
+        .map(|raft| ClusterId(raft.known.incarnation.cluster.0));
     encode(&Message::Hello(Hello {
         node: NodeId(image.node.0),
         cluster: cluster.unwrap_or_default(),

@@ -7,7 +7,7 @@ use idem_protocol::cluster::NodeStatus;
 use serde::{Deserialize, Serialize};
 
 use super::log::{Entry, LeaderId, LogId, Vote};
-use super::state::{Endpoint, Group, Id, State, StoredRegister};
+use super::state::{Endpoint, Id, Incarnation, State, StoredRegister};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {
@@ -20,7 +20,8 @@ pub(super) enum Call {
 /// A request and its intended receiver. Another node or another cluster may hold the address by now.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Envelope {
-    pub group: Group,
+    #[serde(rename = "group")]
+    pub incarnation: Incarnation,
     pub to: Id,
     pub request: Request,
 }
@@ -175,10 +176,10 @@ pub(super) struct RaftStatus {
 }
 
 impl Gossip {
-    /// The node's Raft status, if the node belongs to `group`.
-    pub(super) fn raft_in(&self, group: Group) -> Option<RaftStatus> {
+    /// The node's Raft status, if the node belongs to `incarnation`.
+    pub(super) fn raft_in(&self, incarnation: Incarnation) -> Option<RaftStatus> {
         match &self.phase {
-            Phase::Formed(state, raft) if state.group == group => Some(*raft),
+            Phase::Formed(state, raft) if state.incarnation == incarnation => Some(*raft),
             _ => None,
         }
     }

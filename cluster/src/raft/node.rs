@@ -161,7 +161,7 @@ impl Node {
         self.is_recognized |= gossip.hears.get(&self.id) == Some(&self.process);
         if let Some(status) = gossip.status
             && self.is_recognized
-            && state.group == known.group
+            && state.incarnation == known.incarnation
             && known.is_voter(gossip.id)
             && known.is_voter(self.id)
         {
@@ -175,7 +175,7 @@ impl Node {
             return;
         }
         if let Some(running) = &mut self.running {
-            if envelope.group == self.store.raft().known.group {
+            if envelope.incarnation == self.store.raft().known.incarnation {
                 running.serve(envelope.request, reply);
             }
         } else if let Request::Invite(state) = envelope.request

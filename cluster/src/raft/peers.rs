@@ -98,14 +98,19 @@ impl Peers {
 
     /// Drops `reply` if the node is not connected, its queue is full, or its link fails.
     pub(super) fn forward(&self, to: Id, request: Request, reply: oneshot::Sender<Reply>) {
-        let group = self.store.raft().known.group;
+        let incarnation = self.store.raft().known.incarnation;
         for (connection, _) in self.links.borrow().values() {
             if let Ok(peer) = &*connection.borrow()
                 && peer.gossip.id == to
             {
-                let _ = peer
-                    .requests
-                    .try_send((Box::new(Envelope { group, to, request }), reply));
+                let _ = peer.requests.try_send((
+                    Box::new(Envelope {
+                        incarnation,
+                        to,
+                        request,
+                    }),
+                    reply,
+                ));
                 return;
             }
         }

@@ -276,7 +276,7 @@ impl Running {
             .flatten()
             .filter(|peer| peer.hears.get(&self.id) == Some(&self.process));
         let peers: Vec<_> = linked
-            .filter_map(|peer| Some((peer.id, peer.raft_in(stored.known.group)?)))
+            .filter_map(|peer| Some((peer.id, peer.raft_in(stored.known.incarnation)?)))
             .collect();
         self.reachable = peers.iter().map(|(id, _)| *id).chain([self.id]).collect();
         let route = peers

@@ -42,9 +42,9 @@ pub(super) struct Endpoint {
     pub is_witness: bool,
 }
 
-/// Identifies a Raft group. The cluster id is not enough, because one log can found a cluster twice.
+/// Identifies one forming of a cluster. The cluster id is not enough, because one log can found a cluster twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Group {
+pub(super) struct Incarnation {
     pub cluster: Id,
     /// The CRC-32 of the first voters' ids.
     pub founders_crc: u32,
@@ -89,7 +89,8 @@ impl From<&StoredRegister> for Register {
 /// The result of the Raft log up to `applied`. It also serves as the snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct State {
-    pub group: Group,
+    #[serde(rename = "group")]
+    pub incarnation: Incarnation,
     pub applied: LogId,
     pub register: StoredRegister,
     pub nodes: StoredMembership,
@@ -156,7 +157,7 @@ impl State {
 
     pub(super) fn view(&self) -> View {
         View {
-            cluster: ClusterId(self.group.cluster.0),
+            cluster: ClusterId(self.incarnation.cluster.0),
             register: Register::from(&self.register),
             voters: self.voters(),
         }

@@ -150,7 +150,7 @@ impl Store {
     pub(super) fn learn(&self, state: &State) {
         let id = self.image().node;
         let mut raft = self.raft_mut();
-        if state.group != raft.known.group || state.applied.index <= raft.known.applied.index {
+        if state.incarnation != raft.known.incarnation || state.applied.index <= raft.known.applied.index {
             return;
         }
         if state.register != raft.known.register || state.nodes != raft.known.nodes {

@@ -111,7 +111,7 @@ impl Planner<'_> {
             return Ok(Step::Invite(peer.id));
         }
         let raft = peer
-            .raft_in(self.state.group)
+            .raft_in(self.state.incarnation)
             .ok_or("it belongs to another cluster. Start it with an empty directory")?;
         if raft.was_voter {
             return Err("it was removed from this cluster. Start it with an empty directory".to_owned());

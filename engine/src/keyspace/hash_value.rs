@@ -168,17 +168,17 @@ impl HashValue {
         let ordered = large.fields.ordered(from);
         let mut fields = Vec::new();
         let mut bytes = 0_usize;
-        for group in ordered.entries.chunk_by(|a, b| a.hash() == b.hash()) {
-            bytes = group
+        for same_hash in ordered.entries.chunk_by(|a, b| a.hash() == b.hash()) {
+            bytes = same_hash
                 .iter()
                 .fold(bytes, |bytes, field| bytes.saturating_add(field.0.len()));
             if (bytes > max_bytes || fields.len() >= max_fields) && !fields.is_empty() {
                 return HashPart {
                     fields,
-                    next: Some(group[0].hash()),
+                    next: Some(same_hash[0].hash()),
                 };
             }
-            fields.extend(group.iter().map(|field| (field.name(), field.value())));
+            fields.extend(same_hash.iter().map(|field| (field.name(), field.value())));
         }
         HashPart {
             fields,

@@ -70,11 +70,11 @@ impl Keyspace {
         let database = self.database(db)?;
         let ordered = database.ordered(from);
         let mut enough = false;
-        for group in ordered.entries.chunk_by(|a, b| a.hash() == b.hash()) {
+        for same_hash in ordered.entries.chunk_by(|a, b| a.hash() == b.hash()) {
             if enough {
-                return Some(group[0].hash());
+                return Some(same_hash[0].hash());
             }
-            group
+            same_hash
                 .iter()
                 .for_each(|slot| enough |= !visit(database.entry(**slot)));
         }

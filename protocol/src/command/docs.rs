@@ -307,7 +307,13 @@ fn access_of<'r>(keys: &KeySpec) -> Vec<Reply<'r>> {
 }
 
 fn docs(spec: &CommandSpec) -> Reply<'static> {
-    let mut entries = description(spec.summary, spec.since, spec.group, spec.complexity, spec.syntax);
+    let mut entries = description(
+        spec.summary,
+        spec.since,
+        spec.family,
+        spec.complexity,
+        spec.syntax,
+    );
     if spec.is_container() {
         let subs = spec
             .subcommands
@@ -322,7 +328,7 @@ fn sub_docs(spec: &CommandSpec, sub: &SubcommandSpec) -> Reply<'static> {
     Reply::Map(description(
         sub.summary,
         sub.since,
-        spec.group,
+        spec.family,
         sub.complexity,
         sub.syntax,
     ))
@@ -331,14 +337,14 @@ fn sub_docs(spec: &CommandSpec, sub: &SubcommandSpec) -> Reply<'static> {
 fn description(
     summary: &'static str,
     since: &'static str,
-    group: &'static str,
+    family: &'static str,
     complexity: &'static str,
     syntax: &'static str,
 ) -> Vec<(Reply<'static>, Reply<'static>)> {
     let texts = [
         ("summary", summary),
         ("since", since),
-        ("group", group),
+        ("group", family),
         ("complexity", complexity),
     ];
     let mut entries: Vec<_> = texts

@@ -267,8 +267,8 @@ pub struct CommandSpec {
     pub summary: &'static str,
     /// The Redis version that introduced the command, or the idemd version for its own commands.
     pub since: &'static str,
-    /// The group in help texts.
-    pub group: &'static str,
+    /// The command family, such as `string`. COMMAND DOCS reports it as `group`.
+    pub family: &'static str,
     /// Time in O notation.
     pub complexity: &'static str,
     /// The arguments, in the notation of [`syntax`](super::syntax).

@@ -9,7 +9,7 @@
 
 use crate::resp::encode::Reply;
 
-/// One argument, or a group of them.
+/// One argument, or a block of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Item {
     node: Node,
@@ -91,7 +91,7 @@ impl Parser {
                 }
                 Some(open @ ("[" | "<")) => {
                     self.next();
-                    self.group(open, &mut items)?;
+                    self.bracket(open, &mut items)?;
                 }
                 Some(word) => {
                     self.next();
@@ -107,7 +107,7 @@ impl Parser {
     }
 
     /// Parses the contents of a bracket and appends them to `items`.
-    fn group(&mut self, open: &str, items: &mut Vec<Item>) -> Option<()> {
+    fn bracket(&mut self, open: &str, items: &mut Vec<Item>) -> Option<()> {
         let (first, repeated) = self.sequence()?;
         let mut alternatives = vec![join(first.clone())?];
         while self.peek() == Some("|") {

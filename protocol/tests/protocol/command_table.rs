@@ -125,7 +125,7 @@ fn rows_are_consistent() {
         assert!(spec.arity != 0 && spec.arity.unsigned_abs() < 10, "{name}");
         check_texts(
             name,
-            &[spec.summary, spec.since, spec.group, spec.complexity],
+            &[spec.summary, spec.since, spec.family, spec.complexity],
             spec.summary,
         );
         assert!(

@@ -38,7 +38,7 @@ struct Flags {
     #[arg(long, conflicts_with_all = ["strict", "write_docs"])]
     quick: bool,
     /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster; always, everysec; c1, c50;
-    /// d1, d16; begin, probe, complete, replay. Words of one group combine with OR, groups with AND.
+    /// d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
     /// Duration of each phase in seconds.

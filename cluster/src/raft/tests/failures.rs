@@ -13,7 +13,7 @@ use crate::raft::election::ElectionTimer;
 use crate::raft::link::frame;
 use crate::raft::log::{LeaderId, Vote};
 use crate::raft::message::{AppendRequest, Call, Envelope, Notice, RaftStatus, Request};
-use crate::raft::state::{Group, Id};
+use crate::raft::state::{Id, Incarnation};
 
 #[test]
 fn a_stopped_isolated_or_stalled_leader_is_replaced() {
@@ -154,30 +154,30 @@ fn garbage_and_misdirected_requests_do_not_reach_raft() {
         until(|| read_notice(&mut stream).is_err());
     }
     let _idle: Vec<_> = (0..40).map(|_| cluster.connect(0)).collect();
-    let (group, id, other) = (
-        cluster.image(0).raft.unwrap().known.group,
+    let (incarnation, id, other) = (
+        cluster.image(0).raft.unwrap().known.incarnation,
         Id(cluster.id(0).0),
         Id([9; 16]),
     );
-    for (group, to, is_accepted) in [
-        (group, other, false),
+    for (incarnation, to, is_accepted) in [
+        (incarnation, other, false),
         (
-            Group {
+            Incarnation {
                 cluster: other,
-                ..group
+                ..incarnation
             },
             id,
             false,
         ),
         (
-            Group {
+            Incarnation {
                 founders_crc: 0,
-                ..group
+                ..incarnation
             },
             id,
             false,
         ),
-        (group, id, true),
+        (incarnation, id, true),
     ] {
         let vote = Vote {
             leader_id: LeaderId {
@@ -196,7 +196,11 @@ fn garbage_and_misdirected_requests_do_not_reach_raft() {
         stream
             .write_all(&frame(&Call::Request(
                 5,
-                Box::new(Envelope { group, to, request }),
+                Box::new(Envelope {
+                    incarnation,
+                    to,
+                    request,
+                }),
             )))
             .unwrap();
         // The vote must be in the file before the reply, even on a slow disk.

@@ -68,8 +68,15 @@ fn a_request_that_contradicts_itself_does_not_reach_raft() {
         Request::Snapshot(candidate, state(1000)),
         Request::Snapshot(leader, state(1001)),
     ] {
-        let (text, group) = (format!("{request:?}"), stored.known.group);
-        let call = Call::Request(5, Box::new(Envelope { group, to, request }));
+        let (text, incarnation) = (format!("{request:?}"), stored.known.incarnation);
+        let call = Call::Request(
+            5,
+            Box::new(Envelope {
+                incarnation,
+                to,
+                request,
+            }),
+        );
         stream.write_all(&frame(&call)).unwrap();
         until(|| match read_notice(&mut stream).unwrap() {
             Notice::Reply(_, Some(reply)) => panic!("{text} got {reply:?}"),

@@ -13,7 +13,7 @@ pub(super) const ACL: CommandSpec = CommandSpec {
     categories: Categories::SLOW,
     summary: "A container for the commands that manage users.",
     since: "6.0.0",
-    group: "server",
+    family: "server",
     subcommand_at: 1,
     subcommands: &[
         CAT, DELUSER, DRYRUN, GENPASS, GETUSER, HELP, LIST, LOAD, LOG, SAVE, SETUSER, USERS, WHOAMI,

@@ -14,7 +14,7 @@ pub(super) const CLIENT: CommandSpec = CommandSpec {
     categories: Categories::SLOW,
     summary: "A container for commands about client connections.",
     since: "2.4.0",
-    group: "connection",
+    family: "connection",
     complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[

@@ -39,7 +39,7 @@ const CONNECTION_BASE: CommandSpec = CommandSpec {
     categories: Categories::FAST.with(Categories::CONNECTION),
     summary: "Returns an error: cluster mode is not supported.",
     since: "3.0.0",
-    group: "cluster",
+    family: "cluster",
     ..BASE
 };
 
@@ -50,7 +50,7 @@ pub(super) const CLUSTER: CommandSpec = CommandSpec {
     categories: Categories::SLOW,
     summary: "A container for Redis Cluster commands, which all return an error.",
     since: "3.0.0",
-    group: "cluster",
+    family: "cluster",
     complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: SUBCOMMANDS,

@@ -18,7 +18,7 @@ pub(super) const AUTH: CommandSpec = CommandSpec {
         .with(Flags::ALLOW_BUSY),
     categories: FAST,
     summary: "Logs the connection in.",
-    group: "connection",
+    family: "connection",
     syntax: "[username] password",
     ..BASE
 };
@@ -30,7 +30,7 @@ pub(super) const ECHO: CommandSpec = CommandSpec {
     flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
     summary: "Returns the message.",
-    group: "connection",
+    family: "connection",
     syntax: "message",
     ..BASE
 };
@@ -47,7 +47,7 @@ pub(super) const HELLO: CommandSpec = CommandSpec {
     categories: FAST,
     summary: "Describes the server and chooses the version of the protocol.",
     since: "6.0.0",
-    group: "connection",
+    family: "connection",
     syntax: "[protover [AUTH username password] [SETNAME clientname]]",
     ..BASE
 };
@@ -59,7 +59,7 @@ pub(super) const PING: CommandSpec = CommandSpec {
     flags: Flags::FAST,
     categories: FAST,
     summary: "Returns PONG, or the message.",
-    group: "connection",
+    family: "connection",
     syntax: "[message]",
     tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
     ..BASE
@@ -76,7 +76,7 @@ pub(super) const QUIT: CommandSpec = CommandSpec {
         .with(Flags::ALLOW_BUSY),
     categories: FAST,
     summary: "Closes the connection after sending all outstanding replies.",
-    group: "connection",
+    family: "connection",
     ..BASE
 };
 
@@ -92,7 +92,7 @@ pub(super) const RESET: CommandSpec = CommandSpec {
     categories: FAST,
     summary: "Resets the connection to RESP2, database 0, no name and the default user.",
     since: "6.2.0",
-    group: "connection",
+    family: "connection",
     ..BASE
 };
 
@@ -103,7 +103,7 @@ pub(super) const SELECT: CommandSpec = CommandSpec {
     flags: ANYTIME.with(Flags::FAST),
     categories: FAST,
     summary: "Chooses the database of the connection.",
-    group: "connection",
+    family: "connection",
     syntax: "index",
     ..BASE
 };

@@ -1,4 +1,4 @@
-//! Values that the rows of all command groups share.
+//! Values that the rows of all command families share.
 
 use crate::command::flags::{Categories, Flags};
 use crate::command::spec::{CommandId, CommandSpec, KeySpec};
@@ -13,7 +13,7 @@ pub(super) const BASE: CommandSpec = CommandSpec {
     categories: Categories::NONE,
     summary: "",
     since: "1.0.0",
-    group: "",
+    family: "",
     complexity: "O(1)",
     syntax: "",
     tips: &[],

@@ -14,7 +14,7 @@ const LOOKUP: CommandSpec = CommandSpec {
     arity: 2,
     flags: Flags::READONLY.with(Flags::FAST),
     categories: READ.with(Categories::FAST),
-    group: "generic",
+    family: "generic",
     syntax: "key",
     joins_group: true,
     ..BASE
@@ -25,7 +25,7 @@ const DEADLINE: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::FAST),
     keys: KeySpec::one(access::UPDATE),
     categories: WRITE.with(Categories::FAST),
-    group: "generic",
+    family: "generic",
     joins_group: true,
     ..BASE
 };
@@ -38,7 +38,7 @@ pub(super) const DEL: CommandSpec = CommandSpec {
     keys: KeySpec::all(access::REMOVE),
     categories: WRITE.with(Categories::SLOW),
     summary: "Deletes keys and returns the number deleted.",
-    group: "generic",
+    family: "generic",
     complexity: "O(N) in the number of keys, and of fields in hashes among them.",
     syntax: "key [key ...]",
     tips: SUM_OVER_SHARDS,
@@ -53,7 +53,7 @@ pub(super) const EXISTS: CommandSpec = CommandSpec {
     keys: KeySpec::all(access::METADATA),
     categories: READ.with(Categories::FAST),
     summary: "Returns how many of the keys exist; a key named twice counts twice.",
-    group: "generic",
+    family: "generic",
     complexity: "O(N) in the number of keys.",
     syntax: "key [key ...]",
     tips: SUM_OVER_SHARDS,
@@ -76,7 +76,7 @@ pub(super) const KEYS: CommandSpec = CommandSpec {
     flags: Flags::READONLY,
     categories: READ.with(Categories::SLOW).with(Categories::DANGEROUS),
     summary: "Returns all keys that match a pattern. Blocks other clients; prefer SCAN.",
-    group: "generic",
+    family: "generic",
     complexity: "O(N) in the number of keys of the database.",
     syntax: "pattern",
     tips: &["request_policy:all_shards", "nondeterministic_output_order"],
@@ -90,7 +90,7 @@ pub(super) const OBJECT: CommandSpec = CommandSpec {
     categories: Categories::SLOW,
     summary: "A container for commands that inspect how a value is stored.",
     since: "2.2.3",
-    group: "generic",
+    family: "generic",
     complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[
@@ -241,7 +241,7 @@ pub(super) const RANDOMKEY: CommandSpec = CommandSpec {
     flags: Flags::READONLY,
     categories: READ.with(Categories::SLOW),
     summary: "Returns a key of the database, chosen at random.",
-    group: "generic",
+    family: "generic",
     tips: &[
         "request_policy:all_shards",
         "response_policy:special",
@@ -258,7 +258,7 @@ pub(super) const SCAN: CommandSpec = CommandSpec {
     categories: READ.with(Categories::SLOW),
     summary: "Iterates over the keys of the database.",
     since: "2.8.0",
-    group: "generic",
+    family: "generic",
     complexity: "O(1) per call, O(N) in the number of keys for a full iteration.",
     syntax: "cursor [MATCH pattern] [COUNT count] [TYPE type]",
     tips: &[

@@ -12,7 +12,7 @@ const LOOKUP: CommandSpec = CommandSpec {
     flags: Flags::READONLY.with(Flags::FAST),
     categories: READ.with(Categories::FAST),
     since: "2.0.0",
-    group: "hash",
+    family: "hash",
     joins_group: true,
     ..BASE
 };
@@ -22,7 +22,7 @@ const CHANGE: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     categories: WRITE.with(Categories::FAST),
     since: "2.0.0",
-    group: "hash",
+    family: "hash",
     joins_group: true,
     ..BASE
 };
@@ -34,7 +34,7 @@ const READ_ALL: CommandSpec = CommandSpec {
     keys: KeySpec::one(access::READ),
     categories: READ.with(Categories::SLOW),
     since: "2.0.0",
-    group: "hash",
+    family: "hash",
     complexity: "O(N) in the size of the hash.",
     syntax: "key",
     tips: &["nondeterministic_output_order"],

@@ -15,7 +15,7 @@ pub(super) const IDEM: CommandSpec = CommandSpec {
     categories: Categories::WRITE,
     summary: "Runs an operation at most once: begins, completes, aborts or inspects its record.",
     since: "0.1.0",
-    group: "idempotency",
+    family: "idempotency",
     complexity: "O(1), apart from copying a stored result.",
     syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] | COMPLETE fingerprint owner result | ABORT fingerprint owner | INSPECT>",
     joins_group: true,
@@ -97,7 +97,7 @@ pub(super) const LIMIT: CommandSpec = CommandSpec {
     categories: Categories::WRITE.with(Categories::FAST),
     summary: "Applies a rate limit with a fixed window, a sliding window or a token bucket.",
     since: "0.1.0",
-    group: "idempotency",
+    family: "idempotency",
     syntax: "key max window-ms [SLIDING | TOKENS | TOKENS COST cost] [WITHRETRY]",
     joins_group: true,
     ..BASE
@@ -113,7 +113,7 @@ pub(super) const ONCE: CommandSpec = CommandSpec {
     categories: Categories::WRITE.with(Categories::FAST),
     summary: "Returns 1 to the first caller, and 0 to all later callers until the key expires.",
     since: "0.1.0",
-    group: "idempotency",
+    family: "idempotency",
     syntax: "key ttl-ms",
     joins_group: true,
     ..BASE

@@ -1,4 +1,4 @@
-//! The rows, in one file per command group, and the name index.
+//! The rows, in one file per command family, and the name index.
 //!
 //! Arity, flags, keys and categories match Redis 7.2, because clients and ACL files depend on them.
 
@@ -174,7 +174,7 @@ const fn slot_of(name: &[u8]) -> usize {
     (name.len() + first * 7 + middle * 29 + last * 83) % SLOTS
 }
 
-/// Every command, grouped.
+/// Every command, by family.
 pub fn all() -> &'static [CommandSpec] {
     &TABLE
 }

@@ -73,7 +73,7 @@ pub(super) const SENTINEL: CommandSpec = CommandSpec {
     categories: Categories::SLOW,
     summary: "A container for the Sentinel commands with which clients find the primary of a cluster.",
     since: "2.8.4",
-    group: "server",
+    family: "server",
     subcommand_at: 1,
     subcommands: &[
         SubcommandSpec {

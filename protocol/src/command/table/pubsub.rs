@@ -21,7 +21,7 @@ pub(super) const PSUBSCRIBE: CommandSpec = CommandSpec {
     categories: SLOW,
     summary: "Subscribes the connection to all channels whose names match a pattern.",
     since: "2.0.0",
-    group: "pubsub",
+    family: "pubsub",
     complexity: "O(N) in the number of patterns given.",
     syntax: "pattern [pattern ...]",
     ..BASE
@@ -35,7 +35,7 @@ pub(super) const PUBLISH: CommandSpec = CommandSpec {
     categories: Categories::PUBSUB.with(Categories::FAST),
     summary: "Sends a message to a channel and returns the number of receivers.",
     since: "2.0.0",
-    group: "pubsub",
+    family: "pubsub",
     complexity: "O(N+M) for N receivers and M subscribed patterns.",
     syntax: "channel message",
     ..BASE
@@ -48,7 +48,7 @@ pub(super) const PUBSUB: CommandSpec = CommandSpec {
     categories: Categories::SLOW,
     summary: "A container for commands that inspect subscriptions.",
     since: "2.8.0",
-    group: "pubsub",
+    family: "pubsub",
     complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[PUBSUB_CHANNELS, PUBSUB_HELP, PUBSUB_NUMPAT, PUBSUB_NUMSUB],
@@ -118,7 +118,7 @@ pub(super) const PUNSUBSCRIBE: CommandSpec = CommandSpec {
     categories: SLOW,
     summary: "Unsubscribes the connection from the given patterns, or from all patterns.",
     since: "2.0.0",
-    group: "pubsub",
+    family: "pubsub",
     complexity: "O(N) in the number of patterns given or subscribed to.",
     syntax: "[pattern [pattern ...]]",
     ..BASE
@@ -132,7 +132,7 @@ pub(super) const SUBSCRIBE: CommandSpec = CommandSpec {
     categories: SLOW,
     summary: "Subscribes the connection to channels.",
     since: "2.0.0",
-    group: "pubsub",
+    family: "pubsub",
     complexity: "O(N) in the number of channels given.",
     syntax: "channel [channel ...]",
     ..BASE
@@ -146,7 +146,7 @@ pub(super) const UNSUBSCRIBE: CommandSpec = CommandSpec {
     categories: SLOW,
     summary: "Unsubscribes the connection from the given channels, or from all channels.",
     since: "2.0.0",
-    group: "pubsub",
+    family: "pubsub",
     complexity: "O(N) in the number of channels given or subscribed to.",
     syntax: "[channel [channel ...]]",
     ..BASE

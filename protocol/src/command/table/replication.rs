@@ -9,7 +9,7 @@ pub(super) const ADMIN_BASE: CommandSpec = CommandSpec {
     categories: Categories::ADMIN
         .with(Categories::SLOW)
         .with(Categories::DANGEROUS),
-    group: "server",
+    family: "server",
     ..BASE
 };
 
@@ -58,7 +58,7 @@ pub(super) const WAIT: CommandSpec = CommandSpec {
     categories: Categories::SLOW.with(Categories::CONNECTION),
     summary: "Waits until replicas have synced the connection's earlier writes.",
     since: "3.0.0",
-    group: "generic",
+    family: "generic",
     syntax: "numreplicas timeout",
     tips: &["request_policy:all_shards", "response_policy:agg_min"],
     ..BASE

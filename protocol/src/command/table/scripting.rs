@@ -13,7 +13,7 @@ pub(super) const SCRIPT: CommandSpec = CommandSpec {
     categories: Categories::SLOW,
     summary: "A container for script commands. Scripting is not supported.",
     since: "2.6.0",
-    group: "scripting",
+    family: "scripting",
     complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[HELP, KILL],

@@ -16,7 +16,7 @@ pub(super) const BGSAVE: CommandSpec = CommandSpec {
     flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(Flags::NO_ASYNC_LOADING),
     categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Starts a snapshot in the background.",
-    group: "server",
+    family: "server",
     syntax: "[SCHEDULE]",
     ..BASE
 };
@@ -29,7 +29,7 @@ pub(super) const COMMAND: CommandSpec = CommandSpec {
     categories: Categories::SLOW.with(Categories::CONNECTION),
     summary: "Describes all commands for clients and proxies.",
     since: "2.8.13",
-    group: "server",
+    family: "server",
     complexity: "O(N) in the number of commands.",
     tips: &["nondeterministic_output_order"],
     subcommand_at: 1,
@@ -142,7 +142,7 @@ pub(super) const CONFIG: CommandSpec = CommandSpec {
     categories: Categories::SLOW,
     summary: "A container for commands about the server's options.",
     since: "2.0.0",
-    group: "server",
+    family: "server",
     complexity: "Depends on the subcommand.",
     subcommand_at: 1,
     subcommands: &[
@@ -231,7 +231,7 @@ pub(super) const DBSIZE: CommandSpec = CommandSpec {
     flags: Flags::READONLY.with(Flags::FAST),
     categories: Categories::KEYSPACE.with(Categories::READ).with(Categories::FAST),
     summary: "Returns the number of keys in the database.",
-    group: "server",
+    family: "server",
     tips: &["request_policy:all_shards", "response_policy:agg_sum"],
     ..BASE
 };
@@ -243,7 +243,7 @@ pub(super) const DEBUG: CommandSpec = CommandSpec {
     flags: Flags::ADMIN.with(Flags::NOSCRIPT).with(ANYTIME),
     categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Blocks the server, for testing clients and monitors. Disabled by default.",
-    group: "server",
+    family: "server",
     complexity: "Depends on the subcommand.",
     syntax: "<SLEEP seconds | HELP>",
     ..BASE
@@ -256,7 +256,7 @@ const FLUSH: CommandSpec = CommandSpec {
         .with(Categories::WRITE)
         .with(Categories::SLOW)
         .with(Categories::DANGEROUS),
-    group: "server",
+    family: "server",
     complexity: "O(N) in the number of keys deleted.",
     syntax: "[ASYNC | SYNC]",
     tips: EVERY_SHARD,
@@ -284,7 +284,7 @@ pub(super) const INFO: CommandSpec = CommandSpec {
     flags: ANYTIME,
     categories: Categories::SLOW.with(Categories::DANGEROUS),
     summary: "Returns the server's state and counters as text.",
-    group: "server",
+    family: "server",
     syntax: "[section [section ...]]",
     tips: &[
         "nondeterministic_output",
@@ -301,7 +301,7 @@ pub(super) const LASTSAVE: CommandSpec = CommandSpec {
     flags: ANYTIME.with(Flags::FAST),
     categories: ADMIN_ONLY.with(Categories::FAST),
     summary: "Returns the time of the last snapshot, in Unix seconds.",
-    group: "server",
+    family: "server",
     tips: &["nondeterministic_output"],
     ..BASE
 };
@@ -314,7 +314,7 @@ pub(super) const ROLE: CommandSpec = CommandSpec {
     categories: ADMIN_ONLY.with(Categories::FAST),
     summary: "Returns the role in replication, the offset and the replicas.",
     since: "2.8.12",
-    group: "server",
+    family: "server",
     ..BASE
 };
 
@@ -328,7 +328,7 @@ pub(super) const SAVE: CommandSpec = CommandSpec {
         .with(Flags::NO_MULTI),
     categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Writes a snapshot and replies when it is on disk.",
-    group: "server",
+    family: "server",
     complexity: "O(N) in the number of keys.",
     ..BASE
 };
@@ -344,7 +344,7 @@ pub(super) const SHUTDOWN: CommandSpec = CommandSpec {
         .with(Flags::ALLOW_BUSY),
     categories: ADMIN_ONLY.with(Categories::SLOW),
     summary: "Syncs the log and stops the server.",
-    group: "server",
+    family: "server",
     syntax: "[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]",
     ..BASE
 };
@@ -357,7 +357,7 @@ pub(super) const TIME: CommandSpec = CommandSpec {
     categories: Categories::FAST,
     summary: "Returns the server's time: Unix seconds, and microseconds of the second.",
     since: "2.6.0",
-    group: "server",
+    family: "server",
     tips: &["nondeterministic_output"],
     ..BASE
 };

@@ -12,7 +12,7 @@ const CHANGE: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM).with(Flags::FAST),
     categories: WRITE.with(Categories::FAST),
     keys: KeySpec::one(access::READ_UPDATE),
-    group: "string",
+    family: "string",
     joins_group: true,
     ..BASE
 };
@@ -22,7 +22,7 @@ const STORE: CommandSpec = CommandSpec {
     flags: Flags::WRITE.with(Flags::DENYOOM),
     categories: WRITE.with(Categories::SLOW),
     keys: KeySpec::one(access::OVERWRITE),
-    group: "string",
+    family: "string",
     joins_group: true,
     ..BASE
 };
@@ -76,7 +76,7 @@ pub(super) const GET: CommandSpec = CommandSpec {
     keys: KeySpec::one(access::READ),
     categories: READ_FAST,
     summary: "Returns the string that a key holds.",
-    group: "string",
+    family: "string",
     syntax: "key",
     joins_group: true,
     ..BASE
@@ -140,7 +140,7 @@ pub(super) const MGET: CommandSpec = CommandSpec {
     keys: KeySpec::all(access::READ),
     categories: READ_FAST,
     summary: "Returns the strings that keys hold; null for a key that is missing or holds another type.",
-    group: "string",
+    family: "string",
     complexity: "O(N) in the number of keys.",
     syntax: "key [key ...]",
     tips: &["request_policy:multi_shard"],
@@ -185,7 +185,7 @@ pub(super) const SET: CommandSpec = CommandSpec {
     keys: KeySpec::one(&["RW", "access", "update", "variable_flags"]),
     categories: Categories::WRITE.with(Categories::STRING).with(Categories::SLOW),
     summary: "Sets a string and its time to live, replacing a value of any type.",
-    group: "string",
+    family: "string",
     syntax: "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
              PXAT unix-time-milliseconds | KEEPTTL]",
     joins_group: true,
@@ -221,7 +221,7 @@ pub(super) const STRLEN: CommandSpec = CommandSpec {
     categories: READ_FAST,
     summary: "Returns the length of the string that a key holds, in bytes.",
     since: "2.2.0",
-    group: "string",
+    family: "string",
     syntax: "key",
     joins_group: true,
     ..BASE

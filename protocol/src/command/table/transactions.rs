@@ -19,7 +19,7 @@ pub(super) const DISCARD: CommandSpec = CommandSpec {
     categories: FAST,
     summary: "Discards the queued commands and unwatches all keys.",
     since: "2.0.0",
-    group: "transactions",
+    family: "transactions",
     complexity: "O(N) in the number of queued commands.",
     ..BASE
 };
@@ -35,7 +35,7 @@ pub(super) const EXEC: CommandSpec = CommandSpec {
     categories: Categories::SLOW.with(Categories::TRANSACTION),
     summary: "Executes the queued commands and logs their changes as one atomic record.",
     since: "1.2.0",
-    group: "transactions",
+    family: "transactions",
     complexity: "Depends on the commands that were queued.",
     ..BASE
 };
@@ -48,7 +48,7 @@ pub(super) const MULTI: CommandSpec = CommandSpec {
     categories: FAST,
     summary: "Starts a transaction. Later commands are queued until EXEC.",
     since: "1.2.0",
-    group: "transactions",
+    family: "transactions",
     ..BASE
 };
 
@@ -60,7 +60,7 @@ pub(super) const UNWATCH: CommandSpec = CommandSpec {
     categories: FAST,
     summary: "Unwatches all keys.",
     since: "2.2.0",
-    group: "transactions",
+    family: "transactions",
     ..BASE
 };
 
@@ -73,7 +73,7 @@ pub(super) const WATCH: CommandSpec = CommandSpec {
     categories: FAST,
     summary: "Aborts the next EXEC if one of the keys changes first.",
     since: "2.2.0",
-    group: "transactions",
+    family: "transactions",
     complexity: "O(1) for every key.",
     syntax: "key [key ...]",
     ..BASE

@@ -24,7 +24,7 @@ pub struct Cell<'a> {
 }
 
 impl Cell<'_> {
-    /// Groups the runs into cells, in the order of measurement.
+    /// Collects the runs into cells, in the order of measurement.
     pub fn all(runs: &[Run]) -> Vec<Cell<'_>> {
         let mut cells: Vec<Cell<'_>> = Vec::new();
         for run in runs {

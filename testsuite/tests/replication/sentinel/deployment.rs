@@ -84,7 +84,7 @@ impl Member {
     }
 }
 
-/// Node 0 is the first primary. The Sentinels know the group as `idem`.
+/// Node 0 is the first primary. The Sentinels know the primary as `idem`.
 pub(super) struct Deployment {
     pub(super) nodes: Vec<Member>,
     pub(super) sentinels: Vec<Member>,
