@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::NodeId;
-use openraft::StoredMembership;
 
+use super::log::{LogId, Membership, StoredMembership};
 use super::message::{Forming, Phase};
 use super::peers::Contacts;
-use super::state::{Endpoint, Group, Id, LogId, Membership, State, voter};
+use super::state::{Endpoint, Id, Incarnation, State, voter};
 use crate::VOTERS_MAX;
 use crate::register::Register;
 
@@ -125,22 +125,24 @@ fn plan(present: &[Applicant<'_>]) -> Result<State, String> {
         .unwrap_or(first);
     let voters: Vec<_> = nodes.iter().map(|(id, node)| voter(*id, node)).collect();
     let ids: Vec<u8> = nodes.keys().flat_map(|id| id.0).collect();
-    let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
     Ok(State {
-        group: Group {
+        incarnation: Incarnation {
             cluster: founder.forming.log_cluster,
             founders_crc: crc32fast::hash(&ids),
         },
         applied: LogId::default(),
         register: (&Register::first(NodeId(founder.id.0), &voters)).into(),
-        nodes: StoredMembership::new(Some(LogId::default()), membership),
+        nodes: StoredMembership {
+            log_id: Some(LogId::default()),
+            membership: Membership::of_voters(nodes),
+        },
     })
 }
 
 /// A listed node already belongs to a cluster.
 fn meet(own: Applicant<'_>, state: &State) -> Decision {
     const ADVICE: &str = "Start this node with an empty directory; it then joins as a new node";
-    let (cluster, address) = (state.group.cluster, &own.endpoint.address);
+    let (cluster, address) = (state.incarnation.cluster, &own.endpoint.address);
     let is_voter = state.is_voter(own.id);
     if is_voter && own.forming.plan.is_none() {
         Decision::Refuse(format!(

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::Lsn;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
-use openraft::{LeaderId, Vote};
 use serde::{Deserialize, Serialize};
 
-use super::state::{Endpoint, Group, Id, LogId, State, StoredRegister, Types};
+use super::log::{Entry, LeaderId, LogId, Vote};
+use super::state::{Endpoint, Id, Incarnation, State, StoredRegister};
 use crate::register::NodeStatus;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -21,21 +20,68 @@ pub(super) enum Call {
 /// A request and its intended receiver. Another node or another cluster may hold the address by now.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Envelope {
-    pub group: Group,
+    #[serde(rename = "group")]
+    pub incarnation: Incarnation,
     pub to: Id,
     pub request: Request,
 }
 
+impl Envelope {
+    /// Whether a correct node could have sent the request. openraft and the store panic on the other requests.
+    pub(super) fn is_valid(&self) -> bool {
+        let is_other_node = |vote: &Vote| vote.leader_id.node_id != self.to;
+        let is_leader = |vote: &Vote| vote.committed && is_other_node(vote);
+        match &self.request {
+            Request::Append(append) => is_leader(&append.vote) && append.has_ordered_entries(),
+            Request::Vote(request) => is_other_node(&request.vote),
+            Request::Snapshot(vote, state) => is_leader(vote) && state.applied.leader_id <= vote.leader_id,
+            Request::Invite(_) | Request::Propose(..) | Request::Change(..) => true,
+        }
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    Append(AppendEntriesRequest<Types>),
-    Vote(VoteRequest<Id>),
-    Snapshot(Vote<Id>, State),
+    Append(AppendRequest),
+    Vote(VoteRequest),
+    Snapshot(Vote, State),
     /// The leader asks an empty node to enter the cluster with this committed state.
     Invite(State),
     /// The number counts the links that the request has crossed.
     Propose(StoredRegister, u8),
     Change(Change, u8),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct AppendRequest {
+    pub vote: Vote,
+    /// The entry before the first one of `entries`.
+    pub prev_log_id: Option<LogId>,
+    pub entries: Vec<Entry>,
+    pub leader_commit: Option<LogId>,
+}
+
+impl AppendRequest {
+    /// The entries follow `prev_log_id` without a gap. Their leaders never go back, and none is newer than the sender.
+    fn has_ordered_entries(&self) -> bool {
+        let Some(mut last) = self.prev_log_id else {
+            // Every log begins with a snapshot, so only a heartbeat has no previous entry.
+            return self.entries.is_empty();
+        };
+        for Entry { log_id, .. } in &self.entries {
+            if log_id.index != last.index + 1 || log_id.leader_id < last.leader_id {
+                return false;
+            }
+            last = *log_id;
+        }
+        last.leader_id <= self.vote.leader_id
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct VoteRequest {
+    pub vote: Vote,
+    pub last_log_id: Option<LogId>,
 }
 
 /// An operator's change of the voters.
@@ -54,11 +100,37 @@ pub(super) enum Notice {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
-    Append(AppendEntriesResponse<Id>),
-    Vote(VoteResponse<Id>),
-    Snapshot(Vote<Id>),
+    Append(AppendReply),
+    Vote(VoteReply),
+    Snapshot(Vote),
     /// The leader rejects a change of the voters, for this reason.
     Rejected(String),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum AppendReply {
+    Success,
+    /// The follower lacks the entry `prev_log_id`.
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl AppendReply {
+    /// Whether a correct node could answer a request of this vote and `prev_log_id` so. openraft panics on other replies.
+    pub(super) fn is_valid(&self, vote: Vote, prev_log_id: Option<LogId>) -> bool {
+        match self {
+            AppendReply::Success => true,
+            AppendReply::Conflict => prev_log_id.is_some(),
+            AppendReply::HigherVote(higher) => *higher > vote,
+        }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct VoteReply {
+    pub vote: Vote,
+    pub vote_granted: bool,
+    pub last_log_id: Option<LogId>,
 }
 
 /// A node's report about itself.
@@ -92,7 +164,7 @@ pub(super) struct Forming {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RaftStatus {
-    pub vote: LeaderId<Id>,
+    pub vote: LeaderId,
     pub last_log: LogId,
     pub was_voter: bool,
     /// The node has every entry known to be committed, a working disk, and links to a majority.
@@ -104,10 +176,10 @@ pub(super) struct RaftStatus {
 }
 
 impl Gossip {
-    /// The node's Raft status, if the node belongs to `group`.
-    pub(super) fn raft_in(&self, group: Group) -> Option<RaftStatus> {
+    /// The node's Raft status, if the node belongs to `incarnation`.
+    pub(super) fn raft_in(&self, incarnation: Incarnation) -> Option<RaftStatus> {
         match &self.phase {
-            Phase::Formed(state, raft) if state.group == group => Some(*raft),
+            Phase::Formed(state, raft) if state.incarnation == incarnation => Some(*raft),
             _ => None,
         }
     }

@@ -161,7 +161,7 @@ impl Node {
         self.is_recognized |= gossip.hears.get(&self.id) == Some(&self.process);
         if let Some(status) = gossip.status
             && self.is_recognized
-            && state.group == known.group
+            && state.incarnation == known.incarnation
             && known.is_voter(gossip.id)
             && known.is_voter(self.id)
         {
@@ -171,11 +171,11 @@ impl Node {
     }
 
     fn take_request(&mut self, (envelope, reply): Pending) {
-        if envelope.to != self.id || self.refusal.is_some() {
+        if envelope.to != self.id || !envelope.is_valid() || self.refusal.is_some() {
             return;
         }
         if let Some(running) = &mut self.running {
-            if envelope.group == self.store.raft().known.group {
+            if envelope.incarnation == self.store.raft().known.incarnation {
                 running.serve(envelope.request, reply);
             }
         } else if let Request::Invite(state) = envelope.request

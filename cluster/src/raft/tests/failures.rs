@@ -4,16 +4,14 @@ use std::io::Write;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use openraft::Vote;
-use openraft::raft::AppendEntriesRequest;
-
 use super::harness::{Cluster, is_long, until};
 use super::world::read_notice;
 use crate::FILE_NAME;
 use crate::raft::election::ElectionTimer;
 use crate::raft::link::frame;
-use crate::raft::message::{Call, Envelope, Notice, RaftStatus, Request};
-use crate::raft::state::{Group, Id};
+use crate::raft::log::{LeaderId, Vote};
+use crate::raft::message::{AppendRequest, Call, Envelope, Notice, RaftStatus, Request};
+use crate::raft::state::{Id, Incarnation};
 use crate::register::NodeStatus;
 
 #[test]
@@ -155,33 +153,39 @@ fn garbage_and_misdirected_requests_do_not_reach_raft() {
         until(|| read_notice(&mut stream).is_err());
     }
     let _idle: Vec<_> = (0..40).map(|_| cluster.connect(0)).collect();
-    let (group, id, other) = (
-        cluster.image(0).raft.unwrap().known.group,
+    let (incarnation, id, other) = (
+        cluster.image(0).raft.unwrap().known.incarnation,
         Id(cluster.id(0).0),
         Id([9; 16]),
     );
-    for (group, to, is_accepted) in [
-        (group, other, false),
+    for (incarnation, to, is_accepted) in [
+        (incarnation, other, false),
         (
-            Group {
+            Incarnation {
                 cluster: other,
-                ..group
+                ..incarnation
             },
             id,
             false,
         ),
         (
-            Group {
+            Incarnation {
                 founders_crc: 0,
-                ..group
+                ..incarnation
             },
             id,
             false,
         ),
-        (group, id, true),
+        (incarnation, id, true),
     ] {
-        let vote = Vote::new_committed(1000, other);
-        let request = Request::Append(AppendEntriesRequest {
+        let vote = Vote {
+            leader_id: LeaderId {
+                term: 1000,
+                node_id: other,
+            },
+            committed: true,
+        };
+        let request = Request::Append(AppendRequest {
             vote,
             prev_log_id: None,
             entries: Vec::new(),
@@ -191,7 +195,11 @@ fn garbage_and_misdirected_requests_do_not_reach_raft() {
         stream
             .write_all(&frame(&Call::Request(
                 5,
-                Box::new(Envelope { group, to, request }),
+                Box::new(Envelope {
+                    incarnation,
+                    to,
+                    request,
+                }),
             )))
             .unwrap();
         // The vote must be in the file before the reply, even on a slow disk.
