@@ -12,6 +12,7 @@ mod ci;
 mod demo;
 mod failure;
 mod package;
+mod tidy;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -26,6 +27,7 @@ Examples:
   cargo xtask demo
   cargo xtask bench --only rates,always
   cargo xtask package --only deb
+  cargo xtask tidy
   cargo xtask ci
   IDEM_KILL_CYCLES=1000 cargo xtask ci long";
 
@@ -51,6 +53,8 @@ enum Task {
     },
     /// Build the Debian package and an archive with static binaries into target/package.
     Package(package::Options),
+    /// Check for import circles, violations of the server's floors, dead links and unused dependencies.
+    Tidy,
     /// Run the checks of continuous integration.
     Ci {
         /// `quick` takes minutes. `long` adds hundreds of kill cycles and thousands of crash histories.
@@ -64,6 +68,7 @@ fn main() -> ExitCode {
         Some(Task::Demo) => demo::run(),
         Some(Task::Bench { arguments }) => bench::run(&arguments),
         Some(Task::Package(options)) => package::run(&options).map(drop),
+        Some(Task::Tidy) => tidy::run(),
         Some(Task::Ci { tier }) => ci::run(tier),
         None => Cli::command()
             .print_help()
