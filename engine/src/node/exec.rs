@@ -15,18 +15,18 @@ use idem_protocol::wal::{RECORD_BYTES_MAX, Record, SubRecordsBuf};
 use idem_protocol::{Lsn, UnixMs};
 
 use super::Node;
+use super::host::Host;
+use super::log_bound::log_bound;
 use super::reserve::{Attempt, NO_MEMORY, NO_SPACE, Shortage, reserve};
 use super::role::READ_ONLY;
 use crate::counters::ErrorCode;
 use crate::decide::call::Call;
 use crate::decide::decide;
 use crate::decision::{Decision, Scratch};
-use crate::host::Host;
 use crate::log::Log;
 use crate::request::Request;
 use crate::session::Session;
 use crate::transaction::Transaction;
-use crate::transaction::log_bound::log_bound;
 use crate::transaction::reply_budget::{REPLIES_TOO_LARGE, ReplyBudget};
 use crate::view::Dependency;
 

@@ -16,6 +16,8 @@
 mod evict;
 mod exec;
 mod execute;
+mod host;
+mod log_bound;
 mod reserve;
 mod role;
 #[cfg(feature = "sabotage")]
@@ -27,6 +29,7 @@ use idem_protocol::{Epoch, Lsn, UnixMs};
 
 pub use crate::barrier::Durability;
 pub use execute::Retry;
+pub use host::{Host, NoHost};
 pub use role::NotReplicated;
 #[cfg(feature = "sabotage")]
 pub use sabotage::Sabotage;

@@ -3,7 +3,6 @@
 //! Queued commands belong to the session and have no effect yet. Their memory counts toward the client's buffers, and
 //! [`Node::limit_transactions`](crate::Node::limit_transactions) bounds it.
 
-pub(crate) mod log_bound;
 pub(crate) mod reply_budget;
 pub(crate) mod watch;
 

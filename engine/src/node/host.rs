@@ -4,7 +4,7 @@ use idem_protocol::Lsn;
 use idem_protocol::command::errors;
 use idem_protocol::resp::encode::Reply;
 
-use crate::node::Node;
+use super::Node;
 use crate::request::Request;
 use crate::session::Session;
 

@@ -12,11 +12,11 @@ use idem_protocol::command::{self, CommandId, Flags};
 use idem_protocol::idem;
 use idem_protocol::wal::RECORD_HEADER_BYTES;
 
-use super::Transaction;
 use crate::decide::call::Call;
 use crate::decide::decide;
 use crate::decision::Scratch;
 use crate::session::SessionChange;
+use crate::transaction::Transaction;
 use crate::view::View;
 
 /// The length prefix of a string, or the count of a list.
@@ -30,15 +30,15 @@ const KEY_OVERHEAD_BYTES: u64 = 64;
 const VALUE_OVERHEAD_BYTES: u64 = (idem::HEADER_BYTES + 2 * idem::TOKEN_BYTES_MAX) as u64;
 
 #[derive(Debug, Default)]
-pub(crate) struct LogBound {
+pub(super) struct LogBound {
     /// At least the size of the Transaction record. Zero if the transaction writes nothing.
-    pub(crate) bytes: u64,
+    pub(super) bytes: u64,
     /// A command that is subject to `maxmemory` may write.
-    pub(crate) needs_memory: bool,
+    pub(super) needs_memory: bool,
 }
 
 /// Bounds the record that `transaction` writes if it runs on the state of `view`.
-pub(crate) fn log_bound(transaction: &Transaction, view: &mut View<'_>) -> LogBound {
+pub(super) fn log_bound(transaction: &Transaction, view: &mut View<'_>) -> LogBound {
     let mut bound = LogBound::default();
     let mut db = view.session().db;
     // The maximum length so far of each APPEND target. One entry covers the key in all databases.
