@@ -10,7 +10,7 @@ use http::Uri;
 use sha2::{Digest, Sha256};
 
 use crate::limits::FIELD_BYTES_MAX;
-use crate::policy::Principal;
+use crate::principal::Principal;
 
 /// SHA-256 over fields with an 8-byte big-endian length prefix. An absent field is eight `ff` bytes, so it differs from
 /// an empty field.

@@ -6,7 +6,7 @@
 use http::HeaderMap;
 
 use crate::fingerprint::FieldHash;
-use crate::policy::Principal;
+use crate::principal::Principal;
 
 /// The name of the request header.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";

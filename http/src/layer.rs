@@ -13,7 +13,8 @@ use http_body::Body;
 use idem_client::{Resolution, Store};
 use tower_layer::Layer;
 
-use crate::policy::{ConfigError, Policy, Principal, PrincipalFn, Profile, ScopeFn, Settings};
+use crate::policy::{ConfigError, Policy, PrincipalFn, Profile, ScopeFn, Settings};
+use crate::principal::Principal;
 use crate::resolver::{self, AbandonedRequest};
 use crate::service::IdempotencyService;
 

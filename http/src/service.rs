@@ -28,7 +28,8 @@ use crate::key;
 use crate::limits::FIELD_BYTES_MAX;
 use crate::observe::{Outcome, OutcomeRecorder};
 use crate::operation::OperationKey;
-use crate::policy::{Policy, Principal};
+use crate::policy::Policy;
+use crate::principal::Principal;
 use crate::problem::Problem;
 
 /// The service that an [`IdempotencyLayer`](crate::IdempotencyLayer) creates.
