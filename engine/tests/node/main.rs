@@ -1,5 +1,6 @@
 //! Tests of the node through its public interface. `support` provides a node with an in-memory log and a manual clock.
 
+mod allocations;
 mod barrier;
 mod cases;
 mod commands;
@@ -15,6 +16,7 @@ mod members;
 mod memory;
 mod model;
 mod recovery;
+mod sabotage;
 mod space;
 mod strings;
 mod support;

@@ -1,10 +1,5 @@
 //! Counts the keyspace's allocations with a counting allocator.
 
-// A global allocator requires `unsafe`. This one counts and delegates to the system allocator.
-#![allow(unsafe_code)]
-
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::hint::black_box;
 
 use idem_engine::Keyspace;
@@ -13,28 +8,7 @@ use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, UnixMs};
 
-thread_local! {
-    // Thread-local because tests run in parallel. A const `Cell` does not allocate on first use.
-    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
-}
-
-struct Counting;
-
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: the caller guarantees that `layout` is valid.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: `pointer` came from `System.alloc` above with this layout.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
+use super::ALLOCATIONS;
 
 fn allocations(run: impl FnOnce()) -> u64 {
     let before = ALLOCATIONS.get();

@@ -1,40 +1,11 @@
 //! Commands that write nothing must not allocate, apart from growing the output buffer.
-//!
-//! The allocation counter is process-wide, so this binary has only one test.
-
-// A global allocator requires `unsafe`. This one counts and delegates to the system allocator.
-#![allow(unsafe_code)]
-
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Session};
 use idem_protocol::resp::Args;
 use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
-struct Counting;
-
-static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
-
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        unsafe { System.dealloc(pointer, layout) }
-    }
-
-    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        unsafe { System.realloc(pointer, layout, new_size) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
+use super::ALLOCATIONS;
 
 /// A log with unlimited space that discards its records.
 struct NullLog(u64);
@@ -156,9 +127,9 @@ fn probes_allocate_nothing() {
         (&[b"LIMIT", b"limit", b"1", b"5"], b"$-1\r\n"),
     ];
     for (arguments, reply) in probes {
-        let before = ALLOCATIONS.load(Ordering::Relaxed);
+        let before = ALLOCATIONS.get();
         run(arguments, 1020, &mut out);
-        let allocated = ALLOCATIONS.load(Ordering::Relaxed) - before;
+        let allocated = ALLOCATIONS.get() - before;
         let name = arguments
             .iter()
             .map(|argument| argument.escape_ascii().to_string())
