@@ -7,6 +7,8 @@
 
 mod cluster;
 mod commands;
+#[cfg(all(feature = "cluster", feature = "sentinel", feature = "connection-manager"))]
+mod connections;
 mod contract;
 mod disconnects;
 mod examples;

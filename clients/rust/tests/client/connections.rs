@@ -1,7 +1,4 @@
-//! Compile-time checks that every connection type of the `redis` crate has the commands. This is a separate binary
-//! because it needs optional features:
-//!
-//! `cargo test -p idem-client --features cluster,sentinel,connection-manager,tls --test connections`
+//! Compile-time checks that every connection type of the `redis` crate has the commands.
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
