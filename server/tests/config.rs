@@ -1,7 +1,5 @@
 //! Parsing and validation of flags and the configuration file.
 
-#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;

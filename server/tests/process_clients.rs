@@ -2,16 +2,12 @@
 //!
 //! The `hostile_*` tests in `testsuite` cover malformed requests and connection floods.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
-mod support;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use crate::support::{Client, Server, TIMEOUT, encode};
 use rustix::process::Signal;
-use support::{Client, Server, TIMEOUT, encode};
 
 fn server(extra: &[&str]) -> (tempfile::TempDir, Server) {
     let dir = tempfile::tempdir().unwrap();

@@ -1,15 +1,11 @@
 //! CONFIG GET and `enable-debug-command`, tested on the real binary.
 
-#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use crate::support::{Client, Server, encode};
 use idem_server::config::Options;
 use idem_server::config::table::OPTIONS;
-use support::{Client, Server, encode};
 
 /// Sends CONFIG GET with these patterns.
 fn config_get(client: &mut Client, patterns: &[&str]) -> BTreeMap<String, String> {

@@ -2,17 +2,13 @@
 //!
 //! The `hostile_load` tests in `testsuite` measure memory and latency under attack.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
-mod support;
-
 use std::collections::VecDeque;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use support::{Client, Server, TIMEOUT, encode};
+use crate::support::{Client, Server, TIMEOUT, encode};
 
 /// The descriptor limit in these tests: 72 clients, 32 closing connections, 32 rejected connections, and a reserve of
 /// 64.

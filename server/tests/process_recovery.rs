@@ -1,11 +1,7 @@
 //! Recovery in the real binary: the recovered state, the warnings, and the logs that the server refuses.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
-mod support;
-
+use crate::support::{Server, arguments, contents, field, run, text};
 use rustix::process::Signal;
-use support::{Server, arguments, contents, field, run, text};
 
 #[test]
 fn acknowledged_writes_survive_a_kill() {

@@ -1,13 +1,9 @@
 //! Snapshots in the real binary: triggers, contents, retention and failures.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
-mod support;
-
 use std::path::Path;
 use std::time::Instant;
 
-use support::{Server, TIMEOUT, field};
+use crate::support::{Client, Server, TIMEOUT, field};
 
 fn snapshots(dir: &Path) -> Vec<String> {
     let mut names: Vec<String> = std::fs::read_dir(dir.join("snap"))
@@ -136,7 +132,7 @@ fn retention_keeps_the_log_when_snapshots_are_moved_away() {
     let server = Server::start(dir.path(), &options);
     let mut client = server.connect();
     let mut written = 0;
-    let mut write = |client: &mut support::Client| {
+    let mut write = |client: &mut Client| {
         for _ in 0..30 {
             written += 1;
             client.command(&[b"SET", format!("k{written}").as_bytes(), &[b'v'; 100_000]]);

@@ -1,14 +1,10 @@
 //! Start and shutdown of the real binary: the ready line, exit codes, and the state after a shutdown.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
-mod support;
-
 use std::net::TcpListener;
 use std::path::Path;
 
+use crate::support::{Client, Server, arguments, contents, field, run, text};
 use rustix::process::Signal;
-use support::{Client, Server, arguments, contents, field, run, text};
 
 #[test]
 fn the_ready_line_and_a_clean_stop() {

@@ -1,5 +1,6 @@
-//! The memory charged for subscriptions covers their real allocations, and a permission check allocates nothing. These
-//! tests need their own global allocator.
+//! The memory charged for subscriptions covers their real allocations, and a permission check allocates nothing.
+//!
+//! The allocator serves all tests of this executable, so it counts per thread.
 
 #![allow(unsafe_code, reason = "a global allocator requires it; this one only counts")]
 

@@ -4,8 +4,6 @@
 //! four keys of three types in two databases. The test then damages the disk and recovers. If the verdict allows a
 //! start, the four keys must agree.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use idem_engine::keyspace::ValueRef;
 use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Session};
 use idem_protocol::idem::IdemRecord;

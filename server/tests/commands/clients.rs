@@ -4,7 +4,7 @@ use idem_engine::{EvictionPolicy, MemoryLimit};
 use idem_protocol::{Lsn, UnixMs};
 use idem_server::commands::ServerAction;
 
-use crate::support::{World, check_in, check_lines};
+use crate::commands::support::{World, check_in, check_lines};
 
 #[test]
 fn write_pause_blocks_only_writes() {

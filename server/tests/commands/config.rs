@@ -4,7 +4,7 @@ use idem_engine::Counters;
 use idem_server::commands::ServerAction;
 use idem_server::config::Changes;
 
-use crate::support::{World, check, check_in};
+use crate::commands::support::{World, check, check_in};
 
 fn configure(pairs: &[(&'static str, &str)]) -> ServerAction {
     let pairs = pairs.iter().map(|(name, value)| (*name, value.to_string()));

@@ -4,7 +4,7 @@ use idem_engine::MemoryLimit;
 use idem_protocol::Lsn;
 use idem_protocol::resp::Protocol;
 
-use crate::support::{World, check_in};
+use crate::commands::support::{World, check_in};
 
 #[test]
 fn info() {

@@ -4,7 +4,7 @@ use idem_protocol::UnixMs;
 use idem_protocol::resp::Args;
 use idem_server::monitoring::Thresholds;
 
-use crate::support::{World, check_lines};
+use crate::commands::support::{World, check_lines};
 
 fn slow(world: &mut World, words: &[&[u8]], usec: u64) {
     let now = UnixMs::new(world.now);

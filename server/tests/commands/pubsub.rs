@@ -3,7 +3,7 @@
 use idem_server::commands::ServerAction;
 use idem_server::pubsub::{PATTERNS_MAX, Topic};
 
-use crate::support::{World, check_in};
+use crate::commands::support::{World, check_in};
 
 #[test]
 fn a_resp2_subscriber_may_use_only_a_few_commands() {

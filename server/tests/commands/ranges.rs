@@ -1,6 +1,6 @@
 //! An error about an argument names the argument and its range.
 
-use crate::support::World;
+use crate::commands::support::World;
 
 const INTEGER: &str = "-ERR value is not an integer or out of range: ";
 const VALUE: &str = "-ERR value is ";

@@ -7,7 +7,7 @@ use idem_protocol::{Lsn, command};
 use idem_server::commands::ServerAction;
 use idem_server::config::{Configuration, DebugAccess, Options};
 
-use crate::support::{World, check, check_in};
+use crate::commands::support::{World, check, check_in};
 
 #[test]
 fn connection_commands() {

@@ -2,12 +2,7 @@
 //!
 //! The helpers wait for events (the ready line, a log line, the exit), never for a fixed time.
 
-#![allow(
-    dead_code,
-    unreachable_pub,
-    reason = "each test binary uses only some helpers"
-)]
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
+#![allow(unreachable_pub, reason = "these helpers are shared by the tests")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};

@@ -1,7 +1,5 @@
 //! Tests of the server commands, run in process without sockets or disk.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
 mod clients;
 mod config;
 mod info;
