@@ -3,8 +3,6 @@
 //! `IDEM_FUZZ_ROUNDS=n` multiplies the number of mutations by `n`. `IDEM_BLESS=1` writes the seeds to `fuzz/corpus` as
 //! a starting point for a fuzzer.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use idem_testsuite::fuzz::{TARGETS, Target, corpus, mutate};

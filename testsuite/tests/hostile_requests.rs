@@ -3,8 +3,6 @@
 //! The server replies with a clear error and closes the connection in the same cases as Redis. It runs the commands
 //! before the malformed bytes and none after them. Memory depends on the bytes received, never on declared lengths.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::io::{Read, Write};
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use idem_testsuite::nodes::{assert_waits, seconds_ahead, send, text, with_shifte
 use idem_testsuite::require::skip;
 use idem_testsuite::wait::wait_until;
 
-use crate::support::{assert_closed, patient, quick, switch_to};
+use crate::cluster::support::{assert_closed, patient, quick, switch_to};
 
 /// Kills a node, proves that the other two accept writes, and starts it again.
 #[track_caller]

@@ -10,7 +10,7 @@ use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::require::{not_permitted, skip};
 use idem_testsuite::wait::wait_until;
 
-use crate::support::{REMOVALS_ONLY, patient, quick, switch_to};
+use crate::cluster::support::{REMOVALS_ONLY, patient, quick, switch_to};
 
 const DISK_BYTES: usize = 48 << 20;
 

@@ -1,14 +1,12 @@
 //! Unmodified client libraries use the nodes as their Sentinels, and continue after each kind of failover.
 
-#[path = "../shared/sentinel_writers.rs"]
-mod writers;
-
 use std::time::Instant;
 
 use idem_testsuite::clients::{Library, Settings};
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::require::skip;
-use writers::{NAMES, Writers};
+
+use crate::sentinel_writers::{NAMES, Writers};
 
 #[test]
 fn libraries_continue_with_default_settings() {

@@ -6,7 +6,7 @@ use idem_testsuite::nodes::Node;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 
-use crate::support::{patient, quick, switch_to};
+use crate::cluster::support::{patient, quick, switch_to};
 
 #[test]
 fn a_single_server_with_data_becomes_a_cluster() {

@@ -7,7 +7,7 @@ use idem_testsuite::nodes::{assert_waits, send, text};
 use idem_testsuite::require::not_permitted;
 use idem_testsuite::wait::wait_until;
 
-use crate::support::{assert_closed, patient, proxied, quick};
+use crate::cluster::support::{assert_closed, patient, proxied, quick};
 
 #[test]
 fn a_primary_that_is_cut_off_from_raft_only_loses_nothing() {

@@ -10,7 +10,7 @@ use idem_testsuite::nodes::Node;
 use idem_testsuite::process::{Client, IdemdOptions};
 use idem_testsuite::rng::Rng;
 
-use crate::support::proxied;
+use crate::cluster::support::proxied;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {

@@ -5,7 +5,7 @@ use idem_testsuite::nodes::{Node, outrun_the_log, send, write_kib};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 
-use crate::support::{REMOVALS_ONLY, assert_closed, patient, proxied, quick};
+use crate::cluster::support::{REMOVALS_ONLY, assert_closed, patient, proxied, quick};
 
 #[test]
 fn an_old_primary_truncates_its_tail_and_keeps_it_in_diverged() {

@@ -9,7 +9,7 @@ use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::binaries::sabotaged_idemd;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 
-use crate::support::{REMOVALS_ONLY, patient, proxied};
+use crate::cluster::support::{REMOVALS_ONLY, patient, proxied};
 
 struct Build {
     options: IdemdOptions,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use idem_testsuite::cluster::{Cluster, Outcome, Writers, is_long};
 use idem_testsuite::nodes::{options, receive, send};
 
-use crate::support::{patient, switches_in_time};
+use crate::cluster::support::{patient, switches_in_time};
 
 const ATTEMPTS: usize = 5;
 

@@ -4,7 +4,7 @@ use idem_protocol::resp::value::Value;
 use idem_testsuite::wait::wait_until;
 use rustix::process::Signal;
 
-use crate::fixture::{Node, options, pair, proxied_pair, stop_and_compare, text};
+use crate::replication::fixture::{Node, options, pair, proxied_pair, stop_and_compare, text};
 
 #[test]
 fn role_and_info_describe_both_sides() {

@@ -9,7 +9,7 @@ use idem_testsuite::process::{Client, ClientError, Idemd, Strace};
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::fixture::{
+use crate::replication::fixture::{
     Load, Node, Proxy, contents, digest, has_strace, options, outrun_the_log, pair, proxied_pair,
     quick_or_long, stop_and_compare, text, write_kib,
 };

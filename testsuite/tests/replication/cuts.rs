@@ -4,7 +4,7 @@ use idem_protocol::{Epoch, Lsn};
 use idem_testsuite::invariants::completed_has_deadline;
 use idem_testsuite::walctl;
 
-use crate::fixture::{Chunk, Node, options, proxied_pair, quick_or_long, stop_and_compare};
+use crate::replication::fixture::{Chunk, Node, options, proxied_pair, quick_or_long, stop_and_compare};
 
 /// Cuts one COMPLETE after each number of bytes, from none to all. `prefix` makes the bytes that the replica receives.
 fn cut_at_every_byte(header_bytes: usize, prefix: fn(Chunk, usize) -> Vec<u8>) {

@@ -2,7 +2,7 @@
 
 use idem_testsuite::process::Idemd;
 
-use crate::fixture::{Node, options, stop_and_compare};
+use crate::replication::fixture::{Node, options, stop_and_compare};
 
 fn start_with_all_databases(node: &mut Node) {
     node.options = options().port(node.address.port());

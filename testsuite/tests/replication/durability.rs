@@ -6,7 +6,7 @@ use idem_testsuite::ledger::Ledger;
 use idem_testsuite::process::{Client, ClientError, Policy, Strace};
 use idem_testsuite::wait::wait_until;
 
-use crate::fixture::{
+use crate::replication::fixture::{
     Node, assert_waits, has_strace, options, pair, proxied_pair, receive, send, stop_and_compare, text,
 };
 

@@ -3,7 +3,7 @@
 use idem_testsuite::files;
 use idem_testsuite::wait::wait_until;
 
-use crate::fixture::{pair, stop_and_compare, write_kib};
+use crate::replication::fixture::{pair, stop_and_compare, write_kib};
 
 #[test]
 fn a_replica_knows_a_received_epoch_after_its_record_is_removed() {

@@ -9,7 +9,7 @@ use idem_testsuite::process::kill::Process;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use idem_testsuite::walctl;
 
-use crate::fixture::{Node, Proxy, assert_same_directories, options, outrun_the_log, write_kib};
+use crate::replication::fixture::{Node, Proxy, assert_same_directories, options, outrun_the_log, write_kib};
 
 fn fetch(address: SocketAddr, into: &Path, until_lsn: Option<u64>) -> Process {
     let mut command = Command::new(binaries::walctl());

@@ -4,7 +4,7 @@ use idem_testsuite::process::{IdemdOptions, Policy};
 use idem_testsuite::rng::Rng;
 use idem_testsuite::walctl;
 
-use crate::fixture::{Load, Node, options, quick_or_long, stop_and_compare};
+use crate::replication::fixture::{Load, Node, options, quick_or_long, stop_and_compare};
 
 /// Frequent snapshots let kills hit them too.
 fn with_snapshots(policy: Policy) -> IdemdOptions {

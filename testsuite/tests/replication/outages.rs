@@ -10,7 +10,9 @@ use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 use rustix::process::Signal;
 
-use crate::fixture::{Load, Node, options, pair, proxied_pair, quick_or_long, stop_and_compare, write_kib};
+use crate::replication::fixture::{
+    Load, Node, options, pair, proxied_pair, quick_or_long, stop_and_compare, write_kib,
+};
 
 /// Far more than the socket buffers hold.
 const BACKLOG_MIB: u32 = 48;

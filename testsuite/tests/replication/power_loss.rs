@@ -12,8 +12,10 @@ use idem_testsuite::process::loopfs::LossyDisk;
 use idem_testsuite::require::not_permitted;
 use idem_testsuite::rng::Rng;
 
-use crate::copies::Scenario;
-use crate::fixture::{Load, Node, Proxy, has_strace, options, quick_or_long, stop_and_compare, text};
+use crate::replication::copies::Scenario;
+use crate::replication::fixture::{
+    Load, Node, Proxy, has_strace, options, quick_or_long, stop_and_compare, text,
+};
 
 /// Gives a stopped node an empty directory on a new disk. `None` when the test is skipped.
 fn mount_disk(node: &mut Node) -> Option<LossyDisk> {

@@ -8,7 +8,7 @@ use idem_testsuite::wait::wait_until;
 use idem_testsuite::walctl;
 use rustix::process::Signal;
 
-use crate::fixture::{
+use crate::replication::fixture::{
     Node, Proxy, digest, options, pair, quick_or_long, receive, seconds_ahead, send, stop_and_compare, text,
     with_shifted_clock,
 };

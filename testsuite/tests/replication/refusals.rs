@@ -2,7 +2,7 @@
 
 use idem_testsuite::{files, walctl};
 
-use crate::fixture::{Node, options, pair, stop_and_compare, write_kib};
+use crate::replication::fixture::{Node, options, pair, stop_and_compare, write_kib};
 
 #[test]
 fn an_empty_or_foreign_primary_wipes_nothing() {

@@ -3,7 +3,7 @@
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::binaries::sabotaged_idemd;
 
-use crate::fixture::{Node, Proxy, options, stop_and_compare};
+use crate::replication::fixture::{Node, Proxy, options, stop_and_compare};
 
 /// Whether the replica applies a valid record that a primary of another epoch sends.
 fn applies_data_of_another_epoch(build: IdemdOptions) -> bool {

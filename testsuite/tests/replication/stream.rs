@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use idem_testsuite::process::{Policy, Strace};
 use idem_testsuite::wait::wait_until;
 
-use crate::fixture::{
+use crate::replication::fixture::{
     Node, has_strace, options, pair, proxied_pair, quick_or_long, receive, send, stop_and_compare, text,
 };
 

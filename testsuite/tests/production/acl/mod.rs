@@ -1,7 +1,5 @@
 //! Users, logins and permissions.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
 mod application;
 mod before_login;
 mod changes;

@@ -12,7 +12,7 @@ use idem_testsuite::process::{Client, binaries};
 use idem_testsuite::testdir::TestDir;
 use socket2::Socket;
 
-use crate::fixture::reserve_port;
+use crate::replication::fixture::reserve_port;
 
 /// A failover takes a few seconds. A split vote adds 10 s, and a Sentinel that was starved of CPU pauses for 30 s.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);

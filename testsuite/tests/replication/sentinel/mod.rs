@@ -1,8 +1,6 @@
 //! Failover under three unmodified Redis Sentinels, after SIGKILL of the primary.
 
 mod deployment;
-#[path = "../../shared/sentinel_writers.rs"]
-mod writers;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,9 +11,9 @@ use idem_testsuite::clients::{Library, ServerKind, Settings};
 use idem_testsuite::process::Client;
 use idem_testsuite::require::{is_installed, skip};
 
-use crate::fixture::{assert_same_directories, is_long};
+use crate::replication::fixture::{assert_same_directories, is_long};
+use crate::sentinel_writers::{NAMES, Writers};
 use deployment::{Deployment, Member, eventually};
-use writers::{NAMES, Writers};
 
 #[test]
 fn clients_continue_and_replicated_writes_survive() {

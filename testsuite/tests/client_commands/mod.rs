@@ -1,7 +1,5 @@
 //! CLIENT LIST, KILL, PAUSE and REPLY over real connections, plus SLOWLOG, LATENCY and the layout of INFO.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
 mod listing;
 mod monitoring;
 mod pauses;

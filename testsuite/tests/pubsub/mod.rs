@@ -2,8 +2,6 @@
 //!
 //! `sabotage.rs` tests that a message waits for the sync of its publisher's earlier writes.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
 mod bytes;
 mod delivery;
 mod limits;

@@ -1,6 +1,6 @@
 //! Client libraries that find the primary through Sentinel. Each keeps one client object across the failover.
 //!
-//! The `replication` and `cluster` tests include this file. It is not in the library, because `redis` is a dev-dependency.
+//! The `replication` and `cluster` tests use this module. It is not in the library, because `redis` is a dev-dependency.
 
 use std::io::Write;
 use std::path::Path;

@@ -6,8 +6,6 @@
 //!
 //! These tests cover compatibility only. The cases in `protocol/testdata` cover the semantics of commands.
 
-#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
-
 mod handshakes;
 mod libraries;
 mod program;

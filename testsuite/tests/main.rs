@@ -1,0 +1,36 @@
+//! The tests of the whole system. They share one executable, so that tests that wait overlap with tests that compute.
+//!
+//! Cargo does not discover files in this directory. A new file needs a line here.
+
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
+
+mod archive;
+mod bad_days;
+mod bench_smoke;
+mod client_commands;
+mod clients;
+mod cluster;
+mod config;
+mod contract;
+mod follow;
+mod full_disk;
+mod fuzz_corpus;
+mod hostile_requests;
+mod kill_loop;
+mod memory_limit;
+mod oracle;
+mod power_loss;
+mod production;
+mod pubsub;
+mod redis_cases;
+mod redis_random;
+mod redis_table;
+mod replication;
+mod restore;
+mod sabotage;
+mod sentinel_writers;
+mod sim;
+mod smoke;
+mod strace;
+mod strace_writes;
+mod transactions;
