@@ -74,7 +74,7 @@ fn log_growth_triggers_snapshots_and_retention() {
     let lsn = client.info("wal_lsn");
     server.terminate().check(0, &["the log is clean"]);
     let server = Server::start(dir.path(), &[]);
-    assert!(field(&server.ready, "lsn").parse::<u64>().unwrap() > lsn.parse().unwrap());
+    assert!(field(&server.ready, "lsn").parse::<u64>().unwrap() > lsn.parse::<u64>().unwrap());
     let mut client = server.connect();
     client.check("DBSIZE", ":20\r\n");
     for key in 0..20 {
