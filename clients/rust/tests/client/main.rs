@@ -7,7 +7,6 @@
 
 mod cluster;
 mod commands;
-#[cfg(all(feature = "cluster", feature = "sentinel", feature = "connection-manager"))]
 mod connections;
 mod contract;
 mod disconnects;

@@ -43,7 +43,6 @@ async fn complete_is_repeated_until_the_login_works_again() {
     });
 }
 
-#[cfg(feature = "tls")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_store_follows_a_failover_over_tls() {
     use idem_client::redis::{Client, ClientTlsConfig, TlsCertificates};
