@@ -20,7 +20,7 @@ use crate::support::{TestResponse, collect, with_timeout};
 pub(crate) const PAYMENT: &str = r#"{"amount":5}"#;
 
 fn executable() -> PathBuf {
-    binaries::example("idem-http", "payments")
+    binaries::example("payments")
 }
 
 /// The example's process. Killed on drop.

@@ -4,15 +4,17 @@
 //! `cargo build`, which is quick when the binaries are fresh. Without `CARGO` in the environment, the module uses the
 //! binaries next to the current executable.
 //!
-//! `idemd` and `walctl` are built apart from the workspace, so that they lack the dependency features that only tests enable.
+//! These builds select the same features as `cargo test --workspace`. Any other selection would compile most dependencies
+//! and the server a second time.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
-/// Separate builds of these packages would select different features and compile shared dependencies twice.
-const PACKAGES: [&str; 4] = ["-p", "idem-server", "-p", "walctl"];
+/// Cargo enables the features of dev-dependencies only if a test is selected. The test `protocol` needs no other crate of
+/// the workspace.
+const WORKSPACE_FEATURES: [&str; 3] = ["--workspace", "--test", "protocol"];
 
 /// If this variable is 1, tests use idemd, walctl and the examples in the target directory without rebuilding them.
 const BUILT_VARIABLE: &str = "IDEM_TEST_BUILT";
@@ -30,17 +32,9 @@ pub fn walctl() -> &'static Path {
 }
 
 /// The path of a workspace example, built with the test's profile.
-pub fn example(package: &str, name: &str) -> PathBuf {
-    static BUILT: Mutex<Vec<String>> = Mutex::new(Vec::new());
-    let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(cargo) = cargo().filter(|_| !is_built())
-        && !built.iter().any(|done| done == package)
-    {
-        let mut command = cargo_build(&cargo);
-        command.args(["-p", package, "--examples", "--profile", profile()]);
-        run(command.arg("--target-dir").arg(target_directory()));
-        built.push(package.to_owned());
-    }
+pub fn example(name: &str) -> PathBuf {
+    static BUILT: OnceLock<()> = OnceLock::new();
+    BUILT.get_or_init(|| build(&["--examples"]));
     existing(profile_directory().join("examples").join(executable_name(name)))
 }
 
@@ -50,10 +44,8 @@ pub fn sabotaged_idemd() -> &'static Path {
     PATH.get_or_init(|| {
         let target = profile_directory().with_file_name("sabotage");
         let mut command = cargo_build(&cargo().expect("the sabotage tests run under `cargo test`"));
-        // With the packages and the build directory of the normal build, cargo reuses the compiled dependencies.
-        command
-            .env("CARGO_BUILD_BUILD_DIR", target_directory())
-            .args(PACKAGES);
+        // With the build directory of the normal build, cargo reuses the compiled dependencies.
+        command.env("CARGO_BUILD_BUILD_DIR", target_directory());
         command.args(["--bin", "idemd", "--features", "idem-server/sabotage"]);
         // The feature recompiles these crates, and optimizing them would take longer than their tests.
         for package in ["idem-engine", "idem-replica", "idem-server", "idem-wal"] {
@@ -74,9 +66,7 @@ pub fn target_directory() -> PathBuf {
 
 fn located(name: &str) -> PathBuf {
     static BUILT: OnceLock<()> = OnceLock::new();
-    if let Some(cargo) = cargo().filter(|_| !is_built()) {
-        BUILT.get_or_init(|| build(&cargo));
-    }
+    BUILT.get_or_init(|| build(&["--bin", "idemd", "--bin", "walctl"]));
     existing(profile_directory().join(executable_name(name)))
 }
 
@@ -93,10 +83,12 @@ fn existing(path: PathBuf) -> PathBuf {
     path
 }
 
-fn build(cargo: &OsString) {
-    let mut command = cargo_build(cargo);
-    command.args(PACKAGES).args(["--bins", "--profile", profile()]);
-    run(command.arg("--target-dir").arg(target_directory()));
+fn build(targets: &[&str]) {
+    if let Some(cargo) = cargo().filter(|_| !is_built()) {
+        let mut command = cargo_build(&cargo);
+        command.args(targets).args(["--profile", profile()]);
+        run(command.arg("--target-dir").arg(target_directory()));
+    }
 }
 
 /// The profile that this test was built with, as an argument of `--profile`.
@@ -127,6 +119,7 @@ fn cargo_build(cargo: &OsString) -> Command {
     command
         .arg("build")
         .arg("--quiet")
+        .args(WORKSPACE_FEATURES)
         .current_dir(workspace)
         .stdin(Stdio::null());
     command

@@ -1,17 +1,12 @@
 //! Runs the examples as processes.
 
-use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
-use idem_testsuite::process::binaries;
+use idem_testsuite::process::binaries::example;
 use idem_testsuite::testdir::TestDir;
 use sha2::{Digest, Sha256};
 
 use crate::support::Server;
-
-fn example(name: &str) -> PathBuf {
-    binaries::example("idem-client", name)
-}
 
 fn run(command: &mut Command) -> (Option<i32>, String) {
     let output: Output = command.stdin(Stdio::null()).output().unwrap();
