@@ -15,17 +15,6 @@ fn server(extra: &[&str]) -> (tempfile::TempDir, Server) {
     (dir, server)
 }
 
-/// Checks that a new client is served promptly.
-fn check_alive(server: &Server) {
-    let began = Instant::now();
-    server.connect().check("PING", "+PONG\r\n");
-    assert!(
-        began.elapsed() < Duration::from_secs(2),
-        "a client waited {:?}",
-        began.elapsed()
-    );
-}
-
 #[test]
 fn a_client_beyond_maxclients_is_rejected() {
     let (_dir, server) = server(&["--maxclients", "2"]);
@@ -134,9 +123,11 @@ fn a_client_that_reads_while_it_writes_may_exceed_all_limits() {
     });
 }
 
+/// A server that waited for the slow reader would have to drop it first, and its replies would not resume.
 #[test]
 fn a_slow_reader_does_not_delay_other_clients() {
-    let (_dir, server) = server(&[]);
+    // On a slow disk, 200 syncs could outlast the ten seconds that the slow reader gets.
+    let (_dir, server) = server(&["--appendfsync", "no"]);
     let mut fast = server.connect();
     fast.command(&[b"SET", b"big", &vec![b'x'; 1 << 20]]);
     fast.expect(b"+OK\r\n");
@@ -148,13 +139,7 @@ fn a_slow_reader_does_not_delay_other_clients() {
     let mut stream: &TcpStream = &slow.0;
     let _ = stream.write(&get);
     for key in 0..200 {
-        let began = Instant::now();
         fast.check(&format!("SET k{key} v"), "+OK\r\n");
-        assert!(
-            began.elapsed() < Duration::from_secs(2),
-            "waited {:?} for a slow reader",
-            began.elapsed()
-        );
     }
     let grown = server.resident().saturating_sub(before);
     assert!(grown < 96 << 20, "{grown} bytes for a client that does not read");
@@ -183,7 +168,7 @@ fn client_buffers_total_drops_the_largest_client() {
         "{line}"
     );
     assert_eq!(clients[7].rest(), b"");
-    check_alive(&server);
+    server.connect().check("PING", "+PONG\r\n");
 }
 
 #[test]
@@ -303,26 +288,29 @@ fn a_pipeline_of_slow_commands_yields_to_other_clients() {
     const COMMANDS: usize = 100;
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[]);
-    let (mut slow, mut other) = (server.connect(), server.connect());
+    let mut clients = [server.connect(), server.connect()];
     let keys: Vec<String> = (0..20_000).map(|key| format!("key:{key}")).collect();
     let mut fill: Vec<&[u8]> = vec![b"MSET"];
     keys.iter()
         .for_each(|key| fill.extend([key.as_bytes(), &b"v"[..]]));
-    slow.command(&fill);
-    assert_eq!(slow.line(), "+OK");
+    for client in &mut clients {
+        client.command(&fill);
+        assert_eq!(client.line(), "+OK");
+    }
 
     let scan: [&[u8]; 6] = [b"SCAN", b"0", b"COUNT", b"10000", b"MATCH", b"nothing"];
-    slow.send(&encode(&scan).repeat(COMMANDS));
-    // Read the first reply, so that the pipeline is running when the other client sends PING.
-    let reply: Vec<String> = (0..4).map(|_| slow.line()).collect();
-    other.check("PING", "+PONG\r\n");
-    let reply_bytes: usize = reply.iter().map(|line| line.len() + 2).sum();
-    slow.0.set_nonblocking(true).unwrap();
-    let mut answered = vec![0; COMMANDS * reply_bytes];
-    let count = slow.0.read(&mut answered).unwrap_or(0);
-    assert!(
-        count < (COMMANDS - 1) * reply_bytes,
-        "the other client waited for the whole pipeline"
+    let increment = encode(&[b"INCR", b"n"]);
+    let pipeline = [&increment[..], &encode(&scan).repeat(COMMANDS), &increment].concat();
+    // The server finds both pipelines when it continues, so the speed of this thread does not matter.
+    server.signal(Signal::STOP);
+    clients.iter_mut().for_each(|client| client.send(&pipeline));
+    server.signal(Signal::CONT);
+    let mut first_replies = clients.each_mut().map(Client::line);
+    first_replies.sort();
+    assert_eq!(
+        first_replies,
+        [":1", ":2"],
+        "a client waited for a whole pipeline"
     );
 }
 

@@ -8,7 +8,7 @@ use idem_testsuite::contract::{RedisTarget, Target};
 use idem_testsuite::process::{Idemd, IdemdOptions, Strace};
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::TIMEOUT;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
 
 use super::support::{
     client_info, fields, id, is_closed, listed_ids, ok, options, send, text, wait_for_info,
@@ -58,6 +58,7 @@ fn client_list_shows_the_state_of_a_connection() {
     client.receive().unwrap();
     let number = id(&mut client);
     client.ask("MULTI");
+    let last_input = Instant::now();
     client.ask("GET k");
     let found = text(watcher.ask(&format!("CLIENT LIST ID {number}")));
     let found: BTreeMap<_, _> = fields(found.trim_end()).into_iter().collect();
@@ -78,10 +79,10 @@ fn client_list_shows_the_state_of_a_connection() {
         ("lib-name", "some-lib"),
         ("lib-ver", "1.2.3"),
         ("events", "r"),
-        ("idle", "0"),
     ] {
         assert_eq!(found[name], expected, "{name} in {found:?}");
     }
+    assert!(found["idle"].parse::<u64>().unwrap() <= last_input.elapsed().as_secs());
     client.ask("DISCARD");
     client.ask("RESET");
     // CLIENT INFO shows the state after RESET, and the same addresses as CLIENT LIST.
@@ -172,11 +173,9 @@ fn client_kill_closes_only_matching_connections() {
             operator = server.client();
         }
     }
-    assert!(
-        server.stderr().contains("killed by CLIENT KILL"),
-        "{}",
-        server.stderr()
-    );
+    wait_until("the log names the kill", || {
+        server.stderr().contains("killed by CLIENT KILL")
+    });
 }
 
 /// Sentinel sends this transaction to a node that it demotes. Its own connection stays open.
@@ -220,7 +219,8 @@ fn a_killed_client_does_not_receive_its_pending_reply() {
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let (mut victim, mut operator) = (server.client(), server.client());
     let number = id(&mut victim);
-    let slow = ["fdatasync:delay_enter=700000"];
+    // The sync returns only when strace ends.
+    let slow = ["fdatasync:delay_enter=600000000"];
     let strace = Strace::attach_thread(server.pid(), "wal", &dir.path().join("trace"), &slow);
     send(&mut victim, "SET k v");
     let end = Instant::now() + TIMEOUT;

@@ -85,19 +85,20 @@ fn slow_syncs_are_recorded() {
         return skip("slow_syncs_are_recorded", "strace is missing or not permitted");
     }
     let dir = TestDir::new("client-slow-sync", 1);
-    let server = Idemd::start(
-        &dir.data(),
-        &IdemdOptions::default().option("latency-monitor-threshold", "50"),
-    );
+    // A busy machine can delay any command by tens of milliseconds, so both thresholds are a second.
+    let options = IdemdOptions::default()
+        .option("latency-monitor-threshold", "1000")
+        .option("slowlog-log-slower-than", "1000000");
+    let server = Idemd::start(&dir.data(), &options);
     let mut client = server.client();
-    let slow = ["fdatasync:delay_enter=60000"];
+    let slow = ["fdatasync:delay_enter=1100000"];
     let strace = Strace::attach_thread(server.pid(), "wal", &dir.path().join("trace"), &slow);
     assert_eq!(client.ask("SET k v"), ok());
     drop(strace);
     let history = client.ask("LATENCY HISTORY wal-sync");
     let samples = history.as_items().unwrap();
     assert!(
-        samples[0].as_items().unwrap()[1].as_int().unwrap() >= 60,
+        samples[0].as_items().unwrap()[1].as_int().unwrap() >= 1100,
         "{history:?}"
     );
     // Time spent waiting for the sync does not count as command time.

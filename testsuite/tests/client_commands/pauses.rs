@@ -120,6 +120,8 @@ fn a_shutdown_ends_a_pause() {
     let dir = TestDir::new("client-pause-stop", 1);
     let server = Idemd::start(&dir.data(), &IdemdOptions::default());
     let (mut operator, mut client) = (server.client(), server.client());
+    // A shutdown would drop a connection that the server has not accepted yet.
+    client.ask("PING");
     assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS}")), ok());
     send(&mut client, "SET k v");
     assert!(is_silent(&mut client));
@@ -135,14 +137,14 @@ fn a_shutdown_ends_a_pause() {
 fn a_paused_client_is_not_idle() {
     let dir = TestDir::new("client-pause-timeout", 1);
     let server = Idemd::start(&dir.data(), &options().option("timeout", "1"));
-    let (mut operator, mut paused, mut idle) = (server.client(), server.client(), server.client());
+    let (mut operator, mut paused) = (server.client(), server.client());
     assert_eq!(operator.ask(&format!("CLIENT PAUSE {LONG_PAUSE_MS} WRITE")), ok());
     send(&mut paused, "SET k v");
-    let end = Instant::now() + Duration::from_secs(4);
-    while Instant::now() < end {
-        operator.ask("PING");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    wait_for_info(&mut operator, "blocked_clients", 1);
+    // This client is younger, so the paused client would reach the timeout first.
+    let mut idle = server.client();
+    idle.ask("PING");
+    wait_for_info(&mut operator, "connected_clients", 2);
     assert!(is_closed(&mut idle));
     assert_eq!(operator.ask("CLIENT UNPAUSE"), ok());
     assert_eq!(paused.receive().unwrap(), ok());

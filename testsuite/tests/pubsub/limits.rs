@@ -49,10 +49,9 @@ fn a_subscriber_that_does_not_read_is_dropped() {
     );
     println!("dropped after {published} messages, {:?}", begin.elapsed());
     assert_eq!(publisher.info("client_output_buffer_limit_disconnections"), 1);
-    assert!(
-        publisher.info("client_buffers_bytes") < 4 << 20,
-        "the buffer of the dropped subscriber is freed"
-    );
+    wait_until("the buffer of the dropped subscriber is freed", || {
+        publisher.info("client_buffers_bytes") < 4 << 20
+    });
     // The dropped subscriber reads the data that the kernel buffered, then sees the connection close.
     let end = loop {
         if let Err(error) = slow.receive() {
