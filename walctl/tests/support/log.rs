@@ -35,7 +35,7 @@ impl TestLog {
     }
 
     pub fn with(seed: u8, segment_bytes: u64, now_ms: u64) -> TestLog {
-        let directory = tempfile::tempdir().unwrap();
+        let directory = super::tempdir();
         let storage = DiskStorage::create(directory.path()).unwrap();
         let mut log = TestLog {
             directory,

@@ -13,3 +13,11 @@ pub mod snapshots;
 
 pub use log::*;
 pub use run::*;
+
+/// A temporary directory, in memory if there is room. Real syncs would take most of the time, and no test cuts the power.
+fn tempdir() -> tempfile::TempDir {
+    let has_room =
+        rustix::fs::statvfs("/dev/shm").is_ok_and(|space| space.f_bavail * space.f_frsize >= 2 << 30);
+    let in_memory = has_room.then(|| tempfile::tempdir_in("/dev/shm").ok()).flatten();
+    in_memory.unwrap_or_else(|| tempfile::tempdir().unwrap())
+}

@@ -18,7 +18,7 @@ pub struct Sandbox(tempfile::TempDir);
 
 impl Sandbox {
     pub fn new(fixture: &str) -> Sandbox {
-        let sandbox = Sandbox(tempfile::tempdir().unwrap());
+        let sandbox = Sandbox(super::tempdir());
         fixtures::copy(fixture, &sandbox.path("data"));
         sandbox
     }
