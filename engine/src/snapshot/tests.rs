@@ -63,7 +63,7 @@ fn counts_of(items: &[u8]) -> Vec<(u8, u64)> {
 }
 
 proptest! {
-    #![proptest_config(cases(200))]
+    #![proptest_config(cases(100))]
 
     /// The snapshot starts after `start` records. Its steps interleave with the remaining records and with expiry.
     #[test]

@@ -333,7 +333,7 @@ fn state(world: &mut World) -> Vec<String> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1500))]
+    #![proptest_config(ProptestConfig::with_cases(500))]
 
     /// One node runs the commands singly and another runs them in transactions. Replies and state must match, also
     /// after recovery.

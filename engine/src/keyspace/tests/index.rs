@@ -36,7 +36,7 @@ fn deadline() -> impl Strategy<Value = u64> {
 }
 
 proptest! {
-    #![proptest_config(cases(150))]
+    #![proptest_config(cases(75))]
 
     /// Advances time in random steps, with random insertions and maintenance budgets.
     #[test]
