@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use idem_protocol::resp::value::Value;
+use idem_testsuite::env::quick_or_long;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, binaries};
 use idem_testsuite::rng::Rng;
 use idem_testsuite::testdir::TestDir;
 
-/// Dozens of segments, of which the server retains less than half.
-const WRITTEN_BYTES: u64 = 40 << 20;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn walctl(arguments: &[&str]) -> Command {
@@ -106,6 +105,8 @@ fn archive_and_kill(dir: &Path, store: &Path, stop: &AtomicBool) {
 
 #[test]
 fn a_busy_log_is_verified_archived_and_restored() {
+    // The server retains 16 MiB, so it removes segments in both tiers.
+    let written_bytes: u64 = quick_or_long(26, 40) << 20;
     let test = TestDir::new("archive", 1);
     let (dir, store) = (test.data(), test.path().join("store"));
     let options = IdemdOptions::default()
@@ -126,7 +127,7 @@ fn a_busy_log_is_verified_archived_and_restored() {
         let archiver = scope.spawn(|| archive_and_kill(&dir, &store, stop));
         let mut client = server.client();
         let mut checked = 0;
-        while end(&mut client) < WRITTEN_BYTES && began.elapsed() < TIMEOUT && !archiver.is_finished() {
+        while end(&mut client) < written_bytes && began.elapsed() < TIMEOUT && !archiver.is_finished() {
             let verdict = run(&["verify", text(&dir), "--deep"], 0);
             assert_eq!(verdict["live"], true);
             checked += verdict["deep"]["records"].as_u64().expect("a number");
@@ -134,7 +135,7 @@ fn a_busy_log_is_verified_archived_and_restored() {
         drop(stopping);
         archiver.join().expect("archiving succeeds under load");
         assert!(
-            checked > 0 && end(&mut client) >= WRITTEN_BYTES,
+            checked > 0 && end(&mut client) >= written_bytes,
             "too little was written"
         );
     });

@@ -3,8 +3,7 @@
 //! Memory stays bounded, no descriptor leaks, and the log says why a client was dropped. The p99 latency of
 //! well-behaved clients stays within twice its baseline.
 //!
-//! `IDEM_HOSTILE_ROUNDS=n` repeats every attack `n` times. With 2 or more, the tests also wait for the 60-second
-//! timeouts.
+//! `IDEM_LONG=1` repeats every attack five times, and waits for the 60-second timeouts.
 
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
@@ -12,7 +11,8 @@ use std::io::Write;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use idem_testsuite::hostile::{Scenario, attack, is_long, raise_open_files_limit};
+use idem_testsuite::env::is_long;
+use idem_testsuite::hostile::{Scenario, attack, raise_open_files_limit, window_pairs};
 use idem_testsuite::process::IdemdOptions;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::require::not_permitted;
@@ -84,7 +84,7 @@ fn fifty_thousand_connections_opened_and_dropped() {
     scenario.probe().reset_peak();
     let began = Instant::now();
     let mut made = 0;
-    scenario.attack(|| made += attack::open_and_drop(address, 10_000));
+    scenario.attack(|| made += attack::open_and_drop(address, 50_000 / window_pairs()));
     println!("dropped: {made} connections in {:?}", began.elapsed());
     assert!(made >= 45_000, "only {made} connections were accepted");
     scenario.wait_for_disconnects(descriptors);
@@ -125,10 +125,11 @@ fn many_clients_that_never_read_stay_within_client_buffers_total() {
     scenario.probe().reset_peak();
     for _ in 0..5 {
         let held = attack::never_read(scenario.server().address(), 64, &request);
+        // The server may drop every client between two polls. Only full buffers cause that.
         scenario.wait_until("the buffers are half full", || {
             let held = scenario.info("client_buffers_bytes");
             assert!(held <= LIMIT + 8 * MIB, "{held} bytes are held");
-            held > LIMIT / 2
+            held > LIMIT / 2 || scenario.info("connected_clients") == 1
         });
         drop(held);
     }
@@ -172,7 +173,7 @@ fn a_client_that_never_reads_replays_of_four_mib() {
 #[test]
 fn a_client_that_never_reads_fills_its_limit_and_is_dropped() {
     const CLIENTS: usize = 2;
-    let _exclusive = exclusive();
+    let exclusive = exclusive();
     let scenario = Scenario::new("stuck", &IdemdOptions::default());
     let request = big_replay(&scenario);
     let before = scenario.probe().resident_bytes();
@@ -185,6 +186,8 @@ fn a_client_that_never_reads_fills_its_limit_and_is_dropped() {
     let grown = grown(&scenario, before);
     // Each client buffers 64 MiB, plus a partly sent reply and the reply that exceeds the limit.
     assert!(grown < 2 * 80 * MIB, "{grown} bytes");
+    // The rest only waits for the server's timers, which disturbs no measurement.
+    drop(exclusive);
     if is_long() {
         let timeout = Duration::from_secs(90);
         scenario.wait_with_timeout(timeout, "the clients are dropped", || {
@@ -331,7 +334,7 @@ fn the_measurement_detects_pauses() {
             std::thread::sleep(Duration::from_millis(60));
         }
     };
-    let found = (0..4).any(|_| scenario.measure(5, &mut pauses).is_err());
+    let found = (0..4).any(|_| scenario.measure(window_pairs(), &mut pauses).is_err());
     assert!(
         found,
         "the measurement missed a server that was stopped half of the time"

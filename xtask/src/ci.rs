@@ -24,15 +24,11 @@ const LONG: &[(&str, &str)] = &[
     // Histories of crashes, power losses and damage on the simulated disk.
     ("IDEM_HISTORIES", "20000"),
     ("PROPTEST_CASES", "4096"),
-    // Repetitions of every attack. More than one also enables the tests of 60-second timeouts.
-    ("IDEM_HOSTILE_ROUNDS", "5"),
     // Each round runs 10,000 mutated inputs per fuzz target.
     ("IDEM_FUZZ_ROUNDS", "100"),
-    // More kills of replicas and primaries, and outages of a minute.
-    ("IDEM_REPLICATION_LONG", "1"),
-    // Ten failovers in a row, the complete model searches and 10,000 simulated clusters.
+    // The complete model searches, and more rounds in the tests of Raft.
     ("IDEM_CLUSTER_LONG", "1"),
-    // Ten restarts of the store in each of three ways, under every client library.
+    // More rounds, seeds and sizes in all other tests, and the timeouts and outages of a minute.
     ("IDEM_LONG", "1"),
 ];
 

@@ -27,7 +27,4 @@ pub use network::{Network, Traffic};
 pub use timeouts::Timeouts;
 pub use writers::Writers;
 
-/// Whether `IDEM_CLUSTER_LONG` is 1.
-pub fn is_long() -> bool {
-    crate::env::number("IDEM_CLUSTER_LONG", 0) == 1
-}
+pub use crate::env::is_long;

@@ -25,4 +25,4 @@ mod probe;
 mod scenario;
 
 pub use probe::{Probe, raise_open_files_limit};
-pub use scenario::{Scenario, is_long};
+pub use scenario::{Scenario, window_pairs};

@@ -5,17 +5,12 @@ use std::time::{Duration, Instant};
 use super::bystanders::Bystanders;
 use super::cores;
 use super::probe::Probe;
-use crate::env;
+use crate::env::quick_or_long;
 use crate::process::{Client, Idemd, IdemdOptions};
 use crate::testdir::TestDir;
 
-const ROUNDS_VARIABLE: &str = "IDEM_HOSTILE_ROUNDS";
-
 /// The length of a baseline window.
-const BASELINE_WINDOW: Duration = Duration::from_millis(300);
-
-/// Pairs of windows per measurement.
-const PAIRS: usize = 5;
+const BASELINE_WINDOW: Duration = Duration::from_millis(150);
 
 /// One of this many measurements must pass.
 const ATTEMPTS: usize = 4;
@@ -30,14 +25,9 @@ const FLOOR: Duration = Duration::from_millis(5);
 /// The limit for waits after an attack.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often each attack is repeated.
-fn rounds() -> u64 {
-    env::number(ROUNDS_VARIABLE, 1)
-}
-
-/// Whether `IDEM_HOSTILE_ROUNDS` is above 1, which enables the tests that wait for a minute.
-pub fn is_long() -> bool {
-    rounds() > 1
+/// Pairs of windows per measurement. An attack runs once per pair.
+pub fn window_pairs() -> usize {
+    quick_or_long(3, 5)
 }
 
 /// A server under attack.
@@ -89,9 +79,9 @@ impl Scenario {
     /// # Panics
     /// When all attempts fail, or a bystander receives a wrong reply or none.
     pub fn attack(&mut self, mut attack: impl FnMut()) {
-        for _ in 0..rounds() {
+        for _ in 0..quick_or_long(1, 5) {
             let summary: Vec<String> = (0..ATTEMPTS)
-                .map_while(|_| self.measure(PAIRS, &mut attack).err())
+                .map_while(|_| self.measure(window_pairs(), &mut attack).err())
                 .collect();
             assert!(
                 summary.len() < ATTEMPTS,

@@ -1,7 +1,7 @@
 //! Python and Node libraries. Each script runs with the library's default protocol and with RESP2.
 
 use idem_testsuite::clients::{Library, Protocol, ServerKind};
-use idem_testsuite::hostile::is_long;
+use idem_testsuite::env::is_long;
 use idem_testsuite::require::skip;
 
 use super::support::{Server, redis};

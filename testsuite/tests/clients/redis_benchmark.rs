@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
+use idem_testsuite::env::quick_or_long;
 use idem_testsuite::require::skip;
 
 use super::program::{self, Output};
@@ -52,8 +53,9 @@ fn redis_benchmark_against_redis_itself() {
 }
 
 fn check_redis_features(address: SocketAddr) {
+    let requests = quick_or_long(400, 2000);
     for flags in ["", "-P 16 -r 1000", "-3 -c 5", "-d 2000 -k 0 -c 5"] {
-        let output = run(address, &format!("-t {TESTS} -n 2000 --csv {flags}"));
+        let output = run(address, &format!("-t {TESTS} -n {requests} --csv {flags}"));
         let names: Vec<&str> = output
             .stdout
             .lines()

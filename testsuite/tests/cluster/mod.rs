@@ -1,7 +1,7 @@
 //! A cluster of real processes loses nothing under kills, pauses, partitions, lost disks and power cuts.
 //!
 //! Writers on all nodes compete for the same keys during each fault. A test ends by checking every reply against the
-//! final records, and by comparing the nodes. `IDEM_CLUSTER_LONG=1` selects more rounds and stricter timing.
+//! final records, and by comparing the nodes. `IDEM_LONG=1` selects more rounds and stricter timing.
 
 mod commands;
 mod crashes;

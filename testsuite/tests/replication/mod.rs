@@ -1,7 +1,7 @@
 //! Replication between real processes, under kills, broken links, full disks and promotions.
 //!
 //! A test ends by comparing the nodes: the data that they serve, their logs, and the digests of their directories.
-//! `IDEM_REPLICATION_LONG=1` selects more rounds and longer outages.
+//! `IDEM_LONG=1` selects more rounds and longer outages.
 
 mod commands;
 mod copies;
