@@ -7,6 +7,7 @@
 
 mod cluster;
 mod commands;
+mod connections;
 mod contract;
 mod disconnects;
 mod examples;
