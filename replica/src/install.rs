@@ -1,6 +1,6 @@
 //! Replaces a data directory's log with the copy in `next/`, and keeps the old log in `diverged/`.
 //!
-//! Each group of files moves with its control file last, so the two control files show how far a crashed attempt got:
+//! Each set of files moves with its control file last, so the two control files show how far a crashed attempt got:
 //!
 //! | `next/control` | `control` | state | next step |
 //! |---|---|---|---|

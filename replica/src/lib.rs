@@ -37,6 +37,7 @@ mod link;
 mod node_list;
 mod progress;
 pub mod receiver;
+mod reconnect;
 pub mod sender;
 
 pub use address::Address;
@@ -47,3 +48,4 @@ pub use inbox::Inbox;
 pub use link::LinkHandle;
 pub use node_list::NodeList;
 pub use progress::Progress;
+pub use reconnect::reconnect_delay;

@@ -19,11 +19,6 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The receiver stops reading while this many bytes of whole records are unsynced. TCP then slows the primary's sender.
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 
-/// The delay before the next attempt when the link has been down for `down_for`: 100 ms at first, at most 30 s.
-pub fn reconnect_delay(down_for: Duration) -> Duration {
-    (down_for / 10).clamp(Duration::from_millis(100), Duration::from_secs(30))
-}
-
 /// The receiving end of a link. Its owner reports the synced lsn through the [`LinkHandle`].
 pub struct Receiver {
     link: Link,

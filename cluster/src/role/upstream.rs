@@ -4,8 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use idem_protocol::{Epoch, Lsn, UnixMs};
-use idem_replica::receiver::reconnect_delay;
-use idem_replica::{Address, LinkError, LinkEvent, NodeList, Progress};
+use idem_replica::{Address, LinkError, LinkEvent, NodeList, Progress, reconnect_delay};
 
 use super::effect::{ControlChange, Effect, Level, Terms};
 use super::event::LinkId;

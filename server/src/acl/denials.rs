@@ -9,8 +9,8 @@ use idem_protocol::UnixMs;
 const ENTRIES_MAX: usize = 128;
 
 /// As in Redis, a denial joins an equal one among this many newest entries, if that is recent.
-const GROUP_ENTRIES: usize = 10;
-const GROUP_MS: u64 = 60_000;
+const MERGE_ENTRIES: usize = 10;
+const MERGE_MS: u64 = 60_000;
 
 /// The kind of a denial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,10 +104,10 @@ impl DenialLog {
     ) {
         let (reason, object, user) = (denial.reason, excerpt(denial.object), excerpt(user));
         self.totals[reason as usize] += 1;
-        let equal = self.entries.iter().take(GROUP_ENTRIES).position(|old| {
+        let equal = self.entries.iter().take(MERGE_ENTRIES).position(|old| {
             (old.reason, old.in_transaction, &old.object, &old.user)
                 == (reason, in_transaction, &object, &user)
-                && now.get().abs_diff(old.updated.get()) <= GROUP_MS
+                && now.get().abs_diff(old.updated.get()) <= MERGE_MS
         });
         let (id, count, created) = match equal.and_then(|at| self.entries.remove(at)) {
             Some(old) => (old.id, old.count + 1, old.created),

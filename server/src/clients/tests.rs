@@ -1,11 +1,16 @@
 //! Client eviction, timeouts and wake-ups.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use idem_protocol::lsn::Lsn;
+use proptest::collection::vec;
+use proptest::{prop_assert_eq, proptest};
 
-use super::{Client, Clients, DropReason, Rc};
+use super::{Client, Clients, DropReason, Rc, Wait};
 use crate::clients::{PARTIAL_AFTER, PubSubQueue, STUCK_AFTER};
 use crate::pubsub::{PubSub, Topic};
 
@@ -77,39 +82,74 @@ fn no_evict_clients_are_evicted_last() {
     assert_eq!((clients.retained_bytes, clients.by_size.len()), (0, 0));
 }
 
+/// Records the order in which clients are woken.
+struct Recorder(u64, Arc<Mutex<Vec<u64>>>);
+
+impl Wake for Recorder {
+    fn wake(self: Arc<Self>) {
+        self.1.lock().unwrap().push(self.0);
+    }
+}
+
+proptest! {
+    /// The model of each list is a map from the client to its position.
+    #[test]
+    fn wait_lists_wake_exactly_their_clients_in_order(steps in vec((0..5, 0..5_usize, 0..3_usize, 0..8_u64), 0..80)) {
+        let (mut clients, woken) = (Clients::new(1000), Arc::new(Mutex::new(Vec::new())));
+        let all = [(); 5].map(|()| clients.add(address(), Instant::now()));
+        let mut model = [(); 3].map(|()| BTreeMap::new());
+        for (action, index, list, position) in steps {
+            for client in &all {
+                let waker = Waker::from(Arc::new(Recorder(client.id, Arc::clone(&woken))));
+                while client.poll_woken(&mut Context::from_waker(&waker)).is_ready() {}
+            }
+            let (client, wait, mut expected) = (&all[index], Wait::BLOCKING[list], Vec::new());
+            // Distinct positions make the order unique.
+            let position = 8 * position + client.id;
+            match action {
+                0 => {
+                    clients.waits.add(wait, client, position);
+                    model[list].insert(client.id, position);
+                }
+                1 => {
+                    clients.waits.remove(wait, client);
+                    model[list].remove(&client.id);
+                }
+                2 => {
+                    clients.waits.remove_everywhere(client);
+                    model.iter_mut().for_each(|list| list.retain(|id, _| *id != client.id));
+                }
+                3 => {
+                    clients.waits.wake_up_to(wait, position);
+                    expected.extend(model[list].extract_if(.., |_, own| *own <= position));
+                    woken.lock().unwrap().sort_unstable();
+                }
+                _ => {
+                    clients.waits.wake(wait);
+                    expected.extend(std::mem::take(&mut model[list]));
+                    expected.sort_by_key(|(_, position)| *position);
+                }
+            }
+            let expected: Vec<u64> = expected.into_iter().map(|(id, _)| id).collect();
+            prop_assert_eq!(std::mem::take(&mut *woken.lock().unwrap()), expected);
+            prop_assert_eq!(clients.blocked_count(), model.iter().map(BTreeMap::len).sum::<usize>());
+            for client in &all {
+                prop_assert_eq!(client.is_blocked(), model.iter().any(|list| list.contains_key(&client.id)));
+            }
+        }
+    }
+}
+
 #[test]
-fn a_pause_and_the_log_have_their_own_waiters() {
+fn a_retried_command_keeps_its_place_also_in_another_list() {
     let mut clients = Clients::new(1000);
-    let [first, second, third] = [(); 3].map(|()| clients.add(address(), Instant::now()));
-    clients.wait_for_unpause(&second, false);
-    clients.wait_for_log(&third, false);
-    clients.wait_for_unpause(&first, false);
-    // New input causes a retry.
-    clients.wait_for_unpause(&second, true);
-    clients.wait_for_unpause(&first, false);
-    assert_eq!(clients.blocked_count(), 3);
-    let order = |clients: &Clients| {
-        clients
-            .paused
-            .values()
-            .map(|client| client.id)
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(order(&clients), [second.id, first.id]);
-    clients.log_moved();
-    assert_eq!(
-        clients.blocked_count(),
-        2,
-        "a log event does not wake paused clients"
-    );
-    // The pause expires before the timer fires, and the command now waits for the log.
-    clients.wait_for_log(&second, true);
-    assert_eq!(order(&clients), [first.id]);
+    let [first, second] = [(); 2].map(|()| clients.add(address(), Instant::now()));
+    clients.wait_in_order(Wait::Pause, &second, false);
+    clients.wait_in_order(Wait::LogSpace, &first, false);
+    clients.waits.remove(Wait::Pause, &second);
+    clients.wait_in_order(Wait::LogSpace, &second, true);
+    assert!(second.ticket.get() < first.ticket.get());
     clients.remove(&first);
-    assert!(order(&clients).is_empty());
-    clients.wait_for_unpause(&third, false);
-    clients.resume();
-    assert_eq!((clients.blocked_count(), third.paused.get()), (1, false));
     clients.remove(&second);
     assert_eq!(clients.blocked_count(), 0);
 }
@@ -250,6 +290,10 @@ fn timeouts_fire_only_after_their_limit() {
     );
 }
 
+fn waiting_for_barrier(clients: &Clients) -> usize {
+    clients.waits.count(Wait::Barrier) + clients.waits.count(Wait::SubscriberBarrier)
+}
+
 #[test]
 fn barrier_wakes_only_released_clients() {
     let mut clients = Clients::new(1000);
@@ -257,15 +301,15 @@ fn barrier_wakes_only_released_clients() {
     clients.wait_for_barrier(&first, Lsn::new(10));
     clients.wait_for_barrier(&second, Lsn::new(20));
     clients.wait_for_barrier(&second, Lsn::new(21));
-    assert_eq!(clients.waiting_for_barrier(), 2);
+    assert_eq!(waiting_for_barrier(&clients), 2);
     assert!(
         clients.half_waits_for_barrier(),
         "the barrier has released no client yet"
     );
     clients.barrier_moved(Lsn::new(20));
-    assert_eq!(clients.waiting_for_barrier(), 1);
+    assert_eq!(waiting_for_barrier(&clients), 1);
     clients.barrier_moved(Lsn::new(21));
-    assert_eq!(clients.waiting_for_barrier(), 0);
+    assert_eq!(waiting_for_barrier(&clients), 0);
     // A waiting subscriber does not count toward half of the clients.
     clients.wait_for_barrier(&first, Lsn::new(30));
     clients.wait_for_barrier(&second, Lsn::new(30));
@@ -278,12 +322,12 @@ fn barrier_wakes_only_released_clients() {
         b"a",
     );
     clients.wait_for_barrier(&subscriber, Lsn::new(40));
-    assert_eq!(clients.waiting_for_barrier(), 1);
+    assert_eq!(waiting_for_barrier(&clients), 1);
     assert!(!clients.half_waits_for_barrier());
     clients.wait_for_barrier(&first, Lsn::new(40));
     assert!(clients.half_waits_for_barrier());
     clients.remove(&subscriber);
-    assert_eq!(clients.waiting_for_barrier(), 1);
+    assert_eq!(waiting_for_barrier(&clients), 1);
 }
 
 #[test]

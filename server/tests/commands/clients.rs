@@ -2,7 +2,7 @@
 
 use idem_engine::{EvictionPolicy, MemoryLimit};
 use idem_protocol::{Lsn, UnixMs};
-use idem_server::commands::ServerAction;
+use idem_server::core::ServerAction;
 
 use crate::commands::support::{World, check_in, check_lines};
 
@@ -193,7 +193,7 @@ fn client_list_has_the_fields_of_redis() {
     for client in [&first, &world.client] {
         client.note_sizes(10, 5);
         client.note_input();
-        world.clients.set_buffers(client, 100, 50);
+        world.state.clients.set_buffers(client, 100, 50);
     }
     world.client = first;
     let fixed = "addr=10.0.0.1:7 laddr=10.0.0.2:6379 fd=9";

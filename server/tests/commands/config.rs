@@ -1,8 +1,8 @@
 //! `CONFIG`, alone and inside transactions.
 
 use idem_engine::Counters;
-use idem_server::commands::ServerAction;
 use idem_server::config::Changes;
+use idem_server::core::ServerAction;
 
 use crate::commands::support::{World, check, check_in};
 

@@ -2,7 +2,7 @@
 
 use idem_protocol::UnixMs;
 use idem_protocol::resp::Args;
-use idem_server::stats::Thresholds;
+use idem_server::config::Thresholds;
 
 use crate::commands::support::{World, check_lines};
 

@@ -1,6 +1,6 @@
 //! Pub/Sub replies, actions and limits. The test suite covers delivery over sockets.
 
-use idem_server::commands::ServerAction;
+use idem_server::core::ServerAction;
 use idem_server::pubsub::{PATTERNS_MAX, Topic};
 
 use crate::commands::support::{World, check_in};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use idem_protocol::resp::Protocol;
 use idem_protocol::{Lsn, command};
-use idem_server::commands::ServerAction;
 use idem_server::config::{Configuration, DebugAccess, Options};
+use idem_server::core::ServerAction;
 
 use crate::commands::support::{World, check, check_in};
 
@@ -88,9 +88,9 @@ fn save_and_bgsave_request_a_snapshot() {
     assert_eq!(bgsave.actions, [ServerAction::BackgroundSave]);
     assert_eq!(
         world.line("LASTSAVE").text(),
-        world.snapshots.last_saved_seconds().to_string()
+        world.state.snapshots.last_saved_seconds().to_string()
     );
-    world.snapshots.request(None);
+    world.state.snapshots.request(None);
     check_in(
         &mut world,
         r#"
@@ -279,7 +279,7 @@ fn debug_requires_enable_debug_command() {
         enable_debug_command: DebugAccess::Yes,
         ..Options::default()
     };
-    world.config = Configuration::new(options, None);
+    world.state.config = Configuration::new(options, None);
     check_in(
         &mut world,
         r#"

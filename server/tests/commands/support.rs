@@ -9,13 +9,13 @@ use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::resp::{Args, Protocol};
 use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs, command};
-use idem_server::acl::Users;
-use idem_server::clients::{Client, Clients, Endpoint};
-use idem_server::commands::{self, Blocked, Context, ServerAction, ServerState};
+use idem_server::acl::Acl;
+use idem_server::clients::{Client, Endpoint, Wait};
+use idem_server::commands::{self, Context};
 use idem_server::config::{Configuration, Options};
+use idem_server::core::{Phase, ServerAction, State};
 use idem_server::os::clock::{Clock, boot_time};
-use idem_server::snapshot::Snapshots;
-use idem_server::stats::{Identity, Stats};
+use idem_server::stats::Identity;
 
 #[derive(Default)]
 pub(crate) struct CountingLog {
@@ -55,7 +55,7 @@ impl Log for CountingLog {
 /// The result of one command. Its actions are not performed.
 #[derive(Debug)]
 pub(crate) struct Executed {
-    pub(crate) blocked: Option<Blocked>,
+    pub(crate) blocked: Option<Wait>,
     pub(crate) depends_on: Lsn,
     pub(crate) bytes: Vec<u8>,
     /// The first value in `bytes`.
@@ -67,7 +67,7 @@ impl Executed {
     pub(crate) fn text(&self) -> String {
         match &self.reply {
             Some(reply) => text(reply),
-            None if self.blocked == Some(Blocked::Paused) => "(paused)".to_owned(),
+            None if self.blocked == Some(Wait::Pause) => "(paused)".to_owned(),
             None => "(none)".to_owned(),
         }
     }
@@ -76,14 +76,10 @@ impl Executed {
 pub(crate) struct World {
     pub(crate) node: Node,
     pub(crate) log: CountingLog,
-    pub(crate) state: ServerState,
-    pub(crate) config: Configuration,
-    pub(crate) clients: Clients,
-    pub(crate) snapshots: Snapshots,
+    pub(crate) state: State,
     /// The client that sends the commands.
     pub(crate) client: Rc<Client>,
     pub(crate) now: u64,
-    stats: Stats,
 }
 
 impl World {
@@ -97,20 +93,22 @@ impl World {
             sabotage: idem_engine::Sabotage::None,
         });
         node.open(Lsn::ZERO, UnixMs::ZERO, Epoch { number: 1, nonce: 7 });
-        let mut clients = Clients::new(usize::MAX);
+        let identity = Identity {
+            tcp_port: 6379,
+            ..Identity::default()
+        };
+        let mut state = State::new(
+            Phase::Serving,
+            Configuration::new(Options::default(), None),
+            Acl::default(),
+            identity,
+        );
         World {
             node,
             log: CountingLog::default(),
-            state: ServerState::default(),
-            config: Configuration::new(Options::default(), None),
-            client: connect(&mut clients, &Users::default()),
-            clients,
-            snapshots: Snapshots::new(u64::MAX, None),
+            client: connect(&mut state),
+            state,
             now: 0,
-            stats: Stats::new(Identity {
-                tcp_port: 6379,
-                ..Identity::default()
-            }),
         }
     }
 
@@ -120,15 +118,12 @@ impl World {
     }
 
     pub(crate) fn connect(&mut self) -> Rc<Client> {
-        connect(&mut self.clients, &self.state.acl.users)
+        connect(&mut self.state)
     }
 
     /// Sends later commands from a new client. Returns the previous client, which stays connected.
     pub(crate) fn switch_client(&mut self) -> Rc<Client> {
-        std::mem::replace(
-            &mut self.client,
-            connect(&mut self.clients, &self.state.acl.users),
-        )
+        std::mem::replace(&mut self.client, connect(&mut self.state))
     }
 
     pub(crate) fn tick(&mut self) {
@@ -137,14 +132,10 @@ impl World {
 
     pub(crate) fn run(&mut self, words: &[&[u8]]) -> Executed {
         let (args, now, mut bytes) = (Args::from(words), UnixMs::new(self.now), Vec::new());
+        self.state.clock = Clock::start(now, now, boot_time());
         let mut context = Context {
             client: &self.client,
             state: &mut self.state,
-            config: &mut self.config,
-            clients: &mut self.clients,
-            stats: &self.stats,
-            snapshots: &self.snapshots,
-            clock: &Clock::start(now, now, boot_time()),
         };
         let result = commands::execute(&mut context, &mut self.node, &mut self.log, args, now, &mut bytes);
         let mut decoder = ReplyDecoder::new();
@@ -174,14 +165,16 @@ impl World {
 }
 
 /// Adds a client that connected a minute ago.
-fn connect(clients: &mut Clients, users: &Users) -> Rc<Client> {
+fn connect(state: &mut State) -> Rc<Client> {
     let endpoint = Endpoint {
         address: ([10, 0, 0, 1], 7).into(),
         local: Some(([10, 0, 0, 2], 6379).into()),
         descriptor: 9,
     };
-    let client = clients.add(endpoint, Instant::now() - Duration::from_secs(60));
-    clients.set_user(&client, users.automatic());
+    let client = state
+        .clients
+        .add(endpoint, Instant::now() - Duration::from_secs(60));
+    state.clients.set_user(&client, state.acl.users.automatic());
     client
 }
 

@@ -281,8 +281,11 @@ impl Target for NodeTarget {
     fn connect(&mut self) -> NodeConnection {
         let address = SocketAddr::from(([127, 0, 0, 1], 50_000));
         let inner = &mut *self.0.borrow_mut();
-        let client = inner.clients.add(address, Instant::now());
-        inner.clients.set_user(&client, inner.state.acl.users.automatic());
+        let client = inner.state.clients.add(address, Instant::now());
+        inner
+            .state
+            .clients
+            .set_user(&client, inner.state.acl.users.automatic());
         NodeConnection {
             server: Rc::clone(&self.0),
             client,

@@ -58,7 +58,7 @@ fn only_a_completion_on_a_full_disk_takes_the_last_space() {
     check(log(64, 0, &[64]), 100, [Granted; 2], [NoSpace, Granted]);
     check(log(64, 6, &[]), 100, [Granted; 2], [NoSpace, Granted]);
     let mut restarted = log(64, 60, &[]);
-    restarted.space.is_low = true;
+    restarted.space = Space::new(true);
     check(restarted, 100, [Wait, Granted], [NoSpace, Granted]);
     check(log(64, 5, &[]), 100, [Wait, Granted], [NoSpace, Granted]);
 }
