@@ -174,7 +174,7 @@ impl Successors<'_> {
         }
         for index in 0..self.model.past_registers.len() {
             let register = self.model.past_registers[index];
-            if self.model.product.register(register).epoch >= role.epoch.into() {
+            if self.model.product.register(register).epoch >= u64::from(role.epoch) {
                 self.nodes.1 = index + 1;
                 self.add("A learns version B", |model, state| {
                     model.learn(state, node, register)

@@ -1,0 +1,188 @@
+//! The roles that REPLICAOF controls, under every short sequence of events. The simulator covers the cluster's roles.
+//!
+//! A small driver performs the effects and checks after each one that the node is consistent.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use idem_cluster::failover::Timeouts;
+use idem_cluster::role::{Effect, Event, Inputs, LinkId, RoleMachine, Terms};
+use idem_protocol::control::{Control, Role};
+use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
+use idem_replica::install::PENDING_RESYNC;
+use idem_replica::sender::SourceRole;
+use idem_replica::{Address, LinkError, LinkEvent, NodeList};
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    ReplicaOf(Option<u16>),
+    /// The newest link to a primary, open or not, completes its handshake and gets a heartbeat.
+    Follow,
+    Copied,
+    Fail,
+    ReplicaConnects,
+    ToggleFullDisk,
+    Stop,
+}
+
+const STEPS: [Step; 9] = [
+    Step::ReplicaOf(None),
+    Step::ReplicaOf(Some(1)),
+    Step::ReplicaOf(Some(2)),
+    Step::Follow,
+    Step::Copied,
+    Step::Fail,
+    Step::ReplicaConnects,
+    Step::ToggleFullDisk,
+    Step::Stop,
+];
+
+const PRIMARY_EPOCH: Epoch = Epoch { number: 40, nonce: 1 };
+
+#[derive(Default)]
+struct Driver {
+    machine: RoleMachine,
+    control: Control,
+    inputs: Inputs,
+    is_replica: bool,
+    is_closing: bool,
+    has_followed: bool,
+    newest_link: Option<LinkId>,
+    outgoing: Option<(LinkId, Address)>,
+    serving: BTreeSet<LinkId>,
+}
+
+impl Driver {
+    fn drive(&mut self, event: Event) {
+        self.machine.handle(event, self.inputs);
+        while let Some(effect) = self.machine.next_effect() {
+            if let Some(result) = self.perform(effect) {
+                self.machine.handle(result, self.inputs);
+            }
+        }
+    }
+
+    fn perform(&mut self, effect: Effect) -> Option<Event> {
+        match effect {
+            Effect::TryStore(change) => {
+                change.apply(&mut self.control);
+                let result = Event::Stored(change, Ok(()));
+                return Some(result);
+            }
+            Effect::Demote => self.is_replica = true,
+            Effect::AppendEpochStart { number, .. } => {
+                assert!(self.is_replica && !self.is_closing && self.outgoing.is_none());
+                assert_eq!(self.control.role, Role::Primary, "the role is stored first");
+                assert!(
+                    number > self.inputs.epoch.number
+                        && (!self.has_followed || number > PRIMARY_EPOCH.number)
+                );
+                if !self.inputs.log.is_full {
+                    (self.is_replica, self.inputs.epoch.number) = (false, number);
+                    return Some(Event::EpochStarted);
+                }
+            }
+            Effect::Connect { link, address, terms } => {
+                assert!(self.is_replica && !self.is_closing);
+                assert_eq!(address.to_string(), self.control.primary_address);
+                let may_resync = self.control.pending_change == PENDING_RESYNC;
+                assert_eq!(
+                    terms,
+                    Terms::Replica { may_resync },
+                    "only REPLICAOF permits a resync"
+                );
+                assert!(self.outgoing.replace((link, address)).is_none());
+                self.newest_link = Some(link);
+            }
+            Effect::Serve { link, role, .. } if role == SourceRole::Primary => {
+                assert!(!self.is_replica && self.serving.insert(link));
+            }
+            Effect::Close(link) => {
+                self.outgoing.take_if(|(open, _)| *open == link);
+                self.serving.remove(&link);
+            }
+            Effect::CommitCopy(link) => {
+                // A copy from an abandoned primary would replace acknowledged writes at the next start.
+                assert_eq!(self.outgoing.as_ref().map(|(open, _)| *open), Some(link));
+                return Some(Event::CopyCommitted(Lsn::ZERO));
+            }
+            Effect::Restart { .. } => self.is_closing = true,
+            _ => {}
+        }
+        None
+    }
+
+    fn report(&mut self, event: LinkEvent) {
+        if let Some(link) = self.newest_link {
+            self.drive(Event::Link(link, event));
+        }
+    }
+
+    fn take(&mut self, step: Step) {
+        match step {
+            // The server answers LOADING instead.
+            Step::ReplicaOf(_) if self.is_closing => {}
+            Step::ReplicaOf(port) => {
+                let primary = port.map(|port| Address {
+                    host: "a".to_owned(),
+                    port,
+                });
+                self.machine.replica_of(primary.as_ref()).apply(&mut self.control);
+                self.drive(Event::ReplicaOf(primary));
+            }
+            Step::Follow => {
+                self.has_followed |= self.outgoing.is_some();
+                self.report(LinkEvent::Following {
+                    epoch: PRIMARY_EPOCH,
+                    end: Lsn::ZERO,
+                    nodes: NodeList::default(),
+                });
+                self.report(LinkEvent::Heartbeat(UnixMs::ZERO));
+            }
+            Step::Copied => self.report(LinkEvent::Copied),
+            Step::Fail => self.report(LinkEvent::Ended(LinkError::Stopped)),
+            Step::ReplicaConnects => {
+                let (link, peer) = (self.machine.new_link(), Some(NodeId::default()));
+                self.drive(Event::Incoming { link, peer });
+            }
+            Step::ToggleFullDisk => self.inputs.log.is_full ^= true,
+            Step::Stop => {
+                self.is_closing = true;
+                self.drive(Event::Stop);
+            }
+        }
+        // This exceeds every back-off.
+        self.inputs.now += Duration::from_secs(60);
+        self.drive(Event::Tick);
+
+        let is_stored_replica = self.control.role == Role::Replica;
+        assert!(
+            self.serving.is_empty() || !self.is_replica,
+            "a replica serves no replicas"
+        );
+        assert!(self.is_replica || !is_stored_replica);
+        assert_eq!(self.outgoing.is_some(), is_stored_replica && !self.is_closing);
+        if let Some((_, address)) = &self.outgoing {
+            assert_eq!(address.to_string(), self.control.primary_address);
+        }
+        assert!(is_stored_replica || self.is_closing || self.inputs.log.is_full || !self.is_replica);
+    }
+}
+
+#[test]
+fn every_sequence_keeps_the_stored_role_the_links_and_the_engine_consistent() {
+    const LENGTH: u32 = 5;
+    for number in 0..STEPS.len().pow(LENGTH) {
+        let steps = (0..LENGTH).map(|place| STEPS[number / STEPS.len().pow(place) % STEPS.len()]);
+        let run = || {
+            let mut driver = Driver::default();
+            driver.inputs.timeouts = Timeouts::from_millis(1000, 2000);
+            steps.clone().for_each(|step| driver.take(step));
+        };
+        assert!(
+            std::panic::catch_unwind(run).is_ok(),
+            "{:?}",
+            steps.clone().collect::<Vec<_>>()
+        );
+    }
+}
