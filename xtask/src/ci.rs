@@ -26,9 +26,7 @@ const LONG: &[(&str, &str)] = &[
     ("PROPTEST_CASES", "4096"),
     // Each round runs 10,000 mutated inputs per fuzz target.
     ("IDEM_FUZZ_ROUNDS", "100"),
-    // The complete model searches, and more rounds in the tests of Raft.
-    ("IDEM_CLUSTER_LONG", "1"),
-    // More rounds, seeds and sizes in all other tests, and the timeouts and outages of a minute.
+    // More rounds, seeds and sizes in all other tests, the complete model searches, and the timeouts and outages of a minute.
     ("IDEM_LONG", "1"),
 ];
 

@@ -24,7 +24,10 @@ use super::row::{IMMUTABLE, MUTABLE, choices, kind, options};
 use super::secret::Secret;
 use super::service_names;
 pub use super::syntax::Kind;
-use super::syntax::*;
+use super::syntax::{
+    Choice, List, NormalClass, Number, Or, Password, Path, Permissions, Seconds, Size, Switch, Syntax, Text,
+    address, addresses, host, ip_address, not_empty, padded_address, printable, user_name,
+};
 
 const KB: u64 = 1 << 10;
 const MB: u64 = 1 << 20;

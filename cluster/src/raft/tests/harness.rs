@@ -22,7 +22,7 @@ use crate::{Config, Consensus, Done, Topology};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) fn is_long() -> bool {
-    std::env::var_os("IDEM_CLUSTER_LONG").is_some()
+    std::env::var_os("IDEM_LONG").is_some()
 }
 
 #[track_caller]

@@ -4,7 +4,7 @@
 //! Proposals and acks arrive late or never. A crash loses the unsynced records. A replaced primary continues until it
 //! learns of its successor. The search looks for lost writes, forks, stale reads and stuck states.
 //!
-//! `--nocapture` prints the number of states and the counterexamples. `IDEM_CLUSTER_LONG=1` selects the large bounds.
+//! `--nocapture` prints the number of states and the counterexamples. `IDEM_LONG=1` selects the large bounds.
 
 #![expect(
     clippy::cast_possible_truncation,
@@ -25,7 +25,7 @@ use search::{search, walk};
 use state::{Bounds, Budget, Liveness, Switch, Violation};
 
 fn is_long() -> bool {
-    std::env::var("IDEM_CLUSTER_LONG").is_ok_and(|value| value == "1")
+    std::env::var("IDEM_LONG").is_ok_and(|value| value == "1")
 }
 
 /// Parses words such as `crashes=1`. The default is three nodes, one failover and one write.
