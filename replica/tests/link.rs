@@ -277,7 +277,7 @@ fn a_cluster_node_truncates_at_the_common_prefix_only_for_an_acting_primary() {
 }
 
 #[test]
-fn an_outside_replica_trusts_only_a_later_epoch_and_only_its_own_cluster() {
+fn an_external_replica_trusts_only_a_later_epoch_and_only_its_own_cluster() {
     let outcome = |script, address: &str, cluster, message: &Message<'_>| {
         let primary = Hello {
             address: address.to_owned(),

@@ -6,7 +6,7 @@ mod support;
 
 mod archive;
 mod cli;
-mod cluster;
+mod cluster_directories;
 mod deep;
 mod diff;
 mod dump;

@@ -194,7 +194,8 @@ pub(super) struct Status {
     /// Older nodes do not send this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     lacks_space: bool,
-    is_established: bool,
+    #[serde(rename = "is_established")]
+    has_caught_up: bool,
     log_epoch: u64,
     durable: u64,
 }
@@ -206,7 +207,7 @@ impl From<NodeStatus> for Status {
             is_primary: status.is_primary,
             is_healthy: status.is_healthy,
             lacks_space: status.lacks_space,
-            is_established: status.has_caught_up,
+            has_caught_up: status.has_caught_up,
             log_epoch: status.log_epoch,
             durable: status.durable.get(),
         }
@@ -220,7 +221,7 @@ impl From<Status> for NodeStatus {
             is_primary: status.is_primary,
             is_healthy: status.is_healthy,
             lacks_space: status.lacks_space,
-            has_caught_up: status.is_established,
+            has_caught_up: status.has_caught_up,
             log_epoch: status.log_epoch,
             durable: Lsn::new(status.durable),
         }

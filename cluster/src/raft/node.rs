@@ -40,7 +40,7 @@ pub(super) struct Node {
     /// See [`Gossip::process`].
     process: u64,
     /// A peer has reached this process at the node's address.
-    is_recognized: bool,
+    is_reachable: bool,
     endpoint: Endpoint,
     mailbox: Arc<Mailbox>,
     store: Store,
@@ -65,7 +65,7 @@ impl Node {
         Node {
             id: image.node,
             process: RandomState::new().hash_one(0),
-            is_recognized: false,
+            is_reachable: false,
             endpoint: image.endpoint,
             mailbox,
             peers: Peers::new(config.dialer.clone(), store.clone(), gossip_sender),
@@ -156,11 +156,11 @@ impl Node {
             return;
         };
         self.store.learn(state);
-        self.report_view();
+        self.report_topology();
         let known = &self.store.raft().known;
-        self.is_recognized |= gossip.hears.get(&self.id) == Some(&self.process);
+        self.is_reachable |= gossip.hears.get(&self.id) == Some(&self.process);
         if let Some(status) = gossip.status
-            && self.is_recognized
+            && self.is_reachable
             && state.incarnation == known.incarnation
             && known.is_voter(gossip.id)
             && known.is_voter(self.id)
@@ -204,7 +204,7 @@ impl Node {
                 self.form(&contacts, now);
             }
         }
-        self.report_view();
+        self.report_topology();
         if let Some(running) = &mut self.running {
             let outcome = self
                 .operation
@@ -217,7 +217,7 @@ impl Node {
             }
             running.step(&contacts, now).await;
             self.peers.connect_to(running.addresses());
-            let condition = if self.is_recognized
+            let condition = if self.is_reachable
                 || contacts.values().all(Result::is_err)
                 || !self.store.raft().known.is_voter(self.id)
             {
@@ -255,7 +255,7 @@ impl Node {
         }
     }
 
-    fn report_view(&mut self) {
+    fn report_topology(&mut self) {
         // To the server, a topology without this node means that the node was removed.
         if self.running.is_some() && self.store.raft().was_voter {
             self.reporter.set_topology(self.store.raft().known.topology());

@@ -50,7 +50,7 @@ pub(super) struct Env<'a> {
     pub(super) without: Option<Rule>,
     pub(super) network: Network,
     /// All committed states of Raft, oldest first. Voter `n` runs on machine `n`.
-    pub(super) views: Vec<Topology>,
+    pub(super) topologies: Vec<Topology>,
     pub(super) coverage: &'a mut Coverage,
     trace: Option<&'a mut dyn FnMut(&str)>,
     agenda: BinaryHeap<Reverse<(u64, Actor)>>,
@@ -71,7 +71,7 @@ impl<'a> Env<'a> {
             mix,
             without,
             network: Network::default(),
-            views: Vec::new(),
+            topologies: Vec::new(),
             coverage,
             trace,
             agenda: BinaryHeap::new(),
@@ -90,9 +90,9 @@ impl<'a> Env<'a> {
         }
     }
 
-    /// The true state. Nodes know only the views that have reached them.
-    pub(super) fn view(&self) -> &Topology {
-        self.views.last().expect("the world begins with a view")
+    /// The true state. Nodes know only the topologies that have reached them.
+    pub(super) fn topology(&self) -> &Topology {
+        self.topologies.last().expect("the world begins with a topology")
     }
 
     pub(super) fn boot_time(&self) -> Duration {
@@ -124,7 +124,7 @@ impl<'a> Env<'a> {
     pub(super) fn send(&mut self, from: usize, to: usize, packet: Packet) {
         let plane = match packet {
             Packet::Open(..) | Packet::Bytes(..) | Packet::Close(_) => Plane::Data,
-            Packet::View(_) | Packet::Status { .. } => Plane::Control,
+            Packet::Topology(_) | Packet::Status { .. } => Plane::Control,
         };
         let channel = self.network.channel(plane, from, to);
         if plane == Plane::Control && self.now < channel.cut_until {

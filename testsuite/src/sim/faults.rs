@@ -108,8 +108,8 @@ impl Faults {
         }
     }
 
-    pub(super) fn view_changed(&mut self, env: &mut Env<'_>, machines: &[Machine]) {
-        let members = &env.view().register.members;
+    pub(super) fn topology_changed(&mut self, env: &mut Env<'_>, machines: &[Machine]) {
+        let members = &env.topology().register.members;
         self.is_repaired |= members.len() == env.mix.data_nodes()
             && machines[..members.len()]
                 .iter()
@@ -136,7 +136,7 @@ impl Faults {
         } else {
             env.rng.pick(&self.kinds)
         };
-        // Late views matter on a primary that is away long enough to be replaced.
+        // Late topologies matter on a primary that is away long enough to be replaced.
         let deposes = matches!(fault, Fault::PauseWithLateViews | Fault::IsolateWithLateViews);
         let target = choose_target(env, machines, is_wipe_due || deposes);
         if deposes && !(0..MACHINES).all(|other| env.network.connects(target, other, env.now)) {
@@ -144,9 +144,9 @@ impl Faults {
         }
         if fault == Fault::Wipe {
             // With a witness, the minimum is 1. That cluster does not promise to survive the loss of its only member.
-            let view = env.view();
-            let may_be_alone = env.mix.has_witness && (is_changing || view.register.members.len() < 2);
-            let all_vote = view
+            let topology = env.topology();
+            let may_be_alone = env.mix.has_witness && (is_changing || topology.register.members.len() < 2);
+            let all_vote = topology
                 .voters
                 .iter()
                 .zip(&*machines)
@@ -175,7 +175,7 @@ pub(super) fn inject_lasting(env: &mut Env<'_>, machines: &mut [Machine]) -> Fau
 fn choose_target(env: &mut Env<'_>, machines: &[Machine], wants_primary: bool) -> usize {
     let primary = machines
         .iter()
-        .position(|machine| machine.id == env.view().register.primary);
+        .position(|machine| machine.id == env.topology().register.primary);
     primary
         .filter(|_| wants_primary || env.rng.chance(30))
         .unwrap_or_else(|| env.rng.index(MACHINES))

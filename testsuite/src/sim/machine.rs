@@ -15,8 +15,8 @@ pub(super) struct Machine {
     pub(super) id: NodeId,
     pub(super) disk: SimDisk,
     pub(super) process: Option<Process>,
-    /// The newest view that the Raft thread has.
-    pub(super) view: usize,
+    /// The index of the newest topology that the Raft thread has.
+    pub(super) topology_index: usize,
     pub(super) down_until: u64,
     pub(super) paused_until: u64,
     pub(super) stalled_until: u64,
@@ -38,7 +38,7 @@ impl Machine {
             id,
             disk: empty_disk(env, id, 0),
             process: None,
-            view: 0,
+            topology_index: 0,
             down_until: 0,
             paused_until: 0,
             stalled_until: 0,
@@ -84,7 +84,7 @@ impl Machine {
                     env,
                     self.index,
                     &self.disk,
-                    self.view,
+                    self.topology_index,
                     self.can_truncate,
                 )?);
             }
@@ -94,7 +94,7 @@ impl Machine {
             return if has_disk { self.restart(env) } else { Ok(()) };
         }
         let result = process.step(env, has_disk);
-        self.view = process.view;
+        self.topology_index = process.topology_index;
         result
     }
 
@@ -148,7 +148,7 @@ impl Machine {
     pub(super) fn wipe(&mut self, env: &mut Env<'_>, until: u64) {
         self.stop(env, until);
         self.id.0[2] += u8::from(!env.lacks(Rule::NewId));
-        (self.disk, self.left_on_disk, self.view) = (empty_disk(env, self.id, 0), Vec::new(), 0);
+        (self.disk, self.left_on_disk, self.topology_index) = (empty_disk(env, self.id, 0), Vec::new(), 0);
         env.coverage.wipes += 1;
     }
 
@@ -158,9 +158,9 @@ impl Machine {
         if let Some(Restart::Install(copy)) = self.process.take().and_then(|process| process.restart) {
             self.disk = copy;
         }
-        self.view = self
-            .view
-            .saturating_sub(env.rng.index(env.mix.noise.forgotten_views + 1));
+        self.topology_index = self
+            .topology_index
+            .saturating_sub(env.rng.index(env.mix.noise.forgotten_topologies + 1));
         (
             self.down_until,
             self.paused_until,

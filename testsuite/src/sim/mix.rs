@@ -47,8 +47,8 @@ pub(super) struct Noise {
     /// Such a proposal arrives a second time, seconds later.
     pub(super) repeated_proposal_percent: u64,
     pub(super) proposal_delay_ms: u64,
-    /// A start sees a view that is up to this many changes older than the last one.
-    pub(super) forgotten_views: usize,
+    /// A start sees a topology that is up to this many changes older than the last one.
+    pub(super) forgotten_topologies: usize,
     /// The share of links and truncations that need a whole copy, as if retention had removed the log.
     pub(super) copy_percent: u64,
     pub(super) copy_ms: u64,
@@ -71,7 +71,7 @@ impl Mix {
                 lost_proposal_percent: rng.pick(&[0, 0, 70]),
                 repeated_proposal_percent: rng.pick(&[0, 50, 100]),
                 proposal_delay_ms: rng.pick(&[0, 100, 1000]),
-                forgotten_views: rng.pick(&[0, 2, 3]),
+                forgotten_topologies: rng.pick(&[0, 2, 3]),
                 copy_percent: rng.pick(&[0, 40]),
                 copy_ms: rng.pick(&[20, 300, 2500]),
                 follow_up_percent: rng.pick(&[0, 25, 60]),

@@ -3,7 +3,7 @@
 //! ```text
 //! faults ──▶ three machines ◀── requests ── clients
 //!            │   ▲     └─────── replies, logs ──▶ invariants
-//!  proposals ▼   │ views
+//!  proposals ▼   │ topologies
 //!            register
 //! ```
 //!

@@ -22,11 +22,11 @@ pub(super) enum Packet {
     Open(u64, Vec<u8>),
     Bytes(u64, Vec<u8>),
     Close(u64),
-    /// An index into the committed views.
-    View(usize),
+    /// An index into the committed topologies.
+    Topology(usize),
     Status {
         node: NodeId,
-        view: usize,
+        topology_index: usize,
         status: NodeStatus,
     },
 }

@@ -32,7 +32,7 @@ impl Raft {
     pub(super) fn is_changing(&self, env: &Env<'_>) -> bool {
         self.proposals
             .iter()
-            .any(|(_, proposal)| proposal.version > env.view().register.version)
+            .any(|(_, proposal)| proposal.version > env.topology().register.version)
     }
 
     pub(super) fn propose(
@@ -70,22 +70,22 @@ impl Raft {
         };
         let now = env.now;
         for (_, proposal) in self.proposals.extract_if(.., |(at, _)| *at <= now) {
-            let mut view = env.view().clone();
-            if view.register.compare_and_set(&sabotaged(env, proposal)) {
-                commit(env, view);
+            let mut topology = env.topology().clone();
+            if topology.register.compare_and_set(&sabotaged(env, proposal)) {
+                commit(env, topology);
             }
         }
         for (index, machine) in machines.iter().enumerate() {
             if !machine.is_awake(now) || !env.network.connects(leader, index, now) {
                 continue;
             }
-            if env.view().voters[index].id != machine.id {
-                let mut view = env.view().clone();
-                view.voters[index].id = machine.id;
-                commit(env, view);
+            if env.topology().voters[index].id != machine.id {
+                let mut topology = env.topology().clone();
+                topology.voters[index].id = machine.id;
+                commit(env, topology);
             }
-            if machine.view + 1 < env.views.len() {
-                env.send(leader, index, Packet::View(env.views.len() - 1));
+            if machine.topology_index + 1 < env.topologies.len() {
+                env.send(leader, index, Packet::Topology(env.topologies.len() - 1));
             }
         }
     }
@@ -113,13 +113,13 @@ impl Raft {
 fn has_majority(env: &mut Env<'_>, machines: &[Machine], leader: usize) -> bool {
     let mut votes = |index: usize| {
         machines[index].is_awake(env.now)
-            && machines[index].id == env.view().voters[index].id
+            && machines[index].id == env.topology().voters[index].id
             && env.network.connects(leader, index, env.now)
     };
     votes(leader) && (0..MACHINES).filter(|index| votes(*index)).count() > MACHINES / 2
 }
 
-fn commit(env: &mut Env<'_>, view: Topology) {
+fn commit(env: &mut Env<'_>, topology: Topology) {
     let names = |nodes: &mut dyn Iterator<Item = NodeId>| nodes.map(name).collect::<Vec<_>>().join(" ");
     let Register {
         version,
@@ -127,20 +127,20 @@ fn commit(env: &mut Env<'_>, view: Topology) {
         primary,
         members,
         ..
-    } = &view.register;
+    } = &topology.register;
     env.note(format_args!(
         "register version {version}: epoch {epoch}, primary {}, members {}, voters {}",
         name(*primary),
         names(&mut members.iter().copied()),
-        names(&mut view.voters.iter().map(|voter| voter.id)),
+        names(&mut topology.voters.iter().map(|voter| voter.id)),
     ));
-    env.views.push(view);
+    env.topologies.push(topology);
 }
 
 /// Lets an outdated proposal pass the comparison, if that rule is switched off.
 fn sabotaged(env: &Env<'_>, mut proposal: Register) -> Register {
-    let current = &env.view().register;
-    let mut registers = env.views.iter().map(|view| &view.register);
+    let current = &env.topology().register;
+    let mut registers = env.topologies.iter().map(|topology| &topology.register);
     let base = registers
         .rfind(|base| base.version < proposal.version)
         .expect("a proposal has a base");

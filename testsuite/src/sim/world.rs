@@ -32,7 +32,7 @@ impl<'a> World<'a> {
             is_witness: index >= env.mix.data_nodes(),
         };
         let voters: Vec<Voter> = (0..MACHINES).map(voter).collect();
-        env.views.push(Topology {
+        env.topologies.push(Topology {
             cluster: ClusterId::default(),
             register: Register::first(machines[0].id, &voters),
             voters,
@@ -61,9 +61,9 @@ impl<'a> World<'a> {
             world.clients.acquired_sent_at > HEALED_AT + liveness::SETTLE_MS
                 && world.raft.has_leader()
                 && !world.raft.is_changing(&world.env)
-                && liveness::is_complete(world.env.view(), &world.machines)
+                && liveness::is_complete(world.env.topology(), &world.machines)
         })?;
-        if !has_recovered && liveness::needs_restore(self.env.view(), &self.machines) {
+        if !has_recovered && liveness::needs_restore(self.env.topology(), &self.machines) {
             self.env.coverage.restores_needed += 1;
             return Ok(());
         }
@@ -94,7 +94,7 @@ impl<'a> World<'a> {
     /// Returns false if `deadline` comes first.
     fn run_until(&mut self, deadline: u64, is_done: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
         while self.env.now < deadline {
-            let views = self.env.views.len();
+            let topologies = self.env.topologies.len();
             match self.env.advance() {
                 Actor::Machine(index) => self.step_machine(index)?,
                 Actor::Register => self.raft.step(&mut self.env, &self.machines),
@@ -104,11 +104,11 @@ impl<'a> World<'a> {
                     self.faults.step(&mut self.env, &mut self.machines, is_changing);
                 }
             }
-            if self.env.views.len() > views {
-                self.faults.view_changed(&mut self.env, &self.machines);
+            if self.env.topologies.len() > topologies {
+                self.faults.topology_changed(&mut self.env, &self.machines);
             }
             self.checker
-                .check_cluster(&self.env.view().register, &self.machines)?;
+                .check_cluster(&self.env.topology().register, &self.machines)?;
             if is_done(self) {
                 return Ok(true);
             }

@@ -6,10 +6,10 @@
 mod commands;
 mod crashes;
 mod disks;
+mod external_replicas;
 mod harness;
 mod libraries;
 mod operations;
-mod outside;
 mod partitions;
 mod random;
 mod rejoining;

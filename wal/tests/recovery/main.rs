@@ -5,7 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers outside of test functions")]
 
-mod cluster;
+mod cluster_start;
 mod corruption;
 mod histories;
 mod logs;

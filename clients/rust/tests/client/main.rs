@@ -5,7 +5,6 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
-mod cluster;
 mod commands;
 mod connections;
 mod contract;
@@ -13,6 +12,7 @@ mod disconnects;
 mod examples;
 mod executor;
 mod executor_faults;
+mod failovers;
 mod failures;
 mod hold;
 mod instrumentation;

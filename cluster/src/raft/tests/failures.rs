@@ -86,7 +86,7 @@ fn elections_and_changes_work_with_slow_syncs() {
 }
 
 #[test]
-fn a_restarted_node_reports_its_view_without_peers_or_options() {
+fn a_restarted_node_reports_its_topology_without_peers_or_options() {
     let mut cluster = Cluster::formed();
     cluster.change_register(1);
     let topology = cluster.topology(1);
@@ -119,7 +119,7 @@ fn a_voter_with_an_old_copy_of_its_file_catches_up() {
 }
 
 #[test]
-fn a_status_follows_its_view_and_expires() {
+fn a_status_follows_its_topology_and_expires() {
     let cluster = Cluster::formed();
     let [leader, a, b] = cluster.roles();
     cluster.cut(b, &[leader, a]);

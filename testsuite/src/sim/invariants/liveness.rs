@@ -28,11 +28,11 @@ pub(in crate::sim) fn outage_limit_ms(fault: Fault) -> u64 {
 }
 
 /// Whether all machines vote and know the register, and exactly the data nodes are members in the current epoch.
-pub(in crate::sim) fn is_complete(view: &Topology, machines: &[Machine]) -> bool {
-    let register = &view.register;
-    let data_nodes = view.voters.iter().filter(|voter| !voter.is_witness);
+pub(in crate::sim) fn is_complete(topology: &Topology, machines: &[Machine]) -> bool {
+    let register = &topology.register;
+    let data_nodes = topology.voters.iter().filter(|voter| !voter.is_witness);
     register.members == data_nodes.map(|voter| voter.id).collect()
-        && machines.iter().zip(&view.voters).all(|(machine, voter)| {
+        && machines.iter().zip(&topology.voters).all(|(machine, voter)| {
             let Some(process) = &machine.process else {
                 return false;
             };
@@ -46,8 +46,8 @@ pub(in crate::sim) fn is_complete(view: &Topology, machines: &[Machine]) -> bool
 }
 
 /// Rule 7 leaves one state to the operator: a member has an unproven tail, and the only other member has lost its disk.
-pub(in crate::sim) fn needs_restore(view: &Topology, machines: &[Machine]) -> bool {
-    let members = &view.register.members;
+pub(in crate::sim) fn needs_restore(topology: &Topology, machines: &[Machine]) -> bool {
+    let members = &topology.register.members;
     let survivors: Vec<&Machine> = machines
         .iter()
         .filter(|machine| members.contains(&machine.id))

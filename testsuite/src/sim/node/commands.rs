@@ -39,7 +39,7 @@ impl Process {
             };
             let read_index = self.role.require_read_index(depends_on, appended);
             let epoch = self.engine.epoch().number;
-            env.coverage.deposed_requests += u64::from(epoch < env.view().register.epoch);
+            env.coverage.deposed_requests += u64::from(epoch < env.topology().register.epoch);
             self.waiting.push(Reply {
                 answer: Answer::parse(&request.command, &out)
                     .expect("an open primary replies without an error"),

@@ -52,7 +52,7 @@ pub(super) enum Restart {
 pub(super) struct Process {
     pub(super) engine: Node,
     pub(super) log: SimLog,
-    pub(super) view: usize,
+    pub(super) topology_index: usize,
     pub(super) requests: VecDeque<Request>,
     /// An operator has sent FAILOVER.
     pub(super) wants_switchover: bool,
@@ -83,7 +83,7 @@ impl Process {
         env: &mut Env<'_>,
         machine: usize,
         disk: &SimDisk,
-        view: usize,
+        topology_index: usize,
         can_truncate: bool,
     ) -> DiskResult<Process> {
         let (log, engine) = SimLog::open(env, disk)?;
@@ -106,7 +106,7 @@ impl Process {
             clock: Clock::resume(wall, control.clock_offset_ms, engine.log_time(), boot),
             engine,
             log,
-            view,
+            topology_index,
             requests: VecDeque::new(),
             wants_switchover: false,
             released: VecDeque::new(),
@@ -130,7 +130,7 @@ impl Process {
             env,
             format_args!("starts in epoch {epoch} at lsn {end}, unproven: {is_unproven}"),
         );
-        process.learn(env, view)?;
+        process.learn(env, topology_index)?;
         process.work(env)?;
         Ok(process)
     }
@@ -176,14 +176,18 @@ impl Process {
     fn receive(&mut self, env: &mut Env<'_>, from: usize, packet: Packet) -> DiskResult {
         let upstream = self.upstream_link().map(|(_, connection)| connection);
         match packet {
-            Packet::View(view) | Packet::Status { view, .. } if view > self.view => {
-                self.learn(env, view)?;
+            Packet::Topology(topology_index) | Packet::Status { topology_index, .. }
+                if topology_index > self.topology_index =>
+            {
+                self.learn(env, topology_index)?;
                 self.receive(env, from, packet)
             }
-            Packet::Status { node, status, .. } if env.views[self.view].voters[from].id == node => {
+            Packet::Status { node, status, .. }
+                if env.topologies[self.topology_index].voters[from].id == node =>
+            {
                 self.drive(env, Event::Status(node, status))
             }
-            Packet::View(_) | Packet::Status { .. } => Ok(()),
+            Packet::Topology(_) | Packet::Status { .. } => Ok(()),
             Packet::Open(connection, hello) => self.accept(env, from, connection, &hello),
             Packet::Bytes(connection, bytes) if upstream == Some(connection) => {
                 self.receive_stream(env, &bytes)
@@ -194,9 +198,9 @@ impl Process {
         }
     }
 
-    fn learn(&mut self, env: &mut Env<'_>, view: usize) -> DiskResult {
-        self.view = view;
-        self.drive(env, Event::Topology(env.views[view].clone()))
+    fn learn(&mut self, env: &mut Env<'_>, topology_index: usize) -> DiskResult {
+        self.topology_index = topology_index;
+        self.drive(env, Event::Topology(env.topologies[topology_index].clone()))
     }
 
     /// Runs after every event: the tick of the core loop, and then the link threads and the connections.
@@ -224,10 +228,18 @@ impl Process {
 
     fn timer(&mut self, env: &mut Env<'_>) -> DiskResult {
         self.timer_at = env.now + TIMER_MS;
-        let (node, view, status) = (self.id, self.view, self.status);
+        let (node, topology_index, status) = (self.id, self.topology_index, self.status);
         for to in (0..MACHINES).filter(|to| *to != self.machine) {
             if !env.rng.chance(env.mix.noise.lost_status_percent) {
-                env.send(self.machine, to, Packet::Status { node, view, status });
+                env.send(
+                    self.machine,
+                    to,
+                    Packet::Status {
+                        node,
+                        topology_index,
+                        status,
+                    },
+                );
             }
         }
         if !self.role.is_paused() {

@@ -86,10 +86,9 @@ impl Process {
             && env.now < HEALED_AT
             && env.rng.chance(50)
             && let Terms::ClusterNode { fence, .. } = &mut terms
-            && let Some(old) = env
-                .views
-                .iter()
-                .rfind(|view| view.register.epoch < fence.epoch && view.register.primary != self.id)
+            && let Some(old) = env.topologies.iter().rfind(|topology| {
+                topology.register.epoch < fence.epoch && topology.register.primary != self.id
+            })
             && let Some(index) = old
                 .voters
                 .iter()

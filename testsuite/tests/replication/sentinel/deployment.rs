@@ -21,7 +21,7 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(90);
 const NEVER_DOWN_MS: u32 = 60_000;
 
 /// A node or a Sentinel.
-pub(super) struct Member {
+pub(super) struct Instance {
     process: Option<Process>,
     command: Command,
     pub(super) dir: PathBuf,
@@ -30,9 +30,9 @@ pub(super) struct Member {
     _reservation: Socket,
 }
 
-impl Member {
+impl Instance {
     /// Appends the output of `command` to a log file beside `dir`.
-    fn new(mut command: Command, dir: PathBuf) -> Member {
+    fn new(mut command: Command, dir: PathBuf) -> Instance {
         let (socket, address) = reserve_port();
         let port = address.port();
         std::fs::create_dir(&dir).expect("the test directory is writable");
@@ -43,7 +43,7 @@ impl Member {
         command
             .args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--dir"])
             .arg(&dir);
-        Member {
+        Instance {
             process: None,
             command,
             dir,
@@ -74,7 +74,7 @@ impl Member {
             .find_map(|line| Some(line.strip_prefix(field)?.strip_prefix(':')?.to_owned()))
     }
 
-    pub(super) fn follows(&self, primary: &Member) -> bool {
+    pub(super) fn follows(&self, primary: &Instance) -> bool {
         self.info("master_port") == Some(primary.port.to_string())
             && self.info("master_link_status").as_deref() == Some("up")
     }
@@ -86,14 +86,14 @@ impl Member {
 
 /// Node 0 is the first primary. The Sentinels know the primary as `idem`.
 pub(super) struct Deployment {
-    pub(super) nodes: Vec<Member>,
-    pub(super) sentinels: Vec<Member>,
+    pub(super) nodes: Vec<Instance>,
+    pub(super) sentinels: Vec<Instance>,
     host: &'static str,
     pub(super) dir: TestDir,
 }
 
 impl Deployment {
-    /// Returns once every Sentinel knows all members. If `host` is a name, the members announce that name.
+    /// Returns once every Sentinel knows all instances. If `host` is a name, the instances announce that name.
     pub(super) fn start(kind: ServerKind, host: &'static str) -> Deployment {
         let mut deployment = Deployment {
             nodes: Vec::new(),
@@ -144,8 +144,8 @@ impl Deployment {
             command.args(["--replica-announce-ip", self.host]);
         }
         let dir = self.dir.path().join(format!("node-{}", self.nodes.len()));
-        self.nodes.push(Member::new(command, dir));
-        self.nodes.last_mut().expect("a member was just added").start();
+        self.nodes.push(Instance::new(command, dir));
+        self.nodes.last_mut().expect("an instance was just added").start();
     }
 
     fn add_sentinel(&mut self) {
@@ -162,10 +162,10 @@ impl Deployment {
         std::fs::write(dir.with_extension("conf"), config).expect("the test directory is writable");
         let mut command = Command::new("redis-server");
         command.arg(dir.with_extension("conf")).arg("--sentinel");
-        self.sentinels.push(Member::new(command, dir));
+        self.sentinels.push(Instance::new(command, dir));
         self.sentinels
             .last_mut()
-            .expect("a member was just added")
+            .expect("an instance was just added")
             .start();
     }
 
@@ -203,13 +203,13 @@ impl Deployment {
     }
 
     /// Waits until every Sentinel reports a healthy `primary`, two replicas and three Sentinels.
-    pub(super) fn wait_for_sentinels(&self, primary: &Member) {
-        eventually("the Sentinels know all members", || {
+    pub(super) fn wait_for_sentinels(&self, primary: &Instance) {
+        eventually("the Sentinels know all instances", || {
             self.sentinels_report(primary, "slaves=2,sentinels=3")
         });
     }
 
-    fn sentinels_report(&self, primary: &Member, counts: &str) -> bool {
+    fn sentinels_report(&self, primary: &Instance, counts: &str) -> bool {
         let expected = format!("status=ok,address={}:{},{counts}", self.host, primary.port);
         self.sentinels.iter().all(|sentinel| {
             sentinel
@@ -222,8 +222,8 @@ impl Deployment {
 impl Drop for Deployment {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for member in self.nodes.iter().chain(&self.sentinels) {
-                eprintln!("== {}\n{}", member.dir.display(), member.log());
+            for instance in self.nodes.iter().chain(&self.sentinels) {
+                eprintln!("== {}\n{}", instance.dir.display(), instance.log());
             }
         }
     }

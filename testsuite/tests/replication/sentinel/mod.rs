@@ -13,7 +13,7 @@ use idem_testsuite::require::{is_installed, skip};
 
 use crate::replication::fixture::{assert_same_directories, is_long};
 use crate::sentinel_writers::{NAMES, Writers};
-use deployment::{Deployment, Member, eventually};
+use deployment::{Deployment, Instance, eventually};
 
 #[test]
 fn clients_continue_and_replicated_writes_survive() {
@@ -175,7 +175,7 @@ fn restart_old_primary(deployment: &mut Deployment, primary: usize) -> Duration 
 
 fn stop_and_compare(mut deployment: Deployment, primary: usize) {
     let lsn = deployment.nodes[primary].client().info("wal_lsn");
-    deployment.nodes.iter_mut().for_each(Member::kill);
+    deployment.nodes.iter_mut().for_each(Instance::kill);
     for pair in deployment.nodes.windows(2) {
         assert_same_directories(&pair[0].dir, &pair[1].dir, lsn);
     }
