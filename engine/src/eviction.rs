@@ -80,7 +80,7 @@ impl EvictionPolicy {
     }
 }
 
-/// The memory limit of a shard and its eviction settings.
+/// The memory limit of a node and its eviction settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryLimit {
     /// `maxmemory` in bytes; 0 = no limit.

@@ -29,7 +29,7 @@
 //!
 //! * Clocks, files, sockets, threads and entropy. They would make nodes diverge, and `clippy.toml` forbids them.
 //! * Byte formats, which `idem_protocol` defines, and segments and syncs, which the [`Log`] trait hides.
-//! * Locks and globals. Each shard owns one [`Node`].
+//! * Locks and globals. The command thread owns the [`Node`].
 
 pub mod barrier;
 mod command_stats;

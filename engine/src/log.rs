@@ -17,7 +17,7 @@ pub enum Reservation {
     NoSpace,
 }
 
-/// The appending side of a log, as one shard sees it.
+/// The appending side of a log, as the node sees it.
 pub trait Log {
     /// Reserves `record_bytes`, including record headers, in the open commit group. The node may append less. A new
     /// reservation replaces the rest of the previous one.

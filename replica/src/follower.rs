@@ -235,7 +235,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Only a replica outside a cluster follows a redirection. A foreign cluster must not replace its list of nodes.
+    /// Only an external replica follows a redirection. A foreign cluster must not replace its list of nodes.
     fn redirection(&self, text: String, primary: &str) -> LinkError {
         let nodes = NodeList::of(&self.primary);
         match self.check_resync() {

@@ -1,4 +1,4 @@
-//! The addresses at which a replica outside a cluster looks for the primary.
+//! The addresses at which an external replica looks for a cluster's primary.
 //!
 //! A cluster node appends its voters to the address in its hello: `OWN,VOTER,VOTER,VOTER`. The replica appends them to
 //! the primary's address in its control file. Outside a cluster, both fields hold one address.

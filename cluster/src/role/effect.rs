@@ -56,7 +56,7 @@ pub enum Effect {
         link: LinkId,
         /// The part that this node plays on it.
         role: SourceRole,
-        /// The voters and the cluster id for the hello, if the peer is outside the cluster.
+        /// The voters and the cluster id for the hello, if the peer is an external replica or an observer.
         cluster: Option<(NodeList, ClusterId)>,
     },
     /// Let a link to a replica send up to this position, or let the link to the primary acknowledge it.

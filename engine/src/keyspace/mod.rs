@@ -63,7 +63,7 @@ pub struct Removed {
     pub more: bool,
 }
 
-/// All databases of one shard.
+/// All databases of one node.
 #[derive(Debug)]
 pub struct Keyspace {
     /// Indexed by database number and grown on demand. A record can name any of the 256 databases.
@@ -186,7 +186,7 @@ impl Keyspace {
         self.databases_configured
     }
 
-    /// Drops all data and frees the memory immediately. Recovery calls this when it starts over.
+    /// Drops all data and frees the memory immediately. Recovery calls this before it replays the log again.
     pub fn clear(&mut self) {
         self.databases.clear();
         self.lazy_free = LazyFree::default();

@@ -1,4 +1,4 @@
-//! One shard as a state machine without I/O. Commands and log events go in; encoded replies and their lsns come out.
+//! The data of one server as a state machine without I/O. Commands and log events go in; encoded replies and their lsns come out.
 //!
 //! ```text
 //! recovery ──── recover(record)…, open(end)
@@ -8,7 +8,7 @@
 //! timer ─────── tick(now, log) ───────────────────▶ expired entries are removed
 //! ```
 //!
-//! The shard's owner makes one call at a time and passes in the server's clock, which never runs backwards.
+//! The node's owner makes one call at a time and passes in the server's clock, which never runs backwards.
 //!
 //! The node appends each reply to the caller's buffer immediately and returns the lsn that the reply depends on. The
 //! caller must hold the reply, and all later ones on that connection, until [`Node::barrier`] reaches that lsn.
@@ -72,7 +72,7 @@ pub struct NodeConfig {
     pub sabotage: Sabotage,
 }
 
-/// One shard's keyspace and log positions.
+/// The keyspace and the log positions.
 #[derive(Debug)]
 pub struct Node {
     config: NodeConfig,

@@ -1,4 +1,4 @@
-//! The metrics of a running server. This code runs on the main thread, so it visits no key, client or file.
+//! The metrics of a running server. This code runs on the command thread, so it visits no key, client or file.
 //!
 //! The client libraries use the names `idem_outcomes_total`, `idem_settled_total`, `idem_unsettled_*` and `idem_http_*`.
 

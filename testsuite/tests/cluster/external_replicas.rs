@@ -1,4 +1,4 @@
-//! A replica outside the cluster follows it from primary to primary.
+//! An external replica follows the cluster from primary to primary.
 
 use idem_testsuite::cluster::{Cluster, Timeouts, Traffic, WITNESS};
 use idem_testsuite::nodes::{Node, assert_waits, contents, options, send};

@@ -88,7 +88,7 @@ fn a_replaced_primary_serves_no_stale_read() {
         cluster[old].ask("SET k old; IDEM op BEGIN f o 600000"),
         "OK; [acquired]"
     );
-    // The old primary keeps its long timeouts, so only the heartbeat round protects its readers.
+    // The old primary keeps its long timeouts, so only the read index protects its readers.
     network.isolate(old, Traffic::All);
     for other in cluster.others(old) {
         Timeouts::QUICK.set_on(&cluster[other]);
