@@ -30,7 +30,7 @@ pub(crate) fn loading() {
     notify(&[Status("Loading the log, or copying it from the primary")]);
 }
 
-/// Clients can connect. A cluster node does not wait for its cluster, because the other nodes may start later.
+/// The log is open. A cluster node does not wait for its cluster, because the other nodes may start later.
 pub(crate) fn ready(address: SocketAddr) {
     notify(&[Ready, Status(&format!("Listening on {address}"))]);
 }

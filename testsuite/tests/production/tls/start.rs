@@ -126,7 +126,7 @@ fn only_a_stale_socket_file_is_replaced() {
     check_refused(&setup, 1, "is not a socket");
     fs::remove_file(&setup.socket).unwrap();
 
-    // A server in recovery has bound its socket, but does not listen yet.
+    // A starting server has bound its socket, but does not listen yet.
     let recovering = Socket::new(Domain::UNIX, Type::STREAM, None).unwrap();
     recovering.bind(&SockAddr::unix(&setup.socket).unwrap()).unwrap();
     check_refused(&setup, 1, "another process uses the socket");
