@@ -2,7 +2,7 @@
 //!
 //! `CONFIG SET` validates a copy of the options with the same checks as startup, so a rejected command changes nothing.
 //! Components either read an option on each use ([`SharedOptions`]) or receive the new value from
-//! `Core::configure`.
+//! `Serving::configure`.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
