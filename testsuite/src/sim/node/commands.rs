@@ -38,6 +38,11 @@ impl Process {
                 return;
             };
             let read_index = self.role.require_read_index(depends_on, appended);
+            let confirmed = self.role.confirmed_read_index();
+            assert!(
+                read_index.is_none_or(|index| index > confirmed),
+                "the read index was confirmed before the request"
+            );
             let epoch = self.engine.epoch().number;
             env.coverage.deposed_requests += u64::from(epoch < env.topology().register.epoch);
             self.waiting.push(Reply {

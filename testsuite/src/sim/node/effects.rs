@@ -47,6 +47,16 @@ impl Process {
     }
 
     fn perform(&mut self, env: &mut Env<'_>, effect: Effect) -> DiskResult<Option<Event>> {
+        if let Effect::AppendEpochStart { .. } | Effect::Connect { .. } = effect {
+            let (stored, current) = (
+                self.log.opened.control.read().newest_epoch,
+                self.overview().topology().register.epoch,
+            );
+            assert!(
+                stored.number >= current,
+                "the node acts in an epoch that it has not stored"
+            );
+        }
         match effect {
             Effect::Store(change) => self.log.store(&change)?,
             Effect::TryStore(change) => {

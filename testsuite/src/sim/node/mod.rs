@@ -210,7 +210,20 @@ impl Process {
         self.run_senders(env)?;
         self.run_receiver(env)?;
         self.release_replies(env);
+        self.check_effects();
         Ok(())
+    }
+
+    /// A missing effect often breaks an invariant only after several rare faults. These checks find it at once.
+    fn check_effects(&self) {
+        assert!(
+            !self.is_paused || self.role.is_paused(),
+            "clients wait although the switchover has ended"
+        );
+        assert!(
+            self.senders.is_empty() || !self.engine.is_replica(),
+            "a replica still serves a link"
+        );
     }
 
     /// A write and its sync are separate events, so a primary sends records that it can still lose.
