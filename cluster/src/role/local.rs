@@ -62,11 +62,15 @@ impl Local {
         self.inputs.now.saturating_sub(earlier)
     }
 
+    pub(super) fn has_clock_offset(&self) -> bool {
+        self.clock_offset_ms != 0
+    }
+
     /// Keeps the stored offset current. This continues after a promotion: if the operator then corrects the wall clock,
     /// a stale offset would move every deadline at the next start.
     pub(super) fn store_clock_offset(&mut self, takes_time_from_others: bool) {
         let lead_ms = self.inputs.clock_lead_ms;
-        if (takes_time_from_others || self.clock_offset_ms != 0)
+        if (takes_time_from_others || self.has_clock_offset())
             && lead_ms.abs_diff(self.clock_offset_ms) >= OFFSET_STEP_MS
             && self.inputs.now >= self.offset_retry_at
         {

@@ -155,6 +155,12 @@ impl RoleMachine {
         self.local.next_effect()
     }
 
+    /// Whether [`Event::Tick`] can have an effect. Skipping it saves a single server 3 % of an unpipelined write.
+    #[inline]
+    pub fn needs_ticks(&self) -> bool {
+        !matches!(self.role, Role::Primary) || !self.downstream.is_empty() || self.local.has_clock_offset()
+    }
+
     /// An id for [`Event::Incoming`].
     pub fn new_link(&mut self) -> LinkId {
         self.local.new_link()

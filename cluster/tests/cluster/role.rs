@@ -153,7 +153,9 @@ impl Driver {
         }
         // This exceeds every back-off.
         self.inputs.now += Duration::from_secs(60);
-        self.drive(Event::Tick);
+        if self.machine.needs_ticks() {
+            self.drive(Event::Tick);
+        }
 
         let is_stored_replica = self.control.role == Role::Replica;
         assert!(

@@ -97,9 +97,13 @@ impl WaitLists {
     }
 
     /// Wakes and removes all clients of one list, lowest position first.
+    #[inline]
     pub fn wake(&mut self, wait: Wait) {
-        self.0[wait as usize].sort_by_key(|waiter| waiter.position);
-        self.wake_up_to(wait, u64::MAX);
+        // Every commit group wakes several lists, which are usually empty.
+        if self.count(wait) > 0 {
+            self.0[wait as usize].sort_by_key(|waiter| waiter.position);
+            self.wake_up_to(wait, u64::MAX);
+        }
     }
 
     /// Wakes and removes the clients whose position is at most `limit`.

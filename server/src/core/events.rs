@@ -207,7 +207,9 @@ impl Serving<'_> {
 
     /// Starts the work that any event can make due: replication, spare segments, seals and snapshots.
     fn start_due_work(&mut self, now: Instant) {
-        self.tick_role();
+        if self.state.role.needs_ticks() {
+            self.tick_role();
+        }
         let (state, backend, log) = (&mut *self.state, &mut *self.backend, &mut *self.log);
         // A witness never writes a record, and a first copy replaces an empty log.
         let is_unused = state.role.is_cluster_node() && log.batch.history().is_empty();
