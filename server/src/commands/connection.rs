@@ -10,11 +10,11 @@ use idem_protocol::resp::encode::Reply;
 use super::access::log_in;
 use super::client::parse_name;
 use super::context::Context;
-use super::info::{REDIS_VERSION, SERVER_NAME};
 use super::reply::{CommandResult, int};
 use crate::acl::DEFAULT_USER;
 use crate::clients::ReplyMode;
 use crate::core::ServerAction;
+use crate::core::figures::{REDIS_VERSION, SERVER_NAME};
 
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. Are you sure \
                            your configuration is correct?";

@@ -1,15 +1,15 @@
 //! `REPLICAOF`, `ROLE`, `REPLICAS`, `WAIT`, `WAITAOF` and `IDEMREPL`.
 
-use idem_cluster::role::{ConnectedReplica, LinkState, RoleMachine, Upstream};
+use idem_cluster::role::{ConnectedReplica, LinkState, Upstream};
 use idem_engine::{Node, Request};
 use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;
 use idem_replica::Address;
 
 use super::context::Context;
-use super::info::replication_offset;
 use super::reply::{CommandResult, int, text};
 use super::wait::{check_wait, parse_wait};
+use crate::core::figures::{replication_offset, shown_primary};
 use crate::core::{ServerAction, State};
 use crate::os::clock::boot_time;
 use crate::replication::is_own_address;
@@ -35,7 +35,7 @@ pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> 
         if is_own_address(
             &address,
             context.state.config.options(),
-            context.state.stats.identity.tcp_port,
+            context.state.stats.identity().tcp_port,
         ) {
             return Err(format!("ERR {address} is this node; a node cannot replicate itself").into());
         }
@@ -62,18 +62,6 @@ pub(super) fn replicaof<'a>(request: Request<'a>, context: &mut Context<'_>) -> 
         })?;
     context.defer(ServerAction::SetPrimary(primary));
     Ok(Reply::Ok)
-}
-
-/// A replica's primary for ROLE and INFO. An unknown primary is `?` with port 0, as in Sentinel's replies.
-pub(super) fn shown_primary(role: &RoleMachine) -> Address {
-    let known = match role.cluster() {
-        Some(overview) => overview.other_primary(),
-        None => role.upstream().map(|upstream| upstream.address().clone()),
-    };
-    known.unwrap_or_else(|| Address {
-        host: "?".to_owned(),
-        port: 0,
-    })
 }
 
 pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Reply<'a> {

@@ -15,8 +15,8 @@ use idem_protocol::command::SubcommandId;
 use idem_protocol::resp::encode::Reply;
 
 use super::context::Context;
-use super::info::replication_offset;
 use super::reply::{CommandResult, text};
+use crate::core::figures::replication_offset;
 
 const NO_PRIMARY: &str = "MASTERDOWN This node sees no working primary; ask another node of the cluster.";
 

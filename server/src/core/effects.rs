@@ -234,7 +234,7 @@ impl Serving<'_> {
     }
 
     fn hello(&self) -> Hello {
-        let (role, identity) = (&self.state.role, &self.state.stats.identity);
+        let (role, identity) = (&self.state.role, self.state.stats.identity());
         let address = match role.cluster() {
             Some(overview) => overview.own_address().to_string(),
             None => announced_address(self.state.config.options(), identity.tcp_port),

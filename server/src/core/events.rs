@@ -224,7 +224,7 @@ impl Serving<'_> {
         backend
             .housekeeping
             .set_urgent(log.space.is_waited_for() || log.batch.needs_spare_soon());
-        state.stats.log_stalled = log.is_failing();
+        state.stats.set_log_stalled(log.is_failing());
         backend.commit.seal_if_due(log, self.node.synced(), now);
         if self.timers.is_ticking() {
             let every_bytes = state.config.options().snapshot_wal_bytes;

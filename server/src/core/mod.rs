@@ -23,6 +23,7 @@ mod core_loop;
 mod discovery;
 mod effects;
 mod events;
+pub(crate) mod figures;
 mod log;
 mod shared;
 mod shutdown;

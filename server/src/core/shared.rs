@@ -36,7 +36,7 @@ impl Shared {
         let shared = Rc::new(Shared {
             options: core.state.config.shared(),
             permits: Rc::clone(&core.state.permits),
-            traffic: Rc::clone(&core.state.stats.traffic),
+            traffic: core.state.stats.traffic(),
             core: RefCell::new(core),
             tick_length: tick_length(),
             tasks: Tasks::default(),

@@ -54,7 +54,7 @@ pub(super) async fn run(shared: Rc<Shared>) {
 async fn take(shared: &Shared) -> Result<Lsn, String> {
     let (chunks, finished) = {
         let mut core = shared.core.borrow_mut();
-        let (start, cluster) = (core.node.appended(), core.state.stats.identity.cluster);
+        let (start, cluster) = (core.node.appended(), core.state.stats.identity().cluster);
         core.state
             .client_log
             .write(ClientLine::Snapshot, Instant::now(), || {

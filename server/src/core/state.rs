@@ -70,7 +70,7 @@ pub struct State {
     pub shutdown: ShutdownState,
     /// The slow log and the latency history.
     pub monitoring: Monitoring,
-    /// Statistics for INFO.
+    /// Statistics for INFO and `/metrics`.
     pub stats: Stats,
     /// The snapshot schedule.
     pub snapshots: Snapshots,
@@ -124,7 +124,7 @@ impl State {
 
     /// The state of the run after a restart inside the process. It keeps the options and the users.
     pub(crate) fn successor(&self) -> State {
-        let identity = self.stats.identity.clone();
+        let identity = self.stats.identity().clone();
         State {
             permits: Rc::clone(&self.permits),
             levels: self.levels.clone(),

@@ -80,7 +80,7 @@ impl Loader {
             settings,
             tls: state.config.tls().cloned(),
             dialer: state.config.dialer().clone(),
-            port: state.stats.identity.tcp_port,
+            port: state.stats.identity().tcp_port,
             voter: None,
             previous: None,
         }

@@ -173,7 +173,7 @@ impl Process {
         }
         (state.role, state.control) = (role, ControlStore::new(opened.control.clone()));
         (state.clock, state.snapshots) = (clock, Snapshots::new(snapshot));
-        state.stats.identity.cluster = control.cluster;
+        state.stats.set_cluster(control.cluster);
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
         let (mut backend, log) = Backend::start(storage, opened, consensus, &options, core_loop.sender())
             .map_err(|error| StartError::failure(format!("cannot start the threads of the log: {error}")))?;

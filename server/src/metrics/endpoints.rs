@@ -11,12 +11,12 @@ use prometheus::TextEncoder;
 use rustix::fs::statvfs;
 use tokio::sync::watch;
 
-use super::page::Page;
-use super::readiness::ROLES;
+use super::page;
 use super::sampler::{self, Source};
+use crate::core::figures::ROLES;
 use crate::os::liveness::Liveness;
 use crate::os::procfs;
-use crate::stats::Histograms;
+use crate::stats::{Histograms, Metric, Page};
 
 /// `/healthz` fails after this much silence of the core loop.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -77,8 +77,8 @@ impl Endpoints {
 
     async fn metrics(&self) -> Response<String> {
         let sample = sampler::request(self.source.clone()).await;
-        let mut families: Vec<_> = self.process(sample.readiness.is_ok()).families().collect();
-        families.extend(sample.page.families().chain(self.histograms.families()));
+        let mut families: Vec<_> = page::families(&self.process(sample.readiness.is_ok())).collect();
+        families.extend(page::families(&sample.page).chain(self.histograms.families()));
         match TextEncoder::new().encode_to_string(&families) {
             Ok(text) => response(StatusCode::OK, prometheus::TEXT_FORMAT, text),
             Err(error) => line(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
@@ -86,35 +86,33 @@ impl Endpoints {
     }
 
     fn process(&self, is_ready: bool) -> Page {
-        let (mut page, (user, system)) = (Page::default(), procfs::cpu_seconds());
-        page.gauge("idem_build_info", "The version of idemd.")
-            .set_by("version", [(env!("CARGO_PKG_VERSION"), true)]);
-        page.gauge("idem_healthy", "1 while /healthz succeeds.")
-            .set(self.is_healthy());
-        page.gauge("idem_ready", "1 while /readyz succeeds.")
-            .set(is_ready);
-        page.gauge("idem_uptime_seconds", "Age of the process.")
-            .set(self.started.elapsed());
-        page.counter("idem_cpu_seconds_total", "CPU time of all threads.")
-            .set(user + system);
-        page.gauge("idem_memory_resident_bytes", "Resident memory of the process.")
-            .set(procfs::memory().resident);
+        let (mut page, (user, system)) = (Page::for_metrics(), procfs::cpu_seconds());
+        let build = Metric::gauge("idem_build_info", "The version of idemd.").by("version");
+        page.value(true).series(build, env!("CARGO_PKG_VERSION"));
+        page.value(self.is_healthy())
+            .gauge("idem_healthy", "1 while /healthz succeeds.");
+        page.value(is_ready)
+            .gauge("idem_ready", "1 while /readyz succeeds.");
+        page.value(self.started.elapsed())
+            .gauge("idem_uptime_seconds", "Age of the process.");
+        page.value(user + system)
+            .counter("idem_cpu_seconds_total", "CPU time of all threads.");
+        page.value(procfs::memory().resident)
+            .gauge("idem_memory_resident_bytes", "Resident memory of the process.");
         if let Some(seconds) = self.tls.as_ref().and_then(Tls::expires_at) {
-            page.gauge(
+            page.value(seconds).gauge(
                 "idem_tls_certificate_expiry_timestamp_seconds",
                 "Unix time at which the loaded certificate expires.",
-            )
-            .set(seconds);
+            );
         }
         // `wal` may be a separate mount. It does not exist during a first copy.
         if let Ok(disk) = statvfs(self.dir.join(Dir::Wal.join("."))).or_else(|_| statvfs(&self.dir)) {
-            page.gauge(
+            page.value(disk.f_bavail.saturating_mul(disk.f_frsize)).gauge(
                 "idem_disk_available_bytes",
                 "Free space on the log's file system.",
-            )
-            .set(disk.f_bavail.saturating_mul(disk.f_frsize));
-            page.gauge("idem_disk_size_bytes", "Size of the log's file system.")
-                .set(disk.f_blocks.saturating_mul(disk.f_frsize));
+            );
+            page.value(disk.f_blocks.saturating_mul(disk.f_frsize))
+                .gauge("idem_disk_size_bytes", "Size of the log's file system.");
         }
         page
     }

@@ -9,9 +9,8 @@
 //!
 //! * The port has its own thread, so it answers while the core loop hangs.
 //! * The core takes at most fifty samples a second, regardless of the number of requests. A sample reads no key.
-//! * Commands do no work for metrics. A sample reads the counters of INFO.
+//! * Commands do no work for metrics. A sample reads the same figures as INFO ([`crate::core::figures`]).
 
-mod collect;
 mod endpoints;
 mod http;
 mod page;
@@ -70,7 +69,8 @@ impl MetricsPort {
 
     /// Reports the state of this run from now on.
     pub(crate) fn attach(&self, shared: &Rc<Shared>) {
-        shared.core.borrow_mut().state.stats.histograms = Some(self.histograms.clone());
+        let histograms = self.histograms.clone();
+        shared.core.borrow_mut().state.stats.set_histograms(histograms);
         self.source.send_replace(sampler::spawn(shared));
     }
 }

@@ -1,138 +1,66 @@
-//! A list of values that is cheap to fill. The metrics thread converts it for the exposition library.
+//! Converts pages of figures for the exposition library. This code runs on the metrics thread.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use prometheus::proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType};
+use prometheus::proto::{self, Counter, Gauge, LabelPair, MetricFamily, MetricType};
 
-use crate::stats::approximate;
+use crate::stats::{Metric, Page};
 
-/// A value of a metric. Durations are in seconds, and true is 1.
-pub(super) trait Number {
-    fn to_f64(self) -> f64;
-}
-
-impl Number for f64 {
-    fn to_f64(self) -> f64 {
-        self
+/// Groups the series by metric. Prometheus rejects duplicate series, so only the highest value of a label remains.
+pub(super) fn families(page: &Page) -> impl Iterator<Item = MetricFamily> {
+    let mut metrics = BTreeMap::new();
+    for (metric, label, value) in page.series() {
+        let (_, values) = metrics.entry(metric.name).or_insert((metric, BTreeMap::new()));
+        let highest = values.entry(label).or_insert(*value);
+        *highest = value.max(*highest);
     }
-}
-
-impl Number for u64 {
-    fn to_f64(self) -> f64 {
-        approximate(self)
-    }
-}
-
-impl Number for usize {
-    fn to_f64(self) -> f64 {
-        approximate(self as u64)
-    }
-}
-
-impl Number for bool {
-    fn to_f64(self) -> f64 {
-        f64::from(self)
-    }
-}
-
-impl Number for Duration {
-    fn to_f64(self) -> f64 {
-        self.as_secs_f64()
-    }
-}
-
-/// One metric and its series.
-pub(super) struct Family {
-    name: &'static str,
-    help: &'static str,
-    kind: MetricType,
-    label: Option<&'static str>,
-    series: Vec<(String, f64)>,
-}
-
-impl Family {
-    /// Sets the only value.
-    pub(super) fn set(&mut self, value: impl Number) {
-        self.series = vec![(String::new(), value.to_f64())];
-    }
-
-    /// Sets one value per label value. The label values must differ.
-    pub(super) fn set_by(
-        &mut self,
-        label: &'static str,
-        series: impl IntoIterator<Item = (impl ToString, impl Number)>,
-    ) {
-        self.label = Some(label);
-        self.series = series
+    metrics.into_values().map(|(metric, values)| {
+        let series = values
             .into_iter()
-            .map(|(text, value)| (text.to_string(), value.to_f64()))
-            .collect();
-    }
-
-    fn metric(&self, text: &str, value: f64) -> Metric {
-        let mut metric = Metric::default();
-        if let Some(name) = self.label {
-            let mut label = LabelPair::default();
-            label.set_name(name.to_owned());
-            label.set_value(text.to_owned());
-            metric.set_label(vec![label]);
-        }
-        if self.kind == MetricType::COUNTER {
-            let mut counter = Counter::default();
-            counter.set_value(value);
-            metric.set_counter(counter);
-        } else {
-            let mut gauge = Gauge::default();
-            gauge.set_value(value);
-            metric.set_gauge(gauge);
-        }
-        metric
-    }
-
-    fn convert(&self) -> MetricFamily {
+            .map(|(text, value)| series(metric, text, value));
         let mut family = MetricFamily::default();
-        family.set_name(self.name.to_owned());
-        family.set_help(self.help.to_owned());
-        family.set_field_type(self.kind);
-        family.set_metric(
-            self.series
-                .iter()
-                .map(|(text, value)| self.metric(text, *value))
-                .collect(),
-        );
+        family.set_name(metric.name.to_owned());
+        family.set_help(metric.help.to_owned());
+        family.set_field_type(metric.kind);
+        family.set_metric(series.collect());
         family
-    }
+    })
 }
 
-/// Metrics in the order of their output.
-#[derive(Default)]
-pub(super) struct Page(Vec<Family>);
-
-impl Page {
-    pub(super) fn counter(&mut self, name: &'static str, help: &'static str) -> &mut Family {
-        self.add(name, help, MetricType::COUNTER)
+fn series(metric: &Metric, text: &str, value: f64) -> proto::Metric {
+    let mut series = proto::Metric::default();
+    if let Some(name) = metric.label {
+        let mut label = LabelPair::default();
+        label.set_name(name.to_owned());
+        label.set_value(text.to_owned());
+        series.set_label(vec![label]);
     }
-
-    pub(super) fn gauge(&mut self, name: &'static str, help: &'static str) -> &mut Family {
-        self.add(name, help, MetricType::GAUGE)
+    if metric.kind == MetricType::COUNTER {
+        let mut counter = Counter::default();
+        counter.set_value(value);
+        series.set_counter(counter);
+    } else {
+        let mut gauge = Gauge::default();
+        gauge.set_value(value);
+        series.set_gauge(gauge);
     }
+    series
+}
 
-    fn add(&mut self, name: &'static str, help: &'static str, kind: MetricType) -> &mut Family {
-        self.0.push(Family {
-            name,
-            help,
-            kind,
-            label: None,
-            series: Vec::new(),
-        });
-        self.0.last_mut().expect("a family was just added")
-    }
+#[cfg(test)]
+mod tests {
+    use super::{Metric, Page, families};
 
-    /// Omits metrics without a series, which the encoder rejects.
-    pub(super) fn families(&self) -> impl Iterator<Item = MetricFamily> {
-        self.0
-            .iter()
-            .filter(|family| !family.series.is_empty())
-            .map(Family::convert)
+    #[test]
+    fn a_repeated_label_keeps_its_highest_value() {
+        let (mut page, lag) = (Page::for_metrics(), Metric::gauge("lag", "Lag.").by("address"));
+        for (address, bytes) in [("a", 1_u64), ("b", 2), ("a", 7), ("a", 3)] {
+            page.value(bytes).series(lag, address);
+        }
+        let text = prometheus::TextEncoder::new().encode_to_string(&families(&page).collect::<Vec<_>>());
+        assert!(
+            text.unwrap()
+                .ends_with("gauge\nlag{address=\"a\"} 7\nlag{address=\"b\"} 2\n")
+        );
     }
 }

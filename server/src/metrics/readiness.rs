@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use idem_cluster::role::{ClusterState, LinkState};
-use idem_protocol::Lsn;
 
+use crate::core::figures::{replica_lag, role};
 use crate::core::{Core, Phase};
 
 /// A log write that takes longer than this indicates a frozen disk.
@@ -12,29 +12,8 @@ const WRITE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub(super) const LOADING: &str = "loading: the server is recovering its log";
 
-pub(super) const ROLES: [&str; 3] = ["primary", "replica", "witness"];
-
 /// The role of a ready node, or the reason why the node is not ready. A reason is constant, so it cannot leak data.
 pub(super) type Readiness = Result<&'static str, &'static str>;
-
-/// One of [`ROLES`].
-pub(super) fn role(core: &Core) -> &'static str {
-    match core.state.role.cluster() {
-        Some(cluster) if cluster.is_witness() => "witness",
-        _ if core.node.is_replica() => "replica",
-        _ => "primary",
-    }
-}
-
-/// The age of a replica's data. `None` without a primary or without data.
-pub(super) fn replica_lag(core: &Core) -> Option<Duration> {
-    let upstream = core
-        .state
-        .role
-        .upstream()
-        .filter(|_| core.node.appended() > Lsn::ZERO)?;
-    Some(upstream.lag(core.state.clock.now(), core.node.log_time()))
-}
 
 /// A primary with full memory or a full disk stays ready, because running operations must still reach it to complete.
 pub(super) fn readiness(core: &Core) -> Readiness {
@@ -53,10 +32,11 @@ pub(super) fn readiness(core: &Core) -> Readiness {
     if let Some(cluster) = core.state.role.cluster() {
         check_cluster(cluster.state(), cluster.refuses_outdated_reads())?;
     }
-    if role(core) == "replica" {
+    let role = role(&core.state, &core.node);
+    if role == "replica" {
         check_replica(core)?;
     }
-    Ok(role(core))
+    Ok(role)
 }
 
 fn check_cluster(state: ClusterState, is_outdated: bool) -> Result<(), &'static str> {
@@ -78,11 +58,12 @@ fn check_replica(core: &Core) -> Result<(), &'static str> {
     let upstream = core.state.role.upstream();
     let link = upstream.ok_or("disconnected: this replica follows no primary")?;
     let lag_max = Duration::from_millis(core.state.config.options().ready_max_lag_ms);
+    let lag = replica_lag(&core.state, &core.node);
     match link.state() {
         _ if core.state.role.is_replica_disk_full() => Err("disk: the log disk of this replica is full"),
         LinkState::Down | LinkState::Connecting => Err("disconnected: the link to the primary is down"),
         LinkState::Copying => Err("copying: this replica is making a new copy"),
-        LinkState::Up if replica_lag(core).is_some_and(|lag| lag <= lag_max) => Ok(()),
+        LinkState::Up if lag.is_some_and(|lag| lag <= lag_max) => Ok(()),
         LinkState::Up => Err("lagging: the data of this replica is older than ready-max-lag-ms"),
     }
 }

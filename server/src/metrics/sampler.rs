@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::collect::collect;
-use super::page::Page;
 use super::readiness::{LOADING, Readiness, readiness};
-use crate::core::{Phase, Shared};
+use crate::core::{Phase, Shared, figures};
+use crate::stats::Page;
 
 /// The shortest time between two samples. Requests that arrive meanwhile share the next sample.
 const SAMPLE_PAUSE: Duration = Duration::from_millis(20);
@@ -54,9 +53,9 @@ fn take(shared: &Shared) -> Arc<Sample> {
     Arc::new(Sample {
         readiness: readiness(&core),
         page: if core.state.phase == Phase::Serving {
-            collect(&core)
+            figures::metrics(&core)
         } else {
-            Page::default()
+            Page::for_metrics()
         },
     })
 }
@@ -81,6 +80,6 @@ pub(super) async fn request(mut sources: watch::Receiver<Source>) -> Arc<Sample>
     };
     Arc::new(Sample {
         readiness: Err(reason),
-        page: Page::default(),
+        page: Page::for_metrics(),
     })
 }

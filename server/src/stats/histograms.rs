@@ -12,8 +12,8 @@ const GROUP_RECORDS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256
 /// Clones share their buckets. An observation takes no lock.
 #[derive(Clone)]
 pub(crate) struct Histograms {
-    pub(crate) sync_seconds: Histogram,
-    pub(crate) group_records: Histogram,
+    pub(super) sync_seconds: Histogram,
+    pub(super) group_records: Histogram,
 }
 
 impl Histograms {

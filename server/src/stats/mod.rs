@@ -1,8 +1,10 @@
-//! Statistics about connections, traffic and log syncs. INFO reports them.
+//! Statistics about connections, traffic and log syncs. INFO and `/metrics` report them.
 
+mod figures;
 mod histograms;
 pub mod latency;
 mod monitoring;
+mod page;
 pub mod slowlog;
 pub(crate) mod stopwatch;
 
@@ -10,7 +12,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use idem_protocol::ClusterId;
@@ -18,6 +20,7 @@ use idem_wal::storage::{Dir, Storage, StorageFile};
 
 pub(crate) use self::histograms::Histograms;
 pub use self::monitoring::Monitoring;
+pub(crate) use self::page::{Metric, Page};
 
 /// Samples kept for the rates. At one per tick they cover about 1.6 seconds, as in Redis.
 const RATE_SAMPLES: usize = 16;
@@ -56,32 +59,29 @@ struct Sample {
 
 /// The server's statistics.
 pub struct Stats {
-    /// Values that are fixed at startup.
-    pub identity: Identity,
-    /// Shared with the connections.
-    pub traffic: Rc<Traffic>,
-    pub(crate) started: Instant,
-    pub(crate) accepted: u64,
-    pub(crate) rejected: u64,
-    pub(crate) query_limit_drops: u64,
-    pub(crate) output_limit_drops: u64,
-    pub(crate) syncs: u64,
-    pub(crate) sync_full: u64,
-    pub(crate) sync_partial_ok: u64,
-    pub(crate) sync_partial_err: u64,
-    pub(crate) elections_won: u64,
+    identity: Identity,
+    traffic: Rc<Traffic>,
+    started: Instant,
+    accepted: u64,
+    rejected: u64,
+    query_limit_drops: u64,
+    output_limit_drops: u64,
+    syncs: u64,
+    sync_full: u64,
+    sync_partial_ok: u64,
+    sync_partial_err: u64,
+    elections_won: u64,
     /// Present if the server has a metrics port.
-    pub(crate) histograms: Option<Histograms>,
+    histograms: Option<Histograms>,
     groups: u64,
     records: u64,
     /// The value of `records` at the last reset.
     records_before: u64,
-    pub(crate) sync_usec: Histogram<u64>,
+    sync_usec: Histogram<u64>,
     samples: VecDeque<Sample>,
-    pub(crate) log_segments: u64,
-    pub(crate) log_bytes: u64,
-    /// Whether the wal thread is stalled or a spare segment allocation has failed.
-    pub log_stalled: bool,
+    log_segments: u64,
+    log_bytes: u64,
+    log_stalled: bool,
 }
 
 impl Stats {
@@ -111,6 +111,31 @@ impl Stats {
             log_bytes: 0,
             log_stalled: false,
         }
+    }
+
+    /// Values that are fixed at startup.
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    /// Completes the identity once the log is open.
+    pub fn set_cluster(&mut self, cluster: ClusterId) {
+        self.identity.cluster = cluster;
+    }
+
+    /// The age of this run.
+    pub fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// The counters that the connections update.
+    pub fn traffic(&self) -> Rc<Traffic> {
+        Rc::clone(&self.traffic)
+    }
+
+    /// Also records syncs and groups in `histograms` from now on.
+    pub(crate) fn set_histograms(&mut self, histograms: Histograms) {
+        self.histograms = Some(histograms);
     }
 
     /// Counts an accepted connection.
@@ -181,9 +206,14 @@ impl Stats {
         self.records
     }
 
-    /// The average number of records per group since the last reset.
-    pub fn group_size_avg(&self) -> f64 {
-        approximate(self.records - self.records_before) / approximate(self.groups.max(1))
+    /// Whether the wal thread is stalled or a spare segment allocation has failed.
+    pub fn is_log_stalled(&self) -> bool {
+        self.log_stalled
+    }
+
+    /// Sets [`Stats::is_log_stalled`].
+    pub fn set_log_stalled(&mut self, is_stalled: bool) {
+        self.log_stalled = is_stalled;
     }
 
     /// Records the size of the log directory.
@@ -206,7 +236,7 @@ impl Stats {
     }
 
     /// Commands, input bytes and output bytes per second.
-    pub fn rates(&self) -> (f64, f64, f64) {
+    fn rates(&self) -> (f64, f64, f64) {
         let (Some(first), Some(last)) = (self.samples.front(), self.samples.back()) else {
             return (0.0, 0.0, 0.0);
         };

@@ -12,11 +12,19 @@ use crate::config::Thresholds;
 #[derive(Debug, Default)]
 pub struct Monitoring {
     thresholds: Thresholds,
-    pub(crate) slowlog: SlowLog,
-    pub(crate) latency: Latency,
+    slowlog: SlowLog,
+    latency: Latency,
 }
 
 impl Monitoring {
+    pub(crate) fn slowlog_mut(&mut self) -> &mut SlowLog {
+        &mut self.slowlog
+    }
+
+    pub(crate) fn latency_mut(&mut self) -> &mut Latency {
+        &mut self.latency
+    }
+
     /// Changes the options. A shorter slow log drops its oldest entries immediately.
     pub fn set_thresholds(&mut self, thresholds: Thresholds) {
         self.thresholds = thresholds;

@@ -1,0 +1,132 @@
+//! Figures about the data: its memory, its snapshots and its log.
+
+use std::cell::LazyCell;
+use std::time::Duration;
+
+use idem_engine::Node;
+
+use crate::core::State;
+use crate::os::procfs;
+use crate::stats::{Metric, Page, approximate};
+
+pub(super) fn memory(page: &mut Page, state: &State, node: &Node) {
+    let (used, limit, keyspace) = (node.used_bytes(), node.memory_limit(), node.keyspace());
+    let process = LazyCell::new(procfs::memory);
+    page.bytes("used_memory", used)
+        .gauge("idem_memory_used_bytes", "Memory that counts against maxmemory.");
+    if page.is_info() {
+        page.bytes("used_memory_rss", process.resident);
+        page.bytes("used_memory_rss_peak", process.peak);
+        page.bytes("used_memory_peak", node.peak_bytes());
+        page.field("used_memory_dataset", keyspace.memory_bytes());
+        page.bytes("total_system_memory", procfs::total_memory());
+    }
+    page.bytes("maxmemory", limit.bytes).gauge(
+        "idem_memory_limit_bytes",
+        "The option maxmemory; 0 means no limit.",
+    );
+    page.field("maxmemory_policy", limit.policy.name());
+    // Free arena space between entries. New entries or defragmentation reuse it.
+    let free_bytes = || keyspace.held_bytes().saturating_sub(keyspace.memory_bytes());
+    page.lazy("allocator_frag_bytes", free_bytes);
+    page.lazy("mem_fragmentation_ratio", || match used {
+        0 => "1.00".to_owned(),
+        _ => format!("{:.2}", approximate(process.resident) / approximate(used)),
+    });
+    let overhead = || i128::from(process.resident) - i128::from(used);
+    page.lazy("mem_fragmentation_bytes", overhead);
+    page.lazy("mem_not_counted_for_evict", || node.uncounted_bytes());
+    page.field("mem_clients_normal", state.clients.buffers_bytes());
+    page.field("idem_evictable", u8::from(limit.idem_evictable));
+}
+
+pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
+    let (stats, snapshots) = (&state.stats, &state.snapshots);
+    let status = |failed| if failed { "err" } else { "ok" };
+    let seconds = |time: Option<Duration>| time.map_or(-1, |time| i128::from(time.as_secs()));
+    let ahead = Duration::from_millis(state.clock.ahead_ms());
+    let took = snapshots.last_took();
+    let changes = stats.records().saturating_sub(snapshots.records_at_last());
+    page.field("loading", u8::from(state.phase.is_loading()));
+    page.field("async_loading", 0);
+    page.field_as("clock_ahead_ms", ahead, |ahead| ahead.as_millis())
+        .gauge(
+            "idem_clock_ahead_seconds",
+            "The server's lead over the wall clock.",
+        );
+    page.field("rdb_changes_since_last_save", changes);
+    page.field_as("rdb_bgsave_in_progress", snapshots.is_running(), u8::from)
+        .gauge("idem_snapshot_running", "1 while a snapshot is being written.");
+    page.field("rdb_last_save_time", snapshots.last_saved_seconds());
+    page.field_as("rdb_last_bgsave_status", snapshots.last_failed(), status)
+        .gauge("idem_snapshot_failed", "1 if the last snapshot failed.");
+    page.field("rdb_last_bgsave_time_sec", seconds(took));
+    page.value(took.unwrap_or_default())
+        .gauge("idem_snapshot_duration_seconds", "Duration of the last snapshot.");
+    page.field("rdb_current_bgsave_time_sec", seconds(snapshots.running_for()));
+    page.field("rdb_saves", snapshots.count())
+        .counter("idem_snapshots_total", "Snapshots written.");
+    page.field("aof_enabled", 1);
+    page.field("aof_rewrite_in_progress", 0);
+    page.field_as("aof_last_write_status", stats.is_log_stalled(), status)
+        .gauge("idem_wal_disk_full", "1 while a log write or allocation fails.");
+}
+
+pub(super) fn keyspace(page: &mut Page, state: &State, node: &Node) {
+    let (keyspace, mut total) = (node.keyspace(), 0);
+    for db in (0..=u8::MAX).filter(|db| keyspace.len(*db) > 0) {
+        let keys = keyspace.len(db);
+        total += keys;
+        page.lazy(format_args!("db{db}"), || {
+            let (expires, ttl_ms) = (keyspace.expires(db), keyspace.ttl_ms_avg(db, state.clock.now()));
+            format!("keys={keys},expires={expires},avg_ttl={ttl_ms}")
+        });
+    }
+    page.value(total).gauge("idem_keys", "Keys in all databases.");
+}
+
+pub(super) fn idempotency(page: &mut Page, _: &State, node: &Node) {
+    let (counters, keyspace) = (node.counters(), node.keyspace());
+    let begins = Metric::counter("idem_begins_total", "Replies to BEGIN.").by("outcome");
+    let completes =
+        Metric::counter("idem_completes_total", "Results that COMPLETE stored or refused.").by("outcome");
+    page.field("idem_acquired", counters.idem_acquired)
+        .series(begins, "acquired");
+    page.field("idem_pending", counters.idem_pending)
+        .series(begins, "pending");
+    page.field("idem_conflict", counters.idem_conflict)
+        .series(begins, "conflict");
+    page.field("idem_replayed", counters.idem_replayed)
+        .series(begins, "replayed");
+    page.field("idem_completed", counters.idem_completed)
+        .series(completes, "stored");
+    page.field("idem_aborted", counters.idem_aborted)
+        .counter("idem_aborts_total", "Records that ABORT removed.");
+    page.field("idem_abandoned", counters.idem_abandoned)
+        .series(begins, "abandoned");
+    page.field("idem_refused_complete", counters.idem_refused_complete)
+        .series(completes, "refused");
+    page.field("idem_records", keyspace.idem_records())
+        .gauge("idem_records", "IDEM records in memory.");
+    page.field("idem_pending_records", keyspace.idem_pending_records())
+        .gauge(
+            "idem_pending_records",
+            "Operations that are begun and not completed.",
+        );
+}
+
+pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
+    let (end, snapshot) = (node.appended(), state.snapshots.last_start().unwrap_or_default());
+    page.field("wal_lsn", end.get())
+        .gauge("idem_wal_lsn", "The end of the log.");
+    page.field("wal_written_lsn", node.written());
+    page.field("wal_synced_lsn", node.synced().get())
+        .gauge("idem_wal_synced_lsn", "The end of the synced log.");
+    page.field("wal_epoch", node.epoch().number)
+        .gauge("idem_wal_epoch", "The epoch of the last EpochStart.");
+    page.field("wal_time_ms", node.log_time());
+    state.stats.write_log(page);
+    page.field("wal_last_snapshot_lsn", snapshot);
+    page.value(end.get().saturating_sub(snapshot.get()))
+        .gauge("idem_snapshot_replay_bytes", "Log after the newest snapshot.");
+}

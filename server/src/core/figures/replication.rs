@@ -1,0 +1,203 @@
+//! Figures about the role, the links and the cluster. ROLE, SENTINEL and `/readyz` share some of them.
+
+use std::time::Duration;
+
+use idem_cluster::role::{ClusterState, LinkState, NodeState, Overview, RoleMachine, Upstream};
+use idem_engine::Node;
+use idem_protocol::Lsn;
+use idem_replica::Address;
+
+use crate::core::State;
+use crate::os::clock::boot_time;
+use crate::stats::{Metric, Page};
+
+pub(crate) const ROLES: [&str; 3] = ["primary", "replica", "witness"];
+
+/// One of [`ROLES`].
+pub(crate) fn role(state: &State, node: &Node) -> &'static str {
+    match state.role.cluster() {
+        Some(cluster) if cluster.is_witness() => "witness",
+        _ if node.is_replica() => "replica",
+        _ => "primary",
+    }
+}
+
+/// The age of a replica's data. `None` without a primary or without data.
+pub(crate) fn replica_lag(state: &State, node: &Node) -> Option<Duration> {
+    let upstream = state.role.upstream().filter(|_| node.appended() > Lsn::ZERO)?;
+    Some(upstream.lag(state.clock.now(), node.log_time()))
+}
+
+/// A replica's primary for ROLE and INFO. An unknown primary is `?` with port 0, as in Sentinel's replies.
+pub(crate) fn shown_primary(role: &RoleMachine) -> Address {
+    let known = match role.cluster() {
+        Some(overview) => overview.other_primary(),
+        None => role.upstream().map(|upstream| upstream.address().clone()),
+    };
+    known.unwrap_or_else(|| Address {
+        host: "?".to_owned(),
+        port: 0,
+    })
+}
+
+/// Failover tools pick the highest offset, so a later epoch must compare higher regardless of the lsn.
+fn offset(epoch: u64, lsn: Lsn) -> u64 {
+    (epoch.min(32_767) << 48) + lsn.get().min((1 << 48) - 1)
+}
+
+/// The offset of `lsn` in INFO and ROLE.
+pub(crate) fn replication_offset(node: &Node, lsn: Lsn) -> u64 {
+    offset(node.epoch().number, lsn)
+}
+
+pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
+    let (machine, own_offset) = (&state.role, replication_offset(node, node.appended()));
+    own_role(page, state, node);
+    if node.is_replica() && page.is_info() {
+        replica(page, state, own_offset);
+    }
+    replicas(page, machine, node);
+    let progress = machine.is_paused().then_some("failover-in-progress");
+    page.field("master_failover_state", progress.unwrap_or("no-failover"));
+    // Tools expect forty characters, so the cluster id is padded.
+    let cluster_id = state.stats.identity().cluster;
+    page.field("master_replid", format_args!("{cluster_id}00000000"));
+    page.field("master_replid2", format_args!("{:040}", 0));
+    page.field("master_repl_offset", own_offset);
+    page.field("second_repl_offset", -1);
+    page.field("repl_backlog_active", 0);
+    if let Some(overview) = machine.cluster() {
+        state.stats.write_elections(page);
+        cluster_node(page, overview);
+    }
+}
+
+fn own_role(page: &mut Page, state: &State, node: &Node) {
+    page.field("role", if node.is_replica() { "slave" } else { "master" });
+    let roles = Metric::gauge("idem_role", "1 for the role of this node.").by("role");
+    let role = role(state, node);
+    for name in ROLES {
+        page.value(name == role).series(roles, name);
+    }
+    if role == "replica" {
+        let link = state.role.upstream().map(Upstream::state);
+        page.value(link == Some(LinkState::Up)).gauge(
+            "idem_replica_link_up",
+            "1 while this replica follows its primary.",
+        );
+    }
+    if let Some(lag) = replica_lag(state, node) {
+        page.value(lag)
+            .gauge("idem_replica_lag_seconds", "Age of this replica's data.");
+    }
+}
+
+/// Only INFO shows these fields. Sentinel 7.0 crashes on `role:slave` without `master_host`.
+fn replica(page: &mut Page, state: &State, offset: u64) {
+    let role = &state.role;
+    let (primary, upstream) = (shown_primary(role), role.upstream());
+    let error = match upstream {
+        _ if state.phase.is_loading() => Some("this node is loading its data"),
+        None => Some("this node follows no primary"),
+        Some(_) if role.is_replica_disk_full() => Some("the replica's log disk is full"),
+        Some(link) => (link.state() != LinkState::Up).then_some(link.error()),
+    };
+    let silent_seconds = upstream.map_or(-1, |link| i128::from(link.silent_for(boot_time()).as_secs()));
+    let is_copying = upstream.is_some_and(|link| link.state() == LinkState::Copying);
+    page.field("master_host", primary.host);
+    page.field("master_port", primary.port);
+    page.field("master_link_status", error.map_or("up", |_| "down"));
+    page.field("master_last_io_seconds_ago", error.map_or(silent_seconds, |_| -1));
+    page.field("master_sync_in_progress", u8::from(is_copying));
+    page.field("slave_read_repl_offset", offset);
+    page.field("slave_repl_offset", offset);
+    if let Some(error) = error {
+        page.field("master_link_down_since_seconds", silent_seconds);
+        page.field("master_link_error", error);
+    }
+    let is_candidate = !role.is_cluster_node()
+        && !state.phase.is_loading()
+        && upstream.is_some_and(|link| !link.has_diverged() && !role.is_replica_disk_full());
+    let priority = state.config.options().replica_priority;
+    page.field("slave_priority", if is_candidate { priority } else { 0 });
+    page.field("slave_read_only", 1);
+    page.field("replica_announced", 1);
+}
+
+fn replicas(page: &mut Page, machine: &RoleMachine, node: &Node) {
+    page.field("connected_slaves", machine.replicas().count())
+        .gauge("idem_replicas", "Connected replicas.");
+    let lags = Metric::gauge(
+        "idem_replica_lag_bytes",
+        "Log that a replica has not acknowledged.",
+    );
+    for (index, replica) in machine.replicas().enumerate() {
+        page.lazy(format_args!("slave{index}"), || {
+            let Address { host, port } = &replica.address;
+            let state = if replica.is_copying { "send_bulk" } else { "online" };
+            let offset = replication_offset(node, replica.durable);
+            let lag = boot_time().saturating_sub(replica.last_contact).as_secs();
+            format!("ip={host},port={port},state={state},offset={offset},lag={lag}")
+        });
+        if !replica.is_copying {
+            // Two links can announce one address. The series then shows the higher lag.
+            let lag = node.appended().get().saturating_sub(replica.durable.get());
+            page.value(lag).series(lags.by("address"), &replica.address);
+        }
+    }
+}
+
+fn cluster_node(page: &mut Page, overview: Overview<'_>) {
+    let (topology, present) = (overview.topology(), overview.state());
+    let register = &topology.register;
+    page.field("cluster_state", present.name());
+    let states = Metric::gauge("idem_cluster_state", "1 for the state of this node.").by("state");
+    for state in ClusterState::ALL {
+        page.value(state == present).series(states, state.name());
+    }
+    // A metric that jumps from zero to the cluster's epoch would look like many elections.
+    if register.epoch == 0 && !page.is_info() {
+        return;
+    }
+    let rows = overview.rows();
+    let down = rows.iter().filter(|row| row.state == NodeState::Down).count();
+    page.field("cluster_node_id", overview.own_id());
+    page.field("cluster_epoch", register.epoch).gauge(
+        "idem_cluster_epoch",
+        "The register's epoch. Each election adds 1.",
+    );
+    page.field("cluster_version", register.version);
+    page.lazy("cluster_primary", || {
+        let primary = topology.address_of(register.primary);
+        primary.map(|address| address.to_string()).unwrap_or_default()
+    });
+    page.field("cluster_members", register.members.len())
+        .gauge("idem_cluster_members", "Data nodes that replies wait for.");
+    page.field("cluster_minimum", register.minimum)
+        .gauge("idem_cluster_members_minimum", "Members that the primary needs.");
+    page.field("cluster_voters", topology.voters.len())
+        .gauge("idem_cluster_voters", "Voters, including witnesses.");
+    page.field("cluster_voters_down", down)
+        .gauge("idem_cluster_voters_down", "Voters that this node does not hear.");
+    page.field("cluster_committed_lsn", overview.committed());
+}
+
+pub(super) fn redis_cluster(page: &mut Page, _: &State, _: &Node) {
+    page.field("cluster_enabled", 0);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_epoch_has_the_higher_offset() {
+        assert_eq!(offset(1, Lsn::new(64)), (1 << 48) + 64);
+        assert!(offset(2, Lsn::ZERO) > offset(1, Lsn::MAX));
+        assert_eq!(offset(u64::MAX, Lsn::MAX), (32_767 << 48) + (1 << 48) - 1);
+        assert!(
+            i64::try_from(offset(u64::MAX, Lsn::MAX)).is_ok(),
+            "tools parse it as a signed number"
+        );
+    }
+}
