@@ -73,15 +73,7 @@ impl Process {
             systemd::ready(ready.address);
 
             let shared = Rc::clone(core_loop.shared());
-            let ending = loop {
-                let core = shared.core.borrow();
-                match core.ending() {
-                    _ if core.state.shutdown.has_begun() => break None,
-                    Some(ending) => break Some(ending.clone()),
-                    None => drop(core),
-                }
-                core_loop.turn().await;
-            };
+            let ending = serve_until_end(&mut core_loop).await;
             let (exit, next) = self.end_run(&mut core_loop, ending.as_ref(), &loader).await;
             let must_exit = exit != Exit::Clean || shared.core.borrow().state.shutdown.has_begun();
             let (Some(next), Some(Ending::Restart { truncate_at }), false) =
@@ -173,7 +165,7 @@ impl Process {
         }
         (state.role, state.control) = (role, ControlStore::new(opened.control.clone()));
         (state.clock, state.snapshots) = (clock, Snapshots::new(snapshot));
-        state.stats.identity.cluster = control.cluster;
+        state.stats.set_cluster(control.cluster);
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
         let (mut backend, log) = Backend::start(storage, opened, consensus, &options, core_loop.sender())
             .map_err(|error| StartError::failure(format!("cannot start the threads of the log: {error}")))?;
@@ -206,6 +198,17 @@ impl Process {
         };
         (shutdown::stop(core_loop).await, next)
     }
+}
+
+/// Runs the core loop until the run must end. Returns `None` for a signal or SHUTDOWN.
+async fn serve_until_end(core_loop: &mut CoreLoop) -> Option<Ending> {
+    while !core_loop.shared().core.borrow().state.shutdown.has_begun() {
+        if let Some(ending) = core_loop.shared().core.borrow().ending() {
+            return Some(ending.clone());
+        }
+        core_loop.turn().await;
+    }
+    None
 }
 
 /// Runs the steps of a load while the core loop answers clients. Returns `None` after a signal or SHUTDOWN.
