@@ -27,12 +27,13 @@ mod event;
 mod lag;
 mod local;
 mod overview;
+mod queries;
 mod upstream;
 
 use std::time::Duration;
 
+use idem_protocol::NodeId;
 use idem_protocol::control::{self, Control};
-use idem_protocol::{Lsn, NodeId};
 use idem_replica::install::PENDING_RESYNC;
 use idem_replica::sender::SourceRole;
 use idem_replica::{Address, LinkEvent, NodeList, Progress};
@@ -47,12 +48,6 @@ pub use self::event::{Change, Event, Inputs, LinkId, VoterChange};
 use self::local::Local;
 pub use self::overview::{ClusterState, NodeRow, NodeState, Overview};
 pub use self::upstream::{LinkState, Upstream};
-
-/// The limit for replicas and observers together. Each link takes a thread and up to four of the log's descriptors.
-const LINKS_MAX: usize = 10;
-
-/// On a cluster node, the links between the voters take the other descriptors.
-const EXTERNAL_LINKS_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 enum Role {
@@ -296,119 +291,5 @@ impl RoleMachine {
                 self.downstream.receive(link, event, &mut self.local);
             }
         }
-    }
-}
-
-/// Questions of commands and connections.
-impl RoleMachine {
-    fn cluster_node(&self) -> Option<&ClusterNode> {
-        match &self.role {
-            Role::ClusterNode(node) => Some(node),
-            _ => None,
-        }
-    }
-
-    /// The id of this node's data directory.
-    pub fn node_id(&self) -> NodeId {
-        self.local.id
-    }
-
-    /// Whether the register decides this node's role.
-    #[inline]
-    pub fn is_cluster_node(&self) -> bool {
-        matches!(self.role, Role::ClusterNode(_))
-    }
-
-    /// Decides whether a command may run. `appended` is the end of the log.
-    pub fn admit(&self, access: Access, appended: Lsn) -> Admission {
-        self.cluster_node().map_or(Admission::Run, |node| {
-            admission::decide(node.overview(&self.local), access, appended)
-        })
-    }
-
-    /// Returns the read index that a reply must wait for, if any. The reply depends on the lsn `depends_on`, and the log
-    /// ended at `appended_before` before its command. The driver must tick soon, to send the read index.
-    #[inline]
-    pub fn require_read_index(&mut self, depends_on: Lsn, appended_before: Lsn) -> Option<u64> {
-        // Without a record of its own, a reply could come from a primary that was already replaced.
-        match &mut self.role {
-            Role::ClusterNode(node) if depends_on > Lsn::ZERO && depends_on <= appended_before => {
-                node.require_read_index()
-            }
-            _ => None,
-        }
-    }
-
-    /// The newest read index that every member has confirmed. It never decreases.
-    pub fn confirmed_read_index(&self) -> u64 {
-        self.cluster_node().map_or(0, ClusterNode::confirmed_read_index)
-    }
-
-    /// Whether a switchover forbids new records. It waits until the members have every record.
-    pub fn is_paused(&self) -> bool {
-        self.cluster_node().is_some_and(ClusterNode::is_paused)
-    }
-
-    /// The cluster as this node saw it at the last event, or `None` outside a cluster.
-    pub fn cluster(&self) -> Option<Overview<'_>> {
-        Some(self.cluster_node()?.overview(&self.local))
-    }
-
-    /// The primary that this node follows or tries to follow.
-    pub fn upstream(&self) -> Option<&Upstream> {
-        match &self.role {
-            Role::Replica(upstream) => Some(upstream),
-            Role::ClusterNode(node) => node.upstream(),
-            Role::Primary | Role::Promoting => None,
-        }
-    }
-
-    /// Whether this replica's disk had no room for the next record or for an EpochStart at the last event.
-    pub fn is_replica_disk_full(&self) -> bool {
-        self.upstream().is_some() && self.local.inputs.log.is_full
-    }
-
-    /// Whether any replica or observer is connected.
-    pub fn has_incoming_links(&self) -> bool {
-        !self.downstream.is_empty()
-    }
-
-    /// The connected replicas, oldest link first.
-    pub fn replicas(&self) -> impl Iterator<Item = &ConnectedReplica> {
-        self.downstream.replicas()
-    }
-
-    /// The number of connected replicas that have synced the log up to `lsn`.
-    pub fn count_durable(&self, lsn: Lsn) -> usize {
-        self.replicas()
-            .filter(|replica| !replica.is_copying && replica.durable >= lsn)
-            .count()
-    }
-
-    /// Checks for room for another link that is not from a data node of this cluster.
-    ///
-    /// # Errors
-    /// The message names the limit.
-    pub fn check_link_limit(&self) -> Result<(), String> {
-        let limit = if self.is_cluster_node() {
-            EXTERNAL_LINKS_MAX
-        } else {
-            LINKS_MAX
-        };
-        if self.downstream.external_count() >= limit {
-            return Err(format!("the server already has {limit} replication links"));
-        }
-        Ok(())
-    }
-
-    /// The change that REPLICAOF must store before it replies. [`Event::ReplicaOf`] follows.
-    pub fn replica_of(&self, primary: Option<&Address>) -> ControlChange {
-        ControlChange::ReplicaOf(primary.map(|address| self.nodes_with(address).join(address)))
-    }
-
-    fn nodes_with(&self, address: &Address) -> NodeList {
-        self.upstream()
-            .map(|upstream| upstream.nodes_with(address))
-            .unwrap_or_default()
     }
 }

@@ -1,15 +1,17 @@
 //! The roles of a cluster node. The [`Coordinator`] knows the rules, and this module acts on them.
 
+mod primary;
+
 use std::time::Duration;
 
 use idem_protocol::control::{self, Control, PENDING_UNPROVEN};
 use idem_protocol::{Epoch, NodeId};
 use idem_replica::sender::SourceRole;
-use idem_replica::{Address, LinkEvent, NodeList, Progress};
+use idem_replica::{Address, LinkEvent, NodeList};
 
 use super::announcer::Announcer;
 use super::changes::PendingChanges;
-use super::downstream::{Downstream, Link, Peer};
+use super::downstream::{Downstream, Peer};
 use super::effect::{ControlChange, Effect, Level, Terms};
 use super::event::{Event, LinkId};
 use super::local::Local;
@@ -173,29 +175,6 @@ impl ClusterNode {
         }
     }
 
-    fn step_down(&mut self, service: Service, local: &mut Local) {
-        let (barrier, end) = (local.inputs.barrier, local.inputs.log.appended);
-        // After a planned switchover, the node is an ordinary replica, and the paused reads must not fail.
-        self.may_be_outdated = barrier < end || service != Service::Paused;
-        // The barrier of a replica does not wait for members, so the demotion would release these replies.
-        self.drop_waiting_clients(local);
-        local.emit(Effect::Demote);
-        local.emit(Effect::WakeReplicaWaiters);
-        local.emit(Effect::ResumeClients);
-        self.drop_stranded_clients(false, local);
-        local.log(
-            Level::Warn,
-            format!("this node is no longer the primary; its log ends at lsn {end}"),
-        );
-    }
-
-    pub(super) fn epoch_started(&mut self, downstream: &mut Downstream, local: &mut Local) {
-        self.coordinator.begin_epoch(local.inputs.log.appended);
-        // The tick finds the real service before any command runs.
-        self.role = ClusterRole::Primary(Service::Paused);
-        self.tick(downstream, local);
-    }
-
     pub(super) fn tick(&mut self, downstream: &mut Downstream, local: &mut Local) {
         self.coordinator.set_timeouts(local.inputs.timeouts);
         match self.role {
@@ -269,97 +248,6 @@ impl ClusterNode {
                 (self.may_be_outdated, self.settings.can_truncate) = (false, true);
             }
             _ => {}
-        }
-    }
-
-    /// Rule 4: releases the replies that every member has confirmed. Then feeds the links and updates the service.
-    fn lead(&mut self, old: Service, downstream: &mut Downstream, local: &mut Local) {
-        let committed = self.coordinator.rules().committed();
-        if self.read_index_base + committed.read_index > self.confirmed_read_index {
-            self.confirmed_read_index = self.read_index_base + committed.read_index;
-            local.emit(Effect::WakeReplicaWaiters);
-        }
-        if committed.lsn > local.inputs.barrier {
-            local.inputs.barrier = committed.lsn;
-            local.emit(Effect::ReleaseReplies(committed.lsn));
-        }
-        let head = Progress {
-            lsn: local.inputs.log.written,
-            read_index: self.coordinator.read_index(),
-        };
-        downstream.advance(local, |peer| match peer {
-            Peer::DataNode(_) => Some(head),
-            Peer::External { read_index, .. } if read_index > self.confirmed_read_index => None,
-            Peer::External { .. } => Some(Progress {
-                read_index: 0,
-                ..committed
-            }),
-        });
-        let new = self.coordinator.service().expect("a primary has begun its epoch");
-        if new != old {
-            self.role = ClusterRole::Primary(new);
-            self.enter_service(new, downstream, local);
-            if old == Service::Paused {
-                local.emit(Effect::ResumeClients);
-            }
-        }
-    }
-
-    fn enter_service(&self, service: Service, downstream: &mut Downstream, local: &mut Local) {
-        match service {
-            Service::Open => local.log(Level::Info, "the primary accepts commands"),
-            Service::Paused => local.log(Level::Info, "the primary pauses commands for a switchover"),
-            Service::Refusing => local.log(
-                Level::Warn,
-                "too few members are in reach; commands get NOREPLICAS",
-            ),
-            Service::TimedOut => {
-                local.log(
-                    Level::Error,
-                    "a member or the local disk has not acknowledged within failover-timeout-ms; closing the connections \
-                     that wait. Commands get NOREPLICAS",
-                );
-                self.drop_waiting_clients(local);
-                self.drop_stranded_clients(true, local);
-                // A proxy can deliver heartbeats while it loses the acks. The members would then keep a primary that
-                // cannot commit. External replicas search for the primary again.
-                let (now, timeout) = (local.inputs.now, local.inputs.timeouts.member);
-                let is_silent = |link: &Link| {
-                    let replica = link.replica.as_ref();
-                    replica
-                        .is_some_and(|replica| !replica.is_copying && now >= replica.last_contact + timeout)
-                };
-                downstream.close("the primary cannot commit", local, |link| {
-                    is_silent(link) || matches!(link.peer, Peer::External { .. })
-                });
-            }
-        }
-    }
-
-    fn drop_waiting_clients(&self, local: &mut Local) {
-        local.emit(Effect::DropWaitingClients(Progress {
-            lsn: local.inputs.barrier,
-            read_index: self.confirmed_read_index,
-        }));
-    }
-
-    fn drop_stranded_clients(&self, is_timed_out: bool, local: &mut Local) {
-        let except = self.changes.clients().collect();
-        local.emit(Effect::DropStrandedClients { is_timed_out, except });
-    }
-
-    fn update_write_limit(&mut self, local: &mut Local) {
-        let limits_writes = self.coordinator.members_lack_space();
-        if std::mem::replace(&mut self.limits_writes, limits_writes) == limits_writes {
-            return;
-        }
-        local.emit(Effect::LimitWrites(limits_writes));
-        if limits_writes {
-            let text =
-                "too few members have free disk space; writes other than COMPLETE and ABORT get MISCONF";
-            local.log(Level::Error, text);
-        } else {
-            local.log(Level::Info, "the members' disk space no longer limits writes");
         }
     }
 

@@ -1,0 +1,131 @@
+//! The questions that commands and connections ask the state machine. Only a required read index changes it.
+
+use idem_protocol::{Lsn, NodeId};
+use idem_replica::{Address, NodeList};
+
+use super::admission::{self, Access, Admission};
+use super::cluster_node::ClusterNode;
+use super::downstream::ConnectedReplica;
+use super::effect::ControlChange;
+use super::overview::Overview;
+use super::upstream::Upstream;
+use super::{Role, RoleMachine};
+
+/// The limit for replicas and observers together. Each link takes a thread and up to four of the log's descriptors.
+const LINKS_MAX: usize = 10;
+
+/// On a cluster node, the links between the voters take the other descriptors.
+const EXTERNAL_LINKS_MAX: usize = 4;
+
+impl RoleMachine {
+    pub(super) fn cluster_node(&self) -> Option<&ClusterNode> {
+        match &self.role {
+            Role::ClusterNode(node) => Some(node),
+            _ => None,
+        }
+    }
+
+    /// The id of this node's data directory.
+    pub fn node_id(&self) -> NodeId {
+        self.local.id
+    }
+
+    /// Whether the register decides this node's role.
+    #[inline]
+    pub fn is_cluster_node(&self) -> bool {
+        matches!(self.role, Role::ClusterNode(_))
+    }
+
+    /// Decides whether a command may run. `appended` is the end of the log.
+    pub fn admit(&self, access: Access, appended: Lsn) -> Admission {
+        self.cluster_node().map_or(Admission::Run, |node| {
+            admission::decide(node.overview(&self.local), access, appended)
+        })
+    }
+
+    /// Returns the read index that a reply must wait for, if any. The reply depends on the lsn `depends_on`, and the log
+    /// ended at `appended_before` before its command. The driver must tick soon, to send the read index.
+    #[inline]
+    pub fn require_read_index(&mut self, depends_on: Lsn, appended_before: Lsn) -> Option<u64> {
+        // Without a record of its own, a reply could come from a primary that was already replaced.
+        match &mut self.role {
+            Role::ClusterNode(node) if depends_on > Lsn::ZERO && depends_on <= appended_before => {
+                node.require_read_index()
+            }
+            _ => None,
+        }
+    }
+
+    /// The newest read index that every member has confirmed. It never decreases.
+    pub fn confirmed_read_index(&self) -> u64 {
+        self.cluster_node().map_or(0, ClusterNode::confirmed_read_index)
+    }
+
+    /// Whether a switchover forbids new records. It waits until the members have every record.
+    pub fn is_paused(&self) -> bool {
+        self.cluster_node().is_some_and(ClusterNode::is_paused)
+    }
+
+    /// The cluster as this node saw it at the last event, or `None` outside a cluster.
+    pub fn cluster(&self) -> Option<Overview<'_>> {
+        Some(self.cluster_node()?.overview(&self.local))
+    }
+
+    /// The primary that this node follows or tries to follow.
+    pub fn upstream(&self) -> Option<&Upstream> {
+        match &self.role {
+            Role::Replica(upstream) => Some(upstream),
+            Role::ClusterNode(node) => node.upstream(),
+            Role::Primary | Role::Promoting => None,
+        }
+    }
+
+    /// Whether this replica's disk had no room for the next record or for an EpochStart at the last event.
+    pub fn is_replica_disk_full(&self) -> bool {
+        self.upstream().is_some() && self.local.inputs.log.is_full
+    }
+
+    /// Whether any replica or observer is connected.
+    pub fn has_incoming_links(&self) -> bool {
+        !self.downstream.is_empty()
+    }
+
+    /// The connected replicas, oldest link first.
+    pub fn replicas(&self) -> impl Iterator<Item = &ConnectedReplica> {
+        self.downstream.replicas()
+    }
+
+    /// The number of connected replicas that have synced the log up to `lsn`.
+    pub fn count_durable(&self, lsn: Lsn) -> usize {
+        self.replicas()
+            .filter(|replica| !replica.is_copying && replica.durable >= lsn)
+            .count()
+    }
+
+    /// Checks for room for another link that is not from a data node of this cluster.
+    ///
+    /// # Errors
+    /// The message names the limit.
+    pub fn check_link_limit(&self) -> Result<(), String> {
+        let limit = if self.is_cluster_node() {
+            EXTERNAL_LINKS_MAX
+        } else {
+            LINKS_MAX
+        };
+        if self.downstream.external_count() >= limit {
+            return Err(format!("the server already has {limit} replication links"));
+        }
+        Ok(())
+    }
+
+    /// The change that REPLICAOF must store before it replies. [`Event::ReplicaOf`] follows.
+    pub fn replica_of(&self, primary: Option<&Address>) -> ControlChange {
+        ControlChange::ReplicaOf(primary.map(|address| self.nodes_with(address).join(address)))
+    }
+
+    pub(super) fn nodes_with(&self, address: &Address) -> NodeList {
+        self.upstream()
+            .map(|upstream| upstream.nodes_with(address))
+            .unwrap_or_default()
+    }
+}
