@@ -1,13 +1,13 @@
 //! `idemd`, the server: configuration, connections, server commands and the core loop.
 //!
-//! A command travels from [`conn`] through [`commands`] to the engine. [`core`] submits its record to the wal thread.
+//! A command travels from `conn` through [`commands`] to the engine. [`core`] submits its record to the wal thread.
 //! The folders form floors, and each imports only from lower ones. `ARCHITECTURE.md` lists them.
 //!
 //! # Vocabulary
 //!
 //! * **run**: one load of the log, and the service until the next restart inside the process or the exit.
 //! * **core**: the mutable state of a run. One task at a time borrows it briefly.
-//! * **client**: the state of a connection that the core can see. The socket and buffers stay in [`conn`].
+//! * **client**: the state of a connection that the core can see. The socket and buffers stay in `conn`.
 //! * **barrier**: the lsn up to which the log is as durable as `appendfsync` promises.
 //!
 //! # Invariants
@@ -31,7 +31,7 @@ pub mod acl;
 pub mod clients;
 pub mod commands;
 pub mod config;
-pub mod conn;
+mod conn;
 pub mod core;
 pub mod lifecycle;
 mod metrics;

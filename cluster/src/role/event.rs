@@ -16,7 +16,7 @@ pub struct LinkId(pub(super) u64);
 /// Everything that can happen to a node's role.
 #[derive(Debug)]
 pub enum Event {
-    /// Time has passed, or the [`Inputs`] have changed. The driver sends this after each other event.
+    /// Time has passed, or the [`Inputs`] have changed.
     Tick,
     /// Raft has committed a register or a change of the voters.
     Topology(Topology),
@@ -52,8 +52,10 @@ pub enum Event {
     CopyCommitted(Lsn),
     /// The server is about to shut down. A cluster's primary begins a switchover.
     Leave,
-    /// The log is about to close. The role does not change any more.
+    /// The run is ending. The role does not change any more, but the replicas still receive the last records.
     Stop,
+    /// The log is about to close, so the links to the replicas must close too.
+    CloseLinks,
 }
 
 /// A change of the cluster that an operator has requested.

@@ -13,8 +13,8 @@
 //!
 //! 1. The driver performs all effects in order before it runs a command or passes an unrelated event.
 //! 2. The driver passes an effect's result before it takes the next effect.
-//! 3. The driver sends [`Event::Tick`] after each other event, after the log has moved, and at least every 100 ms. A
-//!    cluster node needs it every [`TICK_EVERY`](crate::failover::TICK_EVERY).
+//! 3. While [`RoleMachine::needs_ticks`], the driver sends [`Event::Tick`] after each other event, after the log has
+//!    moved, and at least every 100 ms. A cluster node needs it every [`TICK_EVERY`](crate::failover::TICK_EVERY).
 //! 4. The driver asks [`RoleMachine::admit`] before a command, and [`RoleMachine::require_read_index`] after it.
 
 mod admission;
@@ -127,6 +127,9 @@ impl RoleMachine {
                 self.local.log(Level::Info, text);
                 self.with_upstream(|upstream, local| upstream.restart(None, local));
             }
+            Event::CloseLinks => self
+                .downstream
+                .close("the log is closing", &mut self.local, |_| true),
             Event::Stop => {
                 self.local.is_closing = true;
                 self.with_upstream(Upstream::close);

@@ -1,4 +1,4 @@
-//! The cluster as one node sees it, for NODES, INFO and SENTINEL. It may be outdated, so no safety rule uses it.
+//! The cluster as one node sees it, for NODES, INFO and SENTINEL. Its knowledge of the other nodes may be outdated.
 
 use std::time::Duration;
 

@@ -102,6 +102,12 @@ impl RoleMachine {
             .count()
     }
 
+    /// Whether every replica that follows this node has synced the log up to `lsn`.
+    pub fn are_replicas_at(&self, lsn: Lsn) -> bool {
+        self.replicas()
+            .all(|replica| replica.is_copying || replica.durable >= lsn)
+    }
+
     /// Checks for room for another link that is not from a data node of this cluster.
     ///
     /// # Errors

@@ -94,7 +94,11 @@ impl Driver {
                 assert!(self.outgoing.replace((link, address)).is_none());
                 self.newest_link = Some(link);
             }
-            Effect::Serve { link, role, .. } if role == SourceRole::Primary => {
+            Effect::Serve {
+                link,
+                role: SourceRole::Primary,
+                ..
+            } => {
                 assert!(!self.is_replica && self.serving.insert(link));
             }
             Effect::Close(link) => {

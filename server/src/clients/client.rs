@@ -161,7 +161,7 @@ pub struct Client {
     last_input: Cell<Instant>,
     partial_since: Cell<Option<Instant>>,
     stuck_since: Cell<Option<Instant>>,
-    /// A client with unsent replies is not idle.
+    /// A client with unsent replies or a blocked command is not idle.
     has_output: Cell<bool>,
 }
 
@@ -349,7 +349,6 @@ impl Client {
             Some(DropReason::Partial)
         } else if !idle_after.is_zero()
             && !self.has_output.get()
-            && self.slots.is_empty()
             && over(self.last_input.get(), idle_after)
             && !self.is_subscribed()
         {
@@ -378,7 +377,7 @@ impl Client {
         note_since(&self.stuck_since, stuck);
     }
 
-    /// Records whether the client has unsent replies.
+    /// Records whether the client has unsent replies or a blocked command.
     pub fn note_output(&self, has_output: bool) {
         self.has_output.set(has_output);
     }

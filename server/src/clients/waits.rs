@@ -30,6 +30,12 @@ const LISTS: usize = Wait::Background as usize + 1;
 impl Wait {
     /// The reasons for which INFO and CLIENT LIST show a client as blocked.
     pub(super) const BLOCKING: [Wait; 3] = [Wait::LogSpace, Wait::Pause, Wait::Replicas];
+
+    /// Whether a command can wait this way without limit. The connection then discards it when the client leaves.
+    pub(crate) fn is_unbounded(self) -> bool {
+        // WAIT has run already, and its client gets a short time to read the reply.
+        self == Wait::Pause
+    }
 }
 
 /// A client's index in each list that contains it.
@@ -39,10 +45,6 @@ pub(super) struct Slots([Cell<Option<u32>>; LISTS]);
 impl Slots {
     pub(super) fn contains(&self, wait: Wait) -> bool {
         self.0[wait as usize].get().is_some()
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.iter().all(|slot| slot.get().is_none())
     }
 }
 
@@ -107,7 +109,7 @@ impl WaitLists {
     }
 
     /// Wakes and removes the clients whose position is at most `limit`.
-    pub fn wake_up_to(&mut self, wait: Wait, limit: u64) {
+    pub(super) fn wake_up_to(&mut self, wait: Wait, limit: u64) {
         let mut kept = 0;
         self.0[wait as usize].retain(|waiter| {
             let stays = waiter.position > limit;
@@ -121,7 +123,7 @@ impl WaitLists {
     }
 
     /// The number of clients in one list.
-    pub fn count(&self, wait: Wait) -> usize {
+    pub(super) fn count(&self, wait: Wait) -> usize {
         self.0[wait as usize].len()
     }
 }

@@ -51,7 +51,11 @@ fn runs_while_loading(request: Request<'_>) -> bool {
     use CommandId::{Auth, Client, Command, Config, Hello, Info, Quit, Reset, Select, Shutdown};
     match request.route.spec.id {
         Auth | Command | Hello | Info | Quit | Reset | Select | Shutdown => true,
-        Client => request.subcommand() != Some(SubcommandId::ClientKill),
+        // A pause would refer to a clock that the load replaces.
+        Client => !matches!(
+            request.subcommand(),
+            Some(SubcommandId::ClientKill | SubcommandId::ClientPause)
+        ),
         Config => request.subcommand() == Some(SubcommandId::ConfigGet),
         _ => false,
     }

@@ -30,7 +30,7 @@ const HANG_UP_CHECK_EVERY: Duration = Duration::from_secs(1);
 impl Connection {
     /// Whether the connection waits for an event that may never come. It must then notice a disconnect itself.
     pub(super) fn may_wait_forever(&self) -> bool {
-        self.blocked == Some(Wait::Pause) || !self.replica_waits.is_empty()
+        self.blocked.is_some_and(Wait::is_unbounded) || !self.replica_waits.is_empty()
     }
 
     /// Whether a full query buffer keeps such a connection from reading up to the end of input.

@@ -11,7 +11,8 @@
 //! * Only `socket` writes to a socket, and only bytes that the [`OutputBuffer`] has released.
 //! * The core is never borrowed across an await.
 //! * A connection never waits for another client's socket. A slow reader only delays its own commands.
-//! * A blocked command stays in the query buffer and is retried. Later commands wait behind it.
+//! * A command that cannot run yet stays in the query buffer and is retried. WAIT and SAVE have run, and only their reply
+//!   is due. Later commands wait behind both kinds.
 
 mod actions;
 mod backpressure;
@@ -217,7 +218,9 @@ impl Connection {
                 }
                 // The client left during a pause, so its blocked command is discarded.
                 Stopped::Blocked
-                    if self.blocked == Some(Wait::Pause) && self.has_left() && self.output.is_empty() =>
+                    if self.blocked.is_some_and(Wait::is_unbounded)
+                        && self.has_left()
+                        && self.output.is_empty() =>
                 {
                     return Ok(None);
                 }
@@ -303,7 +306,8 @@ impl Connection {
             add(&self.shared.traffic.output, sent);
         }
         self.client.note_stuck(!self.output.sendable().is_empty());
-        self.client.note_output(!self.output.is_empty());
+        self.client
+            .note_output(!self.output.is_empty() || self.blocked.is_some());
         Ok(())
     }
 

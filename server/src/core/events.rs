@@ -66,7 +66,10 @@ impl Serving<'_> {
             Event::Link(link, report) => self.link_event(link, report),
             Event::Raft(RaftEvent::Topology(topology)) => self.drive(RoleEvent::Topology(topology)),
             Event::Raft(RaftEvent::Status(node, status)) => self.drive(RoleEvent::Status(node, status)),
-            Event::Raft(RaftEvent::Refused(reason)) => *self.ending = Some(Ending::Refused(reason)),
+            Event::Raft(RaftEvent::Refused(reason)) => {
+                // After a restart, Raft reports the refusal to the next run again.
+                self.ending.get_or_insert(Ending::Refused(reason));
+            }
             Event::VotersChanged(number, result) => self.drive(RoleEvent::VotersChanged(number, result)),
             Event::LogSize { segments, bytes } => self.state.stats.set_log_size(segments, bytes),
             // The core loop handles these two itself.
@@ -251,9 +254,9 @@ impl Serving<'_> {
         self.node.synced() >= end
     }
 
-    /// Stops the links. Closes the log once every group is written, and returns the result once the log is closed.
+    /// Closes the links. Closes the log once every group is written, and returns the result once the log is closed.
     pub(crate) fn close_log(&mut self) -> Option<Result<(), String>> {
-        self.backend.links.stop_all();
+        self.drive(RoleEvent::CloseLinks);
         if self.backend.commit.is_free() && !self.log.has_group() {
             self.backend.housekeeping.send(Task::Stop);
             self.backend.commit.shut_down();

@@ -91,9 +91,7 @@ pub(super) async fn stop(core_loop: &mut CoreLoop) -> Exit {
     core_loop.shared().core.borrow_mut().state.client_log.report_all();
 
     turn_until(core_loop, REPLICATE_WITHIN, false, |core| {
-        let mut replicas = core.state.role.replicas();
-        !core.state.shutdown.waits_for_nodes()
-            || replicas.all(|replica| replica.is_copying || replica.durable >= core.node.appended())
+        !core.state.shutdown.waits_for_nodes() || core.state.role.are_replicas_at(core.node.appended())
     })
     .await;
 

@@ -167,14 +167,11 @@ impl Links {
         selected.map(|(link, _)| *link).collect()
     }
 
-    /// Stops every thread. Each one still reports its end.
-    pub(crate) fn stop_all(&self) {
-        self.threads.values().for_each(LinkHandle::stop);
-    }
-
-    /// Blocks until no stopped thread writes to the data directory. A thread may still wait for a name or a connection.
+    /// Blocks until no stopped thread writes to the data directory.
+    ///
+    /// This does not join the threads. One may wait seconds for a name or a connection, and it holds no data of the run.
     pub(crate) fn join(self) {
-        self.stop_all();
+        self.threads.values().for_each(LinkHandle::stop);
         drop(self.copy_lock.lock());
     }
 }

@@ -4,6 +4,7 @@ use super::env::{Actor, Env};
 use super::machine::Machine;
 use super::mix::{HEALED_AT, MACHINES, name};
 use super::network::{Packet, Plane};
+use super::node::Shutdown;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -32,6 +33,8 @@ pub(super) enum Fault {
     SlowNetwork,
     ResetLink,
     Switchover,
+    /// SIGTERM and a new start.
+    Shutdown,
 }
 
 /// Faults that the cluster must tolerate for ever, one at a time.
@@ -50,7 +53,7 @@ const LASTING: [Fault; 12] = [
     Fault::RestartDeaf,
 ];
 
-const TEMPORARY: [Fault; 9] = [
+const TEMPORARY: [Fault; 10] = [
     Fault::Restart,
     Fault::PauseWithLateViews,
     Fault::PowerLossOfAll,
@@ -60,6 +63,7 @@ const TEMPORARY: [Fault; 9] = [
     Fault::SlowNetwork,
     Fault::ResetLink,
     Fault::Switchover,
+    Fault::Shutdown,
 ];
 
 /// Faults that are dangerous together: a replaced primary that continues, a lost disk among few members, members that
@@ -73,7 +77,12 @@ const THEMES: [&[Fault]; 5] = [
     ],
     &[Fault::CutReplication, Fault::Kill, Fault::Wipe],
     &[Fault::CutOneLink, Fault::StallDisk, Fault::Switchover],
-    &[Fault::Switchover, Fault::Restart, Fault::ResetLink],
+    &[
+        Fault::Switchover,
+        Fault::Restart,
+        Fault::Shutdown,
+        Fault::ResetLink,
+    ],
     &[Fault::CrashInDiskWork, Fault::PowerLoss, Fault::Switchover],
 ];
 
@@ -239,6 +248,11 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
                 .and_then(|process| process.upstream_link())
             {
                 env.send(primary, target, Packet::Close(link));
+            }
+        }
+        Fault::Shutdown => {
+            if let Some(process) = &mut machine.process {
+                process.shutdown.get_or_insert(Shutdown::Signalled);
             }
         }
         Fault::Switchover => {

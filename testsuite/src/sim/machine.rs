@@ -93,6 +93,11 @@ impl Machine {
         if process.restart.is_some() {
             return if has_disk { self.restart(env) } else { Ok(()) };
         }
+        if has_disk && process.has_stopped(env)? {
+            process.log.close()?;
+            self.kill(env, 0);
+            return Ok(());
+        }
         let result = process.step(env, has_disk);
         self.topology_index = process.topology_index;
         result

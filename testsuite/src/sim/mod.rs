@@ -22,9 +22,11 @@
 //! * openraft. The register is a linearizable model that needs a majority.
 //! * Threads, sockets and RESP connections. `node` performs the effects of the state machine without them.
 //! * Snapshots, retention, full disks and corruption. A whole copy starts at lsn 0 and is installed atomically.
-//! * Single servers and REPLICAOF. Every simulated node belongs to a cluster.
 //!
 //! The process tests and the tests of `idem-wal` cover these parts.
+//!
+//! Every simulated node belongs to a cluster. `cluster/tests/cluster/role.rs` drives the same state machine through the
+//! roles of REPLICAOF.
 
 mod clients;
 mod env;

@@ -1,9 +1,9 @@
 //! The properties of every state.
 
 use super::log::LAST_WRITE;
-use super::model::Model;
 use super::product::Call;
 use super::state::{Budget, Liveness, NODES, NodeSet, State, Violation};
+use super::system::Model;
 
 /// A recovery needs at most one failover, and one change of the register per node.
 const RECOVERY_ROUNDS: u64 = 8;

@@ -13,16 +13,16 @@
 
 mod checks;
 mod log;
-mod model;
 mod product;
 mod search;
 mod state;
 mod steps;
+mod system;
 
 use idem_cluster::failover::Fault;
-use model::Model;
 use search::{search, walk};
 use state::{Bounds, Budget, Liveness, Switch, Violation};
+use system::Model;
 
 fn is_long() -> bool {
     std::env::var("IDEM_LONG").is_ok_and(|value| value == "1")

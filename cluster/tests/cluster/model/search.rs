@@ -7,9 +7,9 @@ use std::hash::{BuildHasherDefault, Hasher};
 use idem_wal::storage::sim::SplitMix;
 
 use super::checks::check;
-use super::model::Model;
 use super::state::Violation;
 use super::steps::{Step, successors};
+use super::system::Model;
 
 pub(crate) struct Counterexample {
     pub(crate) violation: Violation,

@@ -1,9 +1,9 @@
 //! All steps that can follow a state.
 
 use super::log::FIRST_WRITE;
-use super::model::Model;
 use super::product::Call;
 use super::state::{NODES, Proposal, State, Switch};
+use super::system::Model;
 
 /// A step and its result. In `text`, `A` and `B` stand for the two nodes.
 #[derive(Clone, Copy)]

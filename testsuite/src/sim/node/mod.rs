@@ -49,6 +49,14 @@ pub(super) enum Restart {
     Install(SimDisk),
 }
 
+/// The steps of a graceful shutdown. The last two have a deadline.
+#[derive(Clone, Copy)]
+pub(super) enum Shutdown {
+    Signalled,
+    Leaving(u64),
+    Stopping(u64),
+}
+
 pub(super) struct Process {
     pub(super) engine: Node,
     pub(super) log: SimLog,
@@ -56,6 +64,7 @@ pub(super) struct Process {
     pub(super) requests: VecDeque<Request>,
     /// An operator has sent FAILOVER.
     pub(super) wants_switchover: bool,
+    pub(super) shutdown: Option<Shutdown>,
     /// The outputs of a step.
     pub(super) released: VecDeque<Reply>,
     pub(super) proposal: Option<Register>,
@@ -109,6 +118,7 @@ impl Process {
             topology_index,
             requests: VecDeque::new(),
             wants_switchover: false,
+            shutdown: None,
             released: VecDeque::new(),
             proposal: None,
             restart: None,
@@ -171,6 +181,24 @@ impl Process {
             self.disk_at = Some(env.wake_in(Actor::Machine(self.machine), 1, longest));
         }
         self.report_copy(env)
+    }
+
+    /// Advances a shutdown. Returns true when the log must close.
+    pub(super) fn has_stopped(&mut self, env: &mut Env<'_>) -> DiskResult<bool> {
+        let (event, next) = match self.shutdown {
+            Some(Shutdown::Signalled) => (Event::Leave, Shutdown::Leaving(env.now + 1000)),
+            Some(Shutdown::Leaving(until)) if env.now >= until || !self.overview().is_switching_over() => {
+                (Event::Stop, Shutdown::Stopping(env.now + env.rng.below(300)))
+            }
+            Some(Shutdown::Stopping(until)) if env.now >= until => {
+                self.drive(env, Event::CloseLinks)?;
+                return Ok(true);
+            }
+            _ => return Ok(false),
+        };
+        self.shutdown = Some(next);
+        self.drive(env, event)?;
+        self.work(env).map(|()| false)
     }
 
     fn receive(&mut self, env: &mut Env<'_>, from: usize, packet: Packet) -> DiskResult {
