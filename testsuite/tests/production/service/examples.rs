@@ -118,7 +118,9 @@ impl Site {
 fn the_single_node_serves() {
     let site = Site::with_nodes("single.toml", 1);
     let address = site.ports[0].1;
-    wait_until("the server listens", || Client::connect(address).is_ok());
+    wait_until("the server is ready", || {
+        Client::connect(address).is_ok_and(|mut client| text(&client.ask("PING")) == "PONG")
+    });
     assert!(text(&Client::connect(address).unwrap().ask(BEGIN)).contains("acquired"));
 }
 

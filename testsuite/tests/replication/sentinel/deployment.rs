@@ -54,7 +54,10 @@ impl Member {
 
     pub(super) fn start(&mut self) {
         self.process = Some(Process::new(self.command.spawn().expect("the program starts")));
-        eventually("the process answers", || self.info("run_id").is_some());
+        // A Sentinel has no field `loading`.
+        eventually("the process is ready", || {
+            self.info("loading").as_deref() == Some("0") || self.info("sentinel_masters").is_some()
+        });
     }
 
     pub(super) fn kill(&mut self) {
