@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import express from "express";
 import { Executor } from "idemd";
 import { idempotency } from "idemd/express";
-import { LIBRARIES, LONG, Server, mustNotRun, require, serve, until } from "./support.js";
+import { LIBRARIES, LONG, NO_HANDSHAKE, Server, mustNotRun, require, serve, until } from "./support.js";
 
 const { restarts, freezeMs, commandTimeoutMs, options } = LONG
   ? { restarts: 10, freezeMs: 7000, options: [] }
@@ -54,6 +54,25 @@ async function restartUnderLoad(t) {
   assert.match(String(await server.send("INFO")), /idem_pending_records:0\r/);
 }
 
+/** ioredis waits for the end of a load before it sends commands, unless its ready check is off. */
+async function settleAfterLoading(client, options) {
+  const server = await new Server(NO_HANDSHAKE).start();
+  const once = new Executor(client(server, options), { prefix: "p:", settleForMs: 10 });
+  const work = async () => {
+    await server.stop();
+    server.startLoading();
+    return 7;
+  };
+  await assert.rejects(once.runOnce("k", work), { code: /unsettled/ });
+  const info = () => server.send("INFO", "everything").then(String, String);
+  const isWaiting = client === LIBRARIES.ioredis && !options;
+  await until(async () => (isWaiting ? /connected_clients:[2-9]/ : /cmdstat_idem.*rejected_calls=[2-9]/).test(await info()));
+  await server.stop();
+  await server.start();
+  await once.idle();
+  assert.equal(await server.state("p:k"), "completed");
+}
+
 async function failOver() {
   const nodes = [new Server(), new Server(), new Server()];
   const start = (node) => node.start(["--cluster-nodes", nodes.map(({ address }) => address).join()]);
@@ -88,5 +107,9 @@ async function failOver() {
 
 describe("availability", { concurrency: true }, () => {
   test(`40 clients and ${restarts} × SIGTERM, SIGKILL and SIGSTOP of the store`, restartUnderLoad);
+  for (const [name, client] of Object.entries(LIBRARIES)) {
+    test(`${name} repeats COMPLETE while the server loads`, () => settleAfterLoading(client));
+    test(`${name} without a handshake repeats COMPLETE after LOADING`, () => settleAfterLoading(client, NO_HANDSHAKE));
+  }
   test("COMPLETE follows the primary of a cluster through Sentinel", failOver);
 });

@@ -63,6 +63,13 @@ export class Server {
     return this;
   }
 
+  /** Starts a process that replies LOADING for ever, because its primary is missing. */
+  startLoading() {
+    const args = ["--dir", `${this.#dir}-loading`, "--bind", this.host, "--port", this.port, "--replicaof", "127.0.0.1:1"];
+    children.push((this.process = spawn(process.env.IDEMD, args, { stdio: "ignore" })));
+    this.process.unref();
+  }
+
   async stop(signal = "SIGKILL") {
     this.#store.disconnect();
     this.process.ref();

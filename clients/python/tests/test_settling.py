@@ -9,6 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import redis
 from support import LONG, PATIENCE, Awaited, fail, lose_command, lose_reply, never, until
 
 from idemd import (
@@ -110,6 +111,29 @@ def test_the_result_survives_a_restart_during_the_work(executor, server, how):
         once.run_once("k", lambda: server.stop(how) or 7)
     assert raised.value.value == 7
     assert not once.idle(0.01)
+    server.start()
+    assert once.idle(PATIENCE)
+    assert executor(server.url).run_once("k", never) == 7
+
+
+def test_a_loading_server_refuses_begin_and_delays_complete(executor, server, spawn):
+    once, loading = executor(server.url, settle_for=0.01), []
+
+    def restart():
+        server.stop()
+        # A replica without its primary loads for ever.
+        loading.append(spawn(os.environ["IDEMD"], "--dir", "new", "--port", server.port, "--replicaof", "127.0.0.1:1"))
+        return 7
+
+    with pytest.raises(UnsettledError):
+        once.run_once("k", restart)
+    until(lambda: server.redis.info()["total_error_replies"] >= 2, redis.ConnectionError)
+    with pytest.raises(StoreError, match="refused BEGIN") as raised:
+        once.run_once("other", never)
+    assert raised.value.transient
+    assert not raised.value.reply_lost
+    loading[0].kill()
+    loading[0].wait()
     server.start()
     assert once.idle(PATIENCE)
     assert executor(server.url).run_once("k", never) == 7

@@ -82,9 +82,13 @@ async fn probe(node: &Client) -> RedisResult<Primary> {
         .set_response_timeout(Some(PROBE_TIMEOUT));
     let mut connection = node.get_multiplexed_async_connection_with_config(&config).await?;
     let info: InfoDict = redis::cmd("INFO")
-        .arg("replication")
+        .arg(&["persistence", "replication"])
         .query_async(&mut connection)
         .await?;
+    // A loading node reports no cluster fields yet.
+    if info.get("loading") == Some(1) {
+        return Ok(Primary::Unknown);
+    }
     // Independent servers would each admit the same operation.
     let Some(state) = info.get::<String>("cluster_state") else {
         let text = "a listed server is not a cluster node; use RedisStore::open for a single server";

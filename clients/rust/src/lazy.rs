@@ -343,7 +343,7 @@ fn needs_reconnect(error: &RedisError) -> bool {
 
 /// Another node may be the primary now. The host name of a single server may resolve to that node.
 fn may_be_demoted(reply: &ServerError) -> bool {
-    matches!(reply.code(), "READONLY" | "NOREPLICAS")
+    matches!(reply.code(), "READONLY" | "NOREPLICAS" | "LOADING")
 }
 
 impl ConnectionLike for LazyConnection {

@@ -38,9 +38,9 @@ impl RedisStore {
 
     /// Creates a store that follows the primary of an idemd cluster. `nodes` are addresses as for [`RedisStore::open`].
     ///
-    /// The store searches for the primary again after `READONLY`, `NOREPLICAS`, a timeout or a closed connection. Calls
-    /// wait for that search, at most for the connect timeout. The store resends a command once if the old primary rejected
-    /// it. It never resends a command whose reply was lost.
+    /// The store searches for the primary again after `READONLY`, `NOREPLICAS`, `LOADING`, a timeout or a closed connection.
+    /// Calls wait for that search, at most for the connect timeout. The store resends a command once if the old primary
+    /// rejected it. It never resends a command whose reply was lost.
     ///
     /// ```
     /// let store = idem_client::RedisStore::open_cluster(["redis://a:6379", "redis://b:6379", "redis://c:6379"])?;

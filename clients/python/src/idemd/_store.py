@@ -87,8 +87,9 @@ class Store:
             if demoted:
                 self.close()
             raise StoreError(f"the server refused {action}: {error}", transient=demoted or full) from error
-        except redis.AuthenticationError as error:
-            # redis-py counts NOAUTH as a connection error, but the command did not run. Only a new connection logs in.
+        except (redis.AuthenticationError, redis.BusyLoadingError) as error:
+            # redis-py counts NOAUTH and LOADING as connection errors, but the command did not run.
+            # Only a new connection logs in, or finds another primary.
             connection.disconnect()
             raise StoreError(f"the server refused {action}: {error}") from error
         except (RedisError, OSError) as error:

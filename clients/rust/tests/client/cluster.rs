@@ -10,6 +10,7 @@ use idem_client::{Begin, Error, ErrorKind, IdempotentExecutor, LazyConnection, O
 use idem_testsuite::cluster::{Cluster, Timeouts, Traffic};
 use idem_testsuite::nodes::{options, reserve_port};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
+use rustix::process::Signal;
 use tokio::task::JoinHandle;
 
 use crate::contract::{check_concurrent, run_cases};
@@ -34,6 +35,20 @@ async fn outcome(call: JoinHandle<Result<Begin, Error>>) -> Result<Begin, (Error
     call.await
         .unwrap()
         .map_err(|error| (error.kind(), error.may_have_run()))
+}
+
+/// The INFO of a loading node has no cluster fields. A permanent error would make the settler drop its results.
+#[tokio::test]
+async fn a_loading_node_causes_a_transient_error() {
+    let Some(server) = Server::start("loading_node") else {
+        return;
+    };
+    server.stop(Signal::KILL);
+    let _loading = server.start_loading();
+    let store = store_for(&[server.idemd().address()]);
+    let store = store.with_connect_timeout(Duration::from_millis(500)).unwrap();
+    let error = begin(&store, "k").await.unwrap().unwrap_err();
+    assert!(error.is_transient() && !error.may_have_run(), "{error}");
 }
 
 /// Each change of the primary happens between the BEGIN and the COMPLETE of an operation.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{ExecuteError, IdempotentExecutor, NotCompleted, RedisStore, State};
+use idem_testsuite::process::Client;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use rustix::process::Signal;
 use tokio::task::JoinSet;
@@ -54,6 +55,38 @@ async fn a_result_is_stored_after_a_restart_during_the_work() {
         timeout(TIMEOUT, once.idle()).await.unwrap();
         let other = executor(&server.store());
         assert_eq!(other.run_once(key, None, None, never_run).await.unwrap(), 42);
+    }
+}
+
+#[tokio::test]
+async fn complete_and_abort_are_repeated_while_the_server_loads() {
+    let Some(mut server) = Server::start("loading") else {
+        return;
+    };
+    let builder = IdempotentExecutor::builder(server.store(), "test:");
+    let once = builder.abort_on_error(true).settle_for(PAUSE).build().unwrap();
+    for (key, result) in [("complete", Ok(42)), ("abort", Err(OutOfStock))] {
+        let (is_completed, mut loading) = (result.is_ok(), None);
+        let work = || {
+            server.stop(Signal::TERM);
+            loading = Some(server.start_loading());
+            std::future::ready(result)
+        };
+        once.run_once(key, None, None, work).await.unwrap_err();
+        let refused = once.execute_once("other", None, None, never_run).await;
+        assert!(
+            matches!(refused, Err(ExecuteError::Begin(error)) if error.is_transient() && !error.may_have_run())
+        );
+        let mut probe = Client::connect(server.idemd().address()).unwrap();
+        while probe.info("total_error_replies") < 4 {
+            assert!(timeout(PAUSE, once.idle()).await.is_err(), "the repeats ended");
+        }
+        drop(loading);
+        server.start_again();
+        timeout(TIMEOUT, once.idle()).await.unwrap();
+        let (other, work) = (executor(&server.store()), async || Ok::<_, OutOfStock>(7));
+        let value = other.run_once(key, None, None, work).await.unwrap();
+        assert_eq!(value, if is_completed { 42 } else { 7 });
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use idem_client::{OwnerToken, RedisStore};
 use idem_testsuite::nodes::reserve_port;
+use idem_testsuite::process::kill::Process;
 use idem_testsuite::process::{Idemd, IdemdOptions, Policy, binaries};
 use idem_testsuite::require::{REQUIRE_VARIABLE, skip};
 use idem_testsuite::testdir::TestDir;
@@ -107,6 +108,18 @@ impl Server {
         wait_until("the server is stopped", || {
             std::fs::read_to_string(&status).unwrap().contains("(stopped)")
         });
+    }
+
+    /// Puts a process on the port of the stopped server. It replies `LOADING` for ever, because its primary is missing.
+    pub(crate) fn start_loading(&self) -> Process {
+        let (idemd, dir) = self.process.as_ref().unwrap();
+        let options = options().port(idemd.address().port());
+        let options = options.option("replicaof", "127.0.0.1:1");
+        let process = Idemd::start_without_waiting(&dir.path().join("loading"), &options);
+        wait_until("the process listens", || {
+            self.client(false).get_connection().is_ok()
+        });
+        process
     }
 
     pub(crate) fn start_again(&mut self) {
