@@ -165,7 +165,8 @@ impl Snapshots {
         if start.is_some() {
             self.count += 1;
             (self.last_start, self.records_at_last) = (start, records);
-            self.last_saved_seconds = wall_time().get() / 1000;
+            // Clients poll LASTSAVE until it changes, so two snapshots within one second need different values.
+            self.last_saved_seconds = (wall_time().get() / 1000).max(self.last_saved_seconds + 1);
         }
         if std::mem::take(&mut self.scheduled) {
             self.start();
@@ -178,6 +179,18 @@ impl Snapshots {
 mod tests {
     use super::Snapshots;
     use idem_protocol::lsn::Lsn;
+
+    #[test]
+    fn only_a_successful_snapshot_increases_the_save_time() {
+        let mut snapshots = Snapshots::new(None);
+        for start in [Some(Lsn::ZERO), None, Some(Lsn::ZERO), Some(Lsn::ZERO)] {
+            let before = snapshots.last_saved_seconds();
+            snapshots.request(None);
+            assert_eq!(snapshots.last_saved_seconds(), before);
+            snapshots.finish(start, 0);
+            assert_eq!(snapshots.last_saved_seconds() > before, start.is_some());
+        }
+    }
 
     #[test]
     fn publication_ignores_results_of_other_snapshots() {
