@@ -40,6 +40,44 @@ fn a_client_beyond_maxclients_is_rejected() {
     }
 }
 
+/// Most libraries write a whole command before they read. 20 MiB do not fit into the socket buffers.
+#[test]
+fn a_client_that_writes_a_whole_oversized_command_gets_the_error() {
+    let (_dir, server) = server(&["--requirepass", "secret"]);
+    let (long, longest) = (vec![b'x'; 20 << 20], vec![b'x'; 16 << 20]);
+    let cases = [
+        (
+            encode(&[b"SET", b"k", &long]),
+            "invalid bulk length; an argument may have at most 16777216 bytes (proto-max-bulk-len)",
+        ),
+        (
+            encode(&[b"DEL", &longest, &longest, &longest]),
+            "the command exceeds client-query-buffer-limit (33554432 bytes)",
+        ),
+    ];
+    for (command, error) in cases {
+        let mut client = server.connect();
+        client.check("AUTH secret", "+OK\r\n");
+        client.0.write_all(&command).unwrap();
+        assert_eq!(client.line(), format!("-ERR Protocol error: {error}"));
+        assert_eq!(client.rest(), b"");
+        assert!(server.connect().0.write_all(&command).is_err(), "before login");
+    }
+}
+
+#[test]
+fn a_silent_client_loses_its_slot_after_an_oversized_command() {
+    let (_dir, server) = server(&[]);
+    let mut client = server.connect();
+    client.send(b"*1\r\n$99999999\r\n");
+    assert!(client.line().contains("proto-max-bulk-len"));
+    let (mut other, deadline) = (server.connect(), Instant::now() + TIMEOUT);
+    while other.info("connected_clients") != "1" {
+        assert!(Instant::now() < deadline, "the connection slot was not freed");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
 #[test]
 fn a_command_over_the_query_limit_closes_the_connection() {
     let (_dir, server) = server(&[
@@ -58,7 +96,7 @@ fn a_command_over_the_query_limit_closes_the_connection() {
     let rest = String::from_utf8(client.rest()).unwrap();
     assert_eq!(
         rest,
-        "-ERR Protocol error: the command exceeds client-query-buffer-limit\r\n"
+        "-ERR Protocol error: the command exceeds client-query-buffer-limit (262144 bytes)\r\n"
     );
     server.logged("client-query-buffer-limit");
     let mut client = server.connect();

@@ -18,8 +18,11 @@ use super::execute::Stopped;
 use super::{Connection, socket};
 use crate::clients::{DropReason, Wait};
 
-/// During shutdown, a client that is silent for this long has written its whole pipeline.
+/// A client that is silent for this long has written its whole pipeline.
 const QUIET: Duration = Duration::from_secs(1);
+
+/// The time for the rest of an oversized command. Any other incomplete command gets the same time.
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// During shutdown, a connection checks the kernel's send buffer at this interval.
 const TRANSMIT_CHECK_EVERY: Duration = Duration::from_millis(20);
@@ -139,11 +142,13 @@ impl Connection {
     }
 
     /// Closes the sending side. Then discards input until the client closes, is silent for [`QUIET`], or is dropped.
+    /// Stops after [`DISCARD_TIME_MAX`] at the latest.
     ///
-    /// The client stays registered meanwhile, because shutdown does not wait for lingering sockets.
+    /// The client stays registered meanwhile: shutdown does not wait for lingering sockets, and their permits are few.
     pub(super) async fn discard_until_quiet(&mut self) -> io::Result<()> {
         self.socket.stream.shutdown().await?;
-        while !self.eof && self.client.dropped().is_none() {
+        let began = Instant::now();
+        while !self.eof && self.client.dropped().is_none() && began.elapsed() < DISCARD_TIME_MAX {
             timeout(QUIET, self.ready()).await??;
             self.discard().await?;
             if self.slice.has_read_enough() {

@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
+use idem_protocol::resp::ProtocolError;
 use idem_protocol::resp::decode::Step;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs, command};
@@ -137,6 +138,9 @@ impl Connection {
             match self.decoder.step(self.input.bytes(), &self.limits.decoder) {
                 Step::Command { consumed } => return Ok(consumed),
                 Step::Empty { consumed } => self.consume(consumed),
+                Step::Error(
+                    error @ (ProtocolError::InvalidBulkLength | ProtocolError::InvalidMultibulkLength),
+                ) => return Err(self.size_error(core, &self.limits.describe(error))),
                 Step::Error(error) => return Err(self.protocol_error(core, &self.limits.describe(error))),
                 Step::NeedMore { at_least } => {
                     self.input_needed = self.input.bytes().len().saturating_add(at_least);
@@ -144,12 +148,7 @@ impl Connection {
                         break;
                     }
                     core.state.stats.count_query_limit();
-                    let text = if self.limits.is_before_login {
-                        "Protocol error: the command is too long before login"
-                    } else {
-                        "Protocol error: the command exceeds client-query-buffer-limit"
-                    };
-                    return Err(self.protocol_error(core, text));
+                    return Err(self.size_error(core, &self.limits.describe_long_command()));
                 }
             }
         }
@@ -250,6 +249,12 @@ impl Connection {
         socket::append_error(&mut self.output, self.client.session.borrow().protocol, text);
         self.lingers = true;
         Stopped::Closing
+    }
+
+    /// Most clients write a whole command before they read. Only a logged-in client gets the time for that.
+    fn size_error(&mut self, core: &mut Core, text: &str) -> Stopped {
+        self.is_oversized = !self.limits.is_before_login;
+        self.protocol_error(core, text)
     }
 
     /// Replies to WAIT or WAITAOF once its wait is over.

@@ -64,8 +64,21 @@ impl ClientLimits {
             ProtocolError::InvalidBulkLength if self.is_before_login => {
                 "Protocol error: unauthenticated bulk length".to_owned()
             }
+            ProtocolError::InvalidBulkLength => format!(
+                "{error}; an argument may have at most {} bytes (proto-max-bulk-len)",
+                self.options.proto_max_bulk_len
+            ),
             _ => error.to_string(),
         }
+    }
+
+    /// The text of the protocol error for a command above [`ClientLimits::query_bytes`].
+    pub(super) fn describe_long_command(&self) -> String {
+        if self.is_before_login {
+            return "Protocol error: the command is too long before login".to_owned();
+        }
+        let limit = self.options.client_query_buffer_limit;
+        format!("Protocol error: the command exceeds client-query-buffer-limit ({limit} bytes)")
     }
 
     /// Picks up a login and changes from CONFIG SET. A partly received command keeps its input limits, so an accepted

@@ -91,6 +91,8 @@ struct Connection {
     arrived: Option<usize>,
     /// Discard remaining input before closing, so that the client can read the last reply.
     lingers: bool,
+    /// The client may still be writing a command that exceeds a size limit.
+    is_oversized: bool,
 }
 
 /// Serves one connection until it ends.
@@ -116,11 +118,12 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         eof: false,
         arrived: None,
         lingers: false,
+        is_oversized: false,
     };
     let (id, address) = (connection.client.id, connection.client.address);
     tracing::debug!(id, %address, "client connected");
     match connection.run().await {
-        Ok(None) if connection.delays_shutdown() => {
+        Ok(None) if connection.is_oversized || connection.delays_shutdown() => {
             connection.socket = connection.socket.end_tls();
             // The socket closes next, so errors do not matter.
             let _ = Box::pin(connection.discard_until_quiet()).await;
