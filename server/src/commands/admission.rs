@@ -48,9 +48,13 @@ pub(super) fn refusal(
 /// data, the links or the disk, and none changes state that the next run has already copied.
 #[cold]
 fn runs_while_loading(request: Request<'_>) -> bool {
-    use CommandId::{Auth, Client, Command, Config, Hello, Info, Quit, Reset, Select, Shutdown};
+    use CommandId::{
+        Auth, Client, Command, Config, Discard, Hello, Info, Multi, Quit, Reset, Select, Shutdown,
+    };
     match request.route.spec.id {
         Auth | Command | Hello | Info | Quit | Reset | Select | Shutdown => true,
+        // If the load ended behind a refused MULTI, the rest of a pipelined transaction would run as single commands.
+        Multi | Discard => true,
         Client => request.subcommand() != Some(SubcommandId::ClientKill),
         Config => request.subcommand() == Some(SubcommandId::ConfigGet),
         _ => false,
