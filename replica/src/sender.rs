@@ -5,7 +5,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use idem_protocol::repl::{Hello, LinkKind, Message};
-use idem_protocol::wal::snapshot_name;
+use idem_protocol::wal::{parse_snapshot_name, snapshot_name};
 use idem_protocol::{Lsn, UnixMs};
 use idem_transport::Stream;
 use idem_wal::reader::LogTail;
@@ -61,7 +61,7 @@ pub fn serve(
     let mut link = Link::new(stream, input, handle)?;
     let replica = exchange_hellos(&mut link, source)?;
     let (tail, full_resync) =
-        choose_start(&replica, source).map_err(|error| unreadable(&mut link, &error))?;
+        choose_start(&replica, source).map_err(|error| cannot_start(&mut link, source, &error))?;
     let mut joined = None;
     if replica.kind == LinkKind::Replica {
         let address = match replica
@@ -171,6 +171,19 @@ fn choose_start(replica: &Hello, source: &Source) -> io::Result<(LogTail<DiskSto
     Ok((tail, Some(reason)))
 }
 
+/// Reports a failure to open the snapshot or its log. Retention may have removed both since the link was accepted, but
+/// only if a newer snapshot exists. The replica's next attempt gets that one.
+fn cannot_start(link: &mut Link, source: &Source, error: &io::Error) -> LinkError {
+    let names = source.storage.list(Dir::Snap).unwrap_or_default();
+    let newest = names.iter().filter_map(|name| parse_snapshot_name(name)).max();
+    if error.kind() != io::ErrorKind::NotFound || newest <= source.snapshot {
+        return unreadable(link, error);
+    }
+    let text = "the primary replaced its snapshot during the handshake; the replica must connect again";
+    link.refuse(Refusal::Other, text.to_owned(), String::new());
+    LinkError::Rejected(text.to_owned())
+}
+
 /// Reports a failed read to the replica too, so that its INFO shows the cause.
 fn unreadable(link: &mut Link, error: &io::Error) -> LinkError {
     let text = format!("the primary cannot read its data: {error}");
@@ -203,8 +216,14 @@ impl Sender<'_> {
             .storage
             .open(Dir::Snap, &name)
             .and_then(|file| Ok((file.len()?, file)));
-        let context = |error| io::Error::other(format!("snap/{name}: {error}; send BGSAVE to the primary"));
-        let (size, file) = opened.map_err(|error| unreadable(&mut self.link, &context(error)))?;
+        let context = |error: io::Error| {
+            io::Error::new(
+                error.kind(),
+                format!("snap/{name}: {error}; send BGSAVE to the primary"),
+            )
+        };
+        let (size, file) =
+            opened.map_err(|error| cannot_start(&mut self.link, self.source, &context(error)))?;
         self.link.queue(&Message::Snapshot { size, start });
         let mut chunk = vec![0; CHUNK_BYTES];
         for offset in (0..size).step_by(CHUNK_BYTES) {
