@@ -82,6 +82,8 @@ fn connections_with_protocol_errors_do_not_use_up_the_descriptors() {
     server.logged(&format!("WARN maxclients is {CLIENTS} instead of 10000"));
     let mut writer = server.connect();
     assert_eq!(writer.info("maxclients"), CLIENTS.to_string());
+    // A malformed command leads to a lingering socket. After an oversized one, the client keeps its slot for a while.
+    check_flooded(&server, &mut writer, b"*1\r\n+PING\r\n");
     check_flooded(&server, &mut writer, b"*99999999\r\n");
     server.terminate().check(0, &["the log is clean"]);
 }
