@@ -21,6 +21,12 @@ pub struct Session {
 }
 
 impl Session {
+    /// Makes the next EXEC fail as if a watched key had changed. A pipelined transaction would otherwise run unguarded
+    /// after its WATCH was refused.
+    pub fn note_refused_watch(&mut self) {
+        self.watched.is_incomplete = true;
+    }
+
     /// The commands queued since MULTI, or `None` outside a transaction.
     pub fn queued(&self) -> Option<&ArgsQueue> {
         self.transaction.as_deref().map(Transaction::queue)

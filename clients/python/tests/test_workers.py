@@ -49,6 +49,9 @@ def test_worker(server, page):
         def ack(self, order):
             acknowledged.append(order.id)
 
+        def reject(self, order):
+            raise ConflictError(order.id)
+
     charged, acknowledged = [], []
     orders = [("a", 5), ("a", 5), ("b", 5), ("a", 6)]
     queue = Queue(SimpleNamespace(id=name, card="visa", cents=cents) for name, cents in orders)

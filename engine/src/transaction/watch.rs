@@ -34,17 +34,21 @@ pub(crate) struct Watch {
 
 /// The keys that one session watches.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Watched(BTreeMap<WatchedKey, Watch>);
+pub(crate) struct Watched {
+    keys: BTreeMap<WatchedKey, Watch>,
+    /// A WATCH was refused, so the next EXEC cannot know whether its key has changed.
+    pub(crate) is_incomplete: bool,
+}
 
 impl Watched {
     /// The number of watched keys.
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.keys.len()
     }
 
     /// Approximate memory use in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.0.len() * WATCH_BYTES
+        self.keys.len() * WATCH_BYTES
     }
 }
 
@@ -67,16 +71,16 @@ struct Watchers {
 impl WatchTable {
     /// Adds a watch. Watching a key again keeps the first watch.
     pub(crate) fn add(&mut self, session: &mut Watched, key: WatchedKey, watch: Watch) {
-        if session.0.contains_key(&key) {
+        if session.keys.contains_key(&key) {
             return;
         }
-        session.0.insert(key, watch);
+        session.keys.insert(key, watch);
         self.keys.entry(key).or_default().count += 1;
     }
 
     /// Removes all watches of a session.
     pub(crate) fn remove(&mut self, session: &mut Watched) {
-        for (key, _) in std::mem::take(&mut session.0) {
+        for (key, _) in std::mem::take(session).keys {
             if let Some(watchers) = self.keys.get_mut(&key) {
                 watchers.count -= 1;
                 if watchers.count == 0 {
@@ -119,18 +123,19 @@ impl WatchTable {
 
     /// Whether a record changed one of the session's keys since it was watched.
     pub(crate) fn has_changed(&self, session: &Watched) -> bool {
-        session.0.iter().any(|(key, watch)| {
-            let changed = self.keys.get(key).map_or(Lsn::ZERO, |watchers| watchers.changed);
-            let flush = self.flushed.get(&key.0).copied().unwrap_or(Lsn::ZERO);
-            let flushed = watch.deadline.is_some() && flush.max(self.all_flushed) > watch.since;
-            changed > watch.since || flushed
-        })
+        session.is_incomplete
+            || session.keys.iter().any(|(key, watch)| {
+                let changed = self.keys.get(key).map_or(Lsn::ZERO, |watchers| watchers.changed);
+                let flush = self.flushed.get(&key.0).copied().unwrap_or(Lsn::ZERO);
+                let flushed = watch.deadline.is_some() && flush.max(self.all_flushed) > watch.since;
+                changed > watch.since || flushed
+            })
     }
 }
 
 impl Watched {
     /// The deadlines of the keys that existed at WATCH.
     pub(crate) fn deadlines(&self) -> impl Iterator<Item = Deadline> {
-        self.0.values().filter_map(|watch| watch.deadline)
+        self.keys.values().filter_map(|watch| watch.deadline)
     }
 }

@@ -80,6 +80,14 @@ impl Clients {
         }
     }
 
+    /// An empty set for the next run. Its ids continue, so that a late `CLIENT KILL ID` cannot hit another client.
+    pub(crate) fn successor(&self) -> Clients {
+        Clients {
+            next_id: self.next_id,
+            ..Clients::new(self.buffers_limit)
+        }
+    }
+
     /// Number of connections.
     pub fn len(&self) -> usize {
         self.all.len()

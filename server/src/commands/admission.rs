@@ -18,7 +18,7 @@ pub(super) const LOADING: &str =
 pub(super) fn refusal(
     request: Request<'_>,
     context: &mut Context<'_>,
-    session: &Session,
+    session: &mut Session,
     node: &Node,
 ) -> Result<Option<Text>, Wait> {
     if let Err(error) = access::check(request, context, session, Moment::Arrival) {
@@ -26,6 +26,9 @@ pub(super) fn refusal(
     }
     let state = &context.state;
     if state.phase.is_loading() && !runs_while_loading(request) {
+        if request.route.spec.id == CommandId::Watch {
+            session.note_refused_watch();
+        }
         return Ok(Some(LOADING.into()));
     }
     // A paused login would run into its timeout.

@@ -31,8 +31,6 @@ pub(crate) struct CoreLoop {
     events: UnboundedReceiver<Event>,
     sender: UnboundedSender<Event>,
     signals: Signals,
-    /// [`CoreLoop::turn`] has reported the begin of a shutdown.
-    is_shutdown_reported: bool,
     /// The timer for the next deadline. It is reused, because creating one makes the runtime wake itself with a system
     /// call.
     timer: Pin<Box<Sleep>>,
@@ -48,7 +46,6 @@ impl CoreLoop {
             events,
             sender,
             signals,
-            is_shutdown_reported: false,
             timer: Box::pin(tokio::time::sleep_until(Instant::now().into())),
             liveness,
         }
@@ -69,6 +66,11 @@ impl CoreLoop {
         self.shared = next;
     }
 
+    /// Whether a signal or SHUTDOWN has arrived.
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.shared.core.borrow().state.shutdown.has_begun()
+    }
+
     /// Makes a turn end at `deadline` at the latest.
     pub(crate) fn set_deadline(&self, deadline: Instant) {
         self.shared
@@ -78,8 +80,8 @@ impl CoreLoop {
             .set_shutdown_deadline(deadline);
     }
 
-    /// Waits for an event, handles it and submits the open group if possible. Returns true for each signal, and once for
-    /// SHUTDOWN.
+    /// Waits for an event, handles it and submits the open group if possible. Returns true for a signal that arrives
+    /// during a shutdown.
     ///
     /// Not cancel-safe while the log is open: it yields between handling the event and submitting.
     pub(crate) async fn turn(&mut self) -> bool {
@@ -101,15 +103,13 @@ impl CoreLoop {
         if matches!(event, Event::Timer) {
             self.liveness.beat();
         }
-        let mut must_stop = matches!(event, Event::Signal);
+        let is_signal = matches!(event, Event::Signal);
+        let is_second_signal = is_signal && self.is_shutting_down();
         let (can_submit, is_tick_due) = {
             let core = &mut *self.shared.core.borrow_mut();
-            if must_stop {
+            if is_signal {
                 core.state.shutdown.begin(false);
             }
-            // SHUTDOWN acts as the first signal, but never as the second one, which drops clients.
-            must_stop |= core.state.shutdown.has_begun() && !self.is_shutdown_reported;
-            self.is_shutdown_reported |= must_stop;
             core.handle(event);
             while let Ok(event) = self.events.try_recv() {
                 core.handle(event);
@@ -133,7 +133,7 @@ impl CoreLoop {
             self.gather().await;
             self.shared.core.borrow_mut().serving().submit();
         }
-        must_stop
+        is_second_signal
     }
 
     /// Measures the log directory on another thread. After an error, INFO keeps the previous values.

@@ -78,7 +78,8 @@ pub(crate) struct Core {
 
 impl Core {
     /// A core whose log is still loading. `node` is empty.
-    pub(crate) fn new(state: State, node: Node) -> Core {
+    pub(crate) fn new(state: State, mut node: Node) -> Core {
+        node.limit_transactions(state.config.options().client_query_buffer_limit);
         Core {
             node,
             log: ServerLog::unopened(),

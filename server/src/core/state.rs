@@ -126,6 +126,7 @@ impl State {
     pub(crate) fn successor(&self) -> State {
         let identity = self.stats.identity().clone();
         State {
+            clients: self.clients.successor(),
             permits: Rc::clone(&self.permits),
             levels: self.levels.clone(),
             ..State::new(Phase::Restarting, self.config.clone(), self.acl.clone(), identity)

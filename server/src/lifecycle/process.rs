@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use idem_cluster::role::RoleMachine;
 use idem_engine::Node;
+use idem_protocol::UnixMs;
 use idem_protocol::control::{self, Control};
 use tokio::sync::oneshot;
 
@@ -18,7 +19,7 @@ use crate::config::Options;
 use crate::conn::{self, Listener};
 use crate::core::{Backend, Core, CoreLoop, Ending, Phase, Shared, State};
 use crate::metrics::MetricsPort;
-use crate::os::clock::boot_time;
+use crate::os::clock::{Clock, boot_time, wall_time};
 use crate::os::exit::Exit;
 use crate::os::liveness::Liveness;
 use crate::os::signals::Signals;
@@ -68,14 +69,16 @@ impl Process {
             };
             loader = returned;
             let ready = self.open(&core_loop, &loader, loaded, began)?;
-            on_ready.take().into_iter().for_each(|announce| announce(&ready));
-            tracing::info!("{ready}");
-            systemd::ready(ready.address);
+            if !core_loop.is_shutting_down() {
+                on_ready.take().into_iter().for_each(|announce| announce(&ready));
+                tracing::info!("{ready}");
+                systemd::ready(ready.address);
+            }
 
             let shared = Rc::clone(core_loop.shared());
             let ending = serve_until_end(&mut core_loop).await;
             let (exit, next) = self.end_run(&mut core_loop, ending.as_ref(), &loader).await;
-            let must_exit = exit != Exit::Clean || shared.core.borrow().state.shutdown.has_begun();
+            let must_exit = exit != Exit::Clean || core_loop.is_shutting_down();
             let (Some(next), Some(Ending::Restart { truncate_at }), false) =
                 (next, ending.clone(), must_exit)
             else {
@@ -107,6 +110,8 @@ impl Process {
         if control.role != control::Role::Primary || !options.cluster_nodes.is_empty() {
             node.demote();
         }
+        state.clock = Clock::resume(wall_time(), control.clock_offset_ms, UnixMs::ZERO, boot_time());
+        // `open` reports an invalid stored address.
         state.role = RoleMachine::new(&control, None, boot_time()).unwrap_or_default();
         let shared = Shared::start(Core::new(state, node));
         shared
@@ -202,7 +207,7 @@ impl Process {
 
 /// Runs the core loop until the run must end. Returns `None` for a signal or SHUTDOWN.
 async fn serve_until_end(core_loop: &mut CoreLoop) -> Option<Ending> {
-    while !core_loop.shared().core.borrow().state.shutdown.has_begun() {
+    while !core_loop.is_shutting_down() {
         if let Some(ending) = core_loop.shared().core.borrow().ending() {
             return Some(ending.clone());
         }
@@ -258,7 +263,7 @@ async fn on_thread<T: Send + 'static>(
         tokio::select! {
             // A signal wins if the step finishes at the same moment.
             biased;
-            must_stop = core_loop.turn() => if must_stop && can_abandon {
+            _ = core_loop.turn() => if can_abandon && core_loop.is_shutting_down() {
                 return Ok(None);
             },
             result = &mut done => return result.expect("a panic ends the process").map(Some),

@@ -35,7 +35,7 @@ enum Waited {
     Signalled,
 }
 
-/// Runs the core loop until `is_done` or the timeout. With `hurries`, a signal also ends the wait.
+/// Runs the core loop until `is_done` or the timeout. With `hurries`, a second signal also ends the wait.
 async fn turn_until(
     core_loop: &mut CoreLoop,
     timeout: Duration,

@@ -13,8 +13,8 @@ use crate::os::tasks::Tasks;
 /// The capacity of the queue to the thread, in chunks.
 const QUEUED_CHUNKS_MAX: usize = 4;
 
-/// The error of a snapshot that a shutdown interrupts.
-pub(crate) const SHUTTING_DOWN: &str = "the server is shutting down";
+/// The error of a snapshot that the end of its run interrupts.
+pub(crate) const SHUTTING_DOWN: &str = "the server is stopping or restarting";
 
 /// A message to the thread.
 pub(crate) enum Chunk {

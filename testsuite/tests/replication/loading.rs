@@ -142,11 +142,19 @@ fn check_loading(node: &Node, fields: &[&str], finish: impl FnOnce()) {
     let transaction = &mut node.client();
     assert_eq!(ask(transaction, "MULTI; GET k"), "OK; -LOADING");
 
+    let watcher = &mut node.client();
+    assert_eq!(ask(watcher, "WATCH k"), "-LOADING");
     finish();
     wait_until("the load ends", || !is_loading(&text(&client.ask("PING"))));
     assert_eq!(ask(client, "ACL WHOAMI; GET k"), "app; v");
     // The rest of a transaction must not run without its first commands.
     assert!(ask(transaction, "GET k; EXEC").starts_with("QUEUED; -EXECABORT"));
+    // Nor may it run without its WATCH.
+    let [unguarded, next] = [(); 2].map(|()| ask(watcher, "MULTI; PING; EXEC"));
+    assert!(
+        !unguarded.contains("PONG") && next.contains("PONG"),
+        "{unguarded}, {next}"
+    );
 }
 
 #[test]
@@ -195,7 +203,10 @@ fn a_replica_replies_loading_during_a_restart_inside_the_process() {
         .option("replicaof", first.address.to_string());
     replica.start();
     let snapshot = hold_a_snapshot(&replica);
+    let client_id = || replica.client().ask("CLIENT ID").as_int().unwrap();
+    let old_id = client_id();
     begin_resync(&replica, &second);
+    assert!(client_id() > old_id);
     check_loading(&replica, &REPLICA_FIELDS, || drop(snapshot));
 
     let snapshot = hold_a_snapshot(&replica);
