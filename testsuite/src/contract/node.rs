@@ -18,7 +18,7 @@ use idem_protocol::resp::value::{ReplyDecoder, Value};
 use idem_protocol::wal::{EpochReason, RawRecord, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 use idem_server::acl::Acl;
-use idem_server::clients::Client;
+use idem_server::clients::{Client, Wait};
 use idem_server::commands::{self, Context};
 use idem_server::config::{Configuration, Options};
 use idem_server::core::{Phase, ServerAction, State};
@@ -175,8 +175,15 @@ impl Server {
             client,
             state: &mut self.state,
         };
-        let depends_on = commands::execute(&mut context, node, log, Args::from(args), now, &mut out)
-            .expect("the log is never busy, and no case blocks on a pause");
+        let depends_on = match commands::execute(&mut context, node, log, Args::from(args), now, &mut out) {
+            Ok(depends_on) => depends_on,
+            // A real client would wait. No other thread can end the pause here.
+            Err(Wait::Pause) => {
+                self.state.pause.end();
+                return self.execute(client, args);
+            }
+            Err(wait) => panic!("the log is never busy, but the command waits for {wait:?}"),
+        };
         node.progress(log.appended(), log.appended(), now);
         assert!(
             depends_on <= node.barrier(now),
