@@ -252,9 +252,15 @@ impl Client {
         self.background_result.borrow_mut().take()
     }
 
+    /// Whether the client is on this wait list.
+    #[inline]
+    pub fn waits_for(&self, wait: Wait) -> bool {
+        self.slots.contains(wait)
+    }
+
     /// Whether INFO counts the client as blocked.
     pub fn is_blocked(&self) -> bool {
-        Wait::BLOCKING.iter().any(|wait| self.slots.contains(*wait))
+        Wait::BLOCKING.iter().any(|wait| self.waits_for(*wait))
     }
 
     /// The highest lsn and read index that any reply has depended on.

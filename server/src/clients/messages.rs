@@ -115,7 +115,7 @@ impl PubSubQueue {
 
 /// The ids of subscribers with new messages, in wake-up order.
 #[derive(Debug, Default)]
-pub struct WakeList {
+pub(super) struct WakeList {
     ids: VecDeque<u64>,
     /// The number of ids removed since startup.
     woken: u64,
@@ -123,22 +123,22 @@ pub struct WakeList {
 
 impl WakeList {
     /// Schedules a wake-up.
-    pub fn push(&mut self, id: u64) {
+    pub(super) fn push(&mut self, id: u64) {
         self.ids.push_back(id);
     }
 
     /// The position after all wake-ups scheduled so far.
-    pub fn end(&self) -> u64 {
+    pub(super) fn end(&self) -> u64 {
         self.woken + self.ids.len() as u64
     }
 
-    /// Whether all wake-ups before `position` are done. Later messages do not delay a publisher that waits for this.
-    pub fn has_reached(&self, position: u64) -> bool {
-        self.woken >= position
+    /// The position after all wake-ups that are done.
+    pub(super) fn woken(&self) -> u64 {
+        self.woken
     }
 
     /// Calls `wake` for the next batch. Returns true if more wake-ups remain.
-    pub fn wake_batch(&mut self, wake: impl FnMut(u64)) -> bool {
+    pub(super) fn wake_batch(&mut self, wake: impl FnMut(u64)) -> bool {
         let count = self.ids.len().min(WAKE_BATCH);
         self.woken += count as u64;
         self.ids.drain(..count).for_each(wake);

@@ -32,7 +32,8 @@ pub(crate) use self::descriptors::{
 pub use self::log::{ClientLine, ClientLog};
 pub use self::login::Login;
 use self::login::PendingLogins;
-pub use self::messages::{Drained, PubSubQueue, WakeList};
+use self::messages::WakeList;
+pub use self::messages::{Drained, PubSubQueue};
 pub use self::output_buffer::OutputBuffer;
 pub use self::pause::{Pause, PauseScope};
 pub use self::permits::{Bounds, Permits, Socket};
@@ -56,7 +57,7 @@ pub struct Clients {
     /// The clients that waited for the barrier before it last released one.
     barrier_waiters_before: usize,
     /// Subscribers with new messages. `Client::wake_scheduled` prevents duplicates.
-    pub wake_list: WakeList,
+    wake_list: WakeList,
     /// The last ticket issued.
     tickets: u64,
     pending_logins: PendingLogins,
@@ -241,14 +242,23 @@ impl Clients {
         (subscribers, message_bytes)
     }
 
-    /// Wakes one batch of subscribers. Returns true if more remain.
+    /// Makes a publisher wait for the wake-ups that are scheduled now. Later messages do not delay it.
+    pub fn wait_for_subscribers(&mut self, publisher: &Rc<Client>) {
+        if self.wake_list.woken() < self.wake_list.end() {
+            self.waits.add(Wait::Subscribers, publisher, self.wake_list.end());
+        }
+    }
+
+    /// Wakes one batch of subscribers, and then the publishers that waited for them. Returns true if more remain.
     pub fn wake_subscribers(&mut self) -> bool {
-        self.wake_list.wake_batch(|id| {
+        let has_more = self.wake_list.wake_batch(|id| {
             if let Some(client) = self.all.get(&id) {
                 client.wake_scheduled.set(false);
                 client.wake();
             }
-        })
+        });
+        self.waits.wake_up_to(Wait::Subscribers, self.wake_list.woken());
+        has_more
     }
 
     /// The message bytes that a publisher may queue for this many subscribers before it yields.

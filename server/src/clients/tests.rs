@@ -335,15 +335,18 @@ fn subscribers_are_woken_once_in_order_and_in_batches() {
     let mut clients = Clients::new(1 << 20);
     let all: Vec<_> = (0..40).map(|_| clients.add(address(), Instant::now())).collect();
     let frame: Rc<[u8]> = Rc::from(*b"x");
-    assert!(clients.wake_list.has_reached(clients.wake_list.end()) && !clients.wake_subscribers());
+    let publisher = clients.add(address(), Instant::now());
+    let is_waiting = || publisher.waits_for(Wait::Subscribers);
+    clients.wait_for_subscribers(&publisher);
+    assert!(!is_waiting() && !clients.wake_subscribers());
     for _ in 0..3 {
         for client in &all {
             clients.deliver(client, &frame, Lsn::ZERO, 1 << 20);
         }
     }
-    let end = clients.wake_list.end();
+    clients.wait_for_subscribers(&publisher);
     assert!(clients.wake_subscribers(), "there are more");
-    assert!(!clients.wake_list.has_reached(end));
+    assert!(is_waiting());
     let wake_scheduled = |clients: &[Rc<Client>]| {
         clients
             .iter()
@@ -351,13 +354,12 @@ fn subscribers_are_woken_once_in_order_and_in_batches() {
             .count()
     };
     assert_eq!((wake_scheduled(&all), wake_scheduled(&all[32..])), (8, 8));
-    // A woken subscriber with a new message goes to the end of the list.
-    clients.deliver(&all[0], &frame, Lsn::ZERO, 1 << 20);
-    assert!(!clients.wake_list.has_reached(end) && !clients.wake_subscribers());
-    assert!(clients.wake_list.has_reached(end));
-    // A publisher does not wait for later messages.
-    clients.deliver(&all[5], &frame, Lsn::ZERO, 1 << 20);
-    assert!(clients.wake_list.has_reached(end) && !clients.wake_list.has_reached(clients.wake_list.end()));
+    // Woken subscribers with a new message go to the end of the list. The publisher does not wait for them.
+    for client in &all[..32] {
+        clients.deliver(client, &frame, Lsn::ZERO, 1 << 20);
+    }
+    assert!(is_waiting() && clients.wake_subscribers());
+    assert!(!is_waiting() && wake_scheduled(&all[32..]) == 0);
     clients.wake_subscribers();
     assert_eq!(wake_scheduled(&all), 0);
 }

@@ -21,6 +21,8 @@ pub enum Wait {
     Pause,
     /// A reply or a WAIT waits for acks from replicas.
     Replicas,
+    /// The commands after a PUBLISH wait until its subscribers are woken.
+    Subscribers,
     /// SAVE, FAILOVER or NODES waits for its result. This variant stays last, because it gives the number of lists.
     Background,
 }
@@ -49,7 +51,7 @@ impl Slots {
 }
 
 struct Waiter {
-    /// The lsn for the barrier, and otherwise the order of arrival.
+    /// The lsn for the barrier, a place in the wake list for a publisher, and otherwise the order of arrival.
     position: u64,
     client: Rc<Client>,
 }

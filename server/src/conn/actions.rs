@@ -103,7 +103,7 @@ impl Connection {
         let (subscribers, message_bytes) = core.state.publish(publication, lsn);
         batch.subscribers += subscribers;
         batch.message_bytes += message_bytes;
-        self.wake_position = Some(core.state.clients.wake_list.end());
+        core.state.clients.wait_for_subscribers(&self.client);
         self.shared.note_published();
     }
 }

@@ -25,7 +25,7 @@ use crate::stats::stopwatch::Stopwatch;
 pub(super) enum Stopped {
     /// No complete command is left in the buffer.
     NeedsInput,
-    /// The next command waits for the reason in `Connection::blocked`.
+    /// The client is on a wait list, and its next command waits.
     Blocked,
     /// The client must read some replies first.
     Backpressure,
@@ -59,19 +59,8 @@ impl Connection {
             return Err(Stopped::Closing);
         }
         self.drain_messages()?;
-        if let Some(position) = self.wake_position {
-            if !self
-                .shared
-                .core
-                .borrow()
-                .state
-                .clients
-                .wake_list
-                .has_reached(position)
-            {
-                return Err(Stopped::Yield);
-            }
-            self.wake_position = None;
+        if self.client.waits_for(Wait::Subscribers) {
+            return Err(Stopped::Blocked);
         }
         match self.blocked {
             Some(Wait::Replicas) => self.finish_wait_command()?,

@@ -48,10 +48,7 @@ pub(crate) use self::listener::{Listener, accept};
 use self::query_buffer::QueryBuffer;
 use self::replica_waits::ReplicaWaits;
 use self::time_slice::TimeSlice;
-use crate::clients::OutputBuffer;
-use crate::clients::Socket;
-use crate::clients::Wait;
-use crate::clients::{Client, DropReason};
+use crate::clients::{Client, DropReason, OutputBuffer, Socket, Wait};
 use crate::core::Shared;
 
 /// Maximum decoder memory kept between commands. A command with a million arguments needs much more.
@@ -84,8 +81,6 @@ struct Connection {
     blocked: Option<Wait>,
     /// The socket stays open until the process exits, if this client's SHUTDOWN succeeds.
     has_sent_shutdown: bool,
-    /// After a PUBLISH, execution resumes when the wake list reaches this position.
-    wake_position: Option<u64>,
     /// The client has closed its sending side.
     eof: bool,
     /// During shutdown: the unread bytes that had arrived before shutdown began.
@@ -115,7 +110,6 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         becomes_link: false,
         blocked: None,
         has_sent_shutdown: false,
-        wake_position: None,
         eof: false,
         arrived: None,
         lingers: false,
