@@ -48,8 +48,10 @@ pub fn sabotaged_idemd() -> &'static Path {
         command.env("CARGO_BUILD_BUILD_DIR", target_directory());
         command.args(["--bin", "idemd", "--features", "idem-server/sabotage"]);
         // The feature recompiles these crates, and optimizing them would take longer than their tests.
-        for package in ["idem-engine", "idem-replica", "idem-server", "idem-wal"] {
-            command.arg(format!("--config=profile.dev.package.{package}.opt-level=0"));
+        for package in ["cluster", "engine", "replica", "server", "wal"] {
+            for setting in ["opt-level=0", "incremental=false"] {
+                command.arg(format!("--config=profile.dev.package.idem-{package}.{setting}"));
+            }
         }
         run(command.arg("--target-dir").arg(&target));
         target.join("debug").join(executable_name("idemd"))
