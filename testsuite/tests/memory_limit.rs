@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::resp::value::Value;
-use idem_testsuite::env::is_long;
+use idem_testsuite::env::quick_or_long;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy};
 use idem_testsuite::testdir::TestDir;
@@ -18,7 +18,7 @@ const LIMIT: u64 = 64 << 20;
 const ONE_COMMAND: u64 = 1 << 20;
 
 fn keys() -> u64 {
-    if is_long() { 1_000_000 } else { 500_000 }
+    quick_or_long(500_000, 1_000_000)
 }
 
 fn options(policy: &str) -> IdemdOptions {
@@ -59,7 +59,7 @@ fn begin(key: &[u8]) -> Vec<Vec<u8>> {
 /// No policy evicts IDEM records by default, so BEGIN fails with OOM.
 #[test]
 fn idem_records_are_not_evicted_at_the_limit() {
-    for policy in ["noeviction", "allkeys-lru"] {
+    for policy in quick_or_long(&["allkeys-lru"][..], &["allkeys-lru", "noeviction"]) {
         let dir = TestDir::new("memory-idem", 1);
         let server = Idemd::start(&dir.data(), &options(policy));
         let mut client = server.client();

@@ -130,7 +130,7 @@ impl Generator {
 fn valid_random_logs_pass_and_a_missing_begin_is_found() {
     let keys: [&[u8]; 4] = [b"a", b"b", b"order:1", BINARY_KEY];
     let mut found = 0;
-    for seed in 0..10 {
+    for seed in seeds(10) {
         let (mut rng, mut generator, mut ms) = (Rng(seed), Generator::default(), 1);
         let mut all: Vec<(u64, u8, Record<'_>)> = Vec::new();
         for _ in 0..150 {

@@ -203,7 +203,7 @@ fn row(line: &Value) -> Row {
 #[test]
 fn every_record_that_was_written_is_one_line() {
     let (mut segments, mut lines) = (0, 0);
-    for seed in 0..20 {
+    for seed in seeds(20) {
         let (mut log, expected) = random(seed);
         if seed % 2 == 0 {
             log.shut_down();

@@ -13,7 +13,7 @@ const FILE_BYTES: u64 = 5 << 30;
 /// The last frame is moved to the end of the file. In its place, a valid header declares a frame of 4 GiB.
 #[test]
 fn a_frame_beyond_4_gib_is_found_in_bounded_memory() {
-    if std::env::var_os("IDEM_LONG").is_none_or(|value| value != "1") {
+    if !is_long() {
         return eprintln!("skipped: reading 5 GiB takes half a minute; set IDEM_LONG=1");
     }
     let mut log = TestLog::new(0);

@@ -11,7 +11,7 @@ use crate::support::*;
 
 #[test]
 fn every_lsn_and_time_of_a_random_log_matches_the_model() {
-    for seed in 0..4 {
+    for seed in seeds(2) {
         let log = random_log(seed, 30);
         let (sandbox, all, mut model) = (Sandbox::copy_of(&log), records(log.path()), Model::default());
         for (index, record) in all.iter().enumerate() {

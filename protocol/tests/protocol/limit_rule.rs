@@ -139,9 +139,11 @@ fn check_call(model: &mut Model, stored: &mut Stored, mode: Mode, call: Call, no
     }
 }
 
-/// Every sequence of four calls over five waits, three maxima, two windows and all costs: at least 800,000 per mode.
+/// Every sequence of three calls over five waits, three maxima, two windows and all costs. `IDEM_LONG=1` adds a fourth call.
 #[test]
 fn every_short_history() {
+    let is_long = std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1");
+    let calls = if is_long { 4 } else { 3 };
     for mode in MODES {
         let mut alphabet = Vec::new();
         for wait in [0, 1, 2, 3, 7] {
@@ -161,7 +163,7 @@ fn every_short_history() {
                 }
             }
         }
-        check_all(&alphabet, 4, mode, &Model::default(), None, START);
+        check_all(&alphabet, calls, mode, &Model::default(), None, START);
     }
 }
 

@@ -14,6 +14,16 @@ pub mod snapshots;
 pub use log::*;
 pub use run::*;
 
+/// Whether `IDEM_LONG` is 1.
+pub fn is_long() -> bool {
+    std::env::var_os("IDEM_LONG").is_some_and(|value| value == "1")
+}
+
+/// The seeds of a test: `count`, or ten times as many with `IDEM_LONG=1`.
+pub fn seeds(count: u64) -> std::ops::Range<u64> {
+    0..if is_long() { 10 * count } else { count }
+}
+
 /// A temporary directory, in memory if there is room. Real syncs would take most of the time, and no test cuts the power.
 fn tempdir() -> tempfile::TempDir {
     let has_room =

@@ -19,6 +19,8 @@ mod state;
 mod steps;
 mod system;
 
+use std::sync::Mutex;
+
 use idem_cluster::failover::Fault;
 use search::{search, walk};
 use state::{Bounds, Budget, Liveness, Switch, Violation};
@@ -106,13 +108,21 @@ fn no_long_random_history_has_a_violation() {
     const BATCH: u64 = 200;
     let bounds =
         bounds("failovers=6 writes=4 crashes=4 changes=7 lost-disks=1 reads=2 disconnects=2 copies live");
-    for batch in 0..if is_long() { 2000 } else { 1 } {
-        // A new model frees the interned values.
-        let mut model = Model::new(bounds, None);
-        for seed in batch * BATCH..(batch + 1) * BATCH {
-            walk(&mut model, seed, 150).unwrap_or_else(|found| panic!("seed {seed}: {found:?}"));
+    let batches = Mutex::new(0..if is_long() { 2000 } else { 1 });
+    let next_batch = || batches.lock().expect("no holder panics").next();
+    std::thread::scope(|scope| {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                while let Some(batch) = next_batch() {
+                    // A new model frees the interned values.
+                    let mut model = Model::new(bounds, None);
+                    for seed in batch * BATCH..(batch + 1) * BATCH {
+                        walk(&mut model, seed, 150).unwrap_or_else(|found| panic!("seed {seed}: {found:?}"));
+                    }
+                }
+            });
         }
-    }
+    });
 }
 
 #[test]

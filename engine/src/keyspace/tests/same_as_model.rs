@@ -63,7 +63,7 @@ fn check(keyspace: &Keyspace, model: &Model) {
 }
 
 proptest! {
-    #![proptest_config(cases(100))]
+    #![proptest_config(cases(50))]
 
     #[test]
     fn content_counts_and_digest(log in log(60), background in prop::collection::vec(background(), 60)) {

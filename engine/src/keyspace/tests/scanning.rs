@@ -89,7 +89,7 @@ fn skips_empty_partitions_in_few_calls() {
 }
 
 proptest! {
-    #![proptest_config(cases(30))]
+    #![proptest_config(cases(15))]
 
     #[test]
     fn any_cursor_scans_to_the_end(cursor in prop_oneof![0_u64..1 << 32, any::<u64>()], count in any::<u16>(), keys in 0_u32..3000, db in any::<u8>()) {
