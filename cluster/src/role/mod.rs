@@ -17,7 +17,6 @@
 //!    moved, and at least every 100 ms. A cluster node needs it every [`TICK_EVERY`](crate::failover::TICK_EVERY).
 //! 4. The driver asks [`RoleMachine::admit`] before a command, and [`RoleMachine::require_read_index`] after it.
 
-mod admission;
 mod announcer;
 mod changes;
 mod cluster_node;
@@ -26,7 +25,6 @@ mod effect;
 mod event;
 mod lag;
 mod local;
-mod overview;
 mod queries;
 mod upstream;
 
@@ -38,15 +36,15 @@ use idem_replica::install::PENDING_RESYNC;
 use idem_replica::sender::SourceRole;
 use idem_replica::{Address, LinkEvent, NodeList, Progress};
 
-pub use self::admission::{Access, Admission};
 use self::cluster_node::ClusterNode;
-pub use self::cluster_node::ClusterSettings;
+pub use self::cluster_node::{
+    Access, Admission, ClusterSettings, ClusterState, NodeRow, NodeState, Overview,
+};
 pub use self::downstream::ConnectedReplica;
 use self::downstream::{Downstream, Peer};
 pub use self::effect::{Announcement, ControlChange, Effect, Level, Terms};
 pub use self::event::{Change, Event, Inputs, LinkId, VoterChange};
 use self::local::Local;
-pub use self::overview::{ClusterState, NodeRow, NodeState, Overview};
 pub use self::upstream::{LinkState, Upstream};
 
 #[derive(Debug, Default)]
@@ -153,7 +151,7 @@ impl RoleMachine {
         self.local.next_effect()
     }
 
-    /// Whether [`Event::Tick`] can have an effect. Skipping it saves a single server 3 % of an unpipelined write.
+    /// Whether [`Event::Tick`] can have an effect. A single server skips it after each commit group.
     #[inline]
     pub fn needs_ticks(&self) -> bool {
         !matches!(self.role, Role::Primary) || !self.downstream.is_empty() || self.local.has_clock_offset()

@@ -3,11 +3,9 @@
 use idem_protocol::{Lsn, NodeId};
 use idem_replica::{Address, NodeList};
 
-use super::admission::{self, Access, Admission};
-use super::cluster_node::ClusterNode;
+use super::cluster_node::{Access, Admission, ClusterNode, Overview};
 use super::downstream::ConnectedReplica;
 use super::effect::ControlChange;
-use super::overview::Overview;
 use super::upstream::Upstream;
 use super::{Role, RoleMachine};
 
@@ -39,7 +37,7 @@ impl RoleMachine {
     /// Decides whether a command may run. `appended` is the end of the log.
     pub fn admit(&self, access: Access, appended: Lsn) -> Admission {
         self.cluster_node().map_or(Admission::Run, |node| {
-            admission::decide(node.overview(&self.local), access, appended)
+            node.overview(&self.local).admit(access, appended)
         })
     }
 

@@ -1,5 +1,7 @@
 //! The roles of a cluster node. The [`Coordinator`] knows the rules, and this module acts on them.
 
+mod admission;
+mod overview;
 mod primary;
 
 use std::time::Duration;
@@ -9,13 +11,14 @@ use idem_protocol::{Epoch, NodeId};
 use idem_replica::sender::SourceRole;
 use idem_replica::{Address, LinkEvent, NodeList};
 
+pub use self::admission::{Access, Admission};
+pub use self::overview::{ClusterState, NodeRow, NodeState, Overview};
 use super::announcer::Announcer;
 use super::changes::PendingChanges;
 use super::downstream::{Downstream, Peer};
 use super::effect::{ControlChange, Effect, Level, Terms};
 use super::event::{Event, LinkId};
 use super::local::Local;
-use super::overview::Overview;
 use super::upstream::{LinkState, Upstream};
 use crate::failover::{Coordinator, Fault, Rules, Service, Timeouts};
 use crate::register::Topology;

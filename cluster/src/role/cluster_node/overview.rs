@@ -5,7 +5,7 @@ use std::time::Duration;
 use idem_protocol::{Lsn, NodeId};
 use idem_replica::Address;
 
-use super::cluster_node::ClusterSettings;
+use super::ClusterSettings;
 use crate::failover::{Coordinator, Service};
 use crate::register::{NodeStatus, Topology, Voter};
 

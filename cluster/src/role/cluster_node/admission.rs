@@ -36,14 +36,18 @@ pub enum Admission {
     Refuse(&'static str),
 }
 
-pub(super) fn decide(node: Overview<'_>, access: Access, appended: Lsn) -> Admission {
-    match (node.service, access) {
-        (Some(Service::Open), _) => Admission::Run,
-        (Some(Service::Paused), _) => Admission::Pause,
-        (Some(Service::Refusing | Service::TimedOut), _) => Admission::Refuse(TOO_FEW_MEMBERS),
-        (None, Access::Read) if node.is_witness() => Admission::Refuse(WITNESS),
-        (None, Access::Read) if appended == Lsn::ZERO => Admission::Refuse(NO_COPY),
-        (None, Access::Read | Access::Transaction) if node.may_be_outdated => Admission::Refuse(UNCONFIRMED),
-        (None, _) => Admission::Run,
+impl Overview<'_> {
+    pub(crate) fn admit(self, access: Access, appended: Lsn) -> Admission {
+        match (self.service, access) {
+            (Some(Service::Open), _) => Admission::Run,
+            (Some(Service::Paused), _) => Admission::Pause,
+            (Some(Service::Refusing | Service::TimedOut), _) => Admission::Refuse(TOO_FEW_MEMBERS),
+            (None, Access::Read) if self.is_witness() => Admission::Refuse(WITNESS),
+            (None, Access::Read) if appended == Lsn::ZERO => Admission::Refuse(NO_COPY),
+            (None, Access::Read | Access::Transaction) if self.may_be_outdated => {
+                Admission::Refuse(UNCONFIRMED)
+            }
+            (None, _) => Admission::Run,
+        }
     }
 }
