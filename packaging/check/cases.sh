@@ -32,8 +32,11 @@ hardening() {
     on 1 redis-cli -e REPLICAOF NO ONE
 }
 
+# The server must start with every commented option of the default file.
 saved_configuration() {
     on 1 "runuser -u idemd -- sh -c 'echo \"user default on nopass ~* &* +@all\" >/etc/idemd/users.acl'
+        own='install -o idemd -g idemd -m 600'
+        \$own ca.crt /etc/idemd/; \$own node.crt /etc/idemd/server.crt; \$own node.key /etc/idemd/server.key
         sed -i -E 's/^# ([a-z-]+ = )/\1/' /etc/idemd/idemd.toml
         systemctl restart idemd
         redis-cli -e CONFIG SET timeout 777; redis-cli -e CONFIG REWRITE
@@ -122,7 +125,6 @@ issue_certificates() {
 
 cluster() {
     local n
-    issue_certificates
     for n in 1 2 3; do on $n "$(block install)"; done
     on 1 "$(block users)"
     for n in 2 3; do cp "$work"/1/root/{users.acl,replica.password} "$work/$n/root/"; done
