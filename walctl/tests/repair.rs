@@ -166,7 +166,7 @@ fn files_from_a_diverged_copy_are_detected() {
 #[test]
 fn random_damage_keeps_everything_before_it_and_every_idem_record_after_it() {
     let (mut salvaged, mut lossless) = (0, 0);
-    for seed in seeds(24) {
+    for seed in seeds(40) {
         let mut log = random_log(seed, 25);
         log.shut_down();
         let (sandbox, all) = (Sandbox::copy_of(&log), records(log.path()));
@@ -200,7 +200,7 @@ fn random_damage_keeps_everything_before_it_and_every_idem_record_after_it() {
         let expected = model_without(&all, lost.unwrap_or(u64::MAX..u64::MAX));
         assert_eq!(restored["digest"], expected.digest(), "seed {seed}: {victim}");
     }
-    assert!(salvaged > 5 && lossless > 1, "{salvaged} {lossless}");
+    assert!(salvaged > 10 && lossless > 3, "{salvaged} {lossless}");
 }
 
 fn model_without(all: &[Logged], lost: Range<u64>) -> Model {

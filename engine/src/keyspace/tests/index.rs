@@ -111,7 +111,7 @@ fn coarse_slots_cascade_ahead_of_time() {
             assert!(removed.count > 0, "due, and nothing to free at {now}");
             assert!(!removed.more, "a backlog at {now}");
         }
-        if tick % 5000 == 0 {
+        if tick % 1000 == 0 {
             let expired = deadlines(&keyspace)
                 .iter()
                 .filter(|deadline| **deadline + 255 <= now.get())
