@@ -21,7 +21,7 @@ pub enum Wait {
     Pause,
     /// A reply or a WAIT waits for acks from replicas.
     Replicas,
-    /// The commands after a PUBLISH wait until its subscribers are woken.
+    /// A publisher's next batch of commands waits until its subscribers are woken.
     Subscribers,
     /// SAVE, FAILOVER or NODES waits for its result. This variant stays last, because it gives the number of lists.
     Background,
