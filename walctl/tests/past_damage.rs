@@ -4,13 +4,11 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Output;
-use std::time::Duration;
 
 use crate::support::memory::with_memory_limit;
 use crate::support::*;
 use idem_protocol::wal::{FrameHeader, SegmentHeader};
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::lock::DirLock;
 
 fn dump(dir: &Path, options: &[&str]) -> Output {
     walctl(
@@ -191,7 +189,7 @@ fn an_incomplete_last_frame_is_damage_only_without_a_server() {
     let output = dump(log.path(), &[]);
     assert_eq!((code(&output), keys(&output).as_str()), (3, "firstsecond"));
 
-    let server = DirLock::exclusive(log.path(), Duration::ZERO).unwrap();
+    let server = releasable_lock(log.path());
     let output = dump(log.path(), &[]);
     let message = stderr(&output);
     assert_eq!((code(&output), keys(&output).as_str()), (0, "first"), "{message}");
@@ -199,7 +197,7 @@ fn an_incomplete_last_frame_is_damage_only_without_a_server() {
     log.group(&[(3, 0, string(b"fourth", b"4"))]);
     let output = dump(log.path(), &[]);
     assert_eq!((code(&output), keys(&output).as_str()), (4, "firstsecondfourth"));
-    drop(server);
+    server.unlock().unwrap();
 
     // Junk at the end, and nothing after it.
     let end = log.find(b"fourth") as u64 + 64;

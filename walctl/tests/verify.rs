@@ -203,7 +203,7 @@ fn a_corrupt_snapshot_is_reported_with_offset_and_checksums() {
 fn a_live_directory_is_checked_up_to_its_synced_mark() {
     let log = three_groups();
     junk_at_the_end(&log);
-    let server = DirLock::exclusive(log.path(), std::time::Duration::ZERO).unwrap();
+    let server = releasable_lock(log.path());
     let output = verify(&log, &["--json"]);
     let verdict = objects(&output).pop().unwrap();
     assert_eq!(code(&output), 0);
@@ -223,7 +223,7 @@ fn a_live_directory_is_checked_up_to_its_synced_mark() {
     assert_eq!((code(&output), &verdict["live"]), (4, &true.into()));
 
     // walctl does not keep the lock.
-    drop(server);
+    server.unlock().unwrap();
     verify(&log, &[]);
     DirLock::exclusive(log.path(), std::time::Duration::ZERO).unwrap();
 }

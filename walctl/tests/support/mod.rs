@@ -24,6 +24,14 @@ pub fn seeds(count: u64) -> std::ops::Range<u64> {
     0..if is_long() { 10 * count } else { count }
 }
 
+/// Takes a server's lock on `dir`, for a test that releases it again with `unlock`. Dropping a `DirLock` is not enough:
+/// a child of another test thread shares the descriptor until its exec.
+pub fn releasable_lock(dir: &std::path::Path) -> std::fs::File {
+    let directory = std::fs::File::open(dir).unwrap();
+    directory.try_lock().unwrap();
+    directory
+}
+
 /// A temporary directory, in memory if there is room. Real syncs would take most of the time, and no test cuts the power.
 fn tempdir() -> tempfile::TempDir {
     let has_room =
