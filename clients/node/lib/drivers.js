@@ -39,30 +39,57 @@ function ioredis(template) {
 }
 
 function nodeRedis(template) {
+  const sockets = new AbortController();
   const client = template.duplicate({
     disableOfflineQueue: true,
-    socket: { ...template.options?.socket, reconnectStrategy: false },
+    socket: { ...template.options?.socket, reconnectStrategy: false, signal: sockets.signal },
     pingInterval: undefined,
     clientSideCache: undefined,
   });
   client.unref();
-  return nodeRedisDriver(client, (command) => client.sendCommand(command, COMMAND_OPTIONS));
+  return nodeRedisDriver(client, sockets, (command) => client.sendCommand(command, COMMAND_OPTIONS));
 }
 
 function nodeRedisSentinel(template) {
+  const sockets = new AbortController();
+  const options = sentinelOptions(template);
+  const abortable = (name) => options && { [name]: { ...options[name], socket: { ...options[name]?.socket, signal: sockets.signal } } };
   const client = template.duplicate({
+    ...abortable("nodeClientOptions"),
+    ...abortable("sentinelClientOptions"),
     maxCommandRediscovers: 0,
     reserveClient: true,
     replicaPoolSize: 0,
     clientSideCache: undefined,
   });
-  return nodeRedisDriver(client, (command) => client.sendCommand(false, command, COMMAND_OPTIONS));
+  return nodeRedisDriver(client, sockets, (command) => client.sendCommand(false, command, COMMAND_OPTIONS));
 }
 
-function nodeRedisDriver(client, send) {
+/**
+ * A Sentinel client has no getter for its options, but `duplicate` passes them to its class's constructor.
+ * Returns undefined for a version of node-redis that duplicates in another way.
+ */
+function sentinelOptions(template) {
+  let options;
+  const constructor = function (given) {
+    options = given;
+  };
+  Object.create(Object.create(template, { constructor: { value: constructor } })).duplicate();
+  return options;
+}
+
+function nodeRedisDriver(client, sockets, send) {
   // The commands report the errors. An event without a listener would end the process.
   client.on("error", () => {});
-  return { connect: () => client.connect(), isReady: () => client.isReady, send, close: () => client.destroy() };
+  async function close() {
+    try {
+      await client.destroy();
+    } finally {
+      // `destroy` misses a socket that is still connecting. It would stay open for ever and keep the process alive.
+      sockets.abort();
+    }
+  }
+  return { connect: () => client.connect(), isReady: () => client.isReady, send, close };
 }
 
 /** Returns a function that creates drivers. It imports no library, because a symlinked package cannot resolve one. */

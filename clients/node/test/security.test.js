@@ -1,7 +1,9 @@
 // The application user of docs/security.md, and TLS with a private CA.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { once as nextEvent } from "node:events";
 import { mkdtempSync, readFileSync } from "node:fs";
+import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -87,14 +89,54 @@ both("a deleted record ends the repeats with a warning", async ({ client, warnin
   assert.match(warnings(), /dropped: the record has expired, or was deleted/);
 });
 
-test("COMPLETE outlasts a failover and a failed login over TLS", async () => {
-  const nodes = [1, 2, 3].map(() => new Server(tester));
-  const sentinels = nodes.map(({ host, port }) => ({ host, port: port + 1000 }));
-  const flags = [...config, "--cluster-nodes", sentinels.map(({ host, port }) => `${host}:${port}`).join()];
-  await Promise.all(nodes.map((node, index) => node.start([...flags, "--tls-port", sentinels[index].port])));
-  const askAll = (...command) => Promise.all(nodes.map((node) => until(() => node.send(...command).then((reply) => ` ${reply}`, () => false))));
-  const findPrimary = async () => nodes[(await askAll("INFO")).findIndex((info) => info.includes("role:master") && info.includes("cluster_members:3"))];
+const nodes = [1, 2, 3].map(() => new Server(tester));
+const sentinels = nodes.map(({ host, port }) => ({ host, port: port + 1000 }));
+const flags = [...config, "--cluster-nodes", sentinels.map(({ host, port }) => `${host}:${port}`).join()];
+const askAll = (...command) => Promise.all(nodes.map((node) => until(() => node.send(...command).then((reply) => ` ${reply}`, () => false))));
+const findPrimary = async () => nodes[(await askAll("INFO")).findIndex((info) => info.includes("role:master") && info.includes("cluster_members:3"))];
+let cluster;
+const startCluster = () => (cluster ??= Promise.all(nodes.map((node, index) => node.start([...flags, "--tls-port", sentinels[index].port]))));
 
+/** Forwards `forwarded` connections to `target`. It never answers the next one, and expects the client to close it. */
+async function expectCloseDuringHandshake(t, target, forwarded, createClient, options) {
+  let stalled;
+  const listener = net.createServer((socket) => {
+    socket.unref().on("error", () => {});
+    if (forwarded-- > 0) socket.pipe(net.connect(target).unref().on("error", () => {})).pipe(socket);
+    else stalled ??= socket.resume();
+  });
+  await nextEvent(listener.listen(0, target.host), "listening");
+  t.after(() => (listener.close(), stalled?.destroy()));
+  const socket = { tls: true, ...tls, connectTimeout: 600_000 };
+  const client = createClient({ host: target.host, port: listener.address().port }, socket);
+  await assert.rejects(new Executor(client, { prefix: "payments:", ...options }).runOnce("k", mustNotRun), { code: "unavailable" });
+  await until(() => stalled?.destroyed);
+}
+
+test("a timeout closes a socket that is still in its TLS handshake", async (t) => {
+  const clients = [
+    (address) => LIBRARIES.ioredis(address, { tls, connectTimeout: 600_000 }),
+    (address, socket) => require("redis").createClient({ socket: { ...socket, ...address } }),
+  ];
+  for (const client of clients) await expectCloseDuringHandshake(t, server, 0, client, { commandTimeoutMs: 500 });
+});
+
+// node-redis connects to the primary and to a sentinel at the same time.
+test("a failed login at the primary closes the unfinished connection to the sentinel", async (t) => {
+  await startCluster();
+  const primary = sentinels[nodes.indexOf(await until(findPrimary))];
+  await expectCloseDuringHandshake(t, primary, 1, (address, socket) =>
+    require("redis").createSentinel({
+      name: "idem",
+      sentinelRootNodes: [address],
+      nodeClientOptions: { username, password: "wrong", socket },
+      sentinelClientOptions: { username, password, socket },
+    }),
+  );
+});
+
+test("COMPLETE outlasts a failover and a failed login over TLS", async () => {
+  await startCluster();
   const forNodeRedis = { username, password, socket: { tls: true, ...tls } };
   const forSentinels = { sentinelUsername: username, sentinelPassword: password, sentinelTLS: tls, enableTLSForSentinelMode: true };
   const clients = [
