@@ -31,6 +31,7 @@ pub mod limit;
 pub mod lsn;
 pub mod repl;
 pub mod resp;
+pub mod results;
 pub mod slot;
 pub mod snapshot;
 pub mod time;

@@ -5,12 +5,17 @@
 //! Items are StringPut and HashPut records, with the lsn and time at which the server wrote them. The trailer starts
 //! with a length that no record can have.
 //!
+//! Format 2 refers to result files. It adds the item [`SnapshotItem::Spilled`], and the list of the files after the
+//! trailer. A snapshot without result files keeps format 1.
+//!
 //! A snapshot is *fuzzy*: the server runs commands while it writes the items. Replaying the log from the start lsn
 //! gives the exact state. The server publishes the file only after the log is synced to the trailer's end lsn.
 
-use crate::cursor::{Cursor, put_epoch, u32_at};
-use crate::wal::{BodyError, FORMAT_VERSION, HeaderError};
-use crate::{ClusterId, Epoch, HistoryEntry, Lsn, UnixMs};
+use crate::cursor::{Cursor, put_epoch, put_string, u32_at};
+use crate::results::{FileId, ListedFile, Reference};
+use crate::wal::record::encode_with;
+use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, RawRecord, Record};
+use crate::{ClusterId, Deadline, Epoch, HistoryEntry, Lsn, UnixMs, idem};
 
 /// The first eight bytes.
 pub const MAGIC: [u8; 8] = *b"IDEMSNP1";
@@ -20,6 +25,12 @@ pub const SNAPSHOT_HEADER_BYTES: usize = 44;
 pub const TRAILER_MARK: u32 = u32::MAX;
 /// The size of the trailer's mark and length.
 pub const TRAILER_PREFIX_BYTES: usize = 8;
+/// The format of a snapshot that lists result files.
+pub const FORMAT_WITH_FILES: u32 = 2;
+/// The opcode of [`SnapshotItem::Spilled`]. It never appears in a log.
+pub const SPILLED_OPCODE: u8 = 64;
+/// The size of the list's offset, which ends a snapshot of format 2.
+pub const LIST_OFFSET_BYTES: usize = 8;
 
 /// The header of a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +39,8 @@ pub struct SnapshotHeader {
     pub cluster: ClusterId,
     /// The lsn at which replay starts. The file is named after it.
     pub start_lsn: Lsn,
+    /// The snapshot has format 2.
+    pub lists_files: bool,
 }
 
 impl SnapshotHeader {
@@ -35,7 +48,12 @@ impl SnapshotHeader {
     pub fn encode(&self) -> [u8; SNAPSHOT_HEADER_BYTES] {
         let mut out = [0; SNAPSHOT_HEADER_BYTES];
         out[..8].copy_from_slice(&MAGIC);
-        out[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+        let format = if self.lists_files {
+            FORMAT_WITH_FILES
+        } else {
+            FORMAT_VERSION
+        };
+        out[8..12].copy_from_slice(&format.to_le_bytes());
         out[16..32].copy_from_slice(&self.cluster.0);
         out[32..40].copy_from_slice(&self.start_lsn.get().to_le_bytes());
         let crc = crc32fast::hash(&out[..40]);
@@ -49,11 +67,12 @@ impl SnapshotHeader {
         if bytes[..8] != MAGIC || u32_at(bytes, 40) != crc32fast::hash(&bytes[..40]) {
             return Err(HeaderError::Damaged);
         }
-        match u32_at(bytes, 8) {
-            FORMAT_VERSION => {}
+        let lists_files = match u32_at(bytes, 8) {
+            FORMAT_VERSION => false,
+            FORMAT_WITH_FILES => true,
             0 => return Err(HeaderError::Damaged),
             newer => return Err(HeaderError::NewerFormat(newer)),
-        }
+        };
         let mut cursor = Cursor::new(&bytes[12..40]);
         let damaged = |_| HeaderError::Damaged;
         if cursor.u32().map_err(damaged)? != 0 {
@@ -63,8 +82,105 @@ impl SnapshotHeader {
         Ok(SnapshotHeader {
             cluster,
             start_lsn: cursor.lsn().map_err(damaged)?,
+            lists_files,
         })
     }
+}
+
+/// One key of a snapshot, or a part of a large hash.
+#[derive(Clone, Copy, Debug)]
+pub enum SnapshotItem<'a> {
+    /// A record that holds the value.
+    Record(Record<'a>),
+    /// A completed IDEM record in a result file.
+    Spilled {
+        /// The key.
+        key: &'a [u8],
+        /// When the key expires.
+        deadline: Deadline,
+        /// The location of the record.
+        reference: Reference,
+    },
+}
+
+impl<'a> SnapshotItem<'a> {
+    /// Appends the item. `lsn` and `time` are the log's end and time.
+    pub fn encode(&self, lsn: Lsn, time: UnixMs, db: u8, out: &mut Vec<u8>) {
+        match *self {
+            SnapshotItem::Record(record) => record.encode(lsn, time, db, out),
+            SnapshotItem::Spilled {
+                key,
+                deadline,
+                reference,
+            } => encode_with(lsn, time, SPILLED_OPCODE, db, out, |out| {
+                put_string(out, key);
+                out.extend_from_slice(&deadline.get().to_le_bytes());
+                out.extend_from_slice(&reference.file.0.to_le_bytes());
+                out.extend_from_slice(&reference.offset.to_le_bytes());
+                out.extend_from_slice(&reference.value_bytes.to_le_bytes());
+            }),
+        };
+    }
+
+    /// Decodes the body of an item.
+    pub fn decode(raw: &RawRecord<'a>) -> Result<Self, BodyError> {
+        if raw.opcode != SPILLED_OPCODE {
+            return raw.decode().map(SnapshotItem::Record);
+        }
+        let mut cursor = Cursor::new(raw.body);
+        let (key, deadline) = (cursor.string()?, Deadline::at(cursor.u64()?));
+        let reference = Reference {
+            file: FileId(cursor.u64()?),
+            offset: cursor.u32()?,
+            value_bytes: cursor.u32()?,
+        };
+        if reference.value_bytes as usize
+            > idem::HEADER_BYTES + 2 * idem::TOKEN_BYTES_MAX + idem::RESULT_BYTES_MAX
+        {
+            return Err(BodyError::ReferenceTooLong(reference.value_bytes));
+        }
+        if !cursor.is_at_end() {
+            return Err(BodyError::TrailingBytes);
+        }
+        Ok(SnapshotItem::Spilled {
+            key,
+            deadline,
+            reference,
+        })
+    }
+}
+
+/// Appends the end of a snapshot of format 2: the list, its checksum, and `offset`, at which the list begins.
+pub fn encode_file_list(files: &[ListedFile], offset: u64, out: &mut Vec<u8>) {
+    let start = out.len();
+    let count = u32::try_from(files.len()).expect("a directory has fewer than 2^32 files");
+    out.extend_from_slice(&count.to_le_bytes());
+    for file in files {
+        let fields = [file.id.0, file.bytes, file.last_deadline.get()];
+        out.extend(fields.into_iter().flat_map(u64::to_le_bytes));
+    }
+    let crc = crc32fast::hash(&out[start..]);
+    out.extend_from_slice(&crc.to_le_bytes());
+    out.extend_from_slice(&offset.to_le_bytes());
+}
+
+/// Decodes the bytes from `offset` to the end of a snapshot of format 2. Returns `None` if they are damaged.
+pub fn decode_file_list(bytes: &[u8], offset: u64) -> Option<Vec<ListedFile>> {
+    let (rest, stored_offset) = bytes.split_last_chunk::<LIST_OFFSET_BYTES>()?;
+    let (list, crc) = rest.split_last_chunk::<4>()?;
+    if *stored_offset != offset.to_le_bytes() || *crc != crc32fast::hash(list).to_le_bytes() {
+        return None;
+    }
+    let mut cursor = Cursor::new(list);
+    let mut files = Vec::new();
+    for _ in 0..cursor.u32().ok()? {
+        files.push(ListedFile {
+            id: FileId(cursor.u64().ok()?),
+            bytes: cursor.u64().ok()?,
+            last_deadline: Deadline::at(cursor.u64().ok()?),
+        });
+    }
+    cursor.is_at_end().then_some(files)
 }
 
 /// The trailer of a snapshot file. Recovery uses it to check that the snapshot matches the log.

@@ -26,6 +26,8 @@ pub const TOKEN_BYTES_MAX: usize = 128;
 pub const RESULT_BYTES_MAX: usize = 4_194_304;
 /// Longest time to live, in milliseconds: seven days; the shortest is 1.
 pub const TTL_MS_MAX: u64 = 604_800_000;
+/// The highest value of `idem-max-ttl-ms`, which replaces [`TTL_MS_MAX`] for BEGIN: 90 days.
+pub const TTL_MS_CEILING: u64 = 7_776_000_000;
 /// The size of the time that a held record stores in place of a result.
 const HOLD_BYTES: usize = 8;
 

@@ -3,6 +3,7 @@
 use super::message::{Hello, HelloEpoch, LinkKind, Message};
 use crate::ClusterId;
 use crate::cursor::{Cursor, Short, put_epoch, put_string, u32_at};
+use crate::results::FileId;
 use std::ops::RangeInclusive;
 
 /// The maximum payload of one [`Message::LogData`].
@@ -97,6 +98,14 @@ fn put_type_and_body(out: &mut Vec<u8>, message: &Message<'_>) {
             out.push(9);
             out.extend_from_slice(bytes);
         }
+        Message::WantFile(id) => {
+            out.push(10);
+            put_u64s(out, id.map(|id| id.0).as_slice());
+        }
+        Message::ResultFile { id, size } => {
+            out.push(11);
+            put_u64s(out, &[id.0, *size]);
+        }
     }
 }
 
@@ -137,6 +146,8 @@ fn body_sizes(kind: u8) -> Option<RangeInclusive<usize>> {
         7 => 40..=40,
         8 => 48..=48,
         9 => 0..=BODY_BYTES_MAX,
+        10 => 0..=8,
+        11 => 16..=16,
         _ => return None,
     })
 }
@@ -214,6 +225,12 @@ fn read_body<'a>(kind: u8, cursor: &mut Cursor<'a>) -> Result<Message<'a>, Malfo
             applied: cursor.lsn()?,
         },
         9 => Message::Cluster(cursor.rest()),
+        10 if cursor.is_at_end() => Message::WantFile(None),
+        10 => Message::WantFile(Some(FileId(cursor.u64()?))),
+        11 => Message::ResultFile {
+            id: FileId(cursor.u64()?),
+            size: cursor.u64()?,
+        },
         _ => return Err(Malformed),
     })
 }

@@ -1,5 +1,6 @@
 //! The messages of the replication link. Fields are encoded in declaration order.
 
+use crate::results::FileId;
 use crate::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
 
 /// The purpose of a link.
@@ -109,4 +110,13 @@ pub enum Message<'a> {
     },
     /// Type 9: an opaque message of the consensus library.
     Cluster(&'a [u8]),
+    /// Type 10: the replica asks for a result file that the snapshot lists. `None` asks for the log instead.
+    WantFile(Option<FileId>),
+    /// Type 11: a result file follows.
+    ResultFile {
+        /// The file that the replica has asked for.
+        id: FileId,
+        /// The number of bytes that follow. It is below the listed length if the sender has lost the rest.
+        size: u64,
+    },
 }

@@ -144,29 +144,16 @@ impl<'a> Record<'a> {
     /// # Panics
     /// If the record exceeds [`RECORD_BYTES_MAX`], or an IDEM transition has no deadline. The engine checks both first.
     pub fn encode(&self, lsn: Lsn, time: UnixMs, db: u8, out: &mut Vec<u8>) -> u32 {
-        let body_len = self.body_len();
-        assert!(
-            self.encoded_len() <= RECORD_BYTES_MAX,
-            "record exceeds the size limit"
-        );
-        let length = u32::try_from(body_len)
-            .expect("512 MiB fit 32 bits")
-            .to_le_bytes();
-        let start = out.len();
-        let time = time.get().to_le_bytes();
-        out.extend_from_slice(&length);
-        out.extend_from_slice(&[0; 4]);
-        out.extend_from_slice(&lsn.get().to_le_bytes());
-        out.extend_from_slice(&time[..6]);
-        out.extend_from_slice(&[self.opcode().to_byte(), db]);
-        self.put_body(out);
+        let (start, bytes) = (out.len(), self.encoded_len());
+        assert!(bytes <= RECORD_BYTES_MAX, "record exceeds the size limit");
+        let crc = encode_with(lsn, time, self.opcode().to_byte(), db, out, |out| {
+            self.put_body(out)
+        });
         assert_eq!(
             (out.len() - start) as u64,
-            RECORD_HEADER_BYTES as u64 + body_len,
+            bytes,
             "body_len disagrees with the encoded body"
         );
-        let crc = record_crc(&length, &out[start + 8..]);
-        out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
         crc
     }
 
@@ -289,6 +276,31 @@ impl<'a> Record<'a> {
             Err(BodyError::TrailingBytes)
         }
     }
+}
+
+/// Appends a header and the body that `put_body` writes. Returns the checksum.
+#[inline]
+pub(crate) fn encode_with(
+    lsn: Lsn,
+    time: UnixMs,
+    opcode: u8,
+    db: u8,
+    out: &mut Vec<u8>,
+    put_body: impl FnOnce(&mut Vec<u8>),
+) -> u32 {
+    let start = out.len();
+    out.extend_from_slice(&[0; 8]);
+    out.extend_from_slice(&lsn.get().to_le_bytes());
+    out.extend_from_slice(&time.get().to_le_bytes()[..6]);
+    out.extend_from_slice(&[opcode, db]);
+    put_body(out);
+    let length = u32::try_from(out.len() - start - RECORD_HEADER_BYTES)
+        .expect("512 MiB fit 32 bits")
+        .to_le_bytes();
+    let crc = record_crc(&length, &out[start + 8..]);
+    out[start..start + 4].copy_from_slice(&length);
+    out[start + 4..start + 8].copy_from_slice(&crc.to_le_bytes());
+    crc
 }
 
 pub(super) fn record_crc(length: &[u8], after_crc: &[u8]) -> u32 {

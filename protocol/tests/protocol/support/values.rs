@@ -147,6 +147,7 @@ pub(crate) fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
     let at = |lsn, time, db, item| (Lsn::new(lsn), UnixMs::new(time), db, item);
     let full = SnapshotFile {
         header: SnapshotHeader {
+            lists_files: false,
             cluster: cluster(),
             start_lsn: Lsn::new(5000),
         },
@@ -171,6 +172,7 @@ pub(crate) fn snapshots() -> Vec<(&'static str, SnapshotFile)> {
     };
     let empty = SnapshotFile {
         header: SnapshotHeader {
+            lists_files: false,
             cluster: cluster(),
             start_lsn: Lsn::ZERO,
         },
