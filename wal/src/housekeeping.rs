@@ -26,13 +26,15 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
+use idem_protocol::results::FileId;
 use idem_protocol::wal::snapshot_name;
 
 use crate::batch::Spare;
 use crate::control::ControlFile;
 use crate::error::WriteError;
 use crate::reader::snapshot;
-use crate::retention;
+use crate::results;
+use crate::retention::{self, Pins};
 use crate::segment::{make_spare, spare_name};
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
@@ -61,6 +63,8 @@ pub enum Task {
         /// The log's end, from which wal-keep-bytes are counted.
         end: Lsn,
     },
+    /// Remove these result files, unless a snapshot lists them. No entry and no running snapshot may refer to them.
+    RemoveResults(BTreeSet<FileId>),
     /// Change `wal-keep-bytes`.
     SetKeepBytes {
         /// The amount of log to keep, counted back from its end.
@@ -96,6 +100,8 @@ pub enum TaskEvent {
         /// The error message.
         reason: String,
     },
+    /// The answer to [`Task::RemoveResults`]: these files are gone.
+    ResultsRemoved(Vec<FileId>),
     /// Retention failed and will be retried at its next run. Published snapshots are not affected.
     Failed {
         /// The error message.
@@ -104,12 +110,14 @@ pub enum TaskEvent {
 }
 
 /// The initial settings of the thread.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct HousekeepingParams {
     /// The amount of log to keep, counted back from its end (`wal-keep-bytes`).
     pub keep_bytes: u64,
     /// The number of the first new spare: [`Batch::next_spare_number`](crate::batch::Batch::next_spare_number).
     pub first_spare: u32,
+    /// The snapshots and the log that copies still need.
+    pub pins: Pins,
 }
 
 /// After each step of creating a spare, the thread pauses for this multiple of the step's duration.
@@ -200,6 +208,7 @@ pub struct Housekeeper<S: Storage> {
     control: ControlFile<S>,
     keep_bytes: u64,
     next_spare: u32,
+    pins: Pins,
     /// Disables throttling.
     urgent: Arc<AtomicBool>,
     /// Start lsns of snapshots that are known to be valid.
@@ -212,12 +221,14 @@ impl<S: Storage> Housekeeper<S> {
         let HousekeepingParams {
             keep_bytes,
             first_spare,
+            pins,
         } = params;
         Housekeeper {
             storage,
             control,
             keep_bytes,
             next_spare: first_spare,
+            pins,
             urgent: Arc::default(),
             valid: BTreeSet::new(),
         }
@@ -268,6 +279,14 @@ impl<S: Storage> Housekeeper<S> {
                     events(TaskEvent::Failed { what });
                 }
             }
+            Task::RemoveResults(unused) => {
+                let removed = self.remove_results(&unused).or_else(|error| {
+                    let what = format!("removing result files: {}", into_retryable(error)?);
+                    events(TaskEvent::Failed { what });
+                    Ok::<_, String>(Vec::new())
+                })?;
+                events(TaskEvent::ResultsRemoved(removed));
+            }
             Task::SetKeepBytes { bytes } => self.keep_bytes = bytes,
             Task::Stop => {}
         }
@@ -313,6 +332,13 @@ impl<S: Storage> Housekeeper<S> {
         })
     }
 
+    /// A file that is already missing counts as removed.
+    fn remove_results(&self, unused: &BTreeSet<FileId>) -> Result<Vec<FileId>, WriteError> {
+        results::remove_unlisted(&self.storage, |id| unused.contains(&id))?;
+        let left = results::list(&self.storage).map_err(WriteError::Retry)?;
+        Ok(unused.difference(&left).copied().collect())
+    }
+
     /// Returns the number of removed segments.
     fn retain(&mut self, end: Lsn) -> Result<usize, WriteError> {
         let cluster = self.control.read().cluster;
@@ -327,7 +353,9 @@ impl<S: Storage> Housekeeper<S> {
             good && is_still_linked(storage, start)
         };
         let inventory = retention::take_inventory(storage, &mut valid, end, self.keep_bytes);
-        let removals = retention::plan(&inventory.map_err(WriteError::Retry)?);
+        let mut inventory = inventory.map_err(WriteError::Retry)?;
+        inventory.pins = self.pins.in_force(end, Instant::now());
+        let removals = retention::plan(&inventory);
         retention::execute(storage, &removals)?;
         known.retain(|start| !removals.snapshots.contains(start));
         Ok(removals.segments.len())

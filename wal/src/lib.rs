@@ -10,6 +10,7 @@
 //!   called.
 //! * **seal**: an empty frame at the end of an idle log. Its synced mark proves that the last group was durable.
 //! * **clean mark**: the end lsn that a clean shutdown stores in the control file.
+//! * **result file**: `results/<id>.res`, which holds completed records that have left memory. Snapshots refer to it.
 //! * **verdict**: the classification of a data directory by the table in [`recovery`].
 //!
 //! # Components
@@ -35,6 +36,7 @@
 //! * A start changes nothing before the verdict, and nothing at all in a refused directory.
 //! * A snapshot is published only after the log is synced to its end lsn. Only then are older files removed, oldest
 //!   first.
+//! * A result file is synced before a snapshot that lists it is published, and stays while that snapshot is kept.
 //! * There is no global state, so one process can open several logs.
 //!
 //! # Deliberately absent
@@ -52,6 +54,7 @@ pub mod housekeeping;
 pub mod lock;
 pub mod reader;
 pub mod recovery;
+pub mod results;
 pub mod retention;
 pub mod segment;
 pub mod snapshot;

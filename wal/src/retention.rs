@@ -5,7 +5,8 @@
 //!
 //! # Invariants
 //!
-//! * The two newest valid snapshots are kept. Older snapshots are removed before any segment.
+//! * The two newest valid snapshots are kept, and so is one that starts at a pin. Older snapshots are removed before any
+//!   segment.
 //! * A damaged snapshot does not count as one of the two. It is removed once it is older than both.
 //! * A segment is removed only if two valid snapshots exist. It must be wholly below the older one's start, below end −
 //!   `wal-keep-bytes`, and below every pin. The newest segment is never removed.
@@ -13,9 +14,12 @@
 //!
 //! Retention uses lsns and never time, so a clock jump cannot delete a log.
 
+mod pins;
+
 use idem_protocol::Lsn;
 use idem_protocol::wal::{parse_segment_name, parse_snapshot_name, segment_name, snapshot_name};
 
+pub use self::pins::{Pin, Pins};
 use crate::error::WriteError;
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
@@ -63,6 +67,7 @@ pub fn plan(inventory: &Inventory) -> Removals {
         .iter()
         .map(|(start, _)| *start)
         .take_while(|start| *start < older)
+        .filter(|start| !inventory.pins.contains(start))
         .collect();
 
     let behind_end = Lsn::new(inventory.end.get().saturating_sub(inventory.keep_bytes));

@@ -95,6 +95,7 @@ impl<S: Storage> TestLog<S> {
         let mut batch = Batch::new(position, 1 << 20);
         batch.set_segment_bytes(SEGMENT_BYTES);
         let keep = HousekeepingParams {
+            pins: Default::default(),
             keep_bytes: 0,
             first_spare: 0,
         };

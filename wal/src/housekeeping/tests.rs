@@ -41,7 +41,7 @@ fn snapshot(disk: &SimDisk, log: &TestLog<SimStorage>) -> Task {
         databases: vec![(0, 1)],
         ..SnapshotTrailer::default()
     };
-    let finished = writer.finish(&trailer).unwrap();
+    let finished = writer.finish(&trailer, &[]).unwrap();
     Task::PublishSnapshot {
         temporary: finished.temporary,
         start: finished.start,
@@ -307,6 +307,7 @@ fn the_thread_runs_its_tasks_and_stops() {
     let (disk, log) = new_log();
     let (sender, events) = mpsc::channel();
     let params = HousekeepingParams {
+        pins: Default::default(),
         keep_bytes: 0,
         first_spare: 9,
     };

@@ -5,8 +5,10 @@
 
 use std::io;
 
+use idem_protocol::results::ListedFile;
 use idem_protocol::snapshot::{
-    SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotTrailer, TRAILER_MARK, TRAILER_PREFIX_BYTES,
+    LIST_OFFSET_BYTES, SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotItem, SnapshotTrailer, TRAILER_MARK,
+    TRAILER_PREFIX_BYTES, decode_file_list,
 };
 use idem_protocol::wal::{
     HeaderError, RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RawRecord, Record, RecordError, parse_snapshot_name,
@@ -14,10 +16,14 @@ use idem_protocol::wal::{
 use idem_protocol::{ClusterId, Lsn, UnixMs};
 
 use super::window::Window;
+use crate::storage::durable::read_exact_or_end;
 use crate::storage::{Dir, Storage, StorageFile};
 
 /// The size limit of a trailer. Real trailers are far smaller.
 const TRAILER_BYTES_MAX: u32 = 64 << 20;
+
+/// The size limit of a list of result files: about ten million files.
+const LIST_BYTES_MAX: usize = 256 << 20;
 
 /// A snapshot that was read to its end and found valid.
 #[derive(Clone, Debug)]
@@ -28,6 +34,8 @@ pub struct Snapshot {
     pub header: SnapshotHeader,
     /// The decoded trailer.
     pub trailer: SnapshotTrailer,
+    /// The result files that the items refer to.
+    pub files: Vec<ListedFile>,
     /// The number of items.
     pub items: u64,
     /// The file length.
@@ -91,10 +99,37 @@ fn bad_item(error: RecordError, offset: u64) -> SnapshotProblem {
 pub(crate) fn read_header<S: Storage>(storage: &S, name: &str) -> Result<SnapshotHeader, SnapshotProblem> {
     let mut bytes = [0; SNAPSHOT_HEADER_BYTES];
     let file = storage.open(Dir::Snap, name).map_err(unreadable(0))?;
-    let read = crate::storage::durable::read_exact_or_end(&file, 0, &mut bytes).map_err(unreadable(0))?;
+    let read = read_exact_or_end(&file, 0, &mut bytes).map_err(unreadable(0))?;
     let header = decode_header(&bytes[..read])?;
     check_name(&header, parse_snapshot_name(name))?;
     Ok(header)
+}
+
+/// Reads only the list of result files. A snapshot of format 1 has an empty list.
+pub fn read_file_list(file: &impl StorageFile) -> Result<Vec<ListedFile>, SnapshotProblem> {
+    let read = |offset, bytes: &mut [u8]| read_exact_or_end(file, offset, bytes).map_err(unreadable(offset));
+    let (mut header, mut offset) = ([0; SNAPSHOT_HEADER_BYTES], [0; LIST_OFFSET_BYTES]);
+    let count = read(0, &mut header)?;
+    if !decode_header(&header[..count])?.lists_files {
+        return Ok(Vec::new());
+    }
+    let file_bytes = file.len().map_err(unreadable(0))?;
+    read(file_bytes.saturating_sub(LIST_OFFSET_BYTES as u64), &mut offset)?;
+    let offset = u64::from_le_bytes(offset).min(file_bytes);
+    let mut list = vec![0; list_bytes(file_bytes - offset, offset)?];
+    read(offset, &mut list)?;
+    decode_file_list(&list, offset).ok_or_else(|| damaged_list(offset))
+}
+
+fn list_bytes(bytes: u64, offset: u64) -> Result<usize, SnapshotProblem> {
+    let bytes = usize::try_from(bytes)
+        .ok()
+        .filter(|bytes| *bytes <= LIST_BYTES_MAX);
+    bytes.ok_or_else(|| damaged_list(offset))
+}
+
+fn damaged_list(offset: u64) -> SnapshotProblem {
+    damaged("damaged list of result files", offset)
 }
 
 fn decode_header(bytes: &[u8]) -> Result<SnapshotHeader, SnapshotProblem> {
@@ -122,7 +157,7 @@ pub fn read<S: Storage>(
     storage: &S,
     name: &str,
     cluster: Option<ClusterId>,
-    item: &mut dyn FnMut(&RawRecord<'_>, &Record<'_>),
+    item: &mut dyn FnMut(&RawRecord<'_>, &SnapshotItem<'_>),
 ) -> Result<Snapshot, SnapshotProblem> {
     let file = storage.open(Dir::Snap, name).map_err(unreadable(0))?;
     let mut check = |header: &SnapshotHeader| {
@@ -141,7 +176,7 @@ pub fn read_file<F: StorageFile>(
     file: F,
     name: &str,
     check: &mut dyn FnMut(&SnapshotHeader) -> Result<(), SnapshotProblem>,
-    item: &mut dyn FnMut(&RawRecord<'_>, &Record<'_>),
+    item: &mut dyn FnMut(&RawRecord<'_>, &SnapshotItem<'_>),
 ) -> Result<Snapshot, SnapshotProblem> {
     let mut window = Window::new(file, 0).map_err(unreadable(0))?;
     let mut crc = crc32fast::Hasher::new();
@@ -164,7 +199,8 @@ pub fn read_file<F: StorageFile>(
             |at: usize| u32::from_le_bytes(prefix[at..at + 4].try_into().expect("four bytes were sliced"));
         let (length, trailer_length) = (word(0), word(4));
         if length == TRAILER_MARK {
-            let trailer = read_trailer(&mut window, trailer_length, &mut crc)?;
+            let trailer = read_trailer(&mut window, &header, trailer_length, &mut crc)?;
+            let files = read_list(&mut window, &header)?;
             keys.check(&trailer, offset)?;
             if trailer.end_lsn < newest.0 || trailer.log_time < newest.1 {
                 return Err(damaged("an item is newer than the snapshot's end", offset));
@@ -173,6 +209,7 @@ pub fn read_file<F: StorageFile>(
                 name: name.to_owned(),
                 header,
                 trailer,
+                files,
                 items,
                 bytes: window.file_bytes(),
             });
@@ -184,12 +221,12 @@ pub fn read_file<F: StorageFile>(
         let size = usize::try_from(size).expect("512 MiB fit usize");
         let bytes = window.peek(size).map_err(unreadable(offset))?;
         let raw = RawRecord::parse(bytes).map_err(|error| bad_item(error, offset))?;
-        let record = raw.decode().map_err(|error| damaged(error.to_string(), offset))?;
+        let record = SnapshotItem::decode(&raw).map_err(|error| damaged(error.to_string(), offset))?;
         if raw.lsn < newest.0 || raw.time < newest.1 {
             return Err(damaged("items go back in lsn or time", offset));
         }
         newest = (raw.lsn, raw.time);
-        keys.count(raw.db, &record, offset)?;
+        keys.count(raw.db, &record, &header, offset)?;
         item(&raw, &record);
         items += 1;
         window.advance(size);
@@ -199,12 +236,18 @@ pub fn read_file<F: StorageFile>(
 
 fn read_trailer<F: StorageFile>(
     window: &mut Window<F>,
+    header: &SnapshotHeader,
     length: u32,
     crc: &mut crc32fast::Hasher,
 ) -> Result<SnapshotTrailer, SnapshotProblem> {
     let offset = window.offset();
     let whole = TRAILER_PREFIX_BYTES as u64 + u64::from(length);
-    if !(4..=TRAILER_BYTES_MAX).contains(&length) || whole != window.left() {
+    let fits = if header.lists_files {
+        whole < window.left()
+    } else {
+        whole == window.left()
+    };
+    if !(4..=TRAILER_BYTES_MAX).contains(&length) || !fits {
         return Err(damaged(
             "the trailer length does not match the file length",
             offset,
@@ -226,8 +269,21 @@ fn read_trailer<F: StorageFile>(
             crcs: Some((expected, found)),
         });
     }
-    SnapshotTrailer::decode(&fields[TRAILER_PREFIX_BYTES..])
-        .map_err(|error| damaged(error.to_string(), offset))
+    let trailer = SnapshotTrailer::decode(&fields[TRAILER_PREFIX_BYTES..]);
+    window.advance(size);
+    trailer.map_err(|error| damaged(error.to_string(), offset))
+}
+
+fn read_list<F: StorageFile>(
+    window: &mut Window<F>,
+    header: &SnapshotHeader,
+) -> Result<Vec<ListedFile>, SnapshotProblem> {
+    if !header.lists_files {
+        return Ok(Vec::new());
+    }
+    let offset = window.offset();
+    let list = window.peek(list_bytes(window.left(), offset)?);
+    decode_file_list(list.map_err(unreadable(offset))?, offset).ok_or_else(|| damaged_list(offset))
 }
 
 /// KeyCounts per database, as the trailer counts them: a hash in several items is one key.
@@ -239,10 +295,22 @@ struct KeyCounts {
 }
 
 impl KeyCounts {
-    fn count(&mut self, db: u8, record: &Record<'_>, offset: u64) -> Result<(), SnapshotProblem> {
-        match record {
-            Record::StringPut { .. } => self.hash = None,
-            Record::HashPut { key, .. } => {
+    fn count(
+        &mut self,
+        db: u8,
+        item: &SnapshotItem<'_>,
+        header: &SnapshotHeader,
+        offset: u64,
+    ) -> Result<(), SnapshotProblem> {
+        match item {
+            SnapshotItem::Spilled { .. } if !header.lists_files => {
+                return Err(damaged(
+                    "an item refers to a result file, but none is listed",
+                    offset,
+                ));
+            }
+            SnapshotItem::Spilled { .. } | SnapshotItem::Record(Record::StringPut { .. }) => self.hash = None,
+            SnapshotItem::Record(Record::HashPut { key, .. }) => {
                 if self
                     .hash
                     .as_ref()
@@ -252,7 +320,7 @@ impl KeyCounts {
                 }
                 self.hash = Some((db, key.to_vec()));
             }
-            other => {
+            SnapshotItem::Record(other) => {
                 return Err(damaged(
                     format!("unexpected {} record among the items", other.opcode().name()),
                     offset,

@@ -116,15 +116,15 @@ pub(super) fn is_zero_from<S: Storage>(storage: &S, name: &str, from: u64) -> io
     }
 }
 
-/// Whether the directory is empty or its creation was interrupted. It then has no control file, no snapshots, and at
-/// most an empty segment of lsn 0.
+/// Whether the directory is empty or its creation was interrupted. It then has no control file, no snapshots or result
+/// files, and at most an empty segment of lsn 0.
 pub(super) fn is_new<S: Storage>(
     storage: &S,
     control: &ControlStatus,
     segments: &[SegmentFile],
-    has_snapshots: bool,
+    has_data: bool,
 ) -> io::Result<bool> {
-    if !matches!(control, ControlStatus::Missing) || has_snapshots {
+    if !matches!(control, ControlStatus::Missing) || has_data {
         return Ok(false);
     }
     match segments {
@@ -146,6 +146,13 @@ pub(super) fn identity(control: &ControlStatus, segments: &[SegmentFile]) -> Opt
             .find_map(|segment| segment.header())
             .map(|header| (header.node, header.cluster)),
     }
+}
+
+/// Why a scan must not use a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exclusion {
+    Contradicted,
+    LacksFiles,
 }
 
 /// The result of reading the snapshots.
@@ -171,7 +178,7 @@ impl Snapshots {
 pub(super) fn read_snapshots<S: Storage>(
     storage: &S,
     starts: &[Lsn],
-    excluded: &[Lsn],
+    excluded: &[(Lsn, Exclusion)],
     cluster: Option<ClusterId>,
     all: bool,
     sink: &mut dyn Sink,
@@ -179,8 +186,13 @@ pub(super) fn read_snapshots<S: Storage>(
     let mut result = Snapshots::default();
     for start in starts.iter().rev() {
         let name = idem_protocol::wal::snapshot_name(*start);
-        if excluded.contains(start) {
-            let message = "the log contradicts this snapshot; it is not used";
+        if let Some((_, reason)) = excluded.iter().find(|(excluded, _)| excluded == start) {
+            let message = match reason {
+                Exclusion::Contradicted => "the log contradicts this snapshot; it is not used",
+                Exclusion::LacksFiles => {
+                    "a result file of this snapshot is missing or short; an older snapshot is used"
+                }
+            };
             result.findings.push(
                 Finding::new(FindingKind::Warning, message)
                     .at(Dir::Snap, &name, 0)

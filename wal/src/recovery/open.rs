@@ -25,6 +25,8 @@ use super::report::{LogEnd, LogReport};
 use super::{cut, leftovers, prepare};
 use crate::batch::{Position, Spare};
 use crate::control::ControlFile;
+use crate::error::WriteError;
+use crate::results;
 use crate::segment::{create_segment, spare_name};
 use crate::storage::durable::{sync_directory, sync_file};
 use crate::storage::{Dir, Storage, StorageFile};
@@ -192,6 +194,16 @@ fn recover_log<S: Storage>(
     );
     let (lsn, writer) = (report.end_lsn, writer_position(report, end));
 
+    // These files can be large, and the next steps need space.
+    match results::remove_unlisted(storage, |_| true) {
+        Ok(removed) if removed.is_empty() => {}
+        Ok(removed) => notes.push(format!(
+            "removed {} result files that no snapshot lists",
+            removed.len()
+        )),
+        Err(WriteError::Retry(error)) => notes.push(format!("unused result files stay for now: {error}")),
+        Err(WriteError::Fatal(error)) => return Err(error.into()),
+    }
     // The steps that need space come first, so that a full disk leaves the log unchanged.
     let mut spares = leftovers::clean_up(storage, Some(params.segment_bytes), notes)?;
     let epoch_number = (control.role == Role::Primary).then(|| next_epoch(&control, report));

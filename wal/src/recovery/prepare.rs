@@ -62,6 +62,17 @@ pub(crate) fn sync_accepted<S: Storage>(storage: &S, report: &LogReport) -> Resu
             .open_write(Dir::Snap, &snapshot.name)
             .map_err(|error| OpenError::io(what(), error))?;
         sync_file(storage, &file, Dir::Snap, &snapshot.name)?;
+        let mut has_files = false;
+        for name in snapshot.files.iter().map(|listed| listed.id.name()) {
+            // A missing file affects only its keys.
+            if let Ok(file) = storage.open(Dir::Results, &name) {
+                sync_file(storage, &file, Dir::Results, &name)?;
+                has_files = true;
+            }
+        }
+        if has_files {
+            sync_directory(storage, Dir::Results)?;
+        }
     }
     for dir in [Dir::Wal, Dir::Snap, Dir::Root] {
         sync_directory(storage, dir)?;

@@ -1,6 +1,7 @@
 //! The result of [`verify_log`](super::verify_log): the verdict, the findings and the end of the log.
 
 use idem_protocol::control::Control;
+use idem_protocol::results::ListedFile;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::Salt;
 use idem_protocol::{Epoch, HistoryEntry, Lsn, UnixMs};
@@ -199,8 +200,12 @@ pub struct SnapshotSummary {
     pub end: Lsn,
     /// The number of items.
     pub items: u64,
+    /// The file length.
+    pub bytes: u64,
     /// The decoded trailer.
     pub trailer: SnapshotTrailer,
+    /// The result files that it lists.
+    pub files: Vec<ListedFile>,
 }
 
 /// The position L, and the state that a writer needs to append there.

@@ -15,6 +15,7 @@ use std::io;
 
 use idem_protocol::Lsn;
 use idem_protocol::control::{Control, PENDING_REWIND, PENDING_UNPROVEN};
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record, SegmentHeader, parse_segment_name, segment_name, snapshot_name};
 
 use self::excerpt::{Excerpt, read_segment};
@@ -150,7 +151,7 @@ impl Sink for Boundary {
         self.is_found = false;
     }
 
-    fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &Record<'_>) {}
+    fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &SnapshotItem<'_>) {}
 
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, _: &Record<'_>) {
         self.is_found |= raw.lsn == self.lsn;

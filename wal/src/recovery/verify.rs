@@ -3,11 +3,14 @@
 use idem_protocol::Lsn;
 
 use super::cases::Row;
+use super::inventory::Exclusion;
 use super::leftovers;
 use super::params::VerifyOptions;
 use super::report::{Finding, FindingKind, LogReport};
 use super::scan::{Outcome, Scan};
 use super::sink::Sink;
+use crate::reader::snapshot;
+use crate::results;
 use crate::storage::{Dir, Storage};
 
 /// The maximum number of scans of a live directory.
@@ -19,14 +22,14 @@ const LIVE_ATTEMPTS: usize = 5;
 /// durable.
 pub fn verify_log<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut dyn Sink) -> LogReport {
     let attempts = if options.live { LIVE_ATTEMPTS } else { 1 };
-    let mut report = scan_directory(storage, options, Lsn::MAX, sink);
+    let mut report = scan_with_files(storage, options, sink);
     for _ in 1..attempts {
         // Concurrent writes and removals can look like damage. Real damage persists across scans.
         if !report.row.refuses() {
             break;
         }
         sink.reset();
-        report = scan_directory(storage, options, Lsn::MAX, sink);
+        report = scan_with_files(storage, options, sink);
     }
     if options.live && !report.row.refuses() && report.row != Row::New {
         limit_to_synced(&mut report);
@@ -61,6 +64,35 @@ fn limit_to_synced(report: &mut LogReport) {
         .retain(|finding| finding.kind == FindingKind::Warning);
 }
 
+/// Prefers a snapshot whose result files are all present, if it leads to the same end of the log.
+fn scan_with_files<S: Storage>(storage: &S, options: &VerifyOptions, sink: &mut dyn Sink) -> LogReport {
+    let newest = scan_directory(storage, options, Lsn::MAX, sink);
+    let lacks_files = |report: &LogReport| {
+        let base = report.snapshot.as_ref();
+        base.is_some_and(|base| !results::are_present(storage, &base.files))
+    };
+    // The first scan decides the verdict, because the newest snapshot is evidence of a durable log.
+    if newest.row.refuses() || !lacks_files(&newest) {
+        return newest;
+    }
+    let (starts, _) = snapshot::list(storage).unwrap_or_default();
+    let (complete, excluded): (Vec<Lsn>, Vec<Lsn>) = starts.into_iter().partition(|start| {
+        results::listed_by(storage, *start).is_ok_and(|files| results::are_present(storage, &files))
+    });
+    if complete.is_empty() {
+        return newest;
+    }
+    sink.reset();
+    let excluded = excluded.into_iter().map(|start| (start, Exclusion::LacksFiles));
+    let older = scan_without(storage, options, excluded.collect(), Lsn::MAX, sink);
+    // The log of a live directory grows between the scans.
+    if !older.row.refuses() && older.snapshot.is_some() && older.end_lsn >= newest.end_lsn {
+        return older;
+    }
+    sink.reset();
+    scan_directory(storage, options, Lsn::MAX, sink)
+}
+
 /// Scans from the newest valid snapshot that ends at or below `base_end_max`.
 pub(super) fn scan_directory<S: Storage>(
     storage: &S,
@@ -68,9 +100,18 @@ pub(super) fn scan_directory<S: Storage>(
     base_end_max: Lsn,
     sink: &mut dyn Sink,
 ) -> LogReport {
+    scan_without(storage, options, Vec::new(), base_end_max, sink)
+}
+
+fn scan_without<S: Storage>(
+    storage: &S,
+    options: &VerifyOptions,
+    mut excluded: Vec<(Lsn, Exclusion)>,
+    base_end_max: Lsn,
+    sink: &mut dyn Sink,
+) -> LogReport {
     // A contradicted snapshot is detected only after reading the log up to its end. Each retry excludes one more
     // snapshot.
-    let mut excluded: Vec<Lsn> = Vec::new();
     loop {
         let start = match Scan::new(storage, options, &excluded).run(sink) {
             Outcome::Done(report) => match &report.snapshot {
@@ -80,10 +121,10 @@ pub(super) fn scan_directory<S: Storage>(
             Outcome::SnapshotContradicted(start) => start,
         };
         assert!(
-            !excluded.contains(&start),
+            excluded.iter().all(|(other, _)| *other != start),
             "an excluded snapshot is not used again"
         );
-        excluded.push(start);
+        excluded.push((start, Exclusion::Contradicted));
         sink.reset();
     }
 }

@@ -3,7 +3,8 @@
 use std::io;
 
 use crc32fast::Hasher;
-use idem_protocol::snapshot::{SnapshotHeader, SnapshotTrailer};
+use idem_protocol::results::ListedFile;
+use idem_protocol::snapshot::{SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotTrailer, encode_file_list};
 use idem_protocol::{ClusterId, Lsn};
 
 use crate::error::WriteError;
@@ -21,9 +22,11 @@ pub struct SnapshotWriter<S: Storage> {
     storage: S,
     file: S::File,
     temporary: String,
+    cluster: ClusterId,
     start: Lsn,
     offset: u64,
     synced: u64,
+    /// Covers the bytes after the header.
     crc: Hasher,
     finished: bool,
 }
@@ -37,29 +40,26 @@ pub struct FinishedSnapshot {
     pub start: Lsn,
     /// The log must be synced up to this lsn before the snapshot is published.
     pub end: Lsn,
+    /// The file length.
+    pub bytes: u64,
 }
 
 impl<S: Storage> SnapshotWriter<S> {
-    /// Creates the file and writes its header. `start` is the end of the log before the first item is collected.
+    /// Creates the file. `start` is the end of the log before the first item is collected.
     pub fn begin(storage: S, cluster: ClusterId, start: Lsn) -> io::Result<Self> {
         let temporary = format!("{:020}{SNAPSHOT_TEMPORARY_SUFFIX}", start.get());
         let file = storage.create(Dir::Snap, &temporary)?;
-        let mut writer = SnapshotWriter {
+        Ok(SnapshotWriter {
             storage,
             file,
             temporary,
+            cluster,
             start,
-            offset: 0,
+            offset: widen(SNAPSHOT_HEADER_BYTES),
             synced: 0,
             crc: Hasher::new(),
             finished: false,
-        };
-        let header = SnapshotHeader {
-            cluster,
-            start_lsn: start,
-        };
-        writer.put(&header.encode())?;
-        Ok(writer)
+        })
     }
 
     /// Appends whole records, encoded as in the log. After an error the caller must drop the writer.
@@ -72,18 +72,36 @@ impl<S: Storage> SnapshotWriter<S> {
         Ok(())
     }
 
-    /// Appends the trailer and the checksum, and syncs. The file keeps its temporary name. An error removes the file.
-    pub fn finish(mut self, trailer: &SnapshotTrailer) -> Result<FinishedSnapshot, WriteError> {
+    /// Completes and syncs the file, which keeps its temporary name. An error removes the file.
+    ///
+    /// `files` must include every result file that an item refers to. They must be synced before the publication.
+    pub fn finish(
+        mut self,
+        trailer: &SnapshotTrailer,
+        files: &[ListedFile],
+    ) -> Result<FinishedSnapshot, WriteError> {
         assert!(
             trailer.end_lsn >= self.start,
             "a snapshot ends at or after its start"
         );
-        let mut bytes = Vec::new();
+        // The header comes last, because the first spill can happen during the snapshot and changes its format.
+        let header = SnapshotHeader {
+            cluster: self.cluster,
+            start_lsn: self.start,
+            lists_files: !files.is_empty(),
+        };
+        let (header, mut bytes, mut crc) = (header.encode(), Vec::new(), Hasher::new());
         trailer.encode(&mut bytes);
-        self.crc.update(&bytes);
-        let crc = self.crc.clone().finalize();
-        bytes.extend_from_slice(&crc.to_le_bytes());
-        write_all_at(&self.file, self.offset, &bytes).map_err(WriteError::Retry)?;
+        crc.update(&header);
+        crc.combine(&self.crc);
+        crc.update(&bytes);
+        bytes.extend_from_slice(&crc.finalize().to_le_bytes());
+        if !files.is_empty() {
+            encode_file_list(files, self.offset + widen(bytes.len()), &mut bytes);
+        }
+        self.put(&bytes)
+            .and_then(|()| write_all_at(&self.file, 0, &header))
+            .map_err(WriteError::Retry)?;
         sync_file(&self.storage, &self.file, Dir::Snap, &self.temporary)?;
         self.finished = true;
         let temporary = std::mem::take(&mut self.temporary);
@@ -91,6 +109,7 @@ impl<S: Storage> SnapshotWriter<S> {
             temporary,
             start: self.start,
             end: trailer.end_lsn,
+            bytes: self.offset,
         })
     }
 
@@ -145,7 +164,7 @@ mod tests {
         let mut writer = begin(&disk);
         writer.items(b"first").unwrap();
         writer.items(b"second").unwrap();
-        let finished = writer.finish(&trailer()).unwrap();
+        let finished = writer.finish(&trailer(), &[]).unwrap();
         assert_eq!((finished.start, finished.end), (Lsn::new(40), Lsn::new(90)));
         disk.storage().sync_dir(Dir::Snap).unwrap();
         disk.power_loss(&mut |_| 0);
@@ -174,7 +193,10 @@ mod tests {
         drop(writer);
         assert_eq!(disk.names(Dir::Snap), Vec::<String>::new());
         let writer = begin(&disk);
-        assert!(matches!(writer.finish(&trailer()), Err(WriteError::Retry(_))));
+        assert!(matches!(
+            writer.finish(&trailer(), &[]),
+            Err(WriteError::Retry(_))
+        ));
         assert_eq!(disk.names(Dir::Snap), Vec::<String>::new());
     }
 
@@ -183,7 +205,10 @@ mod tests {
         let disk = disk();
         let writer = begin(&disk);
         disk.fail_sync_at(1, 0);
-        assert!(matches!(writer.finish(&trailer()), Err(WriteError::Fatal(_))));
+        assert!(matches!(
+            writer.finish(&trailer(), &[]),
+            Err(WriteError::Fatal(_))
+        ));
 
         let disk = self::disk();
         let mut writer = begin(&disk);

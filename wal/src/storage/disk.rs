@@ -282,8 +282,8 @@ impl Storage for DiskStorage {
             Ok(_) | Err(Errno::NOENT | Errno::NOTDIR) => {}
             Err(errno) => return Err(errno.into()),
         }
-        if dir == Dir::Snap {
-            // Write the next snapshot where a restart would look. `wal` is never reopened: a replacement may lack
+        if dir != Dir::Wal {
+            // Write the next file where a restart would look. `wal` is never reopened: a replacement may lack
             // acknowledged records.
             self.handles.forget_directory(dir);
         }
@@ -302,7 +302,7 @@ impl Storage for DiskStorage {
     fn describe(&self, dir: Dir, name: &str) -> String {
         let directory = match dir {
             Dir::Root => self.handles.path.clone(),
-            Dir::Wal | Dir::Snap | Dir::Diverged => self.handles.path.join(dir.path()),
+            _ => self.handles.path.join(dir.path()),
         };
         directory.join(name).display().to_string()
     }

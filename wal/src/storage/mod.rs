@@ -29,11 +29,13 @@ pub enum Dir {
     Snap,
     /// Log that was abandoned after a failover.
     Diverged,
+    /// Result files. The first spill creates it.
+    Results,
 }
 
 impl Dir {
     /// All directories, parents first.
-    pub const ALL: [Dir; 4] = [Dir::Root, Dir::Wal, Dir::Snap, Dir::Diverged];
+    pub const ALL: [Dir; 5] = [Dir::Root, Dir::Wal, Dir::Snap, Dir::Diverged, Dir::Results];
 
     /// The path below the data directory; empty for [`Dir::Root`].
     pub const fn path(self) -> &'static str {
@@ -42,6 +44,7 @@ impl Dir {
             Dir::Wal => "wal",
             Dir::Snap => "snap",
             Dir::Diverged => "diverged",
+            Dir::Results => "results",
         }
     }
 
@@ -49,7 +52,7 @@ impl Dir {
     pub fn join(self, name: &str) -> String {
         match self {
             Dir::Root => name.to_owned(),
-            Dir::Wal | Dir::Snap | Dir::Diverged => format!("{}/{name}", self.path()),
+            _ => format!("{}/{name}", self.path()),
         }
     }
 }

@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::{FrameHeader, Pairs, RawRecord, Record, SegmentHeader};
 use idem_protocol::{Deadline, Lsn, UnixMs};
@@ -36,7 +37,7 @@ impl Sink for Recovered {
         *self = Recovered::default();
     }
 
-    fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &Record<'_>) {
+    fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &SnapshotItem<'_>) {
         self.items += 1;
     }
 
@@ -162,6 +163,7 @@ impl Node {
             ..
         } = opened;
         let params = HousekeepingParams {
+            pins: Default::default(),
             keep_bytes: 0,
             first_spare: batch.next_spare_number(),
         };
@@ -342,7 +344,7 @@ impl Node {
             history: known.history,
             databases: vec![(0, 2)],
         };
-        self.finished = Some(writer.finish(&trailer).map_err(step_error)?);
+        self.finished = Some(writer.finish(&trailer, &[]).map_err(step_error)?);
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Epoch, HistoryEntry};
@@ -70,7 +71,7 @@ fn restore(storage: &SimStorage, origin: &Origin) -> Result<Opened<SimStorage>, 
         history: origin.history.clone(),
         databases: vec![(0, 2)],
     };
-    let finished = writer.finish(&trailer).map_err(no_space)?;
+    let finished = writer.finish(&trailer, &[]).map_err(no_space)?;
     restoration.finish(&finished)
 }
 
@@ -86,7 +87,7 @@ impl Sink for Seen {
         *self = Seen::default();
     }
 
-    fn snapshot_item(&mut self, _: &idem_protocol::wal::RawRecord<'_>, _: &Record<'_>) {
+    fn snapshot_item(&mut self, _: &idem_protocol::wal::RawRecord<'_>, _: &SnapshotItem<'_>) {
         self.items += 1;
     }
 

@@ -17,6 +17,7 @@ use super::inventory::{self, ControlStatus, SegmentFile, Snapshots};
 use super::report::{Finding, FindingKind, LogEnd, LogReport, SnapshotSummary};
 use super::sink::Sink;
 use crate::reader::snapshot;
+use crate::results;
 use crate::storage::{Dir, Storage};
 
 /// The result of one scan.
@@ -43,8 +44,10 @@ impl<S: Storage> Scan<'_, S> {
                 return self.finish(&control, Snapshots::default(), None, None);
             }
         };
-        let has_snapshots = !starts.is_empty() || !misnamed_snapshots.is_empty();
-        match inventory::is_new(self.storage, &control, &segments, has_snapshots) {
+        // An unreadable `results` must not stop a log that has its control file. Only the affected keys fail.
+        let has_results = results::list(self.storage).map_or(true, |files| !files.is_empty());
+        let has_data = !starts.is_empty() || !misnamed_snapshots.is_empty() || has_results;
+        match inventory::is_new(self.storage, &control, &segments, has_data) {
             Ok(true) if misnamed_segments.is_empty() => {
                 return Outcome::Done(Box::new(self.report(Row::New, None, Lsn::ZERO)));
             }
@@ -161,7 +164,9 @@ impl<S: Storage> Scan<'_, S> {
             start: used.header.start_lsn,
             end: used.trailer.end_lsn,
             items: used.items,
+            bytes: used.bytes,
             trailer: used.trailer,
+            files: used.files,
         });
         Outcome::Done(Box::new(report))
     }

@@ -6,7 +6,7 @@ use idem_protocol::{Epoch, HistoryEntry, Lsn, UnixMs};
 
 use crate::reader::{FrameError, SegmentReader};
 use crate::recovery::cases::{Evidence, Row};
-use crate::recovery::inventory::SegmentFile;
+use crate::recovery::inventory::{Exclusion, SegmentFile};
 use crate::recovery::params::VerifyOptions;
 use crate::recovery::report::{Finding, FindingKind, SegmentSummary, SkippedSegment};
 use crate::recovery::tail::TailImage;
@@ -16,7 +16,7 @@ use crate::storage::{Dir, Storage};
 pub(in crate::recovery) struct Scan<'a, S: Storage> {
     pub(super) storage: &'a S,
     pub(super) options: &'a VerifyOptions,
-    pub(super) excluded: &'a [Lsn],
+    pub(super) excluded: &'a [(Lsn, Exclusion)],
     pub(super) evidence: Evidence,
     pub(super) findings: Vec<Finding>,
     pub(super) segments: Vec<SegmentSummary>,
@@ -75,7 +75,11 @@ pub(super) struct ScanEnd<S: Storage> {
 }
 
 impl<'a, S: Storage> Scan<'a, S> {
-    pub(in crate::recovery) fn new(storage: &'a S, options: &'a VerifyOptions, excluded: &'a [Lsn]) -> Self {
+    pub(in crate::recovery) fn new(
+        storage: &'a S,
+        options: &'a VerifyOptions,
+        excluded: &'a [(Lsn, Exclusion)],
+    ) -> Self {
         Scan {
             storage,
             options,

@@ -21,7 +21,7 @@ pub(super) struct Handles {
     /// Used only in messages.
     pub(super) path: PathBuf,
     pub(super) root: File,
-    subdirs: Mutex<[Option<Arc<File>>; 3]>,
+    subdirs: Mutex<[Option<Arc<File>>; 4]>,
 }
 
 impl Handles {
@@ -85,6 +85,7 @@ const fn index_of(dir: Dir) -> Option<usize> {
         Dir::Wal => Some(0),
         Dir::Snap => Some(1),
         Dir::Diverged => Some(2),
+        Dir::Results => Some(3),
     }
 }
 
