@@ -43,9 +43,10 @@ pub(crate) struct Lookups {
 }
 
 /// The error codes in INFO order. Unknown codes count as `ERR`, so clients cannot grow the set.
-pub const ERROR_CODES: [&str; 13] = [
+pub const ERROR_CODES: [&str; 14] = [
     "ERR",
     "EXECABORT",
+    "IOERR",
     "LOADING",
     "MISCONF",
     "NOAUTH",

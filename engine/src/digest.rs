@@ -12,6 +12,7 @@
 use std::fmt;
 
 use idem_protocol::UnixMs;
+use idem_protocol::results::Reference;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::keyspace::{EntryRef, HashValue, Keyspace, ValueRef};
@@ -27,34 +28,57 @@ impl fmt::Display for Digest {
 }
 
 /// Digests the entries that are live at `log_time`. Reads the whole keyspace, so use it only in tools and tests.
+///
+/// # Panics
+/// If a live record is spilled. Such a keyspace needs [`digest_with`].
 pub fn digest(keyspace: &Keyspace, log_time: UnixMs) -> Digest {
-    let live = keyspace
-        .iter()
+    digest_with(keyspace, log_time, |_, _, _| {
+        panic!("a spilled record needs a reader")
+    })
+}
+
+/// Like [`digest`]. `read` gets the database, key and reference of each spilled record, in the order of the files. It
+/// returns the record, or `None` if the record is lost. A lost record changes the digest.
+pub fn digest_with(
+    keyspace: &Keyspace,
+    log_time: UnixMs,
+    mut read: impl FnMut(u8, &[u8], Reference) -> Option<Vec<u8>>,
+) -> Digest {
+    let in_memory = keyspace.iter().filter(|(_, entry)| entry.reference().is_none());
+    let live = in_memory
+        .chain(keyspace.spilled_in_file_order())
         .filter(|(_, entry)| !entry.deadline().has_expired(log_time));
     let sum = live.fold(0_u128, |sum, (db, entry)| {
-        sum.wrapping_add(digest_entry(db, entry))
+        let loaded = entry
+            .reference()
+            .and_then(|reference| read(db, entry.key(), reference));
+        let value = loaded.as_deref().map_or(entry.value(), ValueRef::String);
+        sum.wrapping_add(digest_entry(db, entry, value))
     });
     Digest(sum.to_be_bytes())
 }
 
 const TYPE_STRING: u8 = 0;
 const TYPE_HASH: u8 = 1;
+const TYPE_LOST: u8 = 2;
 
-fn digest_entry(db: u8, entry: EntryRef<'_>) -> u128 {
+fn digest_entry(db: u8, entry: EntryRef<'_>, value: ValueRef<'_>) -> u128 {
     let mut hasher = Xxh3Default::new();
-    let kind = match entry.value() {
+    let kind = match value {
         ValueRef::String(_) => TYPE_STRING,
         ValueRef::Hash(_) => TYPE_HASH,
+        ValueRef::Spilled(_) => TYPE_LOST,
     };
     hasher.update(&[db, kind]);
     hasher.update(&entry.deadline().get().to_le_bytes());
     update_with_length(&mut hasher, entry.key());
-    match entry.value() {
+    match value {
         ValueRef::String(value) => hasher.update(value),
         ValueRef::Hash(value) => {
             hasher.update(&length(value.len()).to_le_bytes());
             hasher.update(&sum_of_fields(value).to_le_bytes());
         }
+        ValueRef::Spilled(_) => {}
     }
     hasher.digest128()
 }

@@ -13,6 +13,7 @@
 //! * **log time**: the time of the newest record. The server's clock is never behind it.
 //! * **expired**: past its deadline. An expired entry is invisible, but stays in memory until a tick removes it.
 //! * **live**: present and not expired.
+//! * **spill**: move a completed IDEM record from memory into a result file ([`results`]). No reply depends on it.
 //!
 //! # Invariants
 //!
@@ -44,6 +45,7 @@ pub mod log;
 pub mod node;
 mod random;
 pub mod request;
+pub mod results;
 mod session;
 pub mod snapshot;
 mod transaction;

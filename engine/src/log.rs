@@ -3,7 +3,7 @@
 //! The caller passes the log with each command, so tests can use a simulated disk or a vector. The trait hides
 //! segments, frames and syncs.
 
-use idem_protocol::wal::{RawRecord, Record};
+use idem_protocol::wal::{RECORD_HEADER_BYTES, RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
 
 /// The result of [`Log::reserve`].
@@ -27,6 +27,11 @@ pub trait Log {
     /// replica's records and the Clock record that ends a hold may use it too, because completions depend on them.
     fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {
         self.reserve(record_bytes)
+    }
+
+    /// Reserves the Clock record that lets entries expire. Expiry frees space, so a log may prefer it to other writes.
+    fn reserve_expiry(&mut self) -> Reservation {
+        self.reserve(RECORD_HEADER_BYTES as u64)
     }
 
     /// Closes the open commit group, so that the next record starts a new one. Returns false if too many closed groups

@@ -2,6 +2,7 @@
 
 use idem_protocol::resp::{ArgsQueue, Protocol};
 
+use crate::results::Loads;
 use crate::transaction::watch::{Watch, WatchedKey};
 use crate::transaction::{Transaction, Watched};
 
@@ -18,6 +19,8 @@ pub struct Session {
     pub subscribed: bool,
     pub(crate) transaction: Option<Box<Transaction>>,
     pub(crate) watched: Watched,
+    /// The spilled records that the next command needs.
+    pub loads: Loads,
 }
 
 impl Session {
@@ -32,9 +35,11 @@ impl Session {
         self.transaction.as_deref().map(Transaction::queue)
     }
 
-    /// The bytes used by queued commands and watches. They count toward the client's buffers.
+    /// The bytes used by queued commands, watches and loads. They count toward the client's buffers.
     pub fn memory_bytes(&self) -> usize {
-        self.queued().map_or(0, ArgsQueue::held_bytes) + self.watched.memory_bytes()
+        self.queued().map_or(0, ArgsQueue::held_bytes)
+            + self.watched.memory_bytes()
+            + self.loads.memory_bytes()
     }
 }
 

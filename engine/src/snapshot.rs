@@ -1,7 +1,9 @@
 //! Serializes a keyspace incrementally while it changes: the fuzzy snapshot.
 //!
-//! A [`SnapshotCursor`] visits each database in hash order and encodes entries as StringPut and HashPut records. The
-//! node applies commands between steps, so the snapshot alone is not consistent. Loading it and replaying the log from
+//! A [`SnapshotCursor`] visits each database in hash order and encodes entries as StringPut and HashPut records. A
+//! spilled record stays in its result file, and the snapshot gets its reference.
+//!
+//! The node applies commands between steps, so the snapshot alone is not consistent. Loading it and replaying the log from
 //! its start lsn to its end lsn gives the exact state:
 //!
 //! * The snapshot holds some version of every entry that exists from the start until the cursor passes it.
@@ -18,9 +20,13 @@
 //! parts have expired at the time of the later items. An extended hash thus loses no field, and a new hash inherits
 //! none.
 
+mod schedule;
+
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
+pub use self::schedule::{Conditions, Due, Schedule};
 use crate::keyspace::{EntryRef, HashPart, HashValue, Keyspace, ValueRef};
 
 /// The maximum field bytes of one HashPut item. A larger field gets an item of its own.
@@ -160,7 +166,7 @@ impl SnapshotCursor {
                     }
                     next
                 }
-                value @ ValueRef::String(_) => {
+                value => {
                     count(&mut self.counts, large.db);
                     items.whole(large.db, entry, value);
                     None
@@ -204,6 +210,14 @@ impl ItemWriter<'_> {
         match value {
             ValueRef::String(value) => self.record(db, &Record::StringPut { key, deadline, value }),
             ValueRef::Hash(value) => self.fields(db, key, deadline, &value.iter().collect::<Vec<_>>()),
+            ValueRef::Spilled(reference) => {
+                let item = SnapshotItem::Spilled {
+                    key,
+                    deadline,
+                    reference,
+                };
+                item.encode(self.at, self.log_time, db, self.out);
+            }
         }
     }
 

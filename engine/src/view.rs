@@ -5,6 +5,7 @@
 
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::idem::IdemRecord;
+use idem_protocol::results::Reference;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 
 use crate::barrier::Barrier;
@@ -22,6 +23,7 @@ pub(crate) struct State<'k> {
     pub(crate) barrier: &'k Barrier,
     pub(crate) session: &'k Session,
     pub(crate) bulk_bytes_max: usize,
+    pub(crate) ttl_ms_max: u64,
     /// The LRU clock, or `None` if access times are not tracked.
     pub(crate) access_clock: Option<u32>,
     pub(crate) random: Random,
@@ -84,6 +86,11 @@ impl<'k> View<'k> {
     /// `proto-max-bulk-len` in bytes.
     pub(crate) const fn bulk_bytes_max(&self) -> usize {
         self.state.bulk_bytes_max
+    }
+
+    /// `idem-max-ttl-ms`.
+    pub(crate) const fn ttl_ms_max(&self) -> u64 {
+        self.state.ttl_ms_max
     }
 
     pub(crate) fn databases(&self) -> u16 {
@@ -152,8 +159,25 @@ impl<'k> View<'k> {
         match self.live(db, key).map(|entry| (entry.value(), entry.deadline())) {
             None => Ok(None),
             Some((ValueRef::String(bytes), deadline)) => Ok(Some((bytes, deadline))),
+            Some((ValueRef::Spilled(reference), deadline)) => Ok(Some((self.loaded(reference)?, deadline))),
             Some((ValueRef::Hash(_), _)) => Err(errors::wrong_type()),
         }
+    }
+
+    /// The length of the key's string, 0 if it is missing, or WRONGTYPE. It needs no load.
+    pub(crate) fn string_len(&mut self, db: u8, key: &[u8]) -> Result<usize, Text> {
+        match self.live(db, key).map(|entry| entry.value()) {
+            None => Ok(0),
+            Some(ValueRef::String(bytes)) => Ok(bytes.len()),
+            Some(ValueRef::Spilled(reference)) => Ok(reference.value_bytes as usize),
+            Some(ValueRef::Hash(_)) => Err(errors::wrong_type()),
+        }
+    }
+
+    /// The bytes of a spilled record. See [`Loads::get`](crate::results::Loads::get) for the errors.
+    #[cold]
+    pub(crate) fn loaded(&self, reference: Reference) -> Result<&'k [u8], Text> {
+        self.state.session.loads.get(reference)
     }
 
     /// The key's hash and deadline, or WRONGTYPE.
@@ -161,23 +185,37 @@ impl<'k> View<'k> {
         match self.live(db, key).map(|entry| (entry.value(), entry.deadline())) {
             None => Ok(None),
             Some((ValueRef::Hash(hash), deadline)) => Ok(Some((hash, deadline))),
-            Some((ValueRef::String(_), _)) => Err(errors::wrong_type()),
+            Some((ValueRef::String(_) | ValueRef::Spilled(_), _)) => Err(errors::wrong_type()),
         }
     }
 
     /// The key's IDEM record and deadline. A malformed record is WRONGTYPE, even if its deadline is missing too.
     #[inline(always)]
     pub(crate) fn idem(&mut self, db: u8, key: &[u8]) -> Result<Option<(IdemRecord<'k>, Deadline)>, Text> {
-        let Some((bytes, deadline)) = self.string_with_deadline(db, key)? else {
-            return Ok(None);
+        self.live(db, key).map(|entry| self.idem_of(entry)).transpose()
+    }
+
+    /// Like [`View::idem`], but a spilled record gives `None` and needs no load. Such a record is never pending.
+    pub(crate) fn idem_in_memory(
+        &mut self,
+        db: u8,
+        key: &[u8],
+    ) -> Result<Option<(IdemRecord<'k>, Deadline)>, Text> {
+        match self.live(db, key) {
+            Some(entry) if entry.reference().is_some() => idem_deadline(entry).map(|_| None),
+            entry => entry.map(|entry| self.idem_of(entry)).transpose(),
+        }
+    }
+
+    #[inline(always)]
+    fn idem_of(&self, entry: EntryRef<'k>) -> Result<(IdemRecord<'k>, Deadline), Text> {
+        let bytes = match entry.value() {
+            ValueRef::String(bytes) => bytes,
+            ValueRef::Spilled(reference) => self.loaded(reference)?,
+            ValueRef::Hash(_) => return Err(errors::wrong_type()),
         };
         let record = IdemRecord::decode_stored(bytes).map_err(|_| errors::wrong_type())?;
-        if deadline.is_none() {
-            return Err(
-                "ERR the record has no deadline, for example after PERSIST; set one with PEXPIRE".into(),
-            );
-        }
-        Ok(Some((record, deadline)))
+        Ok((record, idem_deadline(entry)?))
     }
 
     /// Visits the live entries of one scan step. Returns the next cursor, or 0 at the end.
@@ -254,4 +292,11 @@ impl<'k> View<'k> {
     fn depend_on(&mut self, lsn: Lsn) {
         self.dependency.lsn = self.dependency.lsn.max(lsn);
     }
+}
+
+#[inline(always)]
+fn idem_deadline(entry: EntryRef<'_>) -> Result<Deadline, Text> {
+    Some(entry.deadline())
+        .filter(|deadline| deadline.is_some())
+        .ok_or("ERR the record has no deadline, for example after PERSIST; set one with PEXPIRE".into())
 }

@@ -10,6 +10,7 @@ use idem_protocol::wal::Record;
 
 use super::call::{Call, Decided};
 use crate::decision::Decision;
+use crate::keyspace::ValueRef;
 use crate::view::View;
 
 pub(super) fn incr<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
@@ -34,9 +35,13 @@ pub(super) fn decrby<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 
 fn add<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, increment: i64) -> Decided<'c, 'k> {
     let key = call.arg(1);
-    let found = view.string_with_deadline(call.db, key)?;
-    let (before, deadline) = match found {
-        Some((bytes, deadline)) => (parse_i64(bytes).ok_or_else(errors::not_an_integer)?, deadline),
+    let found = view.live(call.db, key);
+    let (before, deadline) = match found.map(|entry| (entry.value(), entry.deadline())) {
+        Some((ValueRef::String(bytes), deadline)) => {
+            (parse_i64(bytes).ok_or_else(errors::not_an_integer)?, deadline)
+        }
+        Some((ValueRef::Spilled(_), _)) => return Err(errors::not_an_integer()),
+        Some((ValueRef::Hash(_), _)) => return Err(errors::wrong_type()),
         None => (0, Deadline::NONE),
     };
     let after = before

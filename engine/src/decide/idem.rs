@@ -7,9 +7,7 @@ use idem_protocol::Deadline;
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::idem::transition::{self, Abort, Begin, Complete};
-use idem_protocol::idem::{
-    HEADER_BYTES, IdemRecord, IdemState, RESULT_BYTES_MAX, TOKEN_BYTES_MAX, TTL_MS_MAX,
-};
+use idem_protocol::idem::{HEADER_BYTES, IdemRecord, IdemState, RESULT_BYTES_MAX, TOKEN_BYTES_MAX};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
 
@@ -31,7 +29,7 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 
 fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let (key, fingerprint, owner) = tokens(call)?;
-    let ttl_ms = call.positive(5, "ttl_ms", TTL_MS_MAX)?;
+    let ttl_ms = call.positive(5, "ttl_ms", view.ttl_ms_max())?;
     let hold_ms = match call.args.len() {
         6 => None,
         8 if call.arg(6).eq_ignore_ascii_case(b"hold") => Some(call.positive(7, "hold_ms", ttl_ms)?),
@@ -119,7 +117,7 @@ fn complete<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> 
 
 fn abort<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let (key, fingerprint, owner) = tokens(call)?;
-    let found = view.idem(call.db, key)?;
+    let found = view.idem_in_memory(call.db, key)?;
     Ok(
         match (
             transition::abort(found.map(|(record, _)| record), fingerprint, owner),

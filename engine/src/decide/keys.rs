@@ -59,7 +59,7 @@ pub(super) fn type_of<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decide
 /// The name of a value's type, as `TYPE` and `SCAN … TYPE` spell it.
 pub(super) fn type_name(value: &ValueRef<'_>) -> &'static str {
     match value {
-        ValueRef::String(_) => "string",
+        ValueRef::String(_) | ValueRef::Spilled(_) => "string",
         ValueRef::Hash(_) => "hash",
     }
 }

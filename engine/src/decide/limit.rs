@@ -48,7 +48,7 @@ fn counter(call: Call<'_>, view: &mut View<'_>) -> Result<Option<(LimitRecord, D
     };
     let record = match entry.value() {
         ValueRef::String(bytes) => LimitRecord::decode(bytes),
-        ValueRef::Hash(_) => None,
+        ValueRef::Hash(_) | ValueRef::Spilled(_) => None,
     };
     let record = record.ok_or_else(errors::wrong_type)?;
     Ok(Some((record, entry.deadline())))

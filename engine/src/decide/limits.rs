@@ -43,6 +43,11 @@ pub fn pattern(pattern: &[u8]) -> Result<&[u8], Text> {
 /// Maximum value bytes per reply, unless `proto-max-bulk-len` is larger.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 
+/// The limit for the values of one reply. It also limits what one command or transaction loads.
+pub(crate) fn reply_bytes_max(bulk_bytes_max: usize) -> usize {
+    REPLY_BYTES_MAX.max(bulk_bytes_max)
+}
+
 /// Counts the value bytes of one reply.
 pub(super) struct ReplyBytes {
     used: usize,
@@ -53,13 +58,18 @@ impl ReplyBytes {
     pub(super) fn new(view: &View<'_>) -> Self {
         ReplyBytes {
             used: 0,
-            limit: REPLY_BYTES_MAX.max(view.bulk_bytes_max()),
+            limit: reply_bytes_max(view.bulk_bytes_max()),
         }
     }
 
     /// Counts `value` and returns it, or returns an error if the reply exceeds the limit.
     pub(super) fn take<'k>(&mut self, value: &'k [u8]) -> Result<&'k [u8], Text> {
-        self.used = self.used.saturating_add(value.len());
+        self.count(value.len()).map(|()| value)
+    }
+
+    /// Like [`ReplyBytes::take`], for a value that is not in memory.
+    pub(super) fn count(&mut self, bytes: usize) -> Result<(), Text> {
+        self.used = self.used.saturating_add(bytes);
         if self.used > self.limit {
             return Err(format!(
                 "ERR the values have more than {} bytes together, ask for fewer",
@@ -67,6 +77,6 @@ impl ReplyBytes {
             )
             .into());
         }
-        Ok(value)
+        Ok(())
     }
 }

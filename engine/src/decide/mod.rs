@@ -1,7 +1,8 @@
 //! The data commands. Each is a function from a [`Call`] and a [`View`] to a [`Decision`].
 //!
 //! A new command needs a row in the command table, an arm in [`decide`] and a function in this directory. A write command
-//! also needs an example in `tests/node/log_bound.rs`, which checks that EXEC reserves enough log space for it.
+//! also needs an example in `tests/node/log_bound.rs`, which checks that EXEC reserves enough log space for it. A
+//! command that reads a string's bytes belongs in [`reads_strings`].
 //!
 //! Commands validate their arguments before they read keys, so that argument errors do not wait for the log.
 
@@ -28,6 +29,7 @@ use idem_protocol::command::{CommandId, Flags, SubcommandId};
 use self::call::Call;
 use self::time::{Base, Unit};
 use crate::decision::Decision;
+use crate::request::Request;
 use crate::view::View;
 
 /// Decides one command without changing anything. Returns `None` for a command of the [`Host`](crate::Host).
@@ -100,6 +102,21 @@ pub(crate) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Option<
         _ => return None,
     };
     Some(decided.unwrap_or_else(Decision::error))
+}
+
+/// Whether the command may need the bytes of the strings under its keys. The node loads spilled ones first.
+pub(crate) fn reads_strings(request: Request<'_>) -> bool {
+    use CommandId::{Append, Get, Getdel, Getex, Getset, Idem, Mget, Set};
+    match request.route.spec.id {
+        Append | Get | Getdel | Getex | Getset | Mget => true,
+        Idem => request.subcommand() != Some(SubcommandId::IdemAbort),
+        Set => request
+            .args
+            .tail(3)
+            .iter()
+            .any(|option| option.eq_ignore_ascii_case(b"get")),
+        _ => false,
+    }
 }
 
 /// As in Redis, a write counts as a hit or miss only if it returns the stored value. For SET, that depends on an option.

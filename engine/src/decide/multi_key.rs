@@ -18,13 +18,22 @@ use crate::view::View;
 pub(super) fn mget<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let mut bytes = ReplyBytes::new(view);
     let mut values = Vec::with_capacity(call.args.len().saturating_sub(1));
+    // A reply that is too large fails before anything is loaded.
+    let mut failure = None;
     for key in call.args.tail(1).iter() {
         values.push(match view.live(call.db, key).map(|entry| entry.value()) {
             Some(ValueRef::String(value)) => Reply::Bulk(bytes.take(value)?),
+            Some(ValueRef::Spilled(reference)) => {
+                bytes.count(reference.value_bytes as usize)?;
+                let loaded = view
+                    .loaded(reference)
+                    .map_err(|error| _ = failure.get_or_insert(error));
+                loaded.map_or(Reply::Null, Reply::Bulk)
+            }
             Some(ValueRef::Hash(_)) | None => Reply::Null,
         });
     }
-    Ok(Decision::reply(Reply::Array(values)))
+    failure.map_or(Ok(Decision::reply(Reply::Array(values))), Err)
 }
 
 /// Overwrites keys of any type without reading them.

@@ -46,7 +46,8 @@ fn encoding(value: &ValueRef<'_>) -> &'static str {
     match value {
         ValueRef::String(bytes) if bytes.len() <= INT_DIGITS_MAX && parse_i64(bytes).is_some() => "int",
         ValueRef::String(bytes) if bytes.len() <= EMBEDDED_BYTES_MAX => "embstr",
-        ValueRef::String(_) => "raw",
+        ValueRef::Spilled(reference) if reference.value_bytes as usize <= EMBEDDED_BYTES_MAX => "embstr",
+        ValueRef::String(_) | ValueRef::Spilled(_) => "raw",
         ValueRef::Hash(hash) if is_listpack(hash) => "listpack",
         ValueRef::Hash(_) => "hashtable",
     }

@@ -19,7 +19,7 @@ pub(super) fn get<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c
 }
 
 pub(super) fn strlen<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
-    let length = view.string(call.db, call.arg(1))?.map_or(0, <[u8]>::len);
+    let length = view.string_len(call.db, call.arg(1))?;
     Ok(Decision::reply(Reply::Int(count(length))))
 }
 

@@ -13,6 +13,7 @@
 //! | HashDelete | no change | no change |
 
 use idem_protocol::idem::{IdemRecord, IdemState};
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{Pairs, Record, Strings};
 use idem_protocol::{Deadline, UnixMs};
 
@@ -51,6 +52,18 @@ impl Keyspace {
                 record,
             } => self.put_idem(time, db, key, deadline, &record),
             Record::EpochStart { .. } | Record::Clock => {}
+        }
+    }
+
+    /// Stores one item of a snapshot.
+    pub fn load(&mut self, time: UnixMs, db: u8, item: &SnapshotItem<'_>) {
+        match *item {
+            SnapshotItem::Record(record) => self.apply(time, db, &record),
+            SnapshotItem::Spilled {
+                key,
+                deadline,
+                reference,
+            } => self.put(time, db, key, deadline, Content::Spilled(reference)),
         }
     }
 
@@ -134,7 +147,7 @@ impl Keyspace {
         }
     }
 
-    fn existing_mut(&mut self, db: u8) -> Option<&mut Database> {
+    pub(super) fn existing_mut(&mut self, db: u8) -> Option<&mut Database> {
         self.databases.get_mut(usize::from(db))?.as_deref_mut()
     }
 }

@@ -3,12 +3,19 @@
 //! Layout: `deadline 8 | wheel index 4 | last access 4 | key length 4 | value length 4 | flags 1 | key | value`. For a
 //! hash, the value length holds the hash's slab index instead.
 //!
+//! A completed IDEM record has 8 more bytes at the end. In memory, they link it into the queue for spilling. After the
+//! spill, the value is gone, and they hold a file number and an offset.
+//!
 //! A pending IDEM record with a 20-byte key, a 64-byte fingerprint and a 32-byte owner takes a 152-byte cell. It also
 //! takes 9 bytes in the table and 4 bytes in the wheel.
 
+mod completed;
+
 use idem_protocol::Deadline;
 use idem_protocol::idem::IdemRecord;
+use idem_protocol::results::Reference;
 
+use self::completed::{Completed, SUFFIX_BYTES};
 use super::arena::{Arena, Defrag, Handle};
 use super::hash_value::HashValue;
 use super::slab::Slab;
@@ -30,8 +37,11 @@ const FLAG_HASH: u8 = 2;
 const FLAG_ENTRY: u8 = 4;
 /// Flag: the IDEM record is pending.
 const FLAG_PENDING: u8 = 8;
-/// The upper four bits of the flags hold the wheel level.
+/// The next three bits of the flags hold the wheel level.
 const LEVEL_SHIFT: u32 = 4;
+const LEVEL_MASK: u8 = 0x70;
+/// Flag: the completed IDEM record is in a result file.
+const FLAG_SPILLED: u8 = 0x80;
 
 /// A value to store under a key.
 pub(super) enum Content<'a> {
@@ -40,6 +50,8 @@ pub(super) enum Content<'a> {
     /// An IDEM record, which is encoded directly into the cell.
     Idem(&'a IdemRecord<'a>),
     Hash(HashValue),
+    /// A completed IDEM record in a result file.
+    Spilled(Reference),
 }
 
 /// All entries of a database, addressed by handle.
@@ -51,6 +63,7 @@ pub(super) struct Entries {
     hash_bytes: usize,
     /// The page that is being emptied.
     defrag: Option<Defrag>,
+    completed: Completed,
 }
 
 /// The result of one defragmentation step.
@@ -72,18 +85,18 @@ impl Entries {
             }
             Content::Idem(record) => (idem_flags(record), record.encoded_len(), record.encoded_len()),
             Content::Hash(_) => (FLAG_HASH, 0, 0),
+            Content::Spilled(reference) => (FLAG_IDEM | FLAG_SPILLED, reference.value_bytes as usize, 0),
         };
-        let handle = self.arena.add(HEADER_BYTES + key.len() + stored_bytes);
-        let value_number = match content {
-            Content::String(_) | Content::Idem(_) => length(value_bytes),
-            Content::Hash(_) => 0,
-        };
+        let suffix_bytes = if is_completed(flags) { SUFFIX_BYTES } else { 0 };
+        let handle = self
+            .arena
+            .add(HEADER_BYTES + key.len() + stored_bytes + suffix_bytes);
         let cell = self.arena.get_mut(handle);
         put_u64(cell, DEADLINE_AT, deadline);
         put_u32(cell, INDEX_AT, Location::NONE.index);
         put_u32(cell, LAST_ACCESS_AT, 0);
         put_u32(cell, KEY_BYTES_AT, length(key.len()));
-        put_u32(cell, VALUE_BYTES_AT, value_number);
+        put_u32(cell, VALUE_BYTES_AT, length(value_bytes));
         cell[FLAGS_AT] = FLAG_ENTRY | flags | (Location::NONE.level << LEVEL_SHIFT);
         let value_at = HEADER_BYTES + key.len();
         cell[HEADER_BYTES..value_at].copy_from_slice(key);
@@ -95,6 +108,10 @@ impl Entries {
                 let number = self.hashes.add(value);
                 put_u32(self.arena.get_mut(handle), VALUE_BYTES_AT, number);
             }
+            Content::Spilled(reference) => self.completed.add_spilled(cell, reference),
+        }
+        if is_resident(flags) {
+            self.completed.enqueue(&mut self.arena, handle);
         }
         handle
     }
@@ -102,7 +119,10 @@ impl Entries {
     /// Frees an entry that has left the wheel. Returns its hash value, if any, so that the caller can free it lazily.
     pub(super) fn remove(&mut self, handle: Handle) -> Option<HashValue> {
         let cell = self.arena.get(handle);
-        let value = if cell[FLAGS_AT] & FLAG_HASH == 0 {
+        let value = if is_completed(cell[FLAGS_AT]) {
+            self.completed.remove(&mut self.arena, handle);
+            None
+        } else if cell[FLAGS_AT] & FLAG_HASH == 0 {
             None
         } else {
             let value = self.hashes.remove(read_u32(cell, VALUE_BYTES_AT));
@@ -139,6 +159,9 @@ impl Entries {
         let bytes = self.arena.get(from).to_vec();
         let to = self.arena.add(bytes.len());
         self.arena.get_mut(to).copy_from_slice(&bytes);
+        if is_resident(bytes[FLAGS_AT]) {
+            self.completed.moved(&mut self.arena, to);
+        }
         self.free(from);
         Some(DefragStep::Entry { from, to })
     }
@@ -146,8 +169,17 @@ impl Entries {
     pub(super) fn get(&self, handle: Handle) -> EntryRef<'_> {
         EntryRef {
             cell: self.arena.get(handle),
-            hashes: &self.hashes,
+            entries: self,
         }
+    }
+
+    pub(super) fn completed(&self) -> &Completed {
+        &self.completed
+    }
+
+    /// The completed records in memory, oldest first.
+    pub(super) fn residents(&self) -> impl Iterator<Item = EntryRef<'_>> {
+        self.completed.queue(&self.arena).map(|handle| self.get(handle))
     }
 
     pub(super) fn set_deadline(&mut self, handle: Handle, deadline: u64) {
@@ -157,7 +189,7 @@ impl Entries {
     pub(super) fn set_location(&mut self, handle: Handle, location: Location) {
         let cell = self.arena.get_mut(handle);
         put_u32(cell, INDEX_AT, location.index);
-        cell[FLAGS_AT] = (cell[FLAGS_AT] & 0x0f) | (location.level << LEVEL_SHIFT);
+        cell[FLAGS_AT] = (cell[FLAGS_AT] & !LEVEL_MASK) | (location.level << LEVEL_SHIFT);
     }
 
     pub(super) fn set_last_access(&mut self, handle: Handle, clock: u32) {
@@ -204,9 +236,10 @@ impl Entries {
             .iter()
             .filter_map(|handle| match self.get(*handle).value() {
                 ValueRef::Hash(value) => Some(value.heap_bytes()),
-                ValueRef::String(_) => None,
+                ValueRef::String(_) | ValueRef::Spilled(_) => None,
             });
         assert_eq!(hashes.sum::<usize>(), self.hash_bytes);
+        self.completed.check(&self.arena, handles);
     }
 
     pub(super) fn into_parts(self) -> (Arena, Slab<HashValue>) {
@@ -220,6 +253,15 @@ fn idem_flags(record: &IdemRecord<'_>) -> u8 {
     } else {
         FLAG_IDEM
     }
+}
+
+fn is_completed(flags: u8) -> bool {
+    flags & (FLAG_IDEM | FLAG_PENDING) == FLAG_IDEM
+}
+
+/// Whether the entry is a completed IDEM record in memory.
+fn is_resident(flags: u8) -> bool {
+    flags & (FLAG_IDEM | FLAG_PENDING | FLAG_SPILLED) == FLAG_IDEM
 }
 
 fn length(bytes: usize) -> u32 {
@@ -246,7 +288,7 @@ fn put_u32(cell: &mut [u8], at: usize, value: u32) {
 #[derive(Clone, Copy, Debug)]
 pub struct EntryRef<'a> {
     cell: &'a [u8],
-    hashes: &'a Slab<HashValue>,
+    entries: &'a Entries,
 }
 
 /// The value of an entry.
@@ -256,6 +298,8 @@ pub enum ValueRef<'a> {
     String(&'a [u8]),
     /// Fields and their values; never empty.
     Hash(&'a HashValue),
+    /// A string that is a completed IDEM record in a result file.
+    Spilled(Reference),
 }
 
 impl<'a> EntryRef<'a> {
@@ -273,10 +317,26 @@ impl<'a> EntryRef<'a> {
     pub fn value(&self) -> ValueRef<'a> {
         let number = read_u32(self.cell, VALUE_BYTES_AT);
         if self.cell[FLAGS_AT] & FLAG_HASH != 0 {
-            return ValueRef::Hash(self.hashes.get(number));
+            return ValueRef::Hash(self.entries.hashes.get(number));
+        }
+        if self.cell[FLAGS_AT] & FLAG_SPILLED != 0 {
+            return ValueRef::Spilled(self.entries.completed.reference(self.cell));
         }
         let at = self.value_at();
         ValueRef::String(&self.cell[at..at + number as usize])
+    }
+
+    /// The location of the value, if it is in a result file.
+    pub fn reference(&self) -> Option<Reference> {
+        (self.cell[FLAGS_AT] & FLAG_SPILLED != 0).then(|| self.entries.completed.reference(self.cell))
+    }
+
+    /// The value, if it is a completed IDEM record in memory.
+    pub fn resident(&self) -> Option<&'a [u8]> {
+        match self.value() {
+            ValueRef::String(value) if is_resident(self.cell[FLAGS_AT]) => Some(value),
+            _ => None,
+        }
     }
 
     /// Whether the value is a well-formed stored IDEM record. Reads a flag and does not parse the value.
@@ -302,7 +362,7 @@ impl<'a> EntryRef<'a> {
     /// The entry's location in the wheel. Valid only if the entry has a deadline.
     pub(super) fn location(&self) -> Location {
         Location {
-            level: self.cell[FLAGS_AT] >> LEVEL_SHIFT,
+            level: (self.cell[FLAGS_AT] & LEVEL_MASK) >> LEVEL_SHIFT,
             index: read_u32(self.cell, INDEX_AT),
         }
     }

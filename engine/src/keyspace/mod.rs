@@ -8,11 +8,12 @@
 //! * **wheel**: a database's index by deadline.
 //! * **expired**: an entry whose deadline has been reached. It stays in memory until [`Keyspace::remove_expired`] frees
 //!   it, so readers must check [`EntryRef::deadline`].
+//! * **resident**, **spilled**: a completed IDEM record in memory, or in a result file. Its entry is in memory either way.
 //! * **lazy free**: the incremental freeing of flushed databases and large hashes.
 //!
 //! # Invariants
 //!
-//! 1. Only [`Keyspace::apply`] changes live data.
+//! 1. Only [`Keyspace::apply`] changes live data. Spilling changes only where a value is stored.
 //! 2. The data is a function of the applied records. The hash seed and the timing of `remove_expired` affect only
 //!    iteration order and memory use.
 //! 3. Applying a record takes bounded time in a keyspace of any size. Growth moves one partition (about a thousand
@@ -38,6 +39,7 @@ mod ring;
 mod scan;
 mod slab;
 mod slot;
+mod spill;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,6 +1,6 @@
 //! Queues commands after `MULTI` and runs them at `EXEC`.
 //!
-//! 1. Compute an upper bound of the record size ([`log_bound`]).
+//! 1. Load the spilled records that the commands read. Compute an upper bound of the record size ([`log_bound`]).
 //! 2. Reserve that much log space. If that fails, no command has run.
 //! 3. Run the commands in order on the keyspace, all at the same time value, and collect their records.
 //! 4. Append them as one Transaction record, and register its changes with the barrier and the watches.
@@ -25,6 +25,7 @@ use crate::decide::decide;
 use crate::decision::{Decision, Scratch};
 use crate::log::Log;
 use crate::request::Request;
+use crate::results::needs_load;
 use crate::session::Session;
 use crate::transaction::Transaction;
 use crate::transaction::reply_budget::{REPLIES_TOO_LARGE, ReplyBudget};
@@ -85,6 +86,9 @@ impl Node {
         host: &mut dyn Host,
         out: &mut Vec<u8>,
     ) -> Result<Lsn, Shortage> {
+        if self.keyspace.spilled() > 0 && self.plan_loads(session, None, attempt.now) {
+            return Err(Shortage::NotLoaded);
+        }
         let transaction = session.transaction.as_deref().expect("the session is in MULTI");
         let mut view = self.view(session, attempt.now);
         let is_completion = only_completes(transaction, request.now);
@@ -187,7 +191,8 @@ impl Node {
             };
             let lookups = view.lookups();
             dependency.merge(view.dependency());
-            if !budget.admits(&decision.reply, out) {
+            // A record is not loaded only if it exceeds the limit for loads.
+            if needs_load(&decision.reply) || !budget.admits(&decision.reply, out) {
                 decision = Decision::error(REPLIES_TOO_LARGE);
             }
             let (effects, error) = decision.encode(session.protocol, out);

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!    ┌──▶ decide (EXEC: bound the record size)
+//!    │    a spilled record is needed, or spilling is behind ──▶ Retry
 //!    ├─── memory full: evict, or refuse with OOM on the next attempt
 //!    │    reserve log space ── log busy ──▶ Retry
 //!    └─── log full: refuse writes with MISCONF on the next attempt
@@ -30,20 +31,27 @@ use crate::decision::{Decision, Effects, Scratch};
 use crate::group;
 use crate::log::Log;
 use crate::request::Request;
+use crate::results::needs_load;
 use crate::session::{Session, SessionChange};
 use crate::transaction::bypasses_queue;
 use crate::transaction::reply_budget::{REPLIES_TOO_LARGE, ReplyBudget};
 use crate::view::{Dependency, State, View};
 
-/// The command has not run and has no reply yet. Execute it again after the next log event.
+/// The command has not run and has no reply yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retry;
+pub enum Retry {
+    /// Execute it again after the next log event or spill.
+    Later,
+    /// Execute it again after reading the records of [`Loads::take_wanted`](crate::results::Loads::take_wanted).
+    LoadFirst,
+}
 
 impl Node {
     /// Runs one command and appends its reply to `out`. Returns the lsn that the reply depends on.
     ///
     /// # Errors
-    /// [`Retry`] if the log or the memory has no room yet. Keys may have been evicted, but nothing else has changed.
+    /// [`Retry`] if the log or the memory has no room yet, or a record must be loaded. Keys may have been evicted, but
+    /// no other data has changed.
     pub fn execute<L: Log>(
         &mut self,
         session: &mut Session,
@@ -85,13 +93,17 @@ impl Node {
                 self.try_command(session, request, attempt, log, host, out)
             };
             match result {
-                Ok(depends_on) => return Ok(depends_on),
-                Err(Shortage::LogBusy) => return Err(Retry),
+                Ok(depends_on) => {
+                    session.loads.clear();
+                    return Ok(depends_on);
+                }
+                Err(Shortage::NotLoaded) => return Err(Retry::LoadFirst),
+                Err(Shortage::LogBusy | Shortage::SpillBehind) => return Err(Retry::Later),
                 Err(Shortage::LogFull) => can_write = false,
                 Err(Shortage::Memory) => {
                     match self.make_room(Call::new(request, session.db, &Scratch::default()), now, log) {
                         Room::Made => {}
-                        Room::Later => return Err(Retry),
+                        Room::Later => return Err(Retry::Later),
                         Room::None => out_of_memory = true,
                         Room::NoSpace => can_write = false,
                     }
@@ -110,6 +122,7 @@ impl Node {
         } else if let Some(transaction) = &mut session.transaction {
             transaction.fail();
         }
+        session.loads.clear();
         self.command_stats.count_rejected(args);
         self.reply(session, &Reply::Error(error), out);
     }
@@ -129,6 +142,12 @@ impl Node {
         let Some(mut decision) = decide(call, &mut view) else {
             return Ok(self.run_on_host(session, request, host, None, out));
         };
+        if needs_load(&decision.reply) {
+            drop(decision);
+            let is_missing = self.plan_loads(session, Some(request), attempt.now);
+            assert!(is_missing, "`reads_strings` lacks {}", request.route.full_name());
+            return Err(Shortage::NotLoaded);
+        }
         let (dependency, lookups) = (view.dependency(), view.lookups());
         let mut bytes = decision
             .effects
@@ -197,6 +216,7 @@ impl Node {
             barrier: &self.barrier,
             session,
             bulk_bytes_max: self.config.bulk_bytes_max,
+            ttl_ms_max: self.ttl_ms_max,
             access_clock: self
                 .memory_limit
                 .wants_access_times()

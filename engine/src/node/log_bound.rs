@@ -91,15 +91,11 @@ fn argument_bytes(call: Call<'_>) -> u64 {
 /// Bounds the stored bytes that the command copies into its record, and updates `lengths` for later commands.
 fn rewritten_bytes(call: Call<'_>, view: &mut View<'_>, lengths: &mut BTreeMap<&[u8], u64>) -> u64 {
     if call.route.spec.id == CommandId::Append {
-        let stored = view
-            .string(call.db, call.arg(1))
-            .ok()
-            .flatten()
-            .unwrap_or_default();
+        let stored = view.string_len(call.db, call.arg(1)).unwrap_or(0);
         let length = lengths
             .get_mut(call.arg(1))
             .expect("all APPEND targets were collected");
-        let before = (*length).max(stored.len() as u64);
+        let before = (*length).max(stored as u64);
         *length = before + call.arg(2).len() as u64;
         return before;
     }

@@ -5,6 +5,7 @@
 //! command ───── execute(request, log, host, out) ─▶ decide ─▶ make room ─▶ reserve ─▶ commit
 //! primary ───── replicate(record, log) ───────────▶ check ─▶ reserve ─▶ append and apply
 //! wal thread ── progress(written, synced) ────────▶ barrier(now) advances
+//! spill thread ─ next_spill(), finish_spill() ───▶ old results leave memory
 //! timer ─────── tick(now, log) ───────────────────▶ expired entries are removed
 //! ```
 //!
@@ -19,11 +20,14 @@ mod execute;
 mod host;
 mod log_bound;
 mod reserve;
+mod results;
 mod role;
 #[cfg(feature = "sabotage")]
 mod sabotage;
 mod tick;
 
+use idem_protocol::idem::TTL_MS_MAX;
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::Record;
 use idem_protocol::{Epoch, Lsn, UnixMs};
 
@@ -42,6 +46,7 @@ use crate::eviction::MemoryLimit;
 use crate::keyspace::Keyspace;
 use crate::log::Log;
 use crate::random::Random;
+use crate::results::Spiller;
 use crate::session::Session;
 use crate::transaction::watch::WatchTable;
 #[cfg(feature = "sabotage")]
@@ -77,6 +82,7 @@ pub struct NodeConfig {
 pub struct Node {
     config: NodeConfig,
     keyspace: Keyspace,
+    spiller: Spiller,
     barrier: Barrier,
     counters: Counters,
     command_stats: CommandStats,
@@ -98,6 +104,7 @@ pub struct Node {
     last_clock_record: (Lsn, UnixMs),
     watches: WatchTable,
     transaction_bytes_max: usize,
+    ttl_ms_max: u64,
     #[cfg(feature = "sabotage")]
     late: LateDeadlines,
 }
@@ -111,6 +118,7 @@ impl Node {
         );
         Node {
             keyspace: Keyspace::new(config.databases, config.hash_seed),
+            spiller: Spiller::new(config.hash_seed),
             barrier: Barrier::new(config.policy, Lsn::ZERO, UnixMs::ZERO),
             counters: Counters::default(),
             command_stats: CommandStats::default(),
@@ -127,6 +135,7 @@ impl Node {
             last_clock_record: (Lsn::ZERO, UnixMs::ZERO),
             watches: WatchTable::default(),
             transaction_bytes_max: TRANSACTION_BYTES_DEFAULT,
+            ttl_ms_max: TTL_MS_MAX,
             #[cfg(feature = "sabotage")]
             late: LateDeadlines::default(),
             config,
@@ -143,10 +152,14 @@ impl Node {
         self.watches = WatchTable::default();
     }
 
-    /// Applies a snapshot item or a log record during recovery. `end` is the record's end lsn, or the lsn at which the
-    /// item was captured. The log must reach that lsn.
+    /// Applies a log record during recovery. `end` is its end lsn.
     pub fn recover(&mut self, end: Lsn, time: UnixMs, db: u8, record: &Record<'_>) {
-        self.keyspace.apply(time, db, record);
+        self.recover_item(end, time, db, &SnapshotItem::Record(*record));
+    }
+
+    /// Stores a snapshot item during recovery. `end` is the lsn at which it was captured. The log must reach that lsn.
+    pub fn recover_item(&mut self, end: Lsn, time: UnixMs, db: u8, item: &SnapshotItem<'_>) {
+        self.keyspace.load(time, db, item);
         self.recovered_end = self.recovered_end.max(end);
         self.recovered_time = self.recovered_time.max(time);
     }
@@ -238,6 +251,11 @@ impl Node {
     /// Changes `proto-max-bulk-len`, in bytes. Longer values that already exist are kept.
     pub fn set_bulk_bytes_max(&mut self, bytes: usize) {
         self.config.bulk_bytes_max = bytes;
+    }
+
+    /// Changes `idem-max-ttl-ms`, the upper bound of BEGIN's TTL. The default is 7 days.
+    pub fn set_ttl_ms_max(&mut self, ttl_ms: u64) {
+        self.ttl_ms_max = ttl_ms;
     }
 
     /// The epoch of the last EpochStart in the log.

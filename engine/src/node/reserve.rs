@@ -27,6 +27,10 @@ pub(super) enum Shortage {
     /// The log can accept the record later.
     LogBusy,
     LogFull,
+    /// The command needs spilled records.
+    NotLoaded,
+    /// Too many results wait for their spill.
+    SpillBehind,
 }
 
 impl Node {
@@ -37,6 +41,12 @@ impl Node {
         needs_memory: bool,
         attempt: Attempt,
     ) -> Result<Option<&'static str>, Shortage> {
+        if self.spiller.is_behind(&self.keyspace) {
+            return Err(Shortage::SpillBehind);
+        }
+        if needs_memory && self.spiller.is_paused() {
+            return Ok(Some(NO_SPACE));
+        }
         // Eviction writes records. If the log is full too, the error is MISCONF.
         if needs_memory && self.is_full() && (attempt.can_write || !self.evicts()) {
             return if attempt.out_of_memory {

@@ -12,7 +12,7 @@ pub(super) const READ_ONLY: &str = "READONLY You can't write against a read only
 /// The reason why a record from the primary was not appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotReplicated {
-    /// The log has no room. Retry after the next log event.
+    /// The log has no room, or spilling is behind. Retry after the next log event or spill.
     NoRoom,
     /// The record does not start at the end of the log, or its time is before the log time.
     OutOfOrder,
@@ -103,7 +103,9 @@ impl Node {
             return Err(NotReplicated::OutOfOrder);
         }
         let record = raw.decode().map_err(NotReplicated::Malformed)?;
-        if log.reserve_completion(raw.bytes.len() as u64) != Reservation::Granted {
+        if self.spiller.is_behind(&self.keyspace)
+            || log.reserve_completion(raw.bytes.len() as u64) != Reservation::Granted
+        {
             return Err(NotReplicated::NoRoom);
         }
         let end = log.append_raw(raw, &record);

@@ -54,10 +54,14 @@ impl Node {
 
     /// Appends a Clock record to a primary's idle log, if it fits. Its sync shows whether the disk still responds.
     pub fn probe_disk<L: Log>(&mut self, now: UnixMs, log: &mut L) {
-        if !self.is_replica
-            && self.synced() == self.appended()
-            && log.reserve_completion(RECORD_HEADER_BYTES as u64) == Reservation::Granted
-        {
+        if self.synced() == self.appended() {
+            self.append_clock(now, log);
+        }
+    }
+
+    /// Appends a Clock record to a primary's log, if it fits.
+    pub fn append_clock<L: Log>(&mut self, now: UnixMs, log: &mut L) {
+        if !self.is_replica && log.reserve_completion(RECORD_HEADER_BYTES as u64) == Reservation::Granted {
             self.commit(log, now.max(self.log_time()), 0, &Record::Clock);
         }
     }
@@ -73,7 +77,7 @@ impl Node {
             // Do not pile up Clock records while the disk is stalled.
             && last_end <= self.barrier.stable()
             && self.keyspace.due(horizon);
-        if wanted && log.reserve(RECORD_HEADER_BYTES as u64) == Reservation::Granted {
+        if wanted && log.reserve_expiry() == Reservation::Granted {
             let end = self.commit(log, now, 0, &Record::Clock);
             self.last_clock_record = (end, now);
         }

@@ -113,7 +113,7 @@ fn evictions_per_attempt_are_bounded() {
         );
         world.sync();
         attempts += 1;
-        if result.outcome != Err(Retry) {
+        if result.outcome != Err(Retry::Later) {
             assert_eq!(result.text(), "OK");
             break;
         }

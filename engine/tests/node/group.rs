@@ -36,7 +36,7 @@ fn a_command_retries_when_the_group_cannot_be_closed() {
     world.log.can_close = false;
     let records = world.log.len();
     let result = world.line("FLUSHALL");
-    assert!(matches!(result.outcome, Err(Retry)), "{result:?}");
+    assert!(matches!(result.outcome, Err(Retry::Later)), "{result:?}");
     assert_eq!(result.reply, None);
     assert_eq!(world.log.len(), records);
     check_in(&mut world, "GET s => \"v\"\nSET t v => OK");

@@ -174,7 +174,7 @@ fn precedence_of_oom_and_misconf() {
         );
         (world.log.mode, world.log.reports_stall) = (Mode::Wait, false);
         let result = world.line("SET new value");
-        assert_eq!((result.outcome, result.written.len()), (Err(Retry), 0));
+        assert_eq!((result.outcome, result.written.len()), (Err(Retry::Later), 0));
         assert_eq!(world.node.counters().evicted_keys, 0);
     }
 }
@@ -231,7 +231,7 @@ fn a_node_starts_with_more_data_than_the_limit() {
         &format!("GET key7 => \"value\"\nSET key7 other => {OOM}\nDEL key7 => 1"),
     );
     limit(&mut world, bytes, EvictionPolicy::AllkeysLru);
-    while world.line("SET new value").outcome == Err(Retry) {
+    while world.line("SET new value").outcome == Err(Retry::Later) {
         world.sync();
     }
     world.sync();
@@ -335,7 +335,7 @@ fn run(
     let wrote_itself = result.written.iter().filter(|record| *record != "clock").count() > gone.len();
     if result.text() == OOM {
         prop_assert!(before > bytes && !wrote_itself, "{line}: {:?}", result.written);
-    } else if result.outcome == Err(Retry) {
+    } else if result.outcome == Err(Retry::Later) {
         prop_assert!(before > bytes && !gone.is_empty() && !wrote_itself);
     } else if grows && wrote_itself && gone.is_empty() && before > bytes {
         // Removing expired keys must have freed the memory.

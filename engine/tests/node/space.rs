@@ -72,7 +72,7 @@ fn waiting_leaves_no_trace() {
     ];
     for line in writes {
         let result = world.line(line);
-        assert_eq!(result.outcome, Err(Retry), "{line}");
+        assert_eq!(result.outcome, Err(Retry::Later), "{line}");
         assert_eq!(result.reply, None, "{line}");
         assert!(snapshot_of(&world) == before, "{line} left a trace");
     }

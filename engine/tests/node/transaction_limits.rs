@@ -19,7 +19,7 @@ fn a_busy_or_full_log_runs_no_command_of_a_transaction() {
     );
     let before = (digest_of(&world), world.node.appended(), world.session.clone());
     world.log.mode = Mode::Wait;
-    assert_eq!(world.line("EXEC").outcome, Err(Retry));
+    assert_eq!(world.line("EXEC").outcome, Err(Retry::Later));
     assert_eq!(
         before,
         (digest_of(&world), world.node.appended(), world.session.clone())

@@ -40,6 +40,10 @@ impl Database {
         self.idem_pending_records
     }
 
+    pub(super) fn entries(&self) -> &Entries {
+        &self.entries
+    }
+
     /// See [`super::Keyspace::is_at_capacity`].
     pub(super) fn is_at_capacity(&self) -> bool {
         self.entries.is_at_capacity()
@@ -125,6 +129,32 @@ impl Database {
             self.link(handle, deadline, time);
         }
         self.entries.remove(old_handle)
+    }
+
+    /// Stores the same value in another form, if the entry exists and `is_unchanged`. Keeps its deadline and access time.
+    pub(super) fn relocate(
+        &mut self,
+        hash: u64,
+        key: &[u8],
+        content: Content<'_>,
+        is_unchanged: impl FnOnce(&EntryRef<'_>) -> bool,
+    ) -> bool {
+        let Some(slot) = self.table.find_mut(hash, holds_key(&self.entries, hash, key)) else {
+            return false;
+        };
+        let old = self.entries.get(slot.handle);
+        if !is_unchanged(&old) {
+            return false;
+        }
+        let (deadline, location, last_access) = (old.deadline_ms(), old.location(), old.last_access());
+        let handle = self.entries.add(key, deadline, content);
+        self.entries.set_last_access(handle, last_access);
+        if deadline != 0 {
+            self.wheel.replace(deadline, location, handle);
+            self.entries.set_location(handle, location);
+        }
+        self.entries.remove(std::mem::replace(&mut slot.handle, handle));
+        true
     }
 
     /// Removes an entry and returns its hash value, if any.

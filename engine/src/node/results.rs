@@ -1,0 +1,100 @@
+//! The node's part in spilling: it plans a command's loads, and lends its keyspace to the [`Spiller`].
+
+use idem_protocol::UnixMs;
+use idem_protocol::command::{self, CommandId};
+use idem_protocol::results::Spill;
+
+use super::Node;
+use crate::decide::call::Call;
+use crate::decide::limits::reply_bytes_max;
+use crate::decide::{decide, reads_strings};
+use crate::decision::Scratch;
+use crate::keyspace::Keyspace;
+use crate::request::Request;
+use crate::results::{Load, Spiller};
+use crate::session::{Session, SessionChange};
+
+impl Node {
+    /// The state of spilling.
+    pub fn spiller(&self) -> &Spiller {
+        &self.spiller
+    }
+
+    /// The spiller, and the keyspace that its methods need.
+    pub fn spilling(&mut self) -> (&mut Spiller, &Keyspace) {
+        (&mut self.spiller, &self.keyspace)
+    }
+
+    /// See [`Spiller::next_spill`].
+    pub fn next_spill(&mut self) -> Option<Spill> {
+        self.spiller.next_spill(&self.keyspace, self.log_time())
+    }
+
+    /// See [`Spiller::finish`].
+    pub fn finish_spill(&mut self, spill: &Spill, is_written: bool) {
+        self.spiller.finish(&mut self.keyspace, spill, is_written);
+    }
+
+    /// Brings a straggler back into memory, unless its entry has changed.
+    pub fn unspill(&mut self, load: &Load, value: &[u8]) {
+        self.keyspace.unspill(load.db, &load.key, load.reference, value);
+    }
+
+    /// Whether the entry still has the reference of `load`. Otherwise its file may be gone, and a failed read means nothing.
+    pub fn is_current(&self, load: &Load) -> bool {
+        let entry = self.keyspace.get(load.db, &load.key);
+        entry.is_some_and(|entry| entry.reference() == Some(load.reference))
+    }
+
+    /// Plans the loads of `request`, or without one, of the session's transaction. Returns whether any is missing.
+    #[cold]
+    pub(super) fn plan_loads(
+        &self,
+        session: &mut Session,
+        request: Option<Request<'_>>,
+        now: UnixMs,
+    ) -> bool {
+        let mut loads = std::mem::take(&mut session.loads);
+        let queued = session
+            .transaction
+            .iter()
+            .flat_map(|transaction| transaction.requests(now));
+        let mut db = session.db;
+        let requests = request
+            .into_iter()
+            .chain(queued.filter(|_| request.is_none()))
+            .map(|request| {
+                db = self.selected_by(request, session, now).unwrap_or(db);
+                (db, request)
+            });
+        let needed = requests
+            .filter(|(_, request)| reads_strings(*request))
+            .flat_map(|(db, request)| {
+                command::keys(request.route.spec, request.args).map(move |key| (db, key))
+            })
+            .filter_map(|(db, key)| {
+                let entry = self.keyspace.get(db, key)?;
+                let reference = entry.reference().filter(|_| !entry.deadline().has_expired(now))?;
+                Some((db, key, reference))
+            });
+        let is_missing = loads.plan(needed, reply_bytes_max(self.config.bulk_bytes_max));
+        session.loads = loads;
+        is_missing
+    }
+
+    /// The database that a valid SELECT chooses.
+    fn selected_by(&self, request: Request<'_>, session: &Session, now: UnixMs) -> Option<u8> {
+        if request.route.spec.id != CommandId::Select {
+            return None;
+        }
+        let scratch = Scratch::default();
+        let decision = decide(
+            Call::new(request, session.db, &scratch),
+            &mut self.view(session, now),
+        )?;
+        match decision.effects.session? {
+            SessionChange::Select(db) => Some(db),
+            _ => None,
+        }
+    }
+}
