@@ -208,15 +208,16 @@ impl Coordinator {
 
     /// Whether this primary cannot commit without a member that lacks space. It must then append only completions.
     pub fn members_lack_space(&self) -> bool {
-        let lacks_space = |node: &NodeId| {
-            self.status_of(*node)
-                .is_some_and(|(status, age)| status.lacks_space && age < self.timeouts.failover)
-        };
         self.supervisor.as_ref().is_some_and(|supervisor| {
             let members = || supervisor.members_in_reach(&self.rules);
-            let lacking = members().filter(lacks_space).count();
+            let lacking = members().filter(|node| self.lacks_space(*node)).count();
             lacking > 0 && members().count() - lacking < self.rules.minimum()
         })
+    }
+
+    fn lacks_space(&self, node: NodeId) -> bool {
+        self.status_of(node)
+            .is_some_and(|(status, age)| status.lacks_space && age < self.timeouts.failover)
     }
 
     /// Begins to move the primary to `target`, or to the most current member, and returns that node. The switchover has
@@ -251,7 +252,15 @@ impl Coordinator {
             return None;
         }
         let proposal = match &self.supervisor {
-            Some(supervisor) => supervisor.proposal(&mut self.rules, &self.data_nodes, log, self.minimum)?,
+            Some(supervisor) => {
+                let lacking = self
+                    .data_nodes
+                    .iter()
+                    .copied()
+                    .filter(|node| self.lacks_space(*node))
+                    .collect();
+                supervisor.proposal(&mut self.rules, &self.data_nodes, &lacking, log, self.minimum)?
+            }
             None if self.rules.is_primary() => return None,
             None => self
                 .election

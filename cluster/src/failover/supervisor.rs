@@ -216,11 +216,13 @@ impl Supervisor {
         Ok(target)
     }
 
-    /// The most urgent change of the register. `minimum` is the value that fits the present voters.
+    /// The most urgent change of the register. `minimum` is the value that fits the present voters. The `lacking` nodes
+    /// are short of disk space.
     pub(super) fn proposal(
         &self,
         rules: &mut Rules,
         data_nodes: &BTreeSet<NodeId>,
+        lacking: &BTreeSet<NodeId>,
         log: LogState,
         minimum: usize,
     ) -> Option<Register> {
@@ -245,6 +247,9 @@ impl Supervisor {
         let is_prompt =
             |node: &NodeId| data_nodes.contains(node) && self.delay(*node) < self.timeouts.member / 2;
         let removal_helps = self.members_in_reach(rules).filter(is_prompt).count() >= rules.removal_floor();
+        // A member that lacks space still acknowledges, so the others must be enough without all such members.
+        let has_space = |node: &NodeId| is_prompt(node) && !lacking.contains(node);
+        let can_spare = self.members_in_reach(rules).filter(has_space).count() >= rules.removal_floor();
         // A node that is no longer a voter will never acknowledge again.
         let is_lost = |node| self.delay(node) >= self.timeouts.member || !data_nodes.contains(&node);
         let change = self
@@ -252,7 +257,10 @@ impl Supervisor {
             .keys()
             .find_map(|&node| match rules.register().members.contains(&node) {
                 true if removal_helps && is_lost(node) => rules.propose_removal(node),
-                false if self.is_in_reach(node) => rules.propose_addition(node),
+                true if can_spare && lacking.contains(&node) => rules.propose_removal(node),
+                false if self.is_in_reach(node) && !(can_spare && lacking.contains(&node)) => {
+                    rules.propose_addition(node)
+                }
                 _ => None,
             });
         let register = rules.register();

@@ -144,6 +144,11 @@ impl<'a> Overview<'a> {
             .address_of(self.coordinator.rules().fence()?.primary)
     }
 
+    /// Whether the register names this node as a member.
+    pub fn is_member(self) -> bool {
+        self.topology().register.members.contains(&self.own_id())
+    }
+
     /// On the primary: the lsn that every member has synced.
     pub fn committed(self) -> Lsn {
         self.coordinator.rules().committed().lsn
