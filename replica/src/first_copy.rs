@@ -1,7 +1,7 @@
-//! Makes a full copy of a primary in `next/`: its snapshot, then its log from the snapshot's start.
+//! Makes a full copy of a primary in `next/`: its snapshot and result files, then its log from the snapshot's start.
 //!
 //! A new replica, a full resync, and `walctl fetch` all use this code. The copy has no control file until
-//! [`Copied::commit`], so a crash before that leaves only files that the next start removes.
+//! [`Copied::commit`], so recovery never accepts an incomplete one. The next attempt reuses its result files.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ use idem_wal::control::ControlFile;
 use idem_wal::reader::snapshot;
 use idem_wal::recovery::{self, OpenParams, Opened};
 use idem_wal::segment::make_spare;
-use idem_wal::storage::durable::{sync_directory, sync_file, write_all_at};
+use idem_wal::storage::durable::sync_directory;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 use idem_wal::{FatalError, WriteError};
 
@@ -24,13 +24,11 @@ use crate::address::Address;
 use crate::error::LinkError;
 use crate::follower::{Follower, Step};
 use crate::history::{hello, newest_epoch};
-use crate::install;
+use crate::install::{self, Keep};
 use crate::link::LinkHandle;
 use crate::node_list::NodeList;
 use crate::receiver::Receiver;
-
-/// The snapshot is synced at this interval. One large sync at the end could outlast the primary's timeout.
-const SYNC_EVERY_BYTES: u64 = 64 << 20;
+use crate::result_files;
 
 /// The settings of a copy.
 pub struct CopyParams {
@@ -46,6 +44,8 @@ pub struct CopyParams {
     pub open: OpenParams,
     /// This machine's wall clock, for the clock offset.
     pub wall_time: fn() -> UnixMs,
+    /// Reports a result file that is damaged at the primary.
+    pub warn: fn(&str),
 }
 
 /// A complete and synced copy that lacks only its control file.
@@ -69,14 +69,17 @@ impl Copied {
     }
 }
 
-/// Receives a copy into `dir/next` after [`Step::FullResync`]. An error removes the partial copy.
+/// Receives a copy into `dir/next` after [`Step::FullResync`]. An error removes the partial copy, but a broken
+/// link leaves its result files.
 pub fn receive(receiver: &mut Receiver, dir: &Path, params: CopyParams) -> Result<Copied, LinkError> {
     let storage = install::create_next(dir)?;
     let log = receive_files(receiver, storage, params).inspect_err(|error| {
-        if !matches!(error, LinkError::Fatal(_)) {
-            // The next attempt repeats a failed removal.
-            let _ = install::remove_next(dir);
-        }
+        // The next attempt repeats a failed removal.
+        let _ = match error {
+            LinkError::Fatal(_) => Ok(()),
+            LinkError::Disk(_) => install::remove_next(dir),
+            _ => install::discard_incomplete(dir, Keep::ResultFiles),
+        };
     })?;
     Ok(Copied {
         dir: dir.to_owned(),
@@ -128,8 +131,14 @@ fn receive_files(
     }
     // A log is never empty: it begins with an EpochStart.
     let mut end = receiver.primary().durable.min(params.until).max(Lsn::new(1));
-    if let Step::Snapshot(start) = receiver.next_step()? {
-        receive_snapshot(receiver, &storage, start)?;
+    if let Step::Snapshot { start, size } = receiver.next_step()? {
+        storage.create_dir(Dir::Snap).map_err(WriteError::Retry)?;
+        receiver.receive_file(&storage, Dir::Snap, &snapshot_name(start), size)?;
+        sync_directory(&storage, Dir::Snap)?;
+        result_files::receive(receiver, &storage, start, params.warn)?;
+        let Step::Continue(_) = receiver.next_step()? else {
+            return Err(LinkError::unexpected_message());
+        };
         control.newest_snapshot = Some(start);
     }
     // The stream begins with a heartbeat. It is read before any slow step, which would distort the offset.
@@ -160,26 +169,6 @@ fn receive_files(
     }
     log.close()?;
     Ok(log)
-}
-
-/// Writes the file and consumes the [`Step::Continue`] after it.
-fn receive_snapshot(receiver: &mut Receiver, storage: &DiskStorage, start: Lsn) -> Result<(), LinkError> {
-    let name = snapshot_name(start);
-    let created = storage
-        .create_dir(Dir::Snap)
-        .and_then(|()| storage.create(Dir::Snap, &name));
-    let file = created.map_err(WriteError::Retry)?;
-    let (mut offset, mut synced) = (0, 0);
-    while let Step::SnapshotData(bytes) = receiver.next_step()? {
-        write_all_at(&file, offset, &bytes).map_err(WriteError::Retry)?;
-        offset += bytes.len() as u64;
-        if offset - synced >= SYNC_EVERY_BYTES {
-            sync_file(storage, &file, Dir::Snap, &name)?;
-            synced = offset;
-        }
-    }
-    sync_file(storage, &file, Dir::Snap, &name)?;
-    Ok(sync_directory(storage, Dir::Snap)?)
 }
 
 /// A damaged snapshot must fail here, while the old log is still in place.

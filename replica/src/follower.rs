@@ -1,13 +1,14 @@
 //! The replica's side of a link, as a state machine without I/O. The primary's bytes go in, and [`Step`]s come out.
 //!
 //! ```text
-//! hello ─┬─────────────────────────────────────────▶ continue ─▶ log data and heartbeats
-//!        └─▶ full resync ─▶ [snapshot, raw bytes] ─────┘
+//! hello ─┬──────────────────────────────────────────────▶ continue ─▶ log data and heartbeats
+//!        └─▶ full resync ─▶ [snapshot, result files] ──────┘
 //! ```
 //!
 //! The follower does not trust the primary's choice. It compares the histories itself before it continues or resyncs.
 
 use idem_protocol::repl::{self, Hello, Message};
+use idem_protocol::results::FileId;
 use idem_protocol::wal::{RawRecord, Record, RecordError};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
@@ -30,10 +31,22 @@ pub struct Fence {
 pub enum Step {
     /// The replica needs a new copy, for this reason.
     FullResync(String),
-    /// The snapshot with this start lsn follows.
-    Snapshot(Lsn),
-    /// The next bytes of the snapshot file.
-    SnapshotData(Vec<u8>),
+    /// A snapshot follows.
+    Snapshot {
+        /// Its start lsn.
+        start: Lsn,
+        /// Its length.
+        size: u64,
+    },
+    /// A result file follows.
+    ResultFile {
+        /// Its id.
+        id: FileId,
+        /// Its length.
+        size: u64,
+    },
+    /// The next bytes of the snapshot or the result file.
+    FileData(Vec<u8>),
     /// Records follow from this lsn.
     Continue(Lsn),
     /// One or more whole, valid records.
@@ -150,7 +163,7 @@ impl Follower {
             let (bytes, rest) = input.split_at(input.len().min(usize::try_from(*left).unwrap_or(usize::MAX)));
             *left -= bytes.len() as u64;
             *input = rest;
-            return Ok((!bytes.is_empty()).then(|| Step::SnapshotData(bytes.to_vec())));
+            return Ok((!bytes.is_empty()).then(|| Step::FileData(bytes.to_vec())));
         }
         while let Some((message, length)) = repl::decode(input)? {
             *input = &input[length..];
@@ -197,7 +210,14 @@ impl Follower {
                     bytes_left: size,
                     start,
                 };
-                Step::Snapshot(start)
+                Step::Snapshot { start, size }
+            }
+            (Phase::Snapshot { start, .. }, Message::ResultFile { id, size }) => {
+                self.phase = Phase::Snapshot {
+                    bytes_left: size,
+                    start,
+                };
+                Step::ResultFile { id, size }
             }
             (_, Message::Continue { lsn }) if self.can_continue_at(lsn) => {
                 (self.end, self.phase) = (lsn, Phase::Streaming);

@@ -14,13 +14,13 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use idem_protocol::control::Control;
-use idem_protocol::wal::segment_name;
-use idem_protocol::{Epoch, Lsn};
+use idem_protocol::wal::{parse_snapshot_name, segment_name};
+use idem_protocol::{Epoch, Lsn, UnixMs};
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::{OpenParams, create_cluster_log};
 use idem_wal::segment::{NEW_SEGMENT_TEMPORARY, SPARE_PREFIX};
-use idem_wal::storage::{Dir, DiskStorage};
-use idem_wal::{FatalError, WriteError};
+use idem_wal::storage::{Dir, DiskStorage, Storage};
+use idem_wal::{FatalError, WriteError, results};
 
 /// The control file's pending change after REPLICAOF: the replica may resync from a primary that lacks its epoch.
 pub const PENDING_RESYNC: u8 = 1;
@@ -32,12 +32,12 @@ pub(crate) const PENDING_INSTALL: u8 = 2;
 const EMPTY_LOG_NAME: &str = "0-0";
 
 const NEXT: &str = "next";
-const SUBDIRECTORIES: [&str; 2] = [Dir::Wal.path(), Dir::Snap.path()];
+const SUBDIRECTORIES: [&str; 3] = [Dir::Wal.path(), Dir::Snap.path(), Dir::Results.path()];
 
 /// Older logs in `diverged/` are removed above this total. The newest one always stays.
 const DIVERGED_BYTES_MAX: u64 = 1 << 30;
 
-/// Creates an empty `next/`. Fails now if a rename could not install the copy later.
+/// Creates a `next/` that holds at most the result files of an earlier attempt. Fails now if a rename could not install the copy later.
 pub(crate) fn create_next(dir: &Path) -> Result<DiskStorage, WriteError> {
     let create = || {
         let device = dir.metadata()?.dev();
@@ -52,11 +52,13 @@ pub(crate) fn create_next(dir: &Path) -> Result<DiskStorage, WriteError> {
                 )));
             }
         }
-        discard_incomplete(dir)?;
-        DirBuilder::new()
-            .mode(0o750)
-            .create(dir.join(NEXT))
-            .map_err(|error| io::Error::other(format!("next/: {error}")))?;
+        discard_incomplete(dir, Keep::ResultFiles)?;
+        if !has_only(&dir.join(NEXT), &[Dir::Results.path()]) {
+            DirBuilder::new()
+                .mode(0o750)
+                .create(dir.join(NEXT))
+                .map_err(|error| io::Error::other(format!("next/: {error}")))?;
+        }
         DiskStorage::open(&dir.join(NEXT))
     };
     let storage = create().map_err(WriteError::Retry)?;
@@ -152,19 +154,60 @@ pub fn finish(dir: &Path) -> io::Result<Option<PathBuf>> {
     Ok(moved)
 }
 
+/// The part of an incomplete copy that stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Keep {
+    /// The node needs no copy.
+    Nothing,
+    /// Another attempt may follow.
+    ResultFiles,
+}
+
 /// Removes an incomplete copy. The caller has run [`finish`] and has accepted the directory's own log.
-pub fn discard_incomplete(dir: &Path) -> io::Result<()> {
-    let is_ours = |entry: io::Result<fs::DirEntry>| {
-        entry.is_ok_and(|entry| {
-            ["wal", "snap", "control.tmp"]
-                .iter()
-                .any(|name| entry.file_name() == *name)
-        })
-    };
-    if fs::read_dir(dir.join(NEXT)).is_ok_and(|mut entries| entries.all(is_ours)) {
-        remove_next(dir)?;
+pub fn discard_incomplete(dir: &Path, keep: Keep) -> io::Result<()> {
+    let next = dir.join(NEXT);
+    if !has_only(&next, &["wal", "snap", "results", "control.tmp"]) {
+        return Ok(());
     }
-    Ok(())
+    if keep == Keep::Nothing || !next.join(Dir::Results.path()).is_dir() {
+        return remove_next(dir);
+    }
+    for subdirectory in [Dir::Wal, Dir::Snap] {
+        ignore_missing(fs::remove_dir_all(next.join(subdirectory.path())))?;
+    }
+    ignore_missing(fs::remove_file(next.join("control.tmp")))
+}
+
+/// Whether `dir` exists and has no other entries than `names`.
+fn has_only(dir: &Path, names: &[&str]) -> bool {
+    let is_named = |entry: fs::DirEntry| names.iter().any(|name| entry.file_name() == *name);
+    fs::read_dir(dir).is_ok_and(|mut entries| entries.all(|entry| entry.is_ok_and(is_named)))
+}
+
+/// Removes the result files in `diverged/` whose last deadline has passed. Returns whether any with a deadline remain.
+pub fn expire_diverged(dir: &Path, now: UnixMs) -> bool {
+    let mut any_remains = false;
+    for entry in fs::read_dir(dir.join(Dir::Diverged.path()))
+        .into_iter()
+        .flatten()
+        .flatten()
+    {
+        let Ok(storage) = DiskStorage::open(&entry.path()) else {
+            continue;
+        };
+        // Only snapshots refer to result files. This only frees space, so errors do not matter.
+        let _ = results::remove_unlisted(&storage, |_| true);
+        let names = storage.list(Dir::Snap).unwrap_or_default();
+        let starts = names.iter().filter_map(|name| parse_snapshot_name(name));
+        for file in starts.flat_map(|start| results::listed_by(&storage, start).unwrap_or_default()) {
+            if file.last_deadline.has_expired(now) {
+                let _ = storage.remove(Dir::Results, &file.id.name());
+            } else {
+                any_remains |= file.last_deadline.is_some();
+            }
+        }
+    }
+    any_remains
 }
 
 fn move_log(source: &Path, target: &Path) -> io::Result<()> {
@@ -265,8 +308,11 @@ mod tests {
 
     #[test]
     fn finishes_after_a_crash_at_any_rename() {
-        for names in [["wal", "snap", "control"], ["snap", "wal", "control"]] {
-            for done in 0..=6 {
+        for names in [
+            ["wal", "snap", "results", "control"],
+            ["results", "snap", "wal", "control"],
+        ] {
+            for done in 0..=8 {
                 let temporary = tempfile::tempdir().unwrap();
                 let dir = temporary.path();
                 let (next, old) = (dir.join(NEXT), dir.join("diverged/1-73"));
@@ -279,7 +325,7 @@ mod tests {
                     fs::rename(from, to).unwrap();
                 }
                 finish(dir).unwrap();
-                discard_incomplete(dir).unwrap();
+                discard_incomplete(dir, Keep::ResultFiles).unwrap();
                 assert_eq!((log_bytes(dir), detail(dir)), (204, "1-73".to_owned()));
                 assert_eq!((log_bytes(&old), detail(&old)), (100, String::new()));
                 assert!(!next.exists());

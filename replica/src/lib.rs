@@ -38,6 +38,7 @@ mod node_list;
 mod progress;
 pub mod receiver;
 mod reconnect;
+mod result_files;
 pub mod sender;
 
 pub use address::Address;

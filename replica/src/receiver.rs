@@ -5,6 +5,9 @@ use std::time::{Duration, Instant};
 use idem_protocol::Lsn;
 use idem_protocol::repl::{Hello, Message};
 use idem_transport::Dialer;
+use idem_wal::WriteError;
+use idem_wal::storage::durable::{sync_file, write_all_at};
+use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage};
 
 use crate::address::Address;
 use crate::error::LinkError;
@@ -18,6 +21,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The receiver stops reading while this many bytes of whole records are unsynced. TCP then slows the primary's sender.
 const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
+
+/// A copied file is synced at this interval. One large sync at the end could outlast the primary's timeout.
+const SYNC_EVERY_BYTES: u64 = 64 << 20;
 
 /// The receiving end of a link. Its owner reports the synced lsn through the [`LinkHandle`].
 pub struct Receiver {
@@ -73,6 +79,37 @@ impl Receiver {
                 }
             }
         }
+    }
+
+    /// Writes the `size` bytes that the last step has announced into a new file, and syncs it.
+    pub(crate) fn receive_file(
+        &mut self,
+        storage: &DiskStorage,
+        dir: Dir,
+        name: &str,
+        size: u64,
+    ) -> Result<DiskFile, LinkError> {
+        let file = storage.create(dir, name).map_err(WriteError::Retry)?;
+        let (mut offset, mut synced) = (0, 0);
+        while offset < size {
+            let Step::FileData(bytes) = self.next_step()? else {
+                return Err(LinkError::unexpected_message());
+            };
+            write_all_at(&file, offset, &bytes).map_err(WriteError::Retry)?;
+            offset += bytes.len() as u64;
+            if offset - synced >= SYNC_EVERY_BYTES {
+                sync_file(storage, &file, dir, name)?;
+                synced = offset;
+            }
+        }
+        sync_file(storage, &file, dir, name)?;
+        Ok(file)
+    }
+
+    /// Queues a request. The primary was right to be silent until now, so its timeout starts again.
+    pub(crate) fn send(&mut self, request: &Message<'_>) {
+        self.link.queue(request);
+        self.heard_at = Instant::now();
     }
 
     /// Sends an ack if one is due. Long work between two steps must call this, or the primary times out.

@@ -1,16 +1,19 @@
-//! Serves one link on the primary: the handshake, the snapshot if needed, and then the log from disk.
+//! Serves one link on the primary: the handshake, the snapshot and its result files if needed, and then the log from disk.
 
 use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
 
 use idem_protocol::repl::{Hello, LinkKind, Message};
+use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::{parse_snapshot_name, snapshot_name};
 use idem_protocol::{Lsn, UnixMs};
 use idem_transport::Stream;
-use idem_wal::reader::LogTail;
+use idem_wal::reader::{LogTail, snapshot};
+use idem_wal::results;
+use idem_wal::retention::{Pin, Pins};
 use idem_wal::storage::durable::read_exact_or_end;
-use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
+use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
 use crate::address::Address;
 use crate::error::LinkError;
@@ -23,6 +26,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size of one message. It bounds the work that the replica does between two client commands.
 const CHUNK_BYTES: usize = 128 << 10;
+
+/// A pin may always hold this much new log, however small the copy is.
+const PINNED_BYTES_MIN: u64 = 1 << 30;
 
 /// The role of the node that accepted a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +49,8 @@ pub struct Source {
     pub hello: Hello,
     /// The start lsn of its newest valid snapshot.
     pub snapshot: Option<Lsn>,
+    /// The pins that its retention respects.
+    pub pins: Pins,
     /// The node's role on this link.
     pub role: SourceRole,
     /// The server's clock.
@@ -79,8 +87,13 @@ pub fn serve(
             had_log: !replica.history.is_empty(),
         });
     }
+    let name = format!("{peer} {}", replica.address);
+    let resumed = source.pins.resume(&name).filter(|_| full_resync.is_none());
     let mut sender = Sender {
+        pin: resumed.or_else(|| full_resync.is_some().then(|| pin_copy(source))),
+        returning: (full_resync.is_some() && replica.kind == LinkKind::Replica).then_some(name),
         feeder: Feeder::new(newest_epoch(&source.hello), tail.lsn(), Duration::ZERO),
+        request: None,
         began: Instant::now(),
         events: if joined.is_some() { events } else { &drop },
         link,
@@ -94,6 +107,22 @@ pub fn serve(
             .map_or(Ok(()), |start| sender.send_snapshot(start))?;
     }
     sender.send_log(tail)
+}
+
+/// Pins the snapshot, its result files and the log after it.
+///
+/// If the log grows by more than the copy's size during the copy, the link is slower than the log. The replica could then
+/// never catch up, so the pin breaks.
+fn pin_copy(source: &Source) -> Pin {
+    let start = source.snapshot.unwrap_or(Lsn::ZERO);
+    let snapshot = source.storage.open(Dir::Snap, &snapshot_name(start));
+    let files = results::listed_by(&source.storage, start).unwrap_or_default();
+    let log_bytes = source.hello.durable.get().saturating_sub(start.get());
+    let snapshot_bytes = snapshot.and_then(|file| file.len()).unwrap_or(0);
+    let copy_bytes = log_bytes + snapshot_bytes + files.iter().map(|file| file.bytes).sum::<u64>();
+    source
+        .pins
+        .pin(start, log_bytes + copy_bytes.max(PINNED_BYTES_MIN))
 }
 
 fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError> {
@@ -206,6 +235,12 @@ struct Sender<'a> {
     /// Reported with the first ack. A replica that refuses this primary never joins.
     joined: Option<LinkEvent>,
     events: &'a dyn Fn(LinkEvent),
+    /// Lasts from the start of a copy until the replica has loaded it and has caught up.
+    pin: Option<Pin>,
+    /// The name of a replica that will close this link after its copy, and return for the pin.
+    returning: Option<String>,
+    /// The replica's unanswered [`Message::WantFile`].
+    request: Option<Option<FileId>>,
 }
 
 impl Sender<'_> {
@@ -224,17 +259,88 @@ impl Sender<'_> {
         };
         let (size, file) =
             opened.map_err(|error| cannot_start(&mut self.link, self.source, &context(error)))?;
+        let listed = snapshot::read_file_list(&file)
+            .map_err(|problem| unreadable(&mut self.link, &context(io::Error::other(problem))))?;
         self.link.queue(&Message::Snapshot { size, start });
         let mut chunk = vec![0; CHUNK_BYTES];
         for offset in (0..size).step_by(CHUNK_BYTES) {
             // The replica verifies the file, so a short read needs no check here.
             let count = read_exact_or_end(&file, offset, &mut chunk)
                 .map_err(|error| LinkError::Disk(context(error).to_string()))?;
-            self.link.queue_raw(&chunk[..count]);
-            self.drain()?;
-            self.wait(Duration::ZERO)?;
+            self.send_raw(&chunk[..count])?;
+        }
+        if listed.is_empty() {
+            return Ok(());
+        }
+        while let Some(id) = self.next_request()? {
+            let wanted = listed.iter().find(|listed| listed.id == id);
+            let wanted = *wanted.ok_or_else(LinkError::unexpected_message)?;
+            let opened = match self.source.storage.open(Dir::Results, &id.name()) {
+                Ok(opened) => Some(opened),
+                // A file is lost only if its snapshot is still kept. Otherwise retention has removed both.
+                Err(error)
+                    if error.kind() == io::ErrorKind::NotFound
+                        && self.source.storage.is_still_linked(Dir::Snap, &name, &file, 0)? =>
+                {
+                    None
+                }
+                Err(error) => {
+                    let error = io::Error::new(error.kind(), format!("results/{id}: {error}"));
+                    return Err(cannot_start(&mut self.link, self.source, &error));
+                }
+            };
+            self.send_result_file(wanted, opened.as_ref(), &mut chunk)?;
         }
         Ok(())
+    }
+
+    fn next_request(&mut self) -> Result<Option<FileId>, LinkError> {
+        loop {
+            if let Some(request) = self.request.take() {
+                return Ok(request);
+            }
+            self.drain()?;
+            if self.request.is_none() {
+                self.wait(HEARTBEAT_EVERY)?;
+            }
+        }
+    }
+
+    fn send_result_file(
+        &mut self,
+        listed: ListedFile,
+        file: Option<&DiskFile>,
+        chunk: &mut [u8],
+    ) -> Result<(), LinkError> {
+        let size = file.map_or(Ok(0), StorageFile::len)?.min(listed.bytes);
+        self.link.queue(&Message::ResultFile { id: listed.id, size });
+        let Some(file) = file else { return Ok(()) };
+        for offset in (0..size).step_by(CHUNK_BYTES) {
+            let count = usize::try_from(size - offset).map_or(CHUNK_BYTES, |left| left.min(CHUNK_BYTES));
+            results::read_for_copy(file, offset, &mut chunk[..count]);
+            self.send_raw(&chunk[..count])?;
+        }
+        Ok(())
+    }
+
+    fn send_raw(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
+        self.link.queue_raw(bytes);
+        self.drain()?;
+        self.wait(Duration::ZERO)
+    }
+
+    /// Releases the log below `sent`, and the whole pin once this link no longer needs it.
+    fn move_pin(&mut self, sent: Lsn) {
+        // A copy ends at the lsn of the hello, and the replica continues there.
+        let copy_end = self.returning.as_ref().map(|_| self.source.hello.durable);
+        let needed_until = copy_end.unwrap_or_else(|| self.link.handle.position());
+        let Some(pin) = self.pin.take() else { return };
+        pin.advance(sent.min(needed_until));
+        if sent < needed_until {
+            self.pin = Some(pin);
+        } else if let Some(name) = self.returning.take() {
+            pin.park(name, Instant::now());
+        }
     }
 
     fn send_log(&mut self, mut tail: LogTail<DiskStorage>) -> Result<Infallible, LinkError> {
@@ -260,6 +366,7 @@ impl Sender<'_> {
             }
             chunk.clear();
             let read = tail.read(self.link.handle.position(), CHUNK_BYTES, &mut chunk);
+            self.move_pin(tail.lsn());
             if !chunk.is_empty() {
                 self.link.queue(&self.feeder.data(&chunk));
             }
@@ -288,7 +395,10 @@ impl Sender<'_> {
         self.link.wait(true, timeout)?;
         let (now, mut newest) = (self.began.elapsed(), None);
         while let Some(message) = self.link.next_message()? {
-            newest = Some(self.feeder.receive(&message, now)?);
+            match message {
+                Message::WantFile(id) if self.request.is_none() => self.request = Some(id),
+                message => newest = Some(self.feeder.receive(&message, now)?),
+            }
         }
         if let Some(progress) = newest {
             self.joined
