@@ -38,5 +38,6 @@ mod metrics;
 pub mod os;
 pub mod pubsub;
 pub mod replication;
+mod results;
 pub mod snapshot;
 pub mod stats;

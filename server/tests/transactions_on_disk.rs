@@ -8,6 +8,7 @@ use idem_engine::keyspace::ValueRef;
 use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Session};
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::resp::Args;
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record, SEGMENT_HEADER_BYTES};
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::batch::{Batch, NotReserved, Spare};
@@ -95,8 +96,8 @@ impl Sink for Replay {
         self.0.reset();
     }
 
-    fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &Record<'_>) {
-        self.0.recover(raw.lsn, raw.time, raw.db, item);
+    fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &SnapshotItem<'_>) {
+        self.0.recover_item(raw.lsn, raw.time, raw.db, item);
     }
 
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
@@ -107,6 +108,7 @@ impl Sink for Replay {
 impl Replay {
     fn string(&self, db: u8, key: &[u8]) -> Option<&[u8]> {
         match self.0.keyspace().get(db, key)?.value() {
+            ValueRef::Spilled(_) => unreachable!("this test does not spill"),
             ValueRef::String(bytes) => Some(bytes),
             ValueRef::Hash(_) => panic!("{key:?} is a string"),
         }

@@ -85,10 +85,12 @@ pub enum ClientLine {
     Configured,
     /// A replica or an observer connected or disconnected.
     Link,
+    /// A result file cannot be read or written, or its disk lacks space.
+    ResultFailed,
 }
 
 impl ClientLine {
-    const ALL: [ClientLine; 11] = [
+    const ALL: [ClientLine; 12] = [
         ClientLine::Refused,
         ClientLine::Handshake,
         ClientLine::ProtocolError,
@@ -100,6 +102,7 @@ impl ClientLine {
         ClientLine::UsersChanged,
         ClientLine::Configured,
         ClientLine::Link,
+        ClientLine::ResultFailed,
     ];
 
     const fn lines_max(self) -> u32 {
@@ -123,6 +126,7 @@ impl ClientLine {
             ClientLine::LoginFailed => tracing::warn!("login failed: … {count} more"),
             ClientLine::UsersChanged => tracing::info!("users changed: … {count} more lines"),
             ClientLine::Link => tracing::info!("replication links: … {count} more lines"),
+            ClientLine::ResultFailed => tracing::error!("result files: … {count} more errors"),
             ClientLine::Configured => tracing::info!("CONFIG SET: … {count} more lines"),
         }
     }

@@ -334,6 +334,12 @@ impl Clients {
         self.waits.add(wait, client, client.ticket.get());
     }
 
+    /// Ends one wait of one client.
+    pub fn end_wait(&mut self, wait: Wait, client: &Client) {
+        self.waits.remove(wait, client);
+        client.wake();
+    }
+
     /// Ends the [`Wait::Background`] of a client, if it is still connected.
     pub fn finish_background(&mut self, id: u64, result: BackgroundResult) {
         if let Some(client) = self.all.get(&id) {

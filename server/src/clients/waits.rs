@@ -15,8 +15,10 @@ pub enum Wait {
     Barrier,
     /// The same for a subscriber. It sends no follow-up command, so the gathering of a group must not count it.
     SubscriberBarrier,
-    /// The next command waits for log space, or for the open group to be submitted.
+    /// The next command waits for log space, for a spill, or for the open group to be submitted.
     LogSpace,
+    /// The next command waits for results from the disk.
+    Load,
     /// The next command waits for the end of `CLIENT PAUSE` or of a switchover.
     Pause,
     /// A reply or a WAIT waits for acks from replicas.

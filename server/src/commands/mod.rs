@@ -72,9 +72,12 @@ pub fn execute<L: Log>(
                 context.state.exec_usage =
                     (request.route.spec.id == CommandId::Exec).then(ExecUsage::default);
                 let sample = Sample::begin(node.command_stats_mut().row(request.route));
-                depends_on = node
-                    .execute(session, request, log, context, out)
-                    .map_err(|Retry| Wait::LogSpace)?;
+                depends_on =
+                    node.execute(session, request, log, context, out)
+                        .map_err(|retry| match retry {
+                            Retry::Later => Wait::LogSpace,
+                            Retry::LoadFirst => Wait::Load,
+                        })?;
                 if let Some(sample) = sample {
                     sample.end(node.command_stats_mut().row(request.route));
                 }

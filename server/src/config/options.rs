@@ -211,4 +211,12 @@ impl Options {
             idem_evictable: self.idem_evictable,
         }
     }
+
+    /// `result-memory-bytes`, but at most a quarter of `maxmemory`. 0 means no limit.
+    pub fn result_limit_bytes(&self) -> u64 {
+        match self.maxmemory {
+            0 => self.result_memory_bytes,
+            bytes => self.result_memory_bytes.min(bytes.div_ceil(4)),
+        }
+    }
 }

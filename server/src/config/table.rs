@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use idem_engine::EvictionPolicy;
+use idem_protocol::idem::TTL_MS_CEILING;
 use idem_replica::Address;
 use idem_transport::{ClientAuth, TlsFiles};
 
@@ -202,7 +203,15 @@ options! {
     "client-buffers-total" "SIZE", default "1gb", MUTABLE
         => client_buffers_total: usize as Size(MB, BUFFER_BYTES_MAX);
 
-    /// Size of new log segments, including the header (1mb to 4gb)
+    /// Memory for completed records, at most a quarter of maxmemory; older ones move to disk. 0 keeps all in memory
+    "result-memory-bytes" "SIZE", default "256mb", MUTABLE
+        => result_memory_bytes: u64 as Size(0, 1 << 50);
+
+    /// Longest ttl_ms that BEGIN accepts (at most 7776000000, which is 90 days)
+    "idem-max-ttl-ms" "MS", default "604800000", MUTABLE
+        => idem_max_ttl_ms: u64 as Number(1, TTL_MS_CEILING);
+
+    /// Size of new log segments, including the header, and of result files (1mb to 4gb)
     "wal-segment-bytes" "SIZE", default "64mb", MUTABLE
         => wal_segment_bytes: u64 as Size(MB, 4096 * MB);
 
@@ -210,7 +219,7 @@ options! {
     "wal-keep-bytes" "SIZE", default "1gb", MUTABLE
         => wal_keep_bytes: u64 as Size(0, 1 << 50);
 
-    /// Start a snapshot after this much new log
+    /// Start a snapshot after this much new log, or after as much as the last snapshot's size if that is larger
     "snapshot-wal-bytes" "SIZE", default "256mb", MUTABLE
         => snapshot_wal_bytes: u64 as Size(4 * KB, 1 << 50);
 

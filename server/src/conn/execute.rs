@@ -16,7 +16,7 @@ use super::time_slice::CommandBatch;
 use super::{Connection, socket};
 use crate::clients::{Drained, DropReason, Wait};
 use crate::commands::{self, Context};
-use crate::core::Core;
+use crate::core::{Core, loads};
 use crate::os::clock::boot_time;
 use crate::stats::stopwatch::Stopwatch;
 
@@ -65,6 +65,7 @@ impl Connection {
         match self.blocked {
             Some(Wait::Replicas) => self.finish_wait_command()?,
             Some(Wait::Background) => self.finish_background()?,
+            Some(Wait::Load) if self.client.waits_for(Wait::Load) => return Err(Stopped::Blocked),
             // After any other wait, the command is still in the query buffer.
             _ => {}
         }
@@ -186,12 +187,17 @@ impl Connection {
         Ok(())
     }
 
-    /// Makes the current command wait, and wakes the core, which may have to start the awaited work.
+    /// Makes the current command wait, and starts the awaited work.
     #[cold]
     pub(super) fn block(&mut self, core: &mut Core, wait: Wait, is_retry: bool) -> Stopped {
         core.state.clients.wait_in_order(wait, &self.client, is_retry);
         self.blocked = Some(wait);
-        self.shared.wake_core();
+        if wait == Wait::Load {
+            let task = loads::for_client(Rc::clone(&self.shared), Rc::clone(&self.client));
+            self.shared.tasks.spawn(task);
+        } else {
+            self.shared.wake_core();
+        }
         Stopped::Blocked
     }
 

@@ -1,10 +1,13 @@
 //! The threads and files of an open log.
 
 use std::io;
+use std::path::PathBuf;
 
 use idem_cluster::Consensus;
 use idem_wal::housekeeping::{Housekeeping, HousekeepingParams};
 use idem_wal::recovery::Opened;
+use idem_wal::results::ResultWriter;
+use idem_wal::retention::Pins;
 use idem_wal::storage::DiskStorage;
 use idem_wal::thread::WalThread;
 use tokio::sync::mpsc::UnboundedSender;
@@ -12,9 +15,11 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::commit::Commit;
 use super::events::Event;
 use super::log::ServerLog;
+use super::results::ResultStore;
 use crate::config::Options;
 use crate::os::exit::end_at_once;
 use crate::replication::Links;
+use crate::results::{Readers, SpillThread};
 
 /// The parts of a run that exist only while its log is open.
 pub(crate) struct Backend {
@@ -23,7 +28,10 @@ pub(crate) struct Backend {
     /// The thread for spare segments, snapshot files and retention.
     pub(super) housekeeping: Housekeeping,
     pub(super) storage: DiskStorage,
+    pub(super) results: ResultStore,
     pub(super) links: Links,
+    /// The files that full copies still need.
+    pub(super) pins: Pins,
     /// The Raft thread of a cluster node. It outlives the run.
     pub(super) consensus: Option<Consensus>,
     pub(super) events: UnboundedSender<Event>,
@@ -39,6 +47,7 @@ impl Backend {
     pub(crate) fn start(
         storage: DiskStorage,
         opened: Opened<DiskStorage>,
+        results: ResultWriter<DiskStorage>,
         consensus: Option<Consensus>,
         options: &Options,
         events: &UnboundedSender<Event>,
@@ -47,7 +56,10 @@ impl Backend {
         let sender = events.clone();
         let send = move |event| drop(sender.send(event));
         let (for_tasks, for_wal, for_raft) = (send.clone(), send.clone(), send.clone());
+        let (for_spills, pins) = (send.clone(), Pins::default());
+        let spills = SpillThread::spawn(results, move |report| for_spills(Event::Spilled(report)))?;
         let params = HousekeepingParams {
+            pins: pins.clone(),
             keep_bytes: options.wal_keep_bytes,
             first_spare: opened.batch.next_spare_number(),
         };
@@ -66,7 +78,9 @@ impl Backend {
         let backend = Backend {
             commit: Commit::new(wal, policy),
             housekeeping,
+            results: ResultStore::new(spills, Readers::new(storage.clone())),
             storage,
+            pins,
             links: Links::new(move |link, report| send(Event::Link(link, report))),
             consensus,
             events: events.clone(),
@@ -77,10 +91,16 @@ impl Backend {
         Ok((backend, log))
     }
 
+    /// The present path of the data directory.
+    pub(crate) fn path(&self) -> PathBuf {
+        self.storage.current_path()
+    }
+
     /// Blocks until no thread writes to the data directory. One could otherwise put the old state into the new control
     /// file. The log must be closed.
     pub(crate) fn join(self) {
         self.housekeeping.join();
+        self.results.writer.join();
         self.links.join();
     }
 }

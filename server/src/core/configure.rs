@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `maxmemory`, `-policy`, `-samples`, `idem-evictable` | with the next write |
 //! | `appendfsync` | for all unsent replies, and from the next commit group |
-//! | `proto-max-bulk-len`, `client-query-buffer-limit` | with each client's next command |
+//! | `proto-max-bulk-len`, `client-query-buffer-limit`, `idem-max-ttl-ms` | with each client's next command |
 //! | `client-output-buffer-limit` | immediately |
 //! | `client-buffers-total` | immediately; clients over the limit are dropped |
 //! | `maxclients` | for new connections |
@@ -12,7 +12,7 @@
 //! | `timeout` | with the next sweep, within a second |
 //! | `wal-segment-bytes` | for new spare segments; existing spares are still used |
 //! | `wal-keep-bytes` | immediately; old segments are deleted |
-//! | `snapshot-wal-bytes` | with the next core event |
+//! | `snapshot-wal-bytes`, `result-memory-bytes` | with the next core event |
 //! | `log-level`, `slowlog-*`, `latency-monitor-threshold` | immediately |
 //!
 //! Nothing here can fail, because [`Configuration::check`](crate::config::Configuration::check) has validated the
@@ -26,7 +26,7 @@ use idem_protocol::command::{self, CommandId, Route};
 use idem_wal::housekeeping::Task;
 
 use super::events::Serving;
-use crate::clients::{ClientLine, client_bounds, clients_allowed};
+use crate::clients::{ClientLine, Wait, client_bounds, clients_allowed};
 use crate::config::{Changes, Options, warnings};
 
 impl Serving<'_> {
@@ -51,8 +51,10 @@ impl Serving<'_> {
         if new.memory_limit() != old.memory_limit() {
             limit_memory(self.node, &new);
         }
-        self.node.set_bulk_bytes_max(new.proto_max_bulk_len);
-        self.node.limit_transactions(new.client_query_buffer_limit);
+        configure_node(self.node, &new);
+        if new.result_limit_bytes() != old.result_limit_bytes() {
+            self.state.clients.waits.wake(Wait::LogSpace);
+        }
         if new.appendfsync != old.appendfsync {
             self.node.set_policy(new.appendfsync.into());
             self.update_sync_policy();
@@ -105,6 +107,15 @@ impl Serving<'_> {
             .row(Route { spec, subcommand })
             .calls = 1;
     }
+}
+
+/// Gives the node its plain limits.
+pub(crate) fn configure_node(node: &mut Node, options: &Options) {
+    node.set_bulk_bytes_max(options.proto_max_bulk_len);
+    node.limit_transactions(options.client_query_buffer_limit);
+    node.set_ttl_ms_max(options.idem_max_ttl_ms);
+    let (spiller, keyspace) = node.spilling();
+    spiller.configure(keyspace, options.result_limit_bytes(), options.wal_segment_bytes);
 }
 
 /// The options that connections cache.

@@ -10,7 +10,7 @@ use tokio::time::Sleep;
 
 use super::events::Event;
 use super::shared::Shared;
-use super::snapshot_task;
+use super::{loads, snapshot_task};
 use crate::os::liveness::Liveness;
 use crate::os::signals::Signals;
 use crate::stats::log_size;
@@ -100,7 +100,8 @@ impl CoreLoop {
             Some(event) = self.events.recv() => event,
             () = self.shared.work.notified() => Event::Work,
         };
-        if matches!(event, Event::Timer) {
+        let is_timer = matches!(event, Event::Timer);
+        if is_timer {
             self.liveness.beat();
         }
         let is_signal = matches!(event, Event::Signal);
@@ -118,6 +119,21 @@ impl CoreLoop {
                 && std::mem::take(&mut backend.is_size_outdated)
             {
                 self.measure_log(backend.storage.clone());
+            }
+            if is_timer
+                && let Some(backend) = core
+                    .backend
+                    .as_mut()
+                    .filter(|backend| !backend.results.is_relocating)
+            {
+                let (spiller, keyspace) = core.node.spilling();
+                let stragglers = spiller.next_stragglers(keyspace);
+                if !stragglers.is_empty() {
+                    backend.results.is_relocating = true;
+                    self.shared
+                        .tasks
+                        .spawn(loads::relocate(Rc::clone(&self.shared), stragglers));
+                }
             }
             if core.state.snapshots.take_request() {
                 self.shared

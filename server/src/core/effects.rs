@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use idem_cluster::Consensus;
 use idem_cluster::failover::{LogState, Timeouts};
-use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Terms, VoterChange};
+use idem_cluster::role::{Effect, Event as RoleEvent, Inputs, Level, LinkId, Overview, Terms, VoterChange};
 use idem_engine::{Log, NotReplicated, Reservation};
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, Epoch};
@@ -33,7 +33,8 @@ impl Serving<'_> {
 
     /// Appends the received records that fit, and lets the state machine start its due work.
     pub(crate) fn tick_role(&mut self) {
-        if let Some((link, inbox)) = self.backend.links.inbox_mut()
+        if !self.must_stop_reading()
+            && let Some((link, inbox)) = self.backend.links.inbox_mut()
             && let Err(error) = inbox.drain(|raw| NotReplicated::check(self.node.replicate(raw, self.log)))
         {
             self.drive(ended(link, error));
@@ -51,7 +52,7 @@ impl Serving<'_> {
     }
 
     fn inputs(&mut self) -> Inputs {
-        let is_full = self.is_disk_full();
+        let is_full = self.must_stop_reading() || self.is_disk_full();
         let (node, clock, options) = (&*self.node, &self.state.clock, self.state.config.options());
         let now = boot_time();
         let time = clock.at(now);
@@ -65,7 +66,7 @@ impl Serving<'_> {
                 written: node.written(),
                 synced: node.synced(),
                 is_full,
-                lacks_space: self.log.lacks_space(),
+                lacks_space: self.log.lacks_space() || node.spiller().is_paused(),
             },
             epoch: node.epoch(),
             log_time: node.log_time(),
@@ -73,6 +74,13 @@ impl Serving<'_> {
             inbox_bytes: self.backend.links.inbox().map_or(0, Inbox::bytes),
             timeouts: Timeouts::from_millis(options.member_timeout_ms, options.failover_timeout_ms),
         }
+    }
+
+    /// A replica that cannot spill would fill its memory. A member still reads, because completions wait for it.
+    fn must_stop_reading(&self) -> bool {
+        self.node.spiller().is_paused()
+            && self.node.is_replica()
+            && !self.state.role.cluster().is_some_and(Overview::is_member)
     }
 
     /// Whether the disk has no room for the next received record or for an EpochStart.
@@ -226,6 +234,7 @@ impl Serving<'_> {
             storage: self.backend.storage.clone(),
             hello,
             snapshot: self.state.snapshots.last_start(),
+            pins: self.backend.pins.clone(),
             role,
             clock: Box::new(move || clock.now()),
         };

@@ -9,6 +9,7 @@ use std::time::Instant;
 use idem_cluster::Event as RaftEvent;
 use idem_cluster::role::{Event as RoleEvent, LinkId};
 use idem_engine::Node;
+use idem_engine::snapshot::{Conditions, Due};
 use idem_protocol::lsn::Lsn;
 use idem_replica::LinkEvent;
 use idem_wal::housekeeping::{Task, TaskEvent};
@@ -23,6 +24,11 @@ use super::timers::Timers;
 use crate::clients::{BackgroundResult, ClientLine, Wait};
 use crate::config::Options;
 use crate::replication::Report;
+use crate::results::SpillReport;
+
+/// A replica takes a snapshot only after its log has grown. An idle primary appends a Clock record at this interval, so
+/// that the replica can free its disk.
+const IDLE_CLOCK_MS: u64 = 60_000;
 
 /// Every event that can wake the core.
 #[derive(Debug)]
@@ -31,6 +37,8 @@ pub(crate) enum Event {
     Wal(WalEvent),
     /// The housekeeping thread made a spare, published a snapshot, or failed to.
     Task(TaskEvent),
+    /// The spill thread has finished a step.
+    Spilled(SpillReport),
     /// The thread of a replication link has a report.
     Link(LinkId, Report),
     /// The Raft thread has a new register, or the status of another node.
@@ -63,6 +71,7 @@ impl Serving<'_> {
         match event {
             Event::Wal(event) => self.wal_event(event, now),
             Event::Task(event) => self.task_event(event, now),
+            Event::Spilled(report) => self.spilled(report, now),
             Event::Link(link, report) => self.link_event(link, report),
             Event::Raft(RaftEvent::Topology(topology)) => self.drive(RoleEvent::Topology(topology)),
             Event::Raft(RaftEvent::Status(node, status)) => self.drive(RoleEvent::Status(node, status)),
@@ -147,6 +156,7 @@ impl Serving<'_> {
                 }
                 backend.is_size_outdated = true;
                 state.clients.waits.wake(Wait::LogSpace);
+                self.check_space(now);
             }
             TaskEvent::SpareFailed { bytes, reason } => {
                 if log.space.failed(bytes, now) {
@@ -168,6 +178,7 @@ impl Serving<'_> {
                 backend.is_size_outdated = true;
             }
             TaskEvent::SnapshotFailed { start, reason } => state.snapshots.published(start, Err(reason)),
+            TaskEvent::ResultsRemoved(ids) => self.results_removed(&ids, now),
             TaskEvent::Failed { what } => state
                 .client_log
                 .write(ClientLine::SnapshotFailed, now, || tracing::error!("{what}")),
@@ -199,7 +210,11 @@ impl Serving<'_> {
                 }
                 self.node.set_has_replicas(role.has_incoming_links());
                 has_more = self.node.tick(time, self.log).more;
+                if role.has_incoming_links() && time.get() >= self.node.log_time().get() + IDLE_CLOCK_MS {
+                    self.node.append_clock(time, self.log);
+                }
             }
+            self.tick_results(now);
             self.timers.ticked(now, has_more);
             self.state.stats.sample(now, self.node.counters().commands);
         }
@@ -208,11 +223,12 @@ impl Serving<'_> {
         self.state.clients.barrier_moved(self.node.barrier(time));
     }
 
-    /// Starts the work that any event can make due: replication, spare segments, seals and snapshots.
+    /// Starts the work that any event can make due: replication, spills, spare segments, seals and snapshots.
     fn start_due_work(&mut self, now: Instant) {
         if self.state.role.needs_ticks() {
             self.tick_role();
         }
+        self.start_result_work();
         let (state, backend, log) = (&mut *self.state, &mut *self.backend, &mut *self.log);
         // A witness never writes a record, and a first copy replaces an empty log.
         let is_unused = state.role.is_cluster_node() && log.batch.history().is_empty();
@@ -231,11 +247,17 @@ impl Serving<'_> {
             .set_urgent(log.space.is_waited_for() || log.batch.needs_spare_soon());
         state.stats.set_log_stalled(log.is_failing());
         backend.commit.seal_if_due(log, self.node.synced(), now);
-        if self.timers.is_ticking() {
-            let every_bytes = state.config.options().snapshot_wal_bytes;
-            state
-                .snapshots
-                .start_if_due(self.node.appended(), every_bytes, now);
+        let conditions = Conditions {
+            appended: self.node.appended(),
+            every_bytes: state.config.options().snapshot_wal_bytes,
+            held_bytes: backend.results.held_bytes(),
+            shortage: backend.results.shortage(),
+        };
+        if self.timers.is_ticking()
+            && state.snapshots.start_if_due(conditions, now) == Due::AfterAppend
+            && !state.role.is_paused()
+        {
+            self.node.append_clock(state.clock.now(), log);
         }
     }
 

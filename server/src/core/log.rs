@@ -11,7 +11,7 @@
 use idem_engine::{Log, Reservation};
 use idem_protocol::lsn::Lsn;
 use idem_protocol::time::UnixMs;
-use idem_protocol::wal::{RawRecord, Record};
+use idem_protocol::wal::{RECORD_HEADER_BYTES, RawRecord, Record};
 use idem_wal::batch::{Batch, COMPLETION_BYTES, Group, Headroom, NotReserved};
 use idem_wal::storage::{DiskStorage, Storage};
 
@@ -111,6 +111,17 @@ impl ServerLog {
         self.space.need(self.batch.segment_bytes_for(record_bytes))
     }
 
+    /// Reserves space for a record that must leave room for completions.
+    fn reserve_with_headroom(&mut self, record_bytes: u64) -> Reservation {
+        match self.reserve_anywhere(record_bytes) {
+            Reservation::Granted if !self.has_headroom() => match self.batch.wants_completion_spare() {
+                Some(bytes) => self.space.need(bytes),
+                None => self.need_other_spare(record_bytes),
+            },
+            reservation => reservation,
+        }
+    }
+
     fn reserve_anywhere(&mut self, record_bytes: u64) -> Reservation {
         if self.space.is_stalled() {
             // Free space in the segment is useless while writes fail.
@@ -129,13 +140,12 @@ impl Log for ServerLog {
         if self.members_lack_space {
             return Reservation::NoSpace;
         }
-        match self.reserve_anywhere(record_bytes) {
-            Reservation::Granted if !self.has_headroom() => match self.batch.wants_completion_spare() {
-                Some(bytes) => self.space.need(bytes),
-                None => self.need_other_spare(record_bytes),
-            },
-            reservation => reservation,
-        }
+        self.reserve_with_headroom(record_bytes)
+    }
+
+    /// A member that lacks space gets it back only if its records expire.
+    fn reserve_expiry(&mut self) -> Reservation {
+        self.reserve_with_headroom(RECORD_HEADER_BYTES as u64)
     }
 
     fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {

@@ -24,7 +24,9 @@ mod discovery;
 mod effects;
 mod events;
 pub(crate) mod figures;
+pub(crate) mod loads;
 mod log;
+mod results;
 mod shared;
 mod shutdown;
 mod snapshot_task;
@@ -41,6 +43,7 @@ use idem_protocol::Lsn;
 
 pub use self::action::{ServerAction, WaitCommand};
 pub(crate) use self::backend::Backend;
+pub(crate) use self::configure::configure_node;
 pub(crate) use self::core_loop::CoreLoop;
 use self::events::{Event, Serving};
 use self::log::ServerLog;
@@ -79,7 +82,7 @@ pub(crate) struct Core {
 impl Core {
     /// A core whose log is still loading. `node` is empty.
     pub(crate) fn new(state: State, mut node: Node) -> Core {
-        node.limit_transactions(state.config.options().client_query_buffer_limit);
+        configure_node(&mut node, state.config.options());
         Core {
             node,
             log: ServerLog::unopened(),
@@ -96,9 +99,9 @@ impl Core {
         (self.node, self.log, self.backend) = (node, log, Some(backend));
         let options = self.state.config.options();
         configure::limit_memory(&mut self.node, options);
-        self.node.limit_transactions(options.client_query_buffer_limit);
         self.state.phase = Phase::Serving;
         self.timers.start_ticks(self.state.role.is_cluster_node());
+        self.serving().check_space(Instant::now());
         self.serving().perform_effects();
         self.handle(Event::Work);
     }

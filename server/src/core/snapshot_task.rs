@@ -4,7 +4,8 @@
 //! snapshot is *fuzzy*: it has each partition as of the lsn at which the task visited it. Replaying the log from the
 //! snapshot's start gives the exact state.
 //!
-//! A snapshot may contain unsynced changes. The server therefore publishes it only after the log is synced to its end.
+//! A snapshot may contain unsynced changes. The server therefore publishes it only after the log is synced to its end,
+//! and after its result files are synced.
 //! A failed snapshot appears in the server log and in INFO. Its only effect is that the server keeps more log.
 
 use std::rc::Rc;
@@ -12,6 +13,7 @@ use std::time::Instant;
 
 use idem_engine::snapshot::SnapshotCursor;
 use idem_protocol::lsn::Lsn;
+use idem_protocol::results::ListedFile;
 use idem_protocol::snapshot::SnapshotTrailer;
 use idem_wal::housekeeping::Task;
 use idem_wal::snapshot::write::FinishedSnapshot;
@@ -31,7 +33,9 @@ const SHARE: u32 = 4;
 pub(super) async fn run(shared: Rc<Shared>) {
     let records = shared.core.borrow().state.stats.records();
     let result = take(&shared).await;
-    let state = &mut shared.core.borrow_mut().state;
+    let core = &mut *shared.core.borrow_mut();
+    core.node.spilling().0.end_snapshot(result.is_ok());
+    let state = &mut core.state;
     if let Err(reason) = &result {
         state
             .client_log
@@ -51,10 +55,13 @@ pub(super) async fn run(shared: Rc<Shared>) {
     shared.wake_core();
 }
 
-async fn take(shared: &Shared) -> Result<Lsn, String> {
+/// Returns the start lsn and the length of the published snapshot.
+async fn take(shared: &Shared) -> Result<(Lsn, u64), String> {
     let (chunks, finished) = {
         let mut core = shared.core.borrow_mut();
         let (start, cluster) = (core.node.appended(), core.state.stats.identity().cluster);
+        let (spiller, keyspace) = core.node.spilling();
+        spiller.begin_snapshot(keyspace);
         core.state
             .client_log
             .write(ClientLine::Snapshot, Instant::now(), || {
@@ -72,6 +79,7 @@ async fn take(shared: &Shared) -> Result<Lsn, String> {
         temporary,
         start,
         end,
+        bytes,
     } = finished
         .await
         .map_err(|_| "the writer thread exited without a result".to_owned())??;
@@ -88,7 +96,7 @@ async fn take(shared: &Shared) -> Result<Lsn, String> {
     published
         .await
         .map_err(|_| "the housekeeping thread exited".to_owned())??;
-    Ok(start)
+    Ok((start, bytes))
 }
 
 /// Encodes the keyspace one chunk at a time. A closed channel is not an error here: the writer thread reports its
@@ -102,7 +110,7 @@ async fn send_items(shared: &Shared, chunks: mpsc::Sender<Chunk>) -> Result<(), 
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         let began = Instant::now();
         let (end, commands) = {
-            let core = shared.core.borrow();
+            let mut core = shared.core.borrow_mut();
             let (at, time) = (core.node.appended(), core.node.log_time());
             let done = cursor.step(core.node.keyspace(), at, time, CHUNK_BYTES, &mut chunk);
             let trailer = done.then(|| SnapshotTrailer {
@@ -113,6 +121,7 @@ async fn send_items(shared: &Shared, chunks: mpsc::Sender<Chunk>) -> Result<(), 
                 history: core.log.batch.history().to_vec(),
                 databases: cursor.counts().to_vec(),
             });
+            core.state.snapshots.note_encoded(chunk.len());
             (trailer, core.node.counters().commands)
         };
         let took = began.elapsed();
@@ -120,7 +129,8 @@ async fn send_items(shared: &Shared, chunks: mpsc::Sender<Chunk>) -> Result<(), 
             return Ok(());
         }
         if let Some(trailer) = end {
-            let _ = chunks.send(Chunk::End(Box::new(trailer))).await;
+            let files = close_result_files(shared).await?;
+            let _ = chunks.send(Chunk::End(Box::new(trailer), files)).await;
             return Ok(());
         }
         tokio::task::yield_now().await;
@@ -131,14 +141,32 @@ async fn send_items(shared: &Shared, chunks: mpsc::Sender<Chunk>) -> Result<(), 
     }
 }
 
+/// Waits until the result files that the items can refer to are closed and synced, and returns their list.
+async fn close_result_files(shared: &Shared) -> Result<Vec<ListedFile>, String> {
+    loop {
+        let list = shared.core.borrow_mut().node.spilling().0.snapshot_list();
+        // The core loop starts the step that closes the files, or the spill that has waited for this list.
+        shared.wake_core();
+        match list {
+            Some(list) => return Ok(list),
+            None => wait_for_disk(shared).await?,
+        }
+    }
+}
+
 /// Waits until the local log is synced up to `end`.
 async fn wait_synced(shared: &Shared, end: Lsn) -> Result<(), String> {
     while !shared.core.borrow_mut().serving().sync_to(end) {
-        if shared.is_stopping() {
-            return Err(SHUTTING_DOWN.to_owned());
-        }
-        let progress = shared.core.borrow_mut().state.snapshots.await_progress();
-        let _ = progress.await;
+        wait_for_disk(shared).await?;
     }
+    Ok(())
+}
+
+async fn wait_for_disk(shared: &Shared) -> Result<(), String> {
+    if shared.is_stopping() {
+        return Err(SHUTTING_DOWN.to_owned());
+    }
+    let progress = shared.core.borrow_mut().state.snapshots.await_progress();
+    let _ = progress.await;
     Ok(())
 }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
 use idem_protocol::repl::LinkKind;
+use idem_replica::install::Keep;
 use idem_replica::{Address, LinkError, NodeList, first_copy, install};
 use idem_transport::Dialer;
 use idem_wal::recovery::{OpenError, rewind};
@@ -16,10 +18,26 @@ use idem_wal::storage::{Dir, DiskStorage, Storage};
 use super::directory;
 use super::error::StartError;
 use crate::config::Options;
+use crate::core::Shared;
 use crate::replication::{announced_address, copy_params, is_own_address};
 
 /// The delay between two attempts to truncate the log on a full disk.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// The interval between two removals of expired result files in `diverged/`.
+const EXPIRE_EVERY: Duration = Duration::from_secs(10);
+
+/// Removes the result files in `diverged/` as they expire. Only a start adds to them, so the task ends with the last one.
+pub(super) async fn expire_diverged(shared: Rc<Shared>, dir: PathBuf) {
+    while dir.join(Dir::Diverged.path()).is_dir() {
+        let (dir, now) = (dir.clone(), shared.core.borrow().state.clock.now());
+        let any_remains = tokio::task::spawn_blocking(move || install::expire_diverged(&dir, now));
+        if !any_remains.await.unwrap_or(false) {
+            return;
+        }
+        tokio::time::sleep(EXPIRE_EVERY).await;
+    }
+}
 
 /// Moves a committed copy into place.
 pub(super) fn install_committed(dir: &Path) -> Result<(), StartError> {
@@ -84,9 +102,14 @@ pub(super) fn finish_rewind(storage: &DiskStorage, dir: &Path) -> Result<(), Sta
     Ok(())
 }
 
-/// Frees the space of an interrupted copy.
-pub(super) fn discard_incomplete(dir: &Path) {
-    if let Err(error) = install::discard_incomplete(dir) {
+/// Frees the space of an interrupted copy. A node that `may_copy` again keeps the result files.
+pub(super) fn discard_incomplete(dir: &Path, may_copy: bool) {
+    let keep = if may_copy {
+        Keep::ResultFiles
+    } else {
+        Keep::Nothing
+    };
+    if let Err(error) = install::discard_incomplete(dir, keep) {
         tracing::warn!(
             "cannot remove the incomplete copy in {}/next: {error}",
             dir.display()

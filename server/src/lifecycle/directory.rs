@@ -68,7 +68,15 @@ pub(super) fn lock(dir: &Path) -> Result<DirLock, StartError> {
 }
 
 /// Names that an interrupted first start or a new file system can leave in a directory without a log.
-const EXPECTED_NAMES: [&str; 6] = ["wal", "snap", "next", "diverged", "control.tmp", "lost+found"];
+const EXPECTED_NAMES: [&str; 7] = [
+    "wal",
+    "snap",
+    "results",
+    "next",
+    "diverged",
+    "control.tmp",
+    "lost+found",
+];
 
 /// Warns that the server starts an empty log in an existing directory.
 ///

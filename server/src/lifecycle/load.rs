@@ -1,20 +1,24 @@
 //! The blocking steps that turn a locked directory into an open log. They run on their own thread, once per run.
 
+use std::ops::Range;
 use std::thread::JoinHandle;
 
 use idem_cluster::Consensus;
 use idem_cluster::role::ClusterSettings;
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::Lsn;
-use idem_protocol::control::{Control, PENDING_UNPROVEN};
+use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
 use idem_replica::Address;
 use idem_transport::{Dialer, Tls};
 use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::DirLock;
 use idem_wal::recovery::{self, LogReport, Opened, Verdict};
+use idem_wal::results::ResultWriter;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 
+use super::catch_up::{CatchUp, adopt_files};
 use super::error::StartError;
+use super::recover::Rebuild;
 use super::settings::Settings;
 use super::voter::{self, Start, Voter};
 use super::{copy, directory, recover};
@@ -56,7 +60,7 @@ pub(super) enum Recovery {
 
 pub(super) struct Recovered {
     storage: DiskStorage,
-    node: Node,
+    rebuild: Rebuild,
     report: LogReport,
 }
 
@@ -66,9 +70,19 @@ pub(super) struct Loaded {
     pub(super) node: Node,
     pub(super) opened: Opened<DiskStorage>,
     pub(super) clock: Clock,
-    /// The start of the newest snapshot.
-    pub(super) snapshot: Option<Lsn>,
+    pub(super) results: ResultWriter<DiskStorage>,
+    /// The start and the length of the loaded snapshot.
+    pub(super) snapshot: Option<(Lsn, u64)>,
     pub(super) records: u64,
+    /// The records that are not applied yet.
+    rest: Range<Lsn>,
+}
+
+impl Loaded {
+    /// Whether [`Loader::catch_up`] has work.
+    pub(super) fn is_behind(&self) -> bool {
+        !self.rest.is_empty() || self.node.spiller().excess_bytes(self.node.keyspace()) > 0
+    }
 }
 
 impl Loader {
@@ -165,14 +179,14 @@ impl Loader {
         let path = storage.current_path();
         copy::install_committed(&path)?;
         copy::finish_rewind(&storage, &path)?;
-        let (node, report) = recover::recover(&storage, options, node_config(options, &self.settings))?;
+        let (rebuild, report) = recover::recover(&storage, options, node_config(options, &self.settings))?;
         if self.voter.is_none() {
             match voter::start(&storage, &report, options, self.tls.as_ref(), &self.dialer)? {
                 Start::NoCluster => {}
                 Start::Started(voter) => self.voter = Some(voter),
                 Start::StartedEmpty(voter) => {
                     self.voter = Some(voter);
-                    drop(node);
+                    drop(rebuild);
                     return self.recover();
                 }
             }
@@ -184,10 +198,16 @@ impl Loader {
                 directory::warn_empty_log(&options.dir);
             }
         }
-        copy::discard_incomplete(&path);
+        copy::discard_incomplete(
+            &path,
+            report
+                .control
+                .as_ref()
+                .is_some_and(|control| control.role != Role::Primary),
+        );
         Ok(Recovery::Done(Box::new(Recovered {
             storage,
-            node,
+            rebuild,
             report,
         })))
     }
@@ -202,11 +222,19 @@ impl Loader {
     pub(super) fn open(&self, recovered: Recovered) -> Result<Loaded, StartError> {
         let Recovered {
             storage,
-            mut node,
+            rebuild,
             report,
         } = recovered;
+        let (mut node, rest) = (
+            rebuild.node,
+            rebuild.stopped_at.unwrap_or(report.end_lsn)..report.end_lsn,
+        );
+        let listed = report.snapshot.as_ref().map(|snapshot| snapshot.files.clone());
         let (records, clock) = (report.records, start_clock(&report));
-        let snapshot = report.snapshot.as_ref().map(|snapshot| snapshot.start);
+        let snapshot = report
+            .snapshot
+            .as_ref()
+            .map(|snapshot| (snapshot.start, snapshot.bytes));
         let params = open_params(clock.now(), self.options.wal_segment_bytes);
         let opened = recovery::open(&storage, report, params).map_err(|error| {
             StartError::failure(format!(
@@ -223,15 +251,32 @@ impl Loader {
                  primary until it has compared its log with another member's, unless it is the only member"
             );
         }
-        node.open(opened.end_lsn, opened.log_time, opened.epoch);
+        adopt_files(&storage, &mut node, &listed.unwrap_or_default());
         Ok(Loaded {
+            results: ResultWriter::new(storage.clone()),
             storage,
             node,
             opened,
             clock,
             snapshot,
             records,
+            rest,
         })
+    }
+
+    /// Applies the records that [`Loader::recover`] has left, and spills.
+    pub(super) fn catch_up(&self, mut loaded: Loaded) -> Result<Loaded, StartError> {
+        let catch_up = CatchUp {
+            storage: &loaded.storage,
+            node: &mut loaded.node,
+            writer: &mut loaded.results,
+            segment_bytes: self.options.wal_segment_bytes,
+        };
+        let dir = self.options.dir.display();
+        catch_up
+            .run(loaded.rest.clone())
+            .map_err(|error| StartError::failure(format!("cannot replay the log in {dir}: {error}")))?;
+        Ok(loaded)
     }
 }
 

@@ -12,6 +12,7 @@
 //! the port, the options and the users. A cluster node does the same to truncate a diverged tail, and also keeps its Raft
 //! thread.
 
+mod catch_up;
 mod copy;
 mod directory;
 mod error;

@@ -13,8 +13,8 @@ use super::error::StartError;
 use super::load::{Loaded, Loader, Recovery, node_config};
 use super::ready::Ready;
 use super::settings::Settings;
-use super::shutdown;
 use super::sockets::Addresses;
+use super::{copy, shutdown};
 use crate::config::Options;
 use crate::conn::{self, Listener};
 use crate::core::{Backend, Core, CoreLoop, Ending, Phase, Shared, State};
@@ -133,12 +133,15 @@ impl Process {
     ) -> Result<Ready, StartError> {
         let Loaded {
             storage,
-            node,
+            mut node,
             opened,
             clock,
+            results,
             snapshot,
             records,
+            ..
         } = loaded;
+        node.open(opened.end_lsn, opened.log_time, opened.epoch);
         let core = &mut *core_loop.shared().core.borrow_mut();
         let options = Rc::clone(core.state.config.options());
         let (control, dir) = (opened.control.read(), options.dir.display());
@@ -172,13 +175,18 @@ impl Process {
         (state.clock, state.snapshots) = (clock, Snapshots::new(snapshot));
         state.stats.set_cluster(control.cluster);
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
-        let (mut backend, log) = Backend::start(storage, opened, consensus, &options, core_loop.sender())
-            .map_err(|error| StartError::failure(format!("cannot start the threads of the log: {error}")))?;
+        let (mut backend, log) =
+            Backend::start(storage, opened, results, consensus, &options, core_loop.sender()).map_err(
+                |error| StartError::failure(format!("cannot start the threads of the log: {error}")),
+            )?;
         #[cfg(feature = "sabotage")]
         {
             backend.ignores_epochs = self.settings.sabotage.follower_ignores_epoch;
         }
+        let path = backend.path();
         core.open(node, log, backend);
+        let shared = core_loop.shared();
+        shared.tasks.spawn(copy::expire_diverged(Rc::clone(shared), path));
         core_loop.shared().wake_core();
         Ok(ready)
     }
@@ -240,7 +248,13 @@ async fn load(core_loop: &mut CoreLoop, mut loader: Loader) -> Result<Option<(Lo
         core_loop.shared().core.borrow_mut().state.phase = phase;
     };
     // Opening removes the clean mark, so a shutdown must wait for it and write the mark again.
-    on_thread(core_loop, loader, false, |loader| loader.open(*recovered)).await
+    match on_thread(core_loop, loader, false, |loader| loader.open(*recovered)).await? {
+        // This can take as long as the first pass. A signal abandons it, and the next start finds no clean mark.
+        Some((loader, loaded)) if loaded.is_behind() => {
+            on_thread(core_loop, loader, true, |loader| loader.catch_up(loaded)).await
+        }
+        opened => Ok(opened),
+    }
 }
 
 /// Runs `step` on a new thread. Returns `None` if a shutdown begins meanwhile and the step `can_abandon`.

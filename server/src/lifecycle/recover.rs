@@ -5,8 +5,9 @@
 
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::control::Role;
-use idem_protocol::lsn::Lsn;
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record};
+use idem_protocol::{Lsn, UnixMs};
 use idem_wal::recovery::restore::refusal_advice;
 use idem_wal::recovery::{
     self, Finding, FindingKind, LogReport, RecordLocation, Sink, Verdict, VerifyOptions,
@@ -15,24 +16,34 @@ use idem_wal::storage::DiskStorage;
 
 use super::error::StartError;
 use crate::config::Options;
+use crate::core::configure_node;
 use crate::os::exit::Exit;
 
 /// The number of replayed records between two removals of expired keys.
 const EXPIRY_INTERVAL: u32 = 256;
 
 /// Rebuilds the state while `verify_log` reads the log.
-struct Rebuild {
-    node: Node,
+pub(super) struct Rebuild {
+    pub(super) node: Node,
+    /// The first record that was not applied, because the results had reached their limit.
+    pub(super) stopped_at: Option<Lsn>,
     /// The highest database number in the log, plus one.
     databases_needed: u16,
-    /// Records replayed since the last removal of expired keys.
-    since_expiry: u32,
+    expiry: Expiry,
 }
 
-impl Rebuild {
-    fn apply(&mut self, end: Lsn, raw: &RawRecord<'_>, record: &Record<'_>) {
-        self.databases_needed = self.databases_needed.max(databases_of(raw.db, record));
-        self.node.recover(end, raw.time, raw.db, record);
+/// Removes expired keys during a replay. A long log of short-lived keys must not need the memory of all of them at once.
+#[derive(Default)]
+pub(super) struct Expiry {
+    records: u32,
+}
+
+impl Expiry {
+    pub(super) fn after_record(&mut self, node: &mut Node, time: UnixMs) {
+        self.records = (self.records + 1) % EXPIRY_INTERVAL;
+        if self.records == 0 {
+            node.expire_recovered(time);
+        }
     }
 }
 
@@ -51,23 +62,23 @@ fn databases_of(db: u8, record: &Record<'_>) -> u16 {
 impl Sink for Rebuild {
     fn reset(&mut self) {
         self.node.reset();
-        self.databases_needed = 0;
-        self.since_expiry = 0;
+        (self.stopped_at, self.databases_needed) = (None, 0);
     }
 
-    fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &Record<'_>) {
+    fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &SnapshotItem<'_>) {
+        self.databases_needed = self.databases_needed.max(u16::from(raw.db) + 1);
         // A snapshot item has the lsn at which its partition was written. It occupies no log bytes.
-        self.apply(raw.lsn, raw, item);
+        self.node.recover_item(raw.lsn, raw.time, raw.db, item);
     }
 
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
-        self.apply(raw.end(), raw, record);
-        // A long log of short-lived keys must not need the memory of all of them at once.
-        self.since_expiry += 1;
-        if self.since_expiry == EXPIRY_INTERVAL {
-            self.since_expiry = 0;
-            self.node.expire_recovered(raw.time);
+        self.databases_needed = self.databases_needed.max(databases_of(raw.db, record));
+        if self.stopped_at.is_some() || self.node.spiller().excess_bytes(self.node.keyspace()) > 0 {
+            self.stopped_at.get_or_insert(raw.lsn);
+            return;
         }
+        self.node.recover(raw.end(), raw.time, raw.db, record);
+        self.expiry.after_record(&mut self.node, raw.time);
     }
 }
 
@@ -75,12 +86,14 @@ pub(super) fn recover(
     storage: &DiskStorage,
     options: &Options,
     config: NodeConfig,
-) -> Result<(Node, LogReport), StartError> {
+) -> Result<(Rebuild, LogReport), StartError> {
     let mut rebuild = Rebuild {
         node: Node::new(config),
+        stopped_at: None,
         databases_needed: 0,
-        since_expiry: 0,
+        expiry: Expiry::default(),
     };
+    configure_node(&mut rebuild.node, options);
     let verify_options = VerifyOptions {
         retain_tail: true,
         ..VerifyOptions::default()
@@ -101,7 +114,7 @@ pub(super) fn recover(
             rebuild.databases_needed,
         )));
     }
-    Ok((rebuild.node, report))
+    Ok((rebuild, report))
 }
 
 /// Logs the findings. Fails if the verdict does not allow a start.

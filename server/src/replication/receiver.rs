@@ -7,6 +7,7 @@ use idem_protocol::{Lsn, UnixMs};
 use idem_replica::feeder::HEARTBEAT_EVERY;
 use idem_replica::first_copy::{self, Copied, CopyParams};
 use idem_replica::follower::{Follower, Step};
+use idem_replica::install::{self, Keep};
 use idem_replica::receiver::Receiver;
 use idem_replica::{Address, LinkError, LinkEvent, LinkHandle};
 use idem_transport::Dialer;
@@ -34,6 +35,7 @@ pub(crate) fn copy_params(primary: &Address, dialer: &Dialer, options: &Options)
         cluster_node: None,
         open: open_params(UnixMs::ZERO, options.wal_segment_bytes),
         wall_time,
+        warn: |text| tracing::error!("{text}"),
     }
 }
 
@@ -50,7 +52,13 @@ pub(super) fn receive(
     let mut report_time_at = Instant::now();
     let reason = loop {
         report(match receiver.next_step()? {
-            Step::Continue(_) => Report::Event(LinkEvent::following(receiver.primary())),
+            Step::Continue(_) => {
+                // An earlier link may have begun a copy. Its removal only frees space, so an error does not matter.
+                if let Ok(_writing) = copy_lock.try_lock() {
+                    let _ = install::discard_incomplete(&storage.current_path(), Keep::Nothing);
+                }
+                Report::Event(LinkEvent::following(receiver.primary()))
+            }
             Step::Records(records) => Report::Records(records),
             // Only records have backpressure, so a flood of heartbeats must not reach the event queue.
             Step::Time(_) if Instant::now() < report_time_at => continue,
@@ -59,8 +67,8 @@ pub(super) fn receive(
                 Report::Event(LinkEvent::Heartbeat(time))
             }
             Step::FullResync(reason) => break reason,
-            Step::Snapshot(_) | Step::SnapshotData(_) => {
-                unreachable!("a snapshot follows only a full resync")
+            Step::Snapshot { .. } | Step::ResultFile { .. } | Step::FileData(_) => {
+                unreachable!("files follow only a full resync")
             }
         });
     };

@@ -4,6 +4,7 @@ pub(crate) mod writer;
 
 use std::time::{Duration, Instant};
 
+use idem_engine::snapshot::{Conditions, Due, Schedule};
 use idem_protocol::lsn::Lsn;
 use tokio::sync::oneshot;
 
@@ -25,8 +26,9 @@ pub struct Snapshots {
     next_savers: Vec<u64>,
     /// The start lsn of the snapshot being published, and the channel for the result.
     publishing: Option<(Lsn, oneshot::Sender<Result<(), String>>)>,
-    /// The start lsn of the newest snapshot.
-    last_start: Option<Lsn>,
+    schedule: Schedule,
+    /// The bytes that the running snapshot has encoded.
+    running_bytes: u64,
     not_before: Option<Instant>,
     last_saved_seconds: u64,
     last_failed: bool,
@@ -38,8 +40,10 @@ pub struct Snapshots {
 }
 
 impl Snapshots {
-    /// `newest` is the start lsn of the newest snapshot on disk.
-    pub fn new(newest: Option<Lsn>) -> Snapshots {
+    /// `loaded` is the start lsn and the length of the snapshot that the start has loaded.
+    pub fn new(loaded: Option<(Lsn, u64)>) -> Snapshots {
+        let mut schedule = Schedule::default();
+        loaded.inspect(|(start, bytes)| schedule.published(*start, *bytes));
         Snapshots {
             running_since: None,
             requested: false,
@@ -47,7 +51,8 @@ impl Snapshots {
             savers: Vec::new(),
             next_savers: Vec::new(),
             publishing: None,
-            last_start: newest,
+            schedule,
+            running_bytes: 0,
             not_before: None,
             last_saved_seconds: wall_time().get() / 1000,
             last_failed: false,
@@ -85,7 +90,16 @@ impl Snapshots {
 
     /// The start lsn of the newest snapshot.
     pub fn last_start(&self) -> Option<Lsn> {
-        self.last_start
+        self.schedule.newest()
+    }
+
+    /// The bytes that the running snapshot has encoded, or 0.
+    pub(crate) fn running_bytes(&self) -> u64 {
+        self.running_bytes
+    }
+
+    pub(crate) fn note_encoded(&mut self, bytes: usize) {
+        self.running_bytes += bytes as u64;
     }
 
     /// The number of records that this process had written when the last successful snapshot began.
@@ -109,12 +123,16 @@ impl Snapshots {
         self.start();
     }
 
-    /// Starts a snapshot if the log has grown by `every_bytes` since the last one.
-    pub fn start_if_due(&mut self, appended: Lsn, every_bytes: u64, now: Instant) {
-        let new_bytes = appended.get().saturating_sub(self.last_start.map_or(0, Lsn::get));
-        if new_bytes >= every_bytes && !self.is_running() && self.not_before.is_none_or(|at| now >= at) {
+    /// Starts a snapshot if one is due. After [`Due::AfterAppend`], a primary must append a record.
+    pub fn start_if_due(&mut self, conditions: Conditions, now: Instant) -> Due {
+        if self.is_running() || self.not_before.is_some_and(|at| now < at) {
+            return Due::No;
+        }
+        let due = self.schedule.check(conditions);
+        if due == Due::Now {
             self.start();
         }
+        due
     }
 
     fn start(&mut self) {
@@ -144,7 +162,7 @@ impl Snapshots {
         published
     }
 
-    /// Returns a channel that closes when the written or the synced lsn advances.
+    /// Returns a channel that closes when the log advances or a spill ends.
     pub(crate) fn await_progress(&mut self) -> oneshot::Receiver<()> {
         let (sender, progress) = oneshot::channel();
         self.progress = Some(sender);
@@ -156,15 +174,16 @@ impl Snapshots {
         self.progress = None;
     }
 
-    /// Ends the running snapshot, and returns the clients that wait for it. `start` is `None` after a failure. `records`
-    /// is the number of records that this process had written when the snapshot began.
-    pub(crate) fn finish(&mut self, start: Option<Lsn>, records: u64) -> Vec<u64> {
+    /// Ends the running snapshot, and returns the clients that wait for it. `published` has its start lsn and length,
+    /// or is `None` after a failure. `records` is the number of records that this process had written when the snapshot began.
+    pub(crate) fn finish(&mut self, published: Option<(Lsn, u64)>, records: u64) -> Vec<u64> {
         self.last_took = self.running_since.take().map(|since| since.elapsed());
-        self.last_failed = start.is_none();
+        (self.last_failed, self.running_bytes) = (published.is_none(), 0);
         self.not_before = self.last_failed.then(|| Instant::now() + RETRY_AFTER);
-        if start.is_some() {
+        if let Some((start, bytes)) = published {
             self.count += 1;
-            (self.last_start, self.records_at_last) = (start, records);
+            self.schedule.published(start, bytes);
+            self.records_at_last = records;
             // Clients poll LASTSAVE until it changes, so two snapshots within one second need different values.
             self.last_saved_seconds = (wall_time().get() / 1000).max(self.last_saved_seconds + 1);
         }
@@ -187,7 +206,7 @@ mod tests {
             let before = snapshots.last_saved_seconds();
             snapshots.request(None);
             assert_eq!(snapshots.last_saved_seconds(), before);
-            snapshots.finish(start, 0);
+            snapshots.finish(start.map(|start| (start, 0)), 0);
             assert_eq!(snapshots.last_saved_seconds() > before, start.is_some());
         }
     }

@@ -5,6 +5,7 @@ mod histograms;
 pub mod latency;
 mod monitoring;
 mod page;
+mod result_reads;
 pub mod slowlog;
 pub(crate) mod stopwatch;
 
@@ -21,6 +22,7 @@ use idem_wal::storage::{Dir, Storage, StorageFile};
 pub(crate) use self::histograms::Histograms;
 pub use self::monitoring::Monitoring;
 pub(crate) use self::page::{Metric, Page};
+use self::result_reads::ResultReads;
 
 /// Samples kept for the rates. At one per tick they cover about 1.6 seconds, as in Redis.
 const RATE_SAMPLES: usize = 16;
@@ -59,6 +61,7 @@ struct Sample {
 
 /// The server's statistics.
 pub struct Stats {
+    pub(crate) result_reads: ResultReads,
     identity: Identity,
     traffic: Rc<Traffic>,
     started: Instant,
@@ -88,6 +91,7 @@ impl Stats {
     /// Starts all counters at zero.
     pub fn new(identity: Identity) -> Stats {
         Stats {
+            result_reads: ResultReads::new(),
             identity,
             traffic: Rc::new(Traffic::default()),
             started: Instant::now(),
@@ -196,6 +200,7 @@ impl Stats {
         (self.sync_full, self.sync_partial_ok, self.sync_partial_err) = (0, 0, 0);
         self.records_before = self.records;
         self.sync_usec.reset();
+        self.result_reads = ResultReads::new();
         self.samples.clear();
         self.traffic.input.set(0);
         self.traffic.output.set(0);

@@ -130,3 +130,21 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
     page.value(end.get().saturating_sub(snapshot.get()))
         .gauge("idem_snapshot_replay_bytes", "Log after the newest snapshot.");
 }
+
+pub(super) fn results(page: &mut Page, state: &State, node: &Node) {
+    let (keyspace, files) = (node.keyspace(), node.spiller().files());
+    page.field("results_in_memory_bytes", keyspace.resident_bytes())
+        .gauge("idem_results_in_memory_bytes", "Completed records in memory.");
+    page.field("results_on_disk", keyspace.spilled())
+        .gauge("idem_results_on_disk", "Completed records in result files.");
+    page.field("results_on_disk_bytes", files.bytes())
+        .gauge("idem_results_on_disk_bytes", "Size of the result files.");
+    page.field("result_files", files.count())
+        .gauge("idem_result_files", "Result files.");
+    state.stats.result_reads.write(page);
+    page.field_as("result_disk_full", node.spiller().is_paused(), u8::from)
+        .gauge(
+            "idem_result_disk_full",
+            "1 while results cannot move to the disk.",
+        );
+}

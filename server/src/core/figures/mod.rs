@@ -20,7 +20,7 @@ use crate::stats::Page;
 type Section = (&'static str, fn(&mut Page, &State, &Node));
 
 /// The name of each INFO section, and the function that declares its figures.
-pub(crate) const SECTIONS: [Section; 13] = [
+pub(crate) const SECTIONS: [Section; 14] = [
     ("Server", process::server),
     ("Clients", process::clients),
     ("Memory", data::memory),
@@ -34,6 +34,7 @@ pub(crate) const SECTIONS: [Section; 13] = [
     ("Keyspace", data::keyspace),
     ("Idempotency", data::idempotency),
     ("Wal", data::wal),
+    ("Results", data::results),
 ];
 
 /// The metrics of all sections.

@@ -1,0 +1,61 @@
+//! The tasks that read spilled records: for a waiting command, and for stragglers.
+
+use std::rc::Rc;
+use std::time::Instant;
+
+use idem_engine::results::Load;
+
+use super::shared::Shared;
+use crate::clients::{Client, ClientLine, Wait};
+use crate::results::READS_PER_TURN;
+
+/// Reads the records that the client's next command needs, and then ends its [`Wait::Load`].
+pub(crate) async fn for_client(shared: Rc<Shared>, client: Rc<Client>) {
+    let mut wanted = client.session.borrow_mut().loads.take_wanted().into_iter();
+    // A client that is gone waits for nothing.
+    while wanted.len() > 0 && client.waits_for(Wait::Load) {
+        for (load, value) in read(&shared, wanted.by_ref().take(READS_PER_TURN).collect()).await {
+            client.session.borrow_mut().loads.deliver(load.reference, value);
+        }
+    }
+    shared
+        .core
+        .borrow_mut()
+        .state
+        .clients
+        .end_wait(Wait::Load, &client);
+}
+
+/// Brings stragglers back into memory. An unreadable one keeps its file.
+pub(super) async fn relocate(shared: Rc<Shared>, stragglers: Vec<Load>) {
+    for loads in stragglers.chunks(READS_PER_TURN) {
+        for (load, value) in read(&shared, loads.to_vec()).await {
+            value.inspect(|value| shared.core.borrow_mut().node.unspill(&load, value));
+        }
+    }
+    shared.core.borrow_mut().serving().backend.results.is_relocating = false;
+}
+
+/// Returns each load with its record, or with `None` after a failed read.
+async fn read(shared: &Shared, loads: Vec<Load>) -> Vec<(Load, Option<Vec<u8>>)> {
+    let (began, readers) = (
+        Instant::now(),
+        shared.core.borrow_mut().serving().backend.results.readers.clone(),
+    );
+    let values = readers.read(loads).await;
+    let (now, core) = (Instant::now(), &mut *shared.core.borrow_mut());
+    core.state.stats.result_reads.count(values.len(), now - began);
+    let checked = values.into_iter().map(|(load, value)| {
+        // No read keeps its file. If the entry has changed meanwhile, the file may be gone, and the read does not count.
+        if let Err(error) = &value
+            && core.node.is_current(&load)
+        {
+            core.state.stats.result_reads.count_error();
+            core.state.client_log.write(ClientLine::ResultFailed, now, || {
+                tracing::error!("cannot read a stored result: {error}; its key gets IOERR. `walctl verify` lists such keys");
+            });
+        }
+        (load, value.ok())
+    });
+    checked.collect()
+}

@@ -1,0 +1,158 @@
+//! Drives the engine's spiller: sends its steps to the spill thread, removes unused files and watches the free space.
+//!
+//! While space is short, spilling and BEGIN stop. Completions and snapshots continue, so expired records free the disk.
+
+use std::time::{Duration, Instant};
+
+use idem_protocol::results::FileId;
+use idem_wal::housekeeping::Task;
+use idem_wal::storage::Storage;
+
+use super::events::Serving;
+use crate::clients::{ClientLine, Wait};
+use crate::results::{Readers, SpillReport, SpillThread, reserve_bytes};
+
+/// The interval between two searches for unused files, and between two attempts after a failed write.
+const SWEEP_EVERY: Duration = Duration::from_secs(1);
+
+/// The result files of an open log.
+pub(super) struct ResultStore {
+    pub(super) writer: SpillThread,
+    pub(super) readers: Readers,
+    /// A task is reading stragglers.
+    pub(super) is_relocating: bool,
+    sweep_at: Instant,
+    /// Spilling pauses until then, because a write has failed.
+    retry_at: Option<Instant>,
+    /// While free space is short: the expected size of the next snapshot.
+    shortage: Option<u64>,
+    /// Housekeeping has not answered the last request for a removal.
+    is_removing: bool,
+    /// The unused files that the last removal has left to the snapshots.
+    held_bytes: u64,
+}
+
+impl ResultStore {
+    pub(super) fn new(writer: SpillThread, readers: Readers) -> ResultStore {
+        ResultStore {
+            writer,
+            readers,
+            is_relocating: false,
+            sweep_at: Instant::now(),
+            retry_at: None,
+            shortage: None,
+            is_removing: false,
+            held_bytes: 0,
+        }
+    }
+
+    /// The bytes of the files that only snapshots hold. It is zero while a removal may change that.
+    pub(super) fn held_bytes(&self) -> u64 {
+        if self.is_removing { 0 } else { self.held_bytes }
+    }
+
+    /// While free space is short: the expected size of the next snapshot.
+    pub(super) fn shortage(&self) -> Option<u64> {
+        self.shortage
+    }
+}
+
+impl Serving<'_> {
+    /// Starts the next spill and the next removal, if they are due.
+    pub(super) fn start_result_work(&mut self) {
+        let store = &mut self.backend.results;
+        if let Some(spill) = self.node.next_spill() {
+            store.writer.send(spill);
+        }
+        if !store.is_removing
+            && let Some(unused) = self.node.spilling().0.files_mut().take_unused()
+        {
+            store.is_removing = true;
+            self.backend.housekeeping.send(Task::RemoveResults(unused));
+        }
+    }
+
+    pub(super) fn spilled(&mut self, SpillReport { spill, failure }: SpillReport, now: Instant) {
+        self.node.finish_spill(&spill, failure.is_none());
+        if let Some(error) = failure {
+            self.backend.results.retry_at = Some(now + SWEEP_EVERY);
+            self.state.client_log.write(ClientLine::ResultFailed, now, || {
+                tracing::error!(
+                    "cannot write a result file: {error}; retrying, and BEGIN gets MISCONF meanwhile"
+                );
+            });
+        }
+        self.check_space(now);
+        self.state.clients.waits.wake(Wait::LogSpace);
+        self.state.snapshots.note_progress();
+    }
+
+    pub(super) fn results_removed(&mut self, ids: &[FileId], now: Instant) {
+        let files = self.node.spilling().0.files_mut();
+        files.removed(ids);
+        let store = &mut self.backend.results;
+        (store.is_removing, store.held_bytes) = (false, files.held_bytes());
+        self.check_space(now);
+    }
+
+    /// Runs with every tick of the node.
+    pub(super) fn tick_results(&mut self, now: Instant) {
+        if now >= self.backend.results.sweep_at {
+            self.backend.results.sweep_at = now + SWEEP_EVERY;
+            // A replica's entries expire only by the log's time.
+            let time = if self.node.is_replica() {
+                self.node.log_time()
+            } else {
+                self.state.clock.now()
+            };
+            let (spiller, keyspace) = self.node.spilling();
+            spiller.sweep(keyspace, time);
+        }
+        self.check_space(now);
+    }
+
+    /// Pauses or resumes spilling. A server without result files behaves as if they did not exist.
+    pub(super) fn check_space(&mut self, now: Instant) {
+        let is_short = self.is_space_short();
+        let store = &mut self.backend.results;
+        match (store.shortage.is_some(), is_short) {
+            (false, true) => {
+                // The pinned log may be what fills the disk.
+                self.backend.pins.break_all();
+                self.state.client_log.write(ClientLine::ResultFailed, now, || {
+                    tracing::error!(
+                        "disk space is short; BEGIN gets MISCONF until records expire or space is freed"
+                    );
+                });
+            }
+            (true, false) => self.state.client_log.write(ClientLine::Snapshot, now, || {
+                tracing::info!("disk space is available again");
+            }),
+            _ => {}
+        }
+        store.shortage = is_short.then(|| self.node.used_bytes());
+        store.retry_at.take_if(|at| *at <= now);
+        let (spiller, keyspace) = self.node.spilling();
+        let is_paused = is_short || store.retry_at.is_some();
+        if is_paused != spiller.is_paused() {
+            spiller.set_paused(keyspace, is_paused);
+            self.state.clients.waits.wake(Wait::LogSpace);
+        }
+    }
+
+    fn is_space_short(&self) -> bool {
+        let (spiller, segment_bytes) = (self.node.spiller(), self.state.config.options().wal_segment_bytes);
+        if spiller.files().is_empty() && spiller.excess_bytes(self.node.keyspace()) == 0 {
+            return false;
+        }
+        // Without this margin, the next spill would bring the shortage back.
+        let margin = self.backend.results.shortage.map_or(0, |_| segment_bytes);
+        // The reserve exists for the running snapshot, so its file counts as free.
+        let needed = (reserve_bytes(self.node, segment_bytes) + margin)
+            .saturating_sub(self.state.snapshots.running_bytes());
+        self.backend
+            .storage
+            .available_bytes()
+            .is_ok_and(|free| free < needed)
+    }
+}

@@ -1,0 +1,53 @@
+//! Statistics about the reads of spilled records.
+
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+
+use super::Page;
+
+/// The upper bound of the histogram: one minute.
+const READ_USEC_MAX: u64 = 60_000_000;
+
+pub(crate) struct ResultReads {
+    reads: u64,
+    errors: u64,
+    usec: Histogram<u64>,
+}
+
+impl ResultReads {
+    pub(super) fn new() -> ResultReads {
+        ResultReads {
+            reads: 0,
+            errors: 0,
+            usec: Histogram::new_with_bounds(1, READ_USEC_MAX, 2)
+                .expect("the bounds and the precision are valid"),
+        }
+    }
+
+    /// Counts `reads` that `took` this long together, including the wait for a reader.
+    pub(crate) fn count(&mut self, reads: usize, took: Duration) {
+        let reads = reads as u64;
+        let usec = u64::try_from(took.as_micros()).unwrap_or(u64::MAX) / reads.max(1);
+        self.reads += reads;
+        self.usec.saturating_record_n(usec.max(1), reads);
+    }
+
+    pub(crate) fn count_error(&mut self) {
+        self.errors += 1;
+    }
+
+    pub(crate) fn write(&self, page: &mut Page) {
+        let quantile = |quantile| Duration::from_micros(self.usec.value_at_quantile(quantile));
+        page.field("result_reads", self.reads)
+            .counter("idem_result_reads_total", "Reads of results on disk.");
+        page.field_as("result_read_usec_p50", quantile(0.5), |time| time.as_micros())
+            .gauge("idem_result_read_p50_seconds", "Median duration of these reads.");
+        page.field_as("result_read_usec_p99", quantile(0.99), |time| time.as_micros())
+            .gauge("idem_result_read_p99_seconds", "Their 99th percentile.");
+        page.field("result_read_errors", self.errors).counter(
+            "idem_result_read_errors_total",
+            "Reads that have failed with IOERR.",
+        );
+    }
+}
