@@ -6,6 +6,7 @@ use idem_engine::keyspace::{EntryRef, ValueRef};
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, Pairs, RawRecord, Record};
 use idem_protocol::{Deadline, Lsn, UnixMs};
+use idem_wal::storage::Dir;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use crate::log::Part;
@@ -21,7 +22,7 @@ pub(crate) struct Line<'a> {
     pub(crate) key: Option<&'a [u8]>,
     /// File and offset.
     pub(crate) location: Option<(&'a str, u64)>,
-    /// For a keyspace entry: `idem`, `string` or `hash`.
+    /// For a keyspace entry: `idem`, `spilled`, `string` or `hash`.
     value_type: Option<&'static str>,
     part: Part<'a>,
     values: bool,
@@ -44,9 +45,26 @@ impl<'a> Line<'a> {
         values: bool,
         print: impl FnOnce(Line<'_>) -> R,
     ) -> R {
-        let (key, deadline) = (entry.key(), entry.deadline());
-        let pairs: Vec<_>;
-        let (value_type, record) = match entry.value() {
+        Line::with_value(db, entry.key(), entry.deadline(), entry.value(), values, print)
+    }
+
+    /// Like [`Line::with_entry`]. The line for a spilled record has its location instead of its contents.
+    pub(crate) fn with_value<R>(
+        db: u8,
+        key: &[u8],
+        deadline: Deadline,
+        value: ValueRef<'_>,
+        values: bool,
+        print: impl FnOnce(Line<'_>) -> R,
+    ) -> R {
+        let (pairs, file): (Vec<_>, String);
+        let mut location = None;
+        let (value_type, record) = match value {
+            ValueRef::Spilled(reference) => {
+                file = Dir::Results.join(&reference.file.name());
+                location = Some((file.as_str(), reference.offset.into()));
+                ("spilled", Record::DeadlinePut { key, deadline })
+            }
             ValueRef::String(value) => match IdemRecord::decode_stored(value) {
                 Ok(record) => (
                     "idem",
@@ -73,6 +91,7 @@ impl<'a> Line<'a> {
         };
         print(Line {
             value_type: Some(value_type),
+            location,
             ..Line::bare(Part::new(db, record), values)
         })
     }

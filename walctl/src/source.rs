@@ -12,11 +12,15 @@ use idem_wal::control::{CONTROL_NAME, read_copies};
 use idem_wal::lock::{Liveness, probe_shared};
 use idem_wal::reader::HeaderPage;
 use idem_wal::recovery::rewind::Rewind;
+use idem_wal::results;
+use idem_wal::storage::durable::{read_exact_or_end, write_all_at};
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
 use crate::exit::{Context, Error, Result};
 use crate::output::note;
 use crate::progress;
+
+const COPY_CHUNK_BYTES: usize = 1 << 20;
 
 /// A data directory, an archive, or a single segment file. Every write operation fails.
 #[derive(Clone, Debug)]
@@ -39,6 +43,22 @@ impl SourceFile {
         disk.open(Dir::Root, &name)
             .map(SourceFile)
             .context(path.display())
+    }
+
+    /// Copies the first `bytes` of this file of `dir`. An unreadable page of a result file costs only its own items.
+    pub(crate) fn copy_to(&self, dir: Dir, target: &DiskFile, bytes: u64) -> io::Result<()> {
+        let mut chunk = vec![0; COPY_CHUNK_BYTES];
+        for offset in (0..bytes).step_by(COPY_CHUNK_BYTES) {
+            chunk.truncate(usize::try_from(bytes - offset).unwrap_or(COPY_CHUNK_BYTES));
+            let count = if dir == Dir::Results {
+                results::read_for_copy(self, offset, &mut chunk);
+                chunk.len()
+            } else {
+                read_exact_or_end(self, offset, &mut chunk)?
+            };
+            write_all_at(target, offset, &chunk[..count])?;
+        }
+        Ok(())
     }
 }
 
@@ -129,6 +149,11 @@ impl Source {
     /// The start lsn of each snapshot, ascending.
     pub(crate) fn snapshots(&self) -> Result<Vec<Lsn>> {
         self.lsns(Dir::Snap, parse_snapshot_name)
+    }
+
+    /// Whether a running server has removed this snapshot. Its result files may then be gone too.
+    pub(crate) fn has_removed_snapshot(&self, start: Lsn) -> bool {
+        self.is_live() && self.snapshots().is_ok_and(|starts| !starts.contains(&start))
     }
 
     fn lsns(&self, dir: Dir, parse: fn(&str) -> Option<Lsn>) -> Result<Vec<Lsn>> {

@@ -146,6 +146,7 @@ fn open(args: &Args, dialer: &Dialer, lock: &DirLock, until: Lsn) -> Result<Loca
                 until,
                 open: open_params(),
                 wall_time: || UnixMs::new(now_ms()),
+                warn: |text| note!("{text}"),
             };
             first_copy::into_new_directory(&args.into, LinkKind::Observer, String::new(), params)
         };

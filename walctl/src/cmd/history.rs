@@ -1,20 +1,22 @@
 //! `walctl history`: prints the timeline of one key from the retained log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use idem_engine::Keyspace;
 use idem_protocol::idem::IdemState;
-use idem_protocol::wal::{DeleteReason, RawRecord, Record};
+use idem_protocol::snapshot::SnapshotItem;
+use idem_protocol::wal::{DeleteReason, RawRecord, Record, snapshot_name};
 use idem_protocol::{Lsn, UnixMs};
+use idem_wal::reader::snapshot;
 
-use crate::exit::{Exit, Result};
+use crate::exit::{Exit, Result, retry_if_overtaken};
 use crate::line::Line;
 use crate::log::{Log, Part};
 use crate::output::{Output, note};
 use crate::parse::{self, Bytes};
 use crate::source::Source;
-use crate::state::idem_record;
+use crate::state::{State, idem_record};
 use crate::text::Escaped;
 use crate::verdict::GapPolicy;
 
@@ -28,9 +30,10 @@ Events:
   fields_set, fields_removed    a hash changed
   deadline, persisted           the deadline was changed or removed
   deleted, evicted, flushed     the key was removed
+  stored                        the newest snapshot has this result, but the log of its COMPLETE is gone
 
-Replies that change nothing, such as pending, abandoned and conflict, are not logged. This command does not read snapshots. For \
-the key's current value, use walctl replay DIR --key KEY.
+Replies that change nothing, such as pending, abandoned and conflict, are not logged. For the key's current \
+value, use walctl replay DIR --key KEY.
 
 Example:
   walctl history /var/lib/idemd order:42 --values";
@@ -63,6 +66,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         args,
         keyspace: Keyspace::new(256, [0; 4]),
         databases: BTreeSet::new(),
+        completed: BTreeSet::new(),
     };
     while !out.is_closed()
         && let Some(next) = log.next_record()?
@@ -80,6 +84,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 gaps.handle(gap)?;
             }
         }
+    }
+    if first > Lsn::ZERO {
+        retry_if_overtaken(|| timeline.print_stored(&source, out))?;
     }
     let (dir, key) = (args.dir.display(), Escaped(&args.key.0));
     if timeline.databases.is_empty() {
@@ -100,9 +107,46 @@ struct KeyTimeline<'a> {
     keyspace: Keyspace,
     /// The databases in which the key has appeared.
     databases: BTreeSet<u8>,
+    /// The databases in which the log has shown a result.
+    completed: BTreeSet<u8>,
 }
 
 impl KeyTimeline<'_> {
+    /// Prints the results of the newest valid snapshot that the log has not shown.
+    fn print_stored(&mut self, source: &Source, out: &mut Output) -> Result<()> {
+        let (args, key) = (self.args, &self.args.key.0[..]);
+        for start in source.snapshots()?.into_iter().rev() {
+            let (mut state, mut positions) = (State::new(source), BTreeMap::new());
+            let read = snapshot::read(source, &snapshot_name(start), None, &mut |raw, item| {
+                let (SnapshotItem::Spilled { key: found, .. }
+                | SnapshotItem::Record(Record::StringPut { key: found, .. })) = *item
+                else {
+                    return;
+                };
+                if found == key && args.db.is_none_or(|db| db == raw.db) && !self.completed.contains(&raw.db)
+                {
+                    state.keyspace.load(raw.time, raw.db, item);
+                    positions.insert(raw.db, (raw.lsn, raw.time));
+                }
+            });
+            let Ok(snapshot) = read else { continue };
+            state.set_files(start, snapshot.files);
+            for (db, entry) in state
+                .live()
+                .filter(|(_, entry)| entry.reference().is_some() || entry.resident().is_some())
+            {
+                state.print(db, entry, args.values, |mut line| {
+                    (line.event, line.position) = (Some("stored"), positions.get(&db).copied());
+                    out.print(&line)
+                })?;
+                self.databases.insert(db);
+                self.completed.insert(db);
+            }
+            break;
+        }
+        Ok(())
+    }
+
     /// Prints and removes the values that had expired when `next` was written, earliest first.
     fn expire(&mut self, next: &RawRecord<'_>, out: &mut Output) -> Result<()> {
         let key = &self.args.key.0;
@@ -139,6 +183,7 @@ impl KeyTimeline<'_> {
                 let mut line = Line::new(raw, part, self.args.values);
                 (line.event, line.db, line.key) = (Some(event), Some(db), Some(key));
                 out.print(&line)?;
+                self.completed.extend((event == "completed").then_some(db));
             }
         }
         self.keyspace.apply(raw.time, part.db, &part.record);

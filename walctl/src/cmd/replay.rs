@@ -2,20 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use idem_protocol::Lsn;
 
-use crate::exit::{Context, Error, Exit, Result};
-use crate::line::Line;
+use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::log::Log;
 use crate::output::{Output, note, object};
 use crate::output_guard;
 use crate::parse::{self, Bytes};
 use crate::source::Source;
-use crate::state::{self, Point, State, Target};
+use crate::state::{self, Checksum, Point, State, Target};
 use crate::text::{Escaped, Time};
 
 const HELP: &str = "\
@@ -23,7 +22,8 @@ Replay loads a snapshot and applies the log after it, as the server does. Keys e
 depends only on keys, values and deadlines, so equal states have equal digests. In a live directory, only synced \
 changes are applied.
 
-Damage before the requested point gives the exit code of walctl verify.
+Damage before the requested point gives the exit code of walctl verify. The digest reads every result; a lost one \
+gives exit code 4.
 
 Examples:
   walctl replay /var/lib/idemd --to-time 2026-01-31T14:05:00+01:00
@@ -64,25 +64,36 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
             path.display()
         )));
     }
-    let state = state::build(&source, args.point.target().unwrap_or(Target::End))?.state;
-    if let Some(path) = export_path {
-        export(&state, &path).context(path.display())?;
-    }
-    match &args.key {
-        Some(key) => print_key(args, &source, &state, &key.0, out)?,
-        None => out.print(&object! {
+    let is_complete = retry_if_overtaken(|| {
+        let state = state::build(&source, args.point.target().unwrap_or(Target::End))?.state;
+        if let Some(key) = &args.key {
+            return print_key(args, &source, &state, &key.0, out);
+        }
+        let Checksum { digest, lost_results } = state.checksum()?;
+        if let Some(path) = &export_path {
+            export(&state, path)?;
+        }
+        if lost_results > 0 {
+            note!(
+                "{lost_results} keys have lost their result, which changes the digest; walctl verify names them"
+            );
+        }
+        out.print(&object! {
             lsn: state.lsn.get(),
             time_ms: out.is_json().then_some(state.time.get()),
             time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
             keys: state.live().count(),
-            digest: state.digest().to_string(),
-        })?,
-    }
-    Ok(Exit::Clean)
+            digest: digest.to_string(),
+            lost_results: (lost_results > 0).then_some(lost_results),
+        })?;
+        Ok(lost_results == 0)
+    })?;
+    Ok(if is_complete { Exit::Clean } else { Exit::Rot })
 }
 
 /// Prints the key's value in each database, with its last record if the retained log still holds that record.
-fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut Output) -> Result<()> {
+/// Returns false if a result is lost.
+fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut Output) -> Result<bool> {
     let databases = args.db.map_or(0..=u8::MAX, |db| db..=db);
     let entries: Vec<_> = databases
         .filter_map(|db| Some((db, state.get(db, key)?)))
@@ -93,7 +104,7 @@ fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut 
             Escaped(key),
             state.lsn
         );
-        return Ok(());
+        return Ok(true);
     }
     let mut last_records = BTreeMap::new();
     let mut log = Log::open(source, Lsn::ZERO..state.lsn)?.salvage(true);
@@ -106,32 +117,37 @@ fn print_key(args: &Args, source: &Source, state: &State, key: &[u8], out: &mut 
             last_records.insert(part.db, ((entry.raw.lsn, entry.raw.time), part.record.opcode()));
         }
     }
-    entries.into_iter().try_for_each(|(db, entry)| {
-        Line::with_entry(db, entry, args.values, |mut line| {
+    entries.into_iter().try_fold(true, |is_complete, (db, entry)| {
+        let has_value = state.print(db, entry, args.values, |mut line| {
             (line.position, line.opcode) = last_records.get(&db).copied().unzip();
             out.print(&line)
-        })
+        })?;
+        Ok(is_complete && has_value)
     })
 }
 
 /// Writes the export under a temporary name, so that `path` exists only when it is complete.
-fn export(state: &State, path: &Path) -> io::Result<()> {
+fn export(state: &State, path: &Path) -> Result<()> {
     let temporary = path.with_added_extension(format!("{}.tmp", std::process::id()));
     // The export contains client data, so it is no more readable than a segment.
     let file = File::options()
         .write(true)
         .create_new(true)
         .mode(0o640)
-        .open(&temporary)?;
+        .open(&temporary)
+        .context(path.display())?;
     let write = || {
         let mut writer = BufWriter::new(&file);
-        for (db, entry) in state.live() {
-            Line::with_entry(db, entry, true, |line| serde_json::to_writer(&mut writer, &line))?;
-            writer.write_all(b"\n")?;
+        for (db, entry) in state.live_in_file_order() {
+            state.print(db, entry, true, |line| {
+                serde_json::to_writer(&mut writer, &line).context(path.display())
+            })?;
+            writer.write_all(b"\n").context(path.display())?;
         }
-        writer.flush()?;
-        file.sync_all()?;
-        output_guard::publish(&temporary, path)
+        let synced = writer.flush().and_then(|()| file.sync_all());
+        synced
+            .and_then(|()| output_guard::publish(&temporary, path))
+            .context(path.display())
     };
     write().inspect_err(|_| drop(fs::remove_file(&temporary)))
 }

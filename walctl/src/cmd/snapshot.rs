@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use idem_protocol::snapshot::{SnapshotHeader, SnapshotTrailer};
+use idem_engine::keyspace::ValueRef;
+use idem_protocol::results::ListedFile;
+use idem_protocol::snapshot::{SnapshotHeader, SnapshotItem, SnapshotTrailer};
 use idem_protocol::wal::parse_snapshot_name;
 use idem_wal::reader::snapshot::read_file;
 use idem_wal::reader::{HeaderPage, SnapshotProblem};
@@ -18,7 +20,8 @@ use crate::source::SourceFile;
 use crate::text::Time;
 
 const HELP: &str = "\
-This command checks the file on its own. Use walctl verify to check that a snapshot matches its log.
+This command checks the file on its own. Use walctl verify to check that a snapshot matches its log. An item of the type \
+spilled names its place in a result file; walctl replay --key shows its result.
 
 The exit code is 4 for a corrupt file, 6 for a newer format and 9 for a read error.
 
@@ -65,12 +68,34 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let read = read_file(file, &name, &mut check_header, &mut |raw, item| {
         items += 1;
         if args.items && printed.is_ok() {
-            printed = out.print(&Line::new(raw, Part::new(raw.db, *item), args.values));
+            printed = match *item {
+                SnapshotItem::Record(record) => {
+                    out.print(&Line::new(raw, Part::new(raw.db, record), args.values))
+                }
+                SnapshotItem::Spilled {
+                    key,
+                    deadline,
+                    reference,
+                } => Line::with_value(
+                    raw.db,
+                    key,
+                    deadline,
+                    ValueRef::Spilled(reference),
+                    false,
+                    |mut line| {
+                        line.position = Some((raw.lsn, raw.time));
+                        out.print(&line)
+                    },
+                ),
+            };
         }
     });
     printed?;
     let (exit, details) = match &read {
-        Ok(snapshot) => (Exit::Clean, describe_trailer(&snapshot.trailer)),
+        Ok(snapshot) => (
+            Exit::Clean,
+            describe_trailer(&snapshot.trailer).and(describe_files(&snapshot.files)),
+        ),
         Err(problem) => describe_problem(problem),
     };
     let summary = object! { snapshot: name, valid: read.is_ok(), bytes: bytes, items: items };
@@ -89,6 +114,12 @@ fn describe_trailer(trailer: &SnapshotTrailer) -> Object {
         keys: databases.values().sum::<u64>(),
         databases: databases,
     }
+}
+
+fn describe_files(files: &[ListedFile]) -> Object {
+    let bytes: u64 = files.iter().map(|file| file.bytes).sum();
+    let any = !files.is_empty();
+    object! { result_files: any.then_some(files.len()), result_file_bytes: any.then_some(bytes) }
 }
 
 fn describe_problem(problem: &SnapshotProblem) -> (Exit, Object) {

@@ -33,18 +33,7 @@ pub(crate) struct Entry<'a> {
 impl<'a> Entry<'a> {
     /// The inner records of a Transaction, or else the record itself.
     pub(crate) fn parts(&self) -> impl Iterator<Item = Part<'a>> + use<'a> {
-        let (plain, inner) = match self.record {
-            Record::Transaction { records } => (None, Some(records)),
-            record => (Some(Part::new(self.raw.db, record)), None),
-        };
-        let inner = inner.into_iter().flat_map(|records| {
-            records.iter().enumerate().map(move |(index, (db, record))| Part {
-                db,
-                record,
-                tx: Some((index, records.len())),
-            })
-        });
-        plain.into_iter().chain(inner)
+        Part::all_of(self.raw.db, self.record)
     }
 }
 
@@ -60,6 +49,22 @@ pub(crate) struct Part<'a> {
 impl<'a> Part<'a> {
     pub(crate) fn new(db: u8, record: Record<'a>) -> Part<'a> {
         Part { db, record, tx: None }
+    }
+
+    /// The inner records of a Transaction, or else the record itself.
+    pub(crate) fn all_of(db: u8, record: Record<'a>) -> impl Iterator<Item = Part<'a>> + use<'a> {
+        let (plain, inner) = match record {
+            Record::Transaction { records } => (None, Some(records)),
+            record => (Some(Part::new(db, record)), None),
+        };
+        let inner = inner.into_iter().flat_map(|records| {
+            records.iter().enumerate().map(move |(index, (db, record))| Part {
+                db,
+                record,
+                tx: Some((index, records.len())),
+            })
+        });
+        plain.into_iter().chain(inner)
     }
 
     pub(crate) fn key(&self) -> Option<&'a [u8]> {

@@ -4,6 +4,7 @@ use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::snapshot;
 use idem_wal::recovery::LogReport;
+use idem_wal::results;
 
 use super::data::State;
 use super::target::Target;
@@ -26,6 +27,12 @@ pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Res
     let snapshots = source.snapshots()?;
     let (mut earliest, mut any_invalid) = (None, false);
     for &start in snapshots.iter().rev() {
+        // Like the server, walctl prefers an older snapshot to one whose result files are missing.
+        let lacks_files =
+            || results::listed_by(source, start).is_ok_and(|files| !results::are_present(source, &files));
+        if report.snapshot.as_ref().is_some_and(|base| base.start < start) && lacks_files() {
+            continue;
+        }
         match load_snapshot(source, start, target)? {
             Ok(state) => return Ok(state),
             Err(Unusable::AfterTarget(lsn, time)) => earliest = Some((lsn, Time::from(time))),
@@ -37,7 +44,7 @@ pub(super) fn choose(source: &Source, target: Target, report: &LogReport) -> Res
         }
     }
     match (source.segments()?.first().copied(), earliest) {
-        (Some(Lsn::ZERO), _) => Ok(State::new()),
+        (Some(Lsn::ZERO), _) => Ok(State::new(source)),
         (_, Some((lsn, time))) if !any_invalid && !report.row.refuses() => Err(Error::usage(format!(
             "{target} is before the earliest available state, lsn {lsn} ({time}); use an archive to go further back"
         ))),
@@ -56,15 +63,18 @@ pub(super) fn no_base(missing_to: Option<Lsn>) -> Error {
 /// Loads the snapshot that starts at `start`, and replays the log up to the snapshot's end.
 pub(crate) fn load_snapshot(source: &Source, start: Lsn, target: Target) -> Result<Result<State, Unusable>> {
     let invalid = |reason: String| Ok(Err(Unusable::Invalid(reason)));
-    let mut state = State::new();
+    let mut state = State::new(source);
     let cluster = source.identity().map(|(cluster, _)| cluster);
     let read = snapshot::read(source, &snapshot_name(start), cluster, &mut |raw, item| {
         if target.includes(raw.lsn, raw.time) {
-            state.keyspace.apply(raw.time, raw.db, item);
+            state.keyspace.load(raw.time, raw.db, item);
         }
     });
     let (header, trailer) = match read {
-        Ok(snapshot) => (snapshot.header, snapshot.trailer),
+        Ok(snapshot) => {
+            state.set_files(start, snapshot.files);
+            (snapshot.header, snapshot.trailer)
+        }
         Err(problem) => return invalid(problem.to_string()),
     };
     let end = trailer.end_lsn;

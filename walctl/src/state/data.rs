@@ -1,19 +1,37 @@
 //! A keyspace and its position in the log.
 
+use std::cell::RefCell;
 use std::hash::{BuildHasher, RandomState};
 
 use idem_engine::Keyspace;
-use idem_engine::digest::{Digest, digest};
+use idem_engine::digest::{Digest, digest_with};
 use idem_engine::keyspace::{EntryRef, ValueRef};
 use idem_protocol::idem::IdemRecord;
+use idem_protocol::results::{FileId, ListedFile, Reference};
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::Record;
 use idem_protocol::{ClusterId, HistoryEntry, Lsn, UnixMs};
 
+use super::spilled::{Spilled, Stored};
+use crate::exit::Result;
+use crate::line::Line;
 use crate::log::{Entry, Part};
+use crate::output::note;
+use crate::source::Source;
+use crate::text::Escaped;
 
 /// Expired entries are freed during replay, so that memory follows the live keys and not the log's length.
 const CLEANUP_INTERVAL_RECORDS: u64 = 256;
 const CLEANUP_BUDGET: usize = 8192;
+
+/// The server's default for `result-memory-bytes`. Further results stay in the log.
+const RESIDENT_BYTES_MAX: u64 = 256 << 20;
+
+/// A digest, and the number of results that could not be read for it.
+pub(crate) struct Checksum {
+    pub(crate) digest: Digest,
+    pub(crate) lost_results: u64,
+}
 
 pub(crate) struct State {
     /// May still contain expired entries.
@@ -28,12 +46,15 @@ pub(crate) struct State {
     pub(crate) history: Vec<HistoryEntry>,
     /// The cluster of the snapshot that the state was loaded from.
     pub(crate) cluster: Option<ClusterId>,
+    /// The result files of that snapshot.
+    pub(crate) files: Vec<ListedFile>,
+    spilled: RefCell<Spilled>,
     records: u64,
 }
 
 impl State {
     /// The empty state at lsn 0.
-    pub(crate) fn new() -> State {
+    pub(crate) fn new(source: &Source) -> State {
         // Clients choose the keys. A random seed prevents deliberate hash collisions.
         let seed = [0, 1, 2, 3].map(|index| RandomState::new().hash_one(index));
         State {
@@ -43,7 +64,23 @@ impl State {
             last_crc: 0,
             history: Vec::new(),
             cluster: None,
+            files: Vec::new(),
+            spilled: RefCell::new(Spilled::new(source)),
             records: 0,
+        }
+    }
+
+    /// Records the result files of the snapshot whose items were loaded.
+    pub(crate) fn set_files(&mut self, snapshot: Lsn, files: Vec<ListedFile>) {
+        (self.files, self.spilled.get_mut().snapshot) = (files, Some(snapshot));
+    }
+
+    /// The limit for completed records in memory. Result files show that the server has reached its own, unknown limit.
+    pub(crate) fn resident_bytes_max(&self) -> u64 {
+        if self.files.is_empty() {
+            RESIDENT_BYTES_MAX
+        } else {
+            0
         }
     }
 
@@ -57,7 +94,21 @@ impl State {
         self.time = self.time.max(raw.time);
         for part in entry.parts() {
             if accept(self, &part) {
-                self.keyspace.apply(raw.time, part.db, &part.record);
+                let is_full = self.keyspace.resident_bytes() >= self.resident_bytes_max();
+                let reference = is_full
+                    .then(|| self.spilled.get_mut().refer_to(entry, &part))
+                    .flatten();
+                let item = match (part.record, reference) {
+                    (Record::IdempotencyPut { key, deadline, .. }, Some(reference)) => {
+                        SnapshotItem::Spilled {
+                            key,
+                            deadline,
+                            reference,
+                        }
+                    }
+                    (record, _) => SnapshotItem::Record(record),
+                };
+                self.keyspace.load(raw.time, part.db, &item);
             }
         }
         if let Record::EpochStart { epoch, node, .. } = entry.record {
@@ -89,15 +140,72 @@ impl State {
             .filter(|(_, entry)| !entry.deadline().has_expired(self.time))
     }
 
-    pub(crate) fn digest(&self) -> Digest {
-        digest(&self.keyspace, self.time)
+    /// Like [`State::live`], in the order that reads the spilled records fastest.
+    pub(crate) fn live_in_file_order(&self) -> impl Iterator<Item = (u8, EntryRef<'_>)> {
+        let spilled = self.keyspace.spilled_in_file_order();
+        let in_memory = self.live().filter(|(_, entry)| entry.reference().is_none());
+        in_memory.chain(spilled.filter(|(_, entry)| !entry.deadline().has_expired(self.time)))
+    }
+
+    /// Whether a running server has removed the snapshot that the state was loaded from.
+    pub(crate) fn is_overtaken(&self) -> bool {
+        self.spilled.borrow().is_overtaken()
+    }
+
+    /// Whether references to `file` point into a segment.
+    pub(crate) fn is_segment(&self, file: FileId) -> bool {
+        self.spilled.borrow().is_segment(file)
+    }
+
+    /// Reads a spilled record. Fails only if a running server has removed its file.
+    pub(crate) fn read(&self, db: u8, key: &[u8], reference: Reference) -> Result<Stored> {
+        self.spilled.borrow_mut().read(db, key, reference)
+    }
+
+    /// Calls `print` with the line for an entry, and reads its value if needed. Returns false if that value is lost.
+    pub(crate) fn print(
+        &self,
+        db: u8,
+        entry: EntryRef<'_>,
+        values: bool,
+        print: impl FnOnce(Line<'_>) -> Result<()>,
+    ) -> Result<bool> {
+        let (key, deadline) = (entry.key(), entry.deadline());
+        let stored = entry
+            .reference()
+            .map(|reference| self.read(db, key, reference))
+            .transpose()?;
+        let value = match &stored {
+            Some(Ok(bytes)) => ValueRef::String(bytes),
+            Some(Err(reason)) => {
+                note!("the result of the key {} is lost: {reason}", Escaped(key));
+                entry.value()
+            }
+            None => entry.value(),
+        };
+        Line::with_value(db, key, deadline, value, values, print)?;
+        Ok(!matches!(value, ValueRef::Spilled(_)))
+    }
+
+    /// Reads every result.
+    pub(crate) fn checksum(&self) -> Result<Checksum> {
+        let mut lost_results = Ok(0);
+        let digest = digest_with(&self.keyspace, self.time, |db, key, reference| {
+            let lost = lost_results.as_mut().ok()?;
+            match self.read(db, key, reference) {
+                Ok(stored) => return stored.inspect_err(|_| *lost += 1).ok(),
+                Err(error) => lost_results = Err(error),
+            }
+            None
+        });
+        lost_results.map(|lost_results| Checksum { digest, lost_results })
     }
 }
 
-/// The entry's value, if it is an IDEM record.
+/// The entry's value, if it is an IDEM record in memory. Pending records always are.
 pub(crate) fn idem_record(entry: EntryRef<'_>) -> Option<IdemRecord<'_>> {
     match entry.value() {
         ValueRef::String(bytes) => IdemRecord::decode_stored(bytes).ok(),
-        ValueRef::Hash(_) => None,
+        ValueRef::Hash(_) | ValueRef::Spilled(_) => None,
     }
 }

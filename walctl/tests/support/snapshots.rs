@@ -43,7 +43,7 @@ pub fn write_snapshot(
         databases: keys.into_iter().collect(),
         ..trailer
     };
-    let finished = writer.finish(&trailer).unwrap();
+    let finished = writer.finish(&trailer, &[]).unwrap();
     let name = snapshot_name(start);
     storage.rename(Dir::Snap, &finished.temporary, &name).unwrap();
     dir.join("snap").join(name)

@@ -5,6 +5,7 @@ use std::error::Error;
 use idem_cluster::role::ControlChange;
 use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
 use idem_protocol::control::Control;
+use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record, scan};
 use idem_protocol::{Lsn, NodeId, UnixMs};
 use idem_wal::batch::{NotReserved, Spare};
@@ -142,7 +143,7 @@ impl Sink for Replay {
         self.bytes.clear();
     }
 
-    fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &Record<'_>) {
+    fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &SnapshotItem<'_>) {
         unreachable!("the simulator writes no snapshots");
     }
 

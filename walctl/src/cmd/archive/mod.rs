@@ -1,7 +1,7 @@
 //! `walctl archive`: copies the synced log and its snapshots into a store.
 //!
-//! A store has the layout of a data directory. The command copies segments oldest first, then snapshots, and writes
-//! `control` last. Each file is synced and renamed before the next, so the next run can finish an interrupted one.
+//! A store has the layout of a data directory. The command copies segments oldest first, then each snapshot after
+//! its result files, and writes `control` last. Each file is synced and renamed before the next, so the next run can finish an interrupted one.
 
 mod store;
 
@@ -9,9 +9,11 @@ use std::io;
 use std::path::PathBuf;
 
 use idem_protocol::Lsn;
+use idem_protocol::results::ListedFile;
 use idem_protocol::wal::{FRAME_HEADER_BYTES, SEGMENT_HEADER_BYTES, segment_name, snapshot_name};
 use idem_wal::reader::snapshot::read_file;
 use idem_wal::recovery::Verdict;
+use idem_wal::results;
 use idem_wal::storage::{Dir, Storage, StorageFile};
 
 use self::store::Store;
@@ -22,7 +24,7 @@ use crate::source::{Source, SourceFile};
 use crate::verdict;
 
 const HELP: &str = "\
-Each run copies the new segments and snapshots, and the synced part of the newest segment. Run it from a timer, more \
+Each run copies the new segments, snapshots and result files, and the synced part of the newest segment. Run it from a timer, more \
 often than the server writes wal-keep-bytes of log. It never removes files from STORE.
 
 Every walctl command reads STORE like a data directory. Do not start a server in STORE; use walctl restore.
@@ -31,7 +33,8 @@ Exit codes:
   5  the server removed log before it was archived; the rest was copied
   6  STORE belongs to another cluster or node
   7  DIR does not continue the log in STORE
-Damage in DIR stops the copy there and gives the exit code of walctl verify.
+Damage in DIR stops the copy there and gives the exit code of walctl verify. A damaged or missing result file gives 4, \
+but does not stop the copy.
 
 Examples:
   walctl archive /var/lib/idemd --into /mnt/backup/idemd
@@ -60,11 +63,13 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         end_lsn: store.end.map(Lsn::get),
         segments_copied: store.segments_copied,
         snapshots_copied: store.snapshots_copied,
+        result_files_copied: Some(store.result_files_copied).filter(|count| *count > 0),
         bytes_copied: store.bytes_copied,
     })?;
     match damage {
         Some(error) => Err(error),
         None if store.has_new_hole => Ok(Exit::Hole),
+        None if store.has_damaged_results => Ok(Exit::Rot),
         None => Ok(Exit::Clean),
     }
 }
@@ -172,10 +177,45 @@ fn copy_snapshot(source: &Source, store: &mut Store, start: Lsn) -> Result<()> {
         &mut |_, _| {},
     ) {
         Ok(snapshot) if Some(snapshot.trailer.end_lsn) <= store.end => {
+            for listed in &snapshot.files {
+                copy_result_file(source, store, start, *listed)?;
+            }
             store.copy(Dir::Snap, &name, &file, snapshot.bytes, 0)?
         }
         Ok(_) => note!("skipped snap/{name}: it ends after the archived log"),
         Err(problem) => note!("skipped snap/{name}: {problem}"),
+    }
+    Ok(())
+}
+
+/// Copies a file that the snapshot at `start` lists, unless the store has it.
+fn copy_result_file(source: &Source, store: &mut Store, start: Lsn, listed: ListedFile) -> Result<()> {
+    if results::are_present(&store.contents, &[listed]) {
+        return Ok(());
+    }
+    let name = listed.id.name();
+    let bytes = match source.open(Dir::Results, &name) {
+        Ok(file) => {
+            let bytes = file
+                .len()
+                .context(source.describe(Dir::Results, &name))?
+                .min(listed.bytes);
+            store.copy(Dir::Results, &name, &file, bytes, 0)?;
+            let copy = store.contents.open(Dir::Results, &name);
+            let damage = copy.and_then(|copy| results::first_damage(copy, listed.id, &mut || {}));
+            damage
+                .context(store.contents.describe(Dir::Results, &name))?
+                .unwrap_or(bytes)
+        }
+        Err(_) if source.has_removed_snapshot(start) => return Err(Error::Overtaken),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+        Err(error) => return Err(error).context(source.describe(Dir::Results, &name)),
+    };
+    if bytes < listed.bytes {
+        store.has_damaged_results = true;
+        note!(
+            "results/{name} is missing or damaged from offset {bytes} on; walctl verify names the affected keys"
+        );
     }
     Ok(())
 }

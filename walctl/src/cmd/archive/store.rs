@@ -9,7 +9,6 @@ use idem_protocol::Lsn;
 use idem_protocol::control::Control;
 use idem_wal::control::{CONTROL_NAME, ControlFile};
 use idem_wal::lock::{DirLock, LOCK_WAIT};
-use idem_wal::storage::durable::{read_exact_or_end, write_all_at};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use crate::compare::{Comparison, compare};
@@ -22,7 +21,6 @@ use crate::verdict;
 
 /// The name of a file while it is being copied. The next copy replaces a leftover.
 const TEMPORARY: &str = "archive.tmp";
-const CHUNK_BYTES: usize = 1 << 20;
 
 /// A locked store, and the totals of this run.
 pub(super) struct Store {
@@ -32,6 +30,8 @@ pub(super) struct Store {
     /// The end of the archived log. `None` if the store has no segment.
     pub(super) end: Option<Lsn>,
     pub(super) has_new_hole: bool,
+    pub(super) has_damaged_results: bool,
+    pub(super) result_files_copied: u64,
     pub(super) segments_copied: u64,
     pub(super) snapshots_copied: u64,
     pub(super) bytes_copied: u64,
@@ -41,7 +41,7 @@ impl Store {
     /// Opens or creates the store. Fails unless `source` continues the archived log.
     pub(super) fn open(path: &Path, source: &Source) -> Result<Store> {
         let resolved = output_guard::check(path, source.path())?;
-        for dir in [Dir::Wal, Dir::Snap] {
+        for dir in [Dir::Wal, Dir::Snap, Dir::Results] {
             output_guard::check_outside_source(&path.join(dir.path()), source.path())?;
         }
         let is_new = !resolved.exists();
@@ -69,7 +69,8 @@ impl Store {
             disk.create_dir(dir).context(disk.describe(dir, ""))?;
         }
         // Also covers the last rename of a run that was killed.
-        for dir in [Dir::Wal, Dir::Snap, Dir::Root] {
+        let results = path.join(Dir::Results.path()).exists().then_some(Dir::Results);
+        for dir in results.into_iter().chain([Dir::Wal, Dir::Snap, Dir::Root]) {
             disk.sync_dir(dir).context(disk.describe(dir, ""))?;
         }
         Ok(Store {
@@ -77,6 +78,8 @@ impl Store {
             contents,
             end,
             has_new_hole: false,
+            has_damaged_results: false,
+            result_files_copied: 0,
             segments_copied: 0,
             snapshots_copied: 0,
             bytes_copied: 0,
@@ -93,13 +96,12 @@ impl Store {
         padding: u64,
     ) -> Result<()> {
         let copy = || -> io::Result<()> {
-            let to = self.disk.create(dir, TEMPORARY)?;
-            let mut chunk = vec![0; CHUNK_BYTES];
-            for offset in (0..bytes).step_by(CHUNK_BYTES) {
-                chunk.truncate(usize::try_from(bytes - offset).unwrap_or(CHUNK_BYTES));
-                let read = read_exact_or_end(from, offset, &mut chunk)?;
-                write_all_at(&to, offset, &chunk[..read])?;
+            if dir == Dir::Results && self.result_files_copied == 0 {
+                self.disk.create_dir(dir)?;
+                self.disk.sync_dir(Dir::Root)?;
             }
+            let to = self.disk.create(dir, TEMPORARY)?;
+            from.copy_to(dir, &to, bytes)?;
             to.set_len(bytes + padding)?;
             to.sync_data()?;
             self.disk.rename(dir, TEMPORARY, name)?;
@@ -110,6 +112,7 @@ impl Store {
             .context(format_args!("copying to {}", self.disk.describe(dir, name)))?;
         self.segments_copied += u64::from(dir == Dir::Wal);
         self.snapshots_copied += u64::from(dir == Dir::Snap);
+        self.result_files_copied += u64::from(dir == Dir::Results);
         self.bytes_copied += bytes;
         Ok(())
     }

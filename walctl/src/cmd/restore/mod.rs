@@ -3,22 +3,23 @@
 //! The command builds the state in memory and reports any loss. It then writes the state as one snapshot, followed by
 //! a new epoch.
 
+mod results;
 mod staging;
 mod write;
 
 use std::io::{self, IsTerminal, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use idem_protocol::{ClusterId, NodeId};
 use idem_wal::recovery::restore::Origin;
 
 use self::staging::Staging;
 use self::write::random;
-use crate::exit::{Context, Error, Exit, Result};
+use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
 use crate::output::{Output, note, object};
 use crate::progress;
 use crate::source::Source;
-use crate::state::{self, Built, Point, Target};
+use crate::state::{self, Built, Checksum, Point, Target};
 use crate::text::Time;
 
 const HELP: &str = "\
@@ -31,6 +32,9 @@ lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the
 
 Restore first reports two kinds of loss. Lost ranges are missing or unreadable (lost_ranges). Records left behind \
 are readable but not applied (dropped_records). A loss needs confirmation, or --yes when there is no terminal.
+
+NEW gets its own copies of the result files. A key whose result is damaged or missing stays, and gets IOERR \
+(lost_results).
 
 DIR is never changed. NEW appears only when it is complete. It gets the owner and mode of DIR, a new node id, a new \
 cluster id and a higher epoch.
@@ -63,11 +67,22 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let source = Source::directory(&args.dir)?;
     let destination = staging::check_destination(&args.into, &args.dir)?;
-    let built = state::build(&source, args.point.target().unwrap_or(Target::Repair))?;
-    let origin = origin(&source, &built, args.same_cluster)?;
-    let Built { state, loss, .. } = built;
+    retry_if_overtaken(|| restore(args, &source, &destination, out))?;
+    Ok(Exit::Clean)
+}
+
+fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -> Result<()> {
+    let built = state::build(source, args.point.target().unwrap_or(Target::Repair))?;
+    let origin = origin(source, &built, args.same_cluster)?;
+    let Built { mut state, loss, .. } = built;
+    let Checksum { digest, lost_results } = state.checksum()?;
     progress::finish();
     loss.report();
+    if lost_results > 0 {
+        note!(
+            "{lost_results} keys have lost their result; they stay, get IOERR and are never acquired again"
+        );
+    }
     // The source can be a stale backup, so this also holds when it is restored completely.
     note!(
         "the restored state ends at {}; any later operation could run again",
@@ -81,9 +96,14 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         if !loss.is_empty() && !args.yes {
             confirm()?;
         }
-        let staging = Staging::create(&destination, bytes)?;
-        write::write(&staging.storage()?, &state, &origin).context(args.into.display())?;
-        staging.publish(&source)?;
+        let staging = Staging::create(destination, bytes)?;
+        write::write(source, &staging.storage()?, &mut state, &origin).map_err(|error| match error {
+            Error::Failed(exit, message) => {
+                Error::Failed(exit, format!("{}: {message}", args.into.display()))
+            }
+            overtaken => overtaken,
+        })?;
+        staging.publish(source)?;
         note!("restored into {}", args.into.display());
     }
     out.print(&object! {
@@ -92,7 +112,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         time: (!out.is_json()).then(|| Time::from(state.time).to_string()),
         epoch: origin.highest_epoch.saturating_add(1),
         keys: state.live().count(),
-        digest: state.digest().to_string(),
+        digest: digest.to_string(),
         node: (!args.dry_run).then(|| origin.node.to_string()),
         cluster: (!args.dry_run).then(|| origin.cluster.to_string()),
         bytes: bytes,
@@ -100,9 +120,9 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         lost_ranges: loss.gap_count,
         dropped_records: loss.dropped,
         salvaged_records: loss.salvaged,
+        lost_results: (lost_results > 0).then_some(lost_results),
         dry_run: args.dry_run.then_some(true),
-    })?;
-    Ok(Exit::Clean)
+    })
 }
 
 /// Chooses the new ids, and finds the highest epoch that any file of the source mentions.

@@ -6,7 +6,9 @@ use idem_wal::recovery::OpenParams;
 use idem_wal::recovery::restore::{Origin, Restoration};
 use idem_wal::storage::DiskStorage;
 
+use super::results;
 use crate::exit::{Context, Result};
+use crate::source::Source;
 use crate::state::State;
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -20,11 +22,16 @@ pub(super) fn required_bytes(state: &State) -> u64 {
     let items: u64 = chunks(state, &mut SnapshotCursor::new())
         .map(|chunk| chunk.len() as u64)
         .sum();
-    items + SEGMENT_BYTES + METADATA_BYTES
+    items + results::required_bytes(state) + SEGMENT_BYTES + METADATA_BYTES
 }
 
-/// Writes the snapshot, the first segment and the control file, then shuts the log down cleanly.
-pub(super) fn write(storage: &DiskStorage, state: &State, origin: &Origin) -> Result<()> {
+/// Writes the result files, the snapshot, the first segment and the control file, then shuts the log down cleanly.
+pub(super) fn write(
+    source: &Source,
+    storage: &DiskStorage,
+    state: &mut State,
+    origin: &Origin,
+) -> Result<()> {
     let params = OpenParams {
         now: state.time,
         segment_bytes: SEGMENT_BYTES,
@@ -32,6 +39,7 @@ pub(super) fn write(storage: &DiskStorage, state: &State, origin: &Origin) -> Re
     };
     let (restoration, mut writer) =
         Restoration::begin(storage, origin.clone(), params).context("creating the log")?;
+    let files = results::write(source, storage, state)?;
     let mut cursor = SnapshotCursor::new();
     for chunk in chunks(state, &mut cursor) {
         writer.items(&chunk).context("writing the snapshot")?;
@@ -44,7 +52,7 @@ pub(super) fn write(storage: &DiskStorage, state: &State, origin: &Origin) -> Re
         history: origin.history.clone(),
         databases: cursor.counts().to_vec(),
     };
-    let snapshot = writer.finish(&trailer).context("writing the snapshot")?;
+    let snapshot = writer.finish(&trailer, &files).context("writing the snapshot")?;
     let mut opened = restoration.finish(&snapshot).context("starting the new epoch")?;
     opened.writer.shut_down().context("closing the log")?;
     Ok(())

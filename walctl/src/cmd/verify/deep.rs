@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use idem_engine::digest::Digest;
 use idem_protocol::Lsn;
 use idem_protocol::wal::snapshot_name;
 use idem_wal::storage::Dir;
@@ -15,7 +14,7 @@ use crate::exit::Result;
 use crate::log::{Cause, Entry, Gap, Log};
 use crate::output::{Object, object};
 use crate::source::Source;
-use crate::state::{State, Target, load_snapshot};
+use crate::state::{Checksum, State, Target, load_snapshot};
 use crate::text::Escaped;
 
 /// Further findings are only counted.
@@ -40,11 +39,13 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
     let mut snapshots_by_end = BTreeMap::new();
     for start in source.snapshots().unwrap_or_default() {
         if let Ok(state) = load_snapshot(source, start, Target::Lsn(end))? {
-            snapshots_by_end.insert(state.lsn, (start, state.digest()));
+            // A server may remove the snapshot's files meanwhile.
+            let checksum = state.checksum().ok();
+            snapshots_by_end.insert(state.lsn, (start, checksum));
         }
     }
     let mut report = DeepReport::default();
-    let mut state = Some(State::new());
+    let mut state = Some(State::new(source));
     let mut log = Log::open(source, Lsn::ZERO..end)?.salvage(true);
     while let Some(next) = log.next_record()? {
         let Ok(entry) = next.inspect_err(|gap| report.add_gap(gap)) else {
@@ -58,8 +59,8 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
         }
         let Some(state) = &mut state else { continue };
         report.check_record(state, &entry);
-        if let Some((start, digest)) = snapshots_by_end.get(&state.lsn) {
-            report.check_snapshot(state, *start, digest);
+        if let Some((start, Some(checksum))) = snapshots_by_end.get(&state.lsn) {
+            report.check_snapshot(state, *start, checksum);
         }
     }
     Ok(report)
@@ -113,9 +114,15 @@ impl DeepReport {
         });
     }
 
-    fn check_snapshot(&mut self, state: &State, start: Lsn, digest: &Digest) {
+    fn check_snapshot(&mut self, state: &State, start: Lsn, expected: &Checksum) {
+        // A lost result changes a digest. The check of the result files reports it.
+        let replayed = state.checksum().ok();
+        let Some(replayed) = replayed.filter(|replayed| replayed.lost_results + expected.lost_results == 0)
+        else {
+            return;
+        };
         self.snapshots += 1;
-        if state.digest() != *digest {
+        if replayed.digest != expected.digest {
             let file = Dir::Snap.join(&snapshot_name(start));
             let message = "the snapshot differs from the replayed log";
             let json =

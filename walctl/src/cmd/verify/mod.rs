@@ -2,6 +2,7 @@
 
 mod deep;
 mod report;
+mod results;
 mod transition;
 
 use std::path::PathBuf;
@@ -10,6 +11,7 @@ use idem_protocol::Lsn;
 use idem_wal::recovery::{Finding, FindingKind, Verdict, VerifyOptions};
 use idem_wal::storage::Storage;
 
+use self::results::ResultsReport;
 use crate::exit::{Exit, Result};
 use crate::log::Log;
 use crate::output::{Output, note, object};
@@ -27,6 +29,9 @@ Verdicts and exit codes:
   8  BUG            checksums are valid, but the contents contradict each other
   9  IO_ERROR       a read failed
 The server refuses to start from code 4 up. The output then ends with the restore command.
+
+verify also reads every result file that a snapshot lists, and names the keys of damaged results. They give exit code 4, \
+although the server starts: only these keys get IOERR.
 
 A live directory is checked up to its newest synced mark. Like the server, verify skips the segments before the newest \
 snapshot.
@@ -70,12 +75,17 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let deep = (args.deep && !report.segments.is_empty())
         .then(|| deep::check(&source, report.end_lsn))
         .transpose()?;
-    report::print(&source, &report, deep.as_ref(), out)?;
+    report::print_findings(&source, &report, deep.as_ref(), out)?;
+    let results = ResultsReport::check(&source, out)?;
+    report::print_summary(&source, &report, deep.as_ref(), &results, out)?;
     if is_new {
         note!("{}", source.no_log());
     }
     if !report.row.refuses() && deep.is_some_and(|deep| deep.contradictions > 0) {
         return Ok(Exit::Bug);
+    }
+    if !report.row.refuses() && results.has_damage() {
+        return Ok(Exit::Rot);
     }
     Ok(report.verdict.into())
 }

@@ -6,21 +6,25 @@ use idem_wal::recovery::{Finding, FindingKind, Location, LogReport, Row, Skipped
 use idem_wal::storage::Dir;
 
 use super::deep::DeepReport;
+use super::results::ResultsReport;
 use crate::exit::Result;
 use crate::output::{Object, Output, object};
 use crate::source::Source;
 use crate::text::Time;
 use crate::verdict::next_step;
 
-pub(super) fn print(
+fn only_deep_fails(report: &LogReport, deep: Option<&DeepReport>) -> bool {
+    !report.row.refuses() && deep.is_some_and(|deep| !deep.findings.is_empty())
+}
+
+pub(super) fn print_findings(
     source: &Source,
     report: &LogReport,
     deep: Option<&DeepReport>,
     out: &mut Output,
 ) -> Result<()> {
-    let only_deep_fails = !report.row.refuses() && deep.is_some_and(|deep| !deep.findings.is_empty());
     if !out.is_json() {
-        let meaning = if only_deep_fails {
+        let meaning = if only_deep_fails(report, deep) {
             "recovery accepts this log, but --deep found problems in it"
         } else {
             meaning(report)
@@ -48,20 +52,34 @@ pub(super) fn print(
     for (json, text) in deep.iter().flat_map(|deep| &deep.findings) {
         out.json_or_text(json, format_args!("  deep: {text}"))?;
     }
-    let next = if only_deep_fails {
+    Ok(())
+}
+
+pub(super) fn print_summary(
+    source: &Source,
+    report: &LogReport,
+    deep: Option<&DeepReport>,
+    results: &ResultsReport,
+    out: &mut Output,
+) -> Result<()> {
+    let next = if results.has_damage() && !report.row.refuses() {
+        "Next: the server can start, but the damaged results are lost. Their keys get IOERR and are never acquired again.\n\
+         To get them back, stop the server and copy the damaged files from an archive."
+            .to_owned()
+    } else if only_deep_fails(report, deep) {
         "Next: keep a copy and investigate the deep findings. They do not prevent a start.\n\
          A restore to an earlier point can fail. If this is a backup, make a new one."
             .to_owned()
     } else {
         next_step(source, report)
     };
-    let sections = [summary_text(report, deep), segment_table(report), next];
+    let sections = [summary_text(report, deep, results), segment_table(report), next];
     let text: Vec<_> = sections
         .into_iter()
         .filter(|section| !section.is_empty())
         .collect();
     out.json_or_text(
-        &verdict_json(source, report, deep),
+        &verdict_json(source, report, deep, results),
         format_args!("\n{}", text.join("\n\n")),
     )
 }
@@ -113,7 +131,7 @@ fn finding_text(finding: &Finding) -> String {
     text
 }
 
-fn summary_text(report: &LogReport, deep: Option<&DeepReport>) -> String {
+fn summary_text(report: &LogReport, deep: Option<&DeepReport>, results: &ResultsReport) -> String {
     let mut text = format!("log end   lsn {}, {} records", report.end_lsn, report.records);
     if report.log_time > UnixMs::ZERO {
         text += &format!(", newest {}", Time::from(report.log_time));
@@ -131,6 +149,10 @@ fn summary_text(report: &LogReport, deep: Option<&DeepReport>) -> String {
             "\nsnapshot  snap/{}, lsn {} to {}, {} items",
             used.name, used.start, used.end, used.items
         );
+    }
+    if results.files() > 0 {
+        let (files, damaged, keys) = (results.files(), results.damaged_files, results.damaged_keys());
+        text += &format!("\nresults   {files} files checked, {damaged} damaged, {keys} keys affected");
     }
     if let Some(deep) = deep {
         text += &format!(
@@ -199,7 +221,12 @@ fn location_json(finding: &Finding) -> Object {
     }
 }
 
-fn verdict_json(source: &Source, report: &LogReport, deep: Option<&DeepReport>) -> Object {
+fn verdict_json(
+    source: &Source,
+    report: &LogReport,
+    deep: Option<&DeepReport>,
+    results: &ResultsReport,
+) -> Object {
     let reason = report.reasons().next();
     let names = |segments: &[SkippedSegment]| -> Option<Vec<_>> {
         (!segments.is_empty()).then(|| {
@@ -228,6 +255,9 @@ fn verdict_json(source: &Source, report: &LogReport, deep: Option<&DeepReport>) 
     let details = object! {
         snapshot: report.snapshot.as_ref().map(|used| object! {
             file: Dir::Snap.join(&used.name), start_lsn: used.start.get(), end_lsn: used.end.get(), items: used.items,
+        }),
+        results: (results.files() > 0).then(|| object! {
+            files: results.files(), damaged_files: results.damaged_files, damaged_keys: results.damaged_keys(),
         }),
         deep: deep.map(|deep| object! {
             from_lsn: deep.from.unwrap_or(report.end_lsn).get(), to_lsn: report.end_lsn.get(),

@@ -3,7 +3,7 @@
 //! Other records are not checked, because SET, DEL and EXPIRE may change any key.
 
 use idem_protocol::idem::transition::{self, Abort, Complete};
-use idem_protocol::idem::{IdemState, TTL_MS_MAX};
+use idem_protocol::idem::{IdemRecord, IdemState, TTL_MS_CEILING};
 use idem_protocol::wal::Record;
 
 use crate::log::Part;
@@ -26,15 +26,19 @@ pub(super) fn check(state: &State, part: &Part<'_>) -> Option<InvalidTransition>
     };
     let invalid = |kind, message| Some(InvalidTransition { kind, message });
     let entry = state.get(part.db, key);
-    let before = entry.and_then(idem_record);
+    let stored = entry.and_then(|entry| state.read(part.db, key, entry.reference()?).ok()?.ok());
+    let loaded = stored
+        .as_deref()
+        .and_then(|bytes| IdemRecord::decode_stored(bytes).ok());
+    let before = loaded.or_else(|| entry.and_then(idem_record));
     let ttl_ms = deadline.get().saturating_sub(state.time.get());
     match record.state {
         IdemState::Pending | IdemState::Held { .. } if entry.is_some() => {
             invalid("begun_while_live", "BEGIN on a key that already exists")
         }
-        IdemState::Pending | IdemState::Held { .. } if !(1..=TTL_MS_MAX).contains(&ttl_ms) => invalid(
+        IdemState::Pending | IdemState::Held { .. } if !(1..=TTL_MS_CEILING).contains(&ttl_ms) => invalid(
             "deadline_out_of_bounds",
-            "BEGIN with a TTL outside 1 ms to 7 days",
+            "BEGIN with a TTL outside 1 ms to 90 days",
         ),
         IdemState::Held { until_ms } if until_ms <= state.time.get() || until_ms > deadline.get() => {
             invalid("hold_out_of_bounds", "BEGIN with a hold outside 1 ms to its TTL")

@@ -1,0 +1,105 @@
+//! Gives the new directory its own result files, so that it does not depend on its source.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+
+use idem_engine::results::{Load, Spiller};
+use idem_protocol::results::{FileId, ListedFile};
+use idem_wal::results::ResultWriter;
+use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
+
+use crate::exit::{Context, Error, Result};
+use crate::source::Source;
+use crate::state::State;
+
+/// The length of new files: the server's default for `wal-segment-bytes`.
+const FILE_BYTES: u64 = 64 << 20;
+
+/// The files of the source that the state still needs.
+fn needed_files(state: &State) -> impl Iterator<Item = &ListedFile> {
+    state
+        .files
+        .iter()
+        .filter(|file| state.keyspace.refers_to(file.id))
+}
+
+/// The records that the state has left in the source's log.
+fn in_segments(state: &State) -> impl Iterator<Item = Load> {
+    state.keyspace.spilled_in_file_order().filter_map(|(db, entry)| {
+        let reference = entry
+            .reference()
+            .filter(|reference| state.is_segment(reference.file))?;
+        let key = entry.key().into();
+        Some(Load { db, key, reference })
+    })
+}
+
+/// The disk space that [`write()`] needs.
+pub(super) fn required_bytes(state: &State) -> u64 {
+    let copied: u64 = needed_files(state).map(|file| file.bytes).sum();
+    copied
+        + in_segments(state)
+            .map(|load| load.reference.item_bytes(&load.key))
+            .sum::<u64>()
+}
+
+/// Copies the needed files as they are, and spills the records from the log like a server. Returns the synced files.
+pub(super) fn write(source: &Source, storage: &DiskStorage, state: &mut State) -> Result<Vec<ListedFile>> {
+    let copied = copy_files(source, storage, state)?;
+    let mut spiller = Spiller::new([0, 1, 2, 3].map(|index| RandomState::new().hash_one(index)));
+    spiller.configure(&state.keyspace, state.resident_bytes_max().max(1), FILE_BYTES);
+    spiller.adopt(&state.keyspace, &state.files, &copied);
+    let mut writer = ResultWriter::new(storage.clone());
+    let mut spill = |spiller: &mut Spiller, state: &mut State| -> Result<()> {
+        while let Some(spill) = spiller.next_spill(&state.keyspace, state.time) {
+            writer.perform(&spill).context("writing a result file")?;
+            spiller.finish(&mut state.keyspace, &spill, true);
+        }
+        Ok(())
+    };
+    for Load { db, key, reference } in in_segments(state).collect::<Vec<_>>() {
+        let value = state.read(db, &key, reference)?.context("reading a result")?;
+        state.keyspace.unspill(db, &key, reference, &value);
+        if spiller.is_behind(&state.keyspace) {
+            spill(&mut spiller, state)?;
+        }
+    }
+    spiller.begin_snapshot(&state.keyspace);
+    loop {
+        match spiller.snapshot_list() {
+            Some(files) => return Ok(files),
+            None => spill(&mut spiller, state)?,
+        }
+    }
+}
+
+/// Returns the length of each copy. A missing file stays missing.
+fn copy_files(source: &Source, storage: &DiskStorage, state: &State) -> Result<BTreeMap<FileId, u64>> {
+    let mut copied = BTreeMap::new();
+    for listed in needed_files(state) {
+        let name = listed.id.name();
+        let from = match source.open(Dir::Results, &name) {
+            Err(_) if state.is_overtaken() => return Err(Error::Overtaken),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            opened => opened.context(source.describe(Dir::Results, &name))?,
+        };
+        let copy = || -> io::Result<u64> {
+            storage.create_dir(Dir::Results)?;
+            let (to, bytes) = (
+                storage.create(Dir::Results, &name)?,
+                from.len()?.min(listed.bytes),
+            );
+            from.copy_to(Dir::Results, &to, bytes)?;
+            to.sync_data().map(|()| bytes)
+        };
+        copied.insert(listed.id, copy().context(format_args!("copying results/{name}"))?);
+    }
+    if !copied.is_empty() {
+        let synced = storage
+            .sync_dir(Dir::Results)
+            .and_then(|()| storage.sync_dir(Dir::Root));
+        synced.context("syncing results/")?;
+    }
+    Ok(copied)
+}
