@@ -38,8 +38,10 @@ export interface Options<Req, Res> {
   bodyParser?: (req: any, res: any, next: Next) => unknown;
   /** When an unfinished request counts as abandoned. Default: 2 × `responseTimeoutMs` + 60 s, at most the retention. */
   holdMs?: number;
-  /** How long the server keeps a response: 1 ms to 7 days. Default: one day. */
+  /** How long the server keeps a response: 1 ms to `maxRetentionMs`. Default: one day. */
   retentionMs?: number;
+  /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
+  maxRetentionMs?: number;
   /** Finds out whether an abandoned request took effect. After `responseTimeoutMs`, the answer is `unknown`. */
   resolveAbandoned?: (abandoned: Abandoned & { req: IdempotentRequest<Req> }) => Awaitable<Resolution<Res>>;
   /** Selects the statuses to store. Any other status releases the key, so the handler runs again. Default: all. */

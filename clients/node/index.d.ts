@@ -56,7 +56,7 @@ export interface CallOptions<T = unknown> {
   fingerprint?: Bytes;
   /** How long the work may take: 1 ms up to the retention. Default: 60 s, or the retention if that is shorter. */
   holdMs?: number;
-  /** How long the server keeps the record: 1 ms to 7 days. Default: one day. */
+  /** How long the server keeps the record: 1 ms to `maxRetentionMs`. Default: one day. */
   retentionMs?: number;
   /** Releases the key when the work throws. Enable it only if failed work has no effect. Default: false. */
   abortOnError?: boolean;
@@ -67,6 +67,8 @@ export interface CallOptions<T = unknown> {
 export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<CallOptions, "fingerprint"> {
   /** Starts every key. No executor's prefix may start with another's. The client's `keyPrefix` is not applied. */
   prefix: Bytes;
+  /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
+  maxRetentionMs?: number;
   /** How long a call waits for COMPLETE. Settling continues after that. Default: 30 s. */
   settleForMs?: number;
   /** The time limit for connecting, and for each reply. Default: 6 s. */

@@ -125,10 +125,17 @@ impl<S> fmt::Debug for Builder<S> {
 }
 
 impl<S> Builder<S> {
-    /// Sets how long a response is kept after the first request: 1 ms to 7 days in whole milliseconds. Default: 24
-    /// hours. A failed attempt blocks its key for the same time, unless it is resolved.
+    /// Sets how long a response is kept after the first request: 1 ms to `max_retention` in whole milliseconds.
+    /// Default: 24 hours. A failed attempt blocks its key for the same time, unless it is resolved.
     pub fn retention(mut self, retention: Duration) -> Self {
         self.settings.retention = retention;
+        self
+    }
+
+    /// Sets the upper bound of the retention: at most 90 days in whole milliseconds. Default: 7 days. The server's
+    /// `idem-max-ttl-ms` must allow it too.
+    pub fn max_retention(mut self, max_retention: Duration) -> Self {
+        self.settings.max_retention = max_retention;
         self
     }
 

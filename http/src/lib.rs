@@ -70,7 +70,7 @@ mod resolver;
 mod service;
 mod stored_response;
 
-pub use idem_client::{RETENTION_MAX, Resolution};
+pub use idem_client::{RETENTION_CEILING, RETENTION_MAX, Resolution};
 pub use key::{IDEMPOTENCY_KEY, STORAGE_PREFIX, storage_key};
 pub use layer::{Builder, IdempotencyLayer};
 pub use limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
-use idem_client::{RETENTION_MAX, Settler};
+use idem_client::{RETENTION_CEILING, RETENTION_MAX, Settler};
 use tokio::sync::Semaphore;
 
 use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
@@ -53,8 +53,14 @@ pub enum ConfigError {
         bytes: usize,
     },
     /// The retention is out of range or has a fraction of a millisecond.
-    #[error("retention is {0:?}, expected 1 ms to 7 days in whole milliseconds")]
+    #[error(
+        "retention is {0:?}, expected 1 ms to max_retention (default: 7 days) in whole milliseconds; \
+         the server's idem-max-ttl-ms must allow it too"
+    )]
     Retention(Duration),
+    /// The upper bound of the retention is out of range or has a fraction of a millisecond.
+    #[error("max_retention is {0:?}, expected 1 ms to 90 days in whole milliseconds")]
+    MaxRetention(Duration),
     /// The hold is out of range or has a fraction of a millisecond.
     #[error("hold is {0:?}, expected 1 ms to the retention in whole milliseconds")]
     Hold(Duration),
@@ -85,6 +91,7 @@ pub(crate) type StatusFilter = Box<dyn Fn(StatusCode) -> bool + Send + Sync>;
 /// The optional settings. [`Builder`](crate::Builder) documents each one.
 pub(crate) struct Settings {
     pub(crate) retention: Duration,
+    pub(crate) max_retention: Duration,
     pub(crate) hold: Option<Duration>,
     pub(crate) resolver: Option<Resolver>,
     pub(crate) max_request_bytes: usize,
@@ -104,6 +111,7 @@ impl Default for Settings {
     fn default() -> Self {
         Settings {
             retention: Duration::from_secs(24 * 60 * 60),
+            max_retention: RETENTION_MAX,
             hold: None,
             resolver: None,
             max_request_bytes: 64 * 1024,
@@ -134,7 +142,10 @@ impl Settings {
         let is_valid = |time: Duration, max| {
             !time.is_zero() && time <= max && time.subsec_nanos().is_multiple_of(1_000_000)
         };
-        if !is_valid(self.retention, RETENTION_MAX) {
+        if !is_valid(self.max_retention, RETENTION_CEILING) {
+            return Err(ConfigError::MaxRetention(self.max_retention));
+        }
+        if !is_valid(self.retention, self.max_retention) {
             return Err(ConfigError::Retention(self.retention));
         }
         if let Some(hold) = self.hold.filter(|hold| !is_valid(*hold, self.retention)) {

@@ -13,6 +13,7 @@ const DEFAULTS = {
   prefix: undefined,
   holdMs: undefined,
   retentionMs: validate.DAY_MS,
+  maxRetentionMs: validate.WEEK_MS,
   abortOnError: false,
   resolveAbandoned: () => ({ action: "unknown" }),
   settleForMs: 30_000,
@@ -87,13 +88,13 @@ class Executor {
   }
 
   #callOptions(options) {
-    const { holdMs, retentionMs, abortOnError, resolveAbandoned } = this.#settings;
+    const { holdMs, retentionMs, maxRetentionMs, abortOnError, resolveAbandoned } = this.#settings;
     const defaults = { fingerprint: "-", holdMs: undefined, retentionMs, abortOnError, resolveAbandoned };
     const call = validate.withDefaults(options, defaults);
     validate.type("abortOnError", call.abortOnError, "boolean");
     validate.type("resolveAbandoned", call.resolveAbandoned, "function");
     const fingerprint = validate.bytes("fingerprint", call.fingerprint, 128, "pass a digest, such as SHA-256");
-    return { ...call, fingerprint, ...validate.times(call, holdMs ?? HOLD_MS) };
+    return { ...call, fingerprint, ...validate.times(call, holdMs ?? HOLD_MS, maxRetentionMs) };
   }
 
   async #execute(key, work, { abortOnError, resolveAbandoned, ...call }) {

@@ -13,7 +13,7 @@ const WAITING_OPERATIONS_MAX = 1024;
 const WAITING_BYTES_MAX = 64 * 1024 * 1024;
 const JOB_OVERHEAD_BYTES = 1024;
 /** These error replies count as no reply. */
-const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTERDOWN", "NOAUTH"];
+const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTERDOWN", "NOAUTH", "IOERR"];
 /** ABORT is repeated 1, 3 and 10 s after it found no record, because the BEGIN may still be on its way. */
 const LATE_BEGIN_PAUSES_MS = [1000, 2000, 7000];
 const RETRY_MS_MIN = 25;

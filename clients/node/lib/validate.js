@@ -1,6 +1,7 @@
 "use strict";
 
 const DAY_MS = 86_400_000;
+const WEEK_MS = 7 * DAY_MS;
 
 /** Fills in the defaults. Rejects unknown names, because a misspelled `fingerprint` would turn off conflict detection. */
 function withDefaults(options, defaults) {
@@ -22,7 +23,7 @@ function integer(name, value, min, max) {
 }
 
 function duration(name, value) {
-  return integer(name, value, 1, 7 * DAY_MS);
+  return integer(name, value, 1, WEEK_MS);
 }
 
 function type(name, value, expected) {
@@ -45,8 +46,13 @@ function bytes(name, value, max, advice) {
 }
 
 /** Checks a retention and a hold. A hold that is longer than the retention is an error only when it is explicit. */
-function times({ retentionMs, holdMs }, defaultHoldMs) {
-  duration("retentionMs", retentionMs);
+function times({ retentionMs, holdMs }, defaultHoldMs, maxRetentionMs) {
+  integer("maxRetentionMs", maxRetentionMs, 1, 90 * DAY_MS);
+  if (retentionMs > maxRetentionMs) {
+    const advice = "raise maxRetentionMs, which the server's idem-max-ttl-ms must allow too";
+    throw new RangeError(`retentionMs is ${retentionMs}, expected at most ${maxRetentionMs}; ${advice}`);
+  }
+  integer("retentionMs", retentionMs, 1, maxRetentionMs);
   return { retentionMs, holdMs: integer("holdMs", holdMs ?? Math.min(defaultHoldMs, retentionMs), 1, retentionMs) };
 }
 
@@ -68,4 +74,4 @@ function hook(name, callback) {
   };
 }
 
-module.exports = { DAY_MS, action, bytes, duration, hook, integer, isText, times, type, withDefaults };
+module.exports = { DAY_MS, WEEK_MS, action, bytes, duration, hook, integer, isText, times, type, withDefaults };

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import v8 from "node:v8";
 import { Executor, NotCompleted } from "idemd";
 import { LIBRARIES, NO_HANDSHAKE, Server, gate, mustNotRun, nextWarning, recordWarnings, startProxy, until } from "./support.js";
@@ -214,6 +215,41 @@ describe("the executor", { concurrency: 4 }, () => {
     }
   }
 });
+
+test("maxRetentionMs raises the bound, also for a hold that overflows setTimeout", async () => {
+  const server = await new Server().startWithStorage();
+  const executor = (options) => new Executor(LIBRARIES.ioredis(server), { prefix: "p:", ...options });
+  const ms = 90 * 86_400_000;
+  assert.throws(() => executor({ retentionMs: ms }), /maxRetentionMs.*idem-max-ttl-ms/);
+  assert.throws(() => executor({ maxRetentionMs: ms + 1 }), /maxRetentionMs is/);
+  // A timer that has overflowed fires after 1 ms, and thus before this later timer.
+  const work = () => server.state("p:k").then(() => sleep(1, 7));
+  assert.equal(await executor({ maxRetentionMs: ms }).runOnce("k", work, { retentionMs: ms, holdMs: ms }), 7);
+  assert.ok((await server.send("PTTL", "p:k")) > ms - 86_400_000);
+});
+
+for (const [library, client] of Object.entries(LIBRARIES)) {
+  test(`${library}: an unreadable result refuses BEGIN and delays COMPLETE`, async () => {
+    const { executor, server, proxy } = await setUp("p:", client, await new Server().startWithStorage());
+    const once = executor({ settleForMs: 1 });
+    let restore;
+    const work = async () => {
+      // The server has executed an earlier copy of this call's COMPLETE.
+      const fields = (await server.send("IDEM", "p:k", "INSPECT")).map(String);
+      await server.send("IDEM", "p:k", "COMPLETE", "-", fields[fields.indexOf("owner") + 1], "7");
+      restore = await server.hideResult();
+      return 7;
+    };
+    await assert.rejects(once.runOnce("k", work), { code: "unsettled" });
+    await assert.rejects(once.runOnce("k", mustNotRun), { code: "unavailable", message: /IOERR/ });
+    await Promise.race([once.idle(), until(() => proxy.actions.filter((action) => action === "COMPLETE").length >= 2)]);
+    assert.equal(once.settling.operations, 1);
+    restore();
+    await once.idle();
+    assert.equal(await once.runOnce("k", mustNotRun), 7);
+    assert.ok(!proxy.actions.includes("ABORT"));
+  });
+}
 
 test("a failing hook does not change the outcome", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});

@@ -55,6 +55,20 @@ both("a replay has the stored headers and the outer headers only", async (start)
   assert.deepEqual([app.runs, app.outcomes], [1, ["executed", "replayed"]]);
 });
 
+both("maxRetentionMs raises the bound, and an unreadable response gives 503", async (start) => {
+  const server = await new Server().startWithStorage();
+  const ms = 30 * 86_400_000;
+  await assert.rejects(start(echo, { retentionMs: ms }), /maxRetentionMs.*idem-max-ttl-ms/);
+  const app = await start(echo, { server, maxRetentionMs: ms, retentionMs: ms });
+  check(await app.post(), 201);
+  assert.ok((await server.send("PTTL", app.record())) > ms - 86_400_000);
+  const restore = await server.hideResult();
+  check(await app.post(), 503);
+  restore();
+  check(await app.post(), 201);
+  assert.deepEqual([app.runs, app.outcomes], [1, ["executed", "unavailable", "replayed"]]);
+});
+
 both("a mounted route replays a record of the Rust layer, and rejects a newer envelope", async (start) => {
   const golden = (name) => readTree(`http/testdata/${name}`).trim();
   const principal = () => ({ authenticationType: "Bearer", issuer: "https://issuer.example", subject: "ada" });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, readdirSync, renameSync } from "node:fs";
 import http from "node:http";
 import { createRequire } from "node:module";
 import net from "node:net";
@@ -61,6 +61,20 @@ export class Server {
     await Promise.race([once(child.stdout, "data"), log.then((text) => assert.fail(`idemd exited: ${text}`))]);
     for (const handle of [child, child.stdout, child.stderr]) handle.unref();
     return this;
+  }
+
+  /** Starts a server that allows a retention of 90 days, and moves every result to disk. */
+  startWithStorage() {
+    return this.start(["--appendfsync", "no", "--idem-max-ttl-ms", "7776000000", "--result-memory-bytes", "1"]);
+  }
+
+  /** Waits until the only result is on disk, and hides its file. Returns a function that restores the file. */
+  async hideResult() {
+    await until(async () => /results_on_disk:1\b/.test(await this.send("INFO", "results")));
+    const results = join(this.#dir, "results");
+    const [file, hidden] = [join(results, readdirSync(results)[0]), join(this.#dir, "hidden")];
+    renameSync(file, hidden);
+    return () => renameSync(hidden, file);
   }
 
   /** Starts a process that replies LOADING for ever, because its primary is missing. */

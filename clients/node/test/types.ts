@@ -5,7 +5,7 @@ import { Executor, NotCompleted } from "idemd";
 import { idempotency, keepBody } from "idemd/express";
 import { Redis } from "ioredis";
 
-const once = new Executor(new Redis(), { prefix: "p:" });
+const once = new Executor(new Redis(), { prefix: "p:", maxRetentionMs: 7_776_000_000 });
 // @ts-expect-error: The prefix is required.
 new Executor(new Redis(), {});
 
@@ -28,6 +28,7 @@ const idempotent = idempotency<Request, Response>(new Redis(), {
   principal: (req) => req.get("user"),
   scope: () => "acme",
   bodyParser: express.json(),
+  maxRetentionMs: 7_776_000_000,
   resolveAbandoned: async ({ req }) => ({ action: "complete", respond: (res) => res.json(req.idempotency.storageKey) }),
 });
 const app = express().use(express.json({ verify: keepBody }));

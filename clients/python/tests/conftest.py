@@ -30,6 +30,14 @@ def server(shared_server):
     shared_server.redis.config_set("maxmemory", 0)
 
 
+@pytest.fixture
+def storage_server(tmp_path):
+    """Allows a retention of 90 days, and moves every result to disk."""
+    server = Server(tmp_path, "--idem-max-ttl-ms", "7776000000", "--result-memory-bytes", "1", "--appendfsync", "no")
+    yield server
+    server.stop()
+
+
 @pytest.fixture(autouse=True)
 def drop_settlements():
     """Leftover repeats would reach the next test, and delay the exit."""

@@ -7,7 +7,7 @@ import socket
 import subprocess
 import threading
 import time
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import redis
@@ -63,6 +63,7 @@ def example(name, url, broker_url="", page="clients/python/README.md"):
 
 class Server:
     def __init__(self, directory, *options, port=None, **login):
+        self.directory = Path(directory)
         self.port = port or free_port()
         self.url = f"redis://127.0.0.1:{self.port}"
         self.redis = redis.Redis(
@@ -91,6 +92,15 @@ class Server:
     def abandon(self, key, fingerprint="-"):
         begin = ("IDEM", key, "BEGIN", fingerprint, "dead", 600_000, "HOLD", 1)
         until(lambda: self.redis.execute_command(*begin)[0] == b"abandoned")
+
+    @contextmanager
+    def unreadable_results(self):
+        """Waits until the only result is on disk, and hides its file."""
+        until(lambda: self.redis.info("results")["results_on_disk"] == 1)
+        [file] = self.directory.glob("results/*.res")
+        hidden = file.rename(self.directory / "hidden")
+        yield
+        hidden.rename(file)
 
 
 class Proxy:

@@ -171,6 +171,17 @@ def test_invalid_options(server):
             IdempotencyMiddleware(never, policy(server), routes)
 
 
+def test_max_retention_and_an_unreadable_response(storage_server):
+    server, month = storage_server, 30 * 86_400
+    with pytest.raises(ValueError, match=r"max_retention.*idem-max-ttl-ms"):
+        policy(server, retention=month)
+    assert call(layer(server, raw(201), max_retention=month, retention=month, hold=month)).status == 201
+    assert server.redis.ttl(KEY) > month - 86_400
+    with server.unreadable_results():
+        check(call(layer(server, never)), Problem.STORE_UNAVAILABLE)
+    assert call(layer(server, never)).status == 201
+
+
 def test_another_request_conflicts_and_another_caller_does_not(server):
     call(layer(server, raw(200)), "/a/b")
     for other in [{"target": "/a%2Fb"}, {"target": "/a/b?x"}, {"method": "PUT"}, {"chunks": [bytes(65536)]}]:

@@ -116,6 +116,16 @@ def test_invalid_arguments_send_nothing(executor, proxy):
     assert proxy.actions == []
 
 
+def test_max_retention_raises_the_bound(executor, storage_server):
+    url, days = storage_server.url, timedelta(days=90)
+    with pytest.raises(ValueError, match=r"max_retention.*idem-max-ttl-ms"):
+        executor(url, retention=timedelta(days=8))
+    with pytest.raises(ValueError, match="max_retention is"):
+        executor(url, max_retention=days + timedelta(milliseconds=1))
+    assert executor(url, max_retention=days).run_once("k", lambda: 7, hold=days, retention=days) == 7
+    assert storage_server.redis.ttl("t:k") > 89 * 86_400
+
+
 def test_the_blocking_executor_rejects_async_work(server):
     once = Executor(server.url, prefix="t:")
     for call in [

@@ -7,6 +7,7 @@ import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 import redis
@@ -74,6 +75,26 @@ def test_complete_is_repeated(executor, proxy, fault):
     proxy.once("COMPLETE", fault if callable(fault) else lambda _: b"-%s refused\r\n" % fault)
     assert executor(proxy.url, abort_on_error=True).execute_once("k", lambda: 1) == Executed(1, stored=True)
     assert proxy.actions == ["BEGIN", "COMPLETE", "COMPLETE"]
+
+
+def test_an_unreadable_result_refuses_begin_and_delays_complete(storage_server):
+    server = storage_server
+    once = Executor(server.url, prefix="t:", settle_for=0.01)
+
+    def work():
+        # The server has executed an earlier copy of this call's COMPLETE.
+        server.redis.execute_command("IDEM", "t:k", "COMPLETE", "-", server.inspect("t:k")["owner"], "7")
+        damage.enter_context(server.unreadable_results())
+        return 7
+
+    with ExitStack() as damage:
+        with pytest.raises(UnsettledError, match="IOERR"):
+            once.run_once("k", work)
+        with pytest.raises(StoreError, match="IOERR") as raised:
+            once.run_once("k", never)
+        assert (raised.value.transient, raised.value.reply_lost, once.unsettled) == (True, False, 1)
+    assert once.idle(PATIENCE)
+    assert once.run_once("k", never) == 7
 
 
 def test_a_permanent_error_ends_settling(executor, server):

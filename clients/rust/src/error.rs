@@ -52,6 +52,8 @@ pub enum ErrorKind {
     Randomness,
     /// Too many operations with lost replies wait for the store. Nothing was sent. Transient.
     Overloaded,
+    /// The server cannot read the stored result (`IOERR`). The key stays, so the work does not run again. Transient.
+    Unreadable,
 }
 
 impl Error {
@@ -98,6 +100,7 @@ impl Error {
                 | ErrorKind::NoSpace
                 | ErrorKind::NoReplicas
                 | ErrorKind::Overloaded
+                | ErrorKind::Unreadable
         )
     }
 

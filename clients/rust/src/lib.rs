@@ -87,4 +87,4 @@ pub use owner::OwnerToken;
 pub use redis_store::RedisStore;
 pub use settler::{Admission, Attempt, Operation, Resolution, Settler};
 pub use store::Store;
-pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_MAX, TOKEN_BYTES};
+pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_CEILING, RETENTION_MAX, TOKEN_BYTES};

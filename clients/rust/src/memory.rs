@@ -23,6 +23,7 @@ const SWEEP_RECORDS: usize = 1024;
 #[derive(Clone)]
 pub struct MemoryStore {
     shared: Arc<Shared>,
+    max_retention: Duration,
 }
 
 struct Shared {
@@ -89,7 +90,18 @@ impl MemoryStore {
                     sweep_at: SWEEP_RECORDS,
                 }),
             }),
+            max_retention: validate::RETENTION_MAX,
         }
+    }
+
+    /// Imitates the server's `idem-max-ttl-ms` (default: 7 days). Existing clones are not affected.
+    ///
+    /// # Errors
+    /// `max_retention` is not 1 ms to 90 days in whole milliseconds.
+    pub fn with_max_retention(mut self, max_retention: Duration) -> Result<MemoryStore, Error> {
+        validate::max_retention(max_retention)?;
+        self.max_retention = max_retention;
+        Ok(self)
     }
 
     /// Describes the key's live record, if any.
@@ -128,7 +140,7 @@ impl Store for MemoryStore {
         hold: Option<Duration>,
     ) -> Result<Begin, Error> {
         validate::attempt(key, fingerprint, owner)?;
-        let ttl_ms = validate::ttl_ms(ttl)?;
+        let ttl_ms = validate::retention_ms(ttl, self.max_retention)?;
         let hold_ms = hold.map(|hold| validate::hold_ms(hold, ttl)).transpose()?;
         let now = (self.shared.clock)();
         let mut records = self.lock();

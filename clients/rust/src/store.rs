@@ -15,7 +15,8 @@ use crate::outcome::Begin;
 /// The trait is not `dyn`-compatible. Use an enum to choose a store at run time.
 pub trait Store: Clone + Send + Sync + 'static {
     /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold]`. Fingerprint and owner have 1 to 128 bytes. `ttl` is 1 ms to
-    /// 7 days, and `hold` 1 ms to `ttl`. Only a call with a hold can return [`Begin::Abandoned`].
+    /// the server's `idem-max-ttl-ms` (default: 7 days), and `hold` 1 ms to `ttl`. Only a call with a hold can return
+    /// [`Begin::Abandoned`].
     fn begin(
         &self,
         key: &[u8],

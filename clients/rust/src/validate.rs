@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use idem_protocol::idem::{RESULT_BYTES_MAX, TOKEN_BYTES_MAX, TTL_MS_MAX};
+use idem_protocol::idem::{RESULT_BYTES_MAX, TOKEN_BYTES_MAX, TTL_MS_CEILING, TTL_MS_MAX};
 use idem_protocol::limit::{BUCKET_MAX, CALLS_MAX};
 
 use crate::error::Error;
@@ -15,8 +15,10 @@ pub const KEY_BYTES: usize = 16 * 1024 * 1024;
 pub const TOKEN_BYTES: usize = TOKEN_BYTES_MAX;
 /// Maximum length of a result in bytes. A result may be empty.
 pub const RESULT_BYTES: usize = RESULT_BYTES_MAX;
-/// Maximum retention: 7 days. The minimum is 1 ms.
+/// The default of `max_retention`, and the maximum TTL of ONCE: 7 days. The minimum is 1 ms.
 pub const RETENTION_MAX: Duration = Duration::from_millis(TTL_MS_MAX);
+/// The highest value of `max_retention` and of the server's `idem-max-ttl-ms`: 90 days.
+pub const RETENTION_CEILING: Duration = Duration::from_millis(TTL_MS_CEILING);
 
 /// Checks the arguments that BEGIN, COMPLETE and ABORT share.
 pub(crate) fn attempt(key: &[u8], fingerprint: &[u8], owner: &[u8]) -> Result<(), Error> {
@@ -67,21 +69,41 @@ pub(crate) fn result(bytes: &[u8]) -> Result<(), Error> {
 }
 
 /// Converts a TTL to milliseconds. Rejects fractions instead of rounding them, because they suggest a wrong unit.
-pub(crate) fn ttl_ms(ttl: Duration) -> Result<u64, Error> {
+pub(crate) fn ttl_ms(ttl: Duration, max: Duration) -> Result<u64, Error> {
     let millis = ttl.as_millis();
     u64::try_from(millis)
         .ok()
-        .filter(|millis| (1..=TTL_MS_MAX).contains(millis) && Duration::from_millis(*millis) == ttl)
+        .filter(|millis| *millis >= 1 && ttl <= max && Duration::from_millis(*millis) == ttl)
         .ok_or_else(|| {
+            let days = max.as_secs_f64() / 86_400.0;
             Error::invalid(format!(
-                "the retention is {ttl:?}, expected 1 ms to 7 days in whole milliseconds"
+                "the retention is {ttl:?}, expected 1 ms to {days} days in whole milliseconds"
             ))
         })
 }
 
+/// Like [`ttl_ms`], for a bound that the option `max_retention` sets.
+pub(crate) fn retention_ms(retention: Duration, max_retention: Duration) -> Result<u64, Error> {
+    if retention > max_retention {
+        return Err(Error::invalid(format!(
+            "the retention is {retention:?}, more than {max_retention:?}; \
+             raise max_retention, which the server's idem-max-ttl-ms must allow too"
+        )));
+    }
+    ttl_ms(retention, max_retention)
+}
+
+pub(crate) fn max_retention(max_retention: Duration) -> Result<(), Error> {
+    ttl_ms(max_retention, RETENTION_CEILING).map(drop).map_err(|_| {
+        Error::invalid(format!(
+            "max_retention is {max_retention:?}, expected 1 ms to 90 days in whole milliseconds"
+        ))
+    })
+}
+
 /// Converts a hold to milliseconds.
 pub(crate) fn hold_ms(hold: Duration, ttl: Duration) -> Result<u64, Error> {
-    ttl_ms(hold).ok().filter(|_| hold <= ttl).ok_or_else(|| {
+    ttl_ms(hold, ttl).map_err(|_| {
         Error::invalid(format!(
             "the hold is {hold:?}, expected 1 ms to the retention ({ttl:?}) in whole milliseconds"
         ))
@@ -120,7 +142,7 @@ pub(crate) fn limit(max: u32, window: Duration, mode: LimitMode) -> Result<u64, 
 mod tests {
     use std::time::Duration;
 
-    use super::{KEY_BYTES, key, limit, result, token, ttl_ms};
+    use super::{KEY_BYTES, RETENTION_MAX, key, limit, result, token, ttl_ms};
     use crate::limit::LimitMode;
 
     #[test]
@@ -152,7 +174,7 @@ mod tests {
             (day * 7 + Duration::from_nanos(1), None),
             (Duration::MAX, None),
         ] {
-            assert_eq!(ttl_ms(ttl).ok(), expected, "{ttl:?}");
+            assert_eq!(ttl_ms(ttl, RETENTION_MAX).ok(), expected, "{ttl:?}");
         }
     }
 

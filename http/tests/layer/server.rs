@@ -10,6 +10,7 @@ use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
 use idem_client::{Begin, Error, OwnerToken, RedisStore, Store};
+use idem_http::ConfigError;
 use idem_testsuite::nodes::{Node, text};
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
 use idem_testsuite::require::skip;
@@ -317,6 +318,34 @@ async fn a_response_survives_a_crash() {
     assert_eq!(send(&service, post("/", "k", "")).await.status, 201);
     server.kill();
     server.restart();
+    let again = send(&service, post("/", "k", "")).await;
+    assert_eq!((again.is_replay(), runs.count()), (true, 1), "{again:?}");
+}
+
+#[tokio::test]
+async fn max_retention_raises_the_bound_and_an_unreadable_response_gives_503() {
+    if !can_start("unreadable_response") {
+        return;
+    }
+    let options = options().option("idem-max-ttl-ms", "7776000000");
+    let node = Node::primary(options.option("result-memory-bytes", "1"));
+    let store = RedisStore::open(format!("redis://{}/", node.address)).unwrap();
+    let day = Duration::from_secs(86_400);
+    let month = || builder(store.clone()).retention(30 * day);
+    assert_eq!(month().build().err(), Some(ConfigError::Retention(30 * day)));
+    let too_long = month().max_retention(91 * day).build();
+    assert_eq!(too_long.err(), Some(ConfigError::MaxRetention(91 * day)));
+    let (service, runs) = numbered_service(month().max_retention(90 * day));
+    assert_eq!(send(&service, post("/", "k", "")).await.status, 201);
+    node.wait_for("results_on_disk", "1");
+    let mut files = std::fs::read_dir(node.data.join("results")).unwrap();
+    let (file, hidden) = (
+        files.next().unwrap().unwrap().path(),
+        node.dir.path().join("hidden"),
+    );
+    std::fs::rename(&file, &hidden).unwrap();
+    assert_eq!(send(&service, post("/", "k", "")).await.status, 503);
+    std::fs::rename(&hidden, &file).unwrap();
     let again = send(&service, post("/", "k", "")).await;
     assert_eq!((again.is_replay(), runs.count()), (true, 1), "{again:?}");
 }

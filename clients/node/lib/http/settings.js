@@ -12,6 +12,7 @@ const DEFAULTS = {
   bodyParser: undefined,
   holdMs: undefined,
   retentionMs: validate.DAY_MS,
+  maxRetentionMs: validate.WEEK_MS,
   resolveAbandoned: () => ({ action: "unknown" }),
   storeStatus: () => true,
   maxRequestBytes: 64 * 1024,
@@ -47,7 +48,7 @@ function checkSettings(options) {
   if (RESERVED_HEADERS.test(replayHeader)) throw new RangeError(`replayHeader ${replayHeader} is reserved; choose another name`);
   return {
     ...settings,
-    ...validate.times(settings, 2 * settings.responseTimeoutMs + 60_000),
+    ...validate.times(settings, 2 * settings.responseTimeoutMs + 60_000, settings.maxRetentionMs),
     onOutcome: validate.hook("onOutcome", settings.onOutcome),
   };
 }

@@ -20,7 +20,7 @@ from ._operations import Attempt, Operations, StoreLike
 from ._outcomes import Abandoned, Acquired, Completed, Conflict, Executed, Outcome, Pending, Replayed, Resolution
 from ._runtime import Asyncio, Blocking, Runtime
 from ._task_key import KeyFormatter
-from ._validate import DAY, RESULT_BYTES_MAX, Duration
+from ._validate import DAY, RESULT_BYTES_MAX, WEEK, Duration
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -38,19 +38,22 @@ class _BaseExecutor:
         prefix: str,
         hold: Duration | None = None,
         retention: Duration = DAY,
+        max_retention: Duration = WEEK,
         settle_for: Duration = 30,
         abort_on_error: bool = False,
         resolve_abandoned: Callable[[str, Abandoned], Resolution[Any] | Awaitable[Resolution[Any]]] | None = None,
         codec: Codec | None = None,
         on_outcome: Callable[[str], object] | None = None,
     ) -> None:
-        """Checks the options and opens no connection. Durations are seconds or a `timedelta`, 1 ms to 7 days.
+        """Checks the options and opens no connection. Durations are seconds or a `timedelta`, at least 1 ms.
 
         Args:
             store: A URL, a list with the URLs of a cluster, or a `Store`.
             prefix: Precedes every key. No other executor's prefix may start with it.
             hold: How long the work may take: 60 s by default, at most the retention.
             retention: How long the server keeps the record, from BEGIN.
+            max_retention: The upper bound of every retention: at most 90 days. The server's `idem-max-ttl-ms` must
+                allow it too.
             settle_for: How long a call waits for repeats of COMPLETE.
             abort_on_error: Frees the key when the work raises or is cancelled. A retry then runs the work again.
             resolve_abandoned: Gets the key without the prefix, and finds out whether abandoned work took effect.
@@ -58,7 +61,8 @@ class _BaseExecutor:
             on_outcome: Gets `executed`, `replayed`, `pending`, `conflict`, `abandoned` or `aborted`.
         """
         self._prefix = validate.text("prefix", prefix)
-        self._retention_ms = validate.milliseconds("retention", retention)
+        self._max_retention_ms = validate.max_retention_ms(max_retention)
+        self._retention_ms = validate.retention_ms(retention, self._max_retention_ms)
         self._hold_ms = HOLD_MS_DEFAULT if hold is None else validate.hold_ms(hold, HOLD_MS_DEFAULT, self._retention_ms)
         self._abort_on_error = abort_on_error
         self._resolve_abandoned = resolve_abandoned
@@ -72,7 +76,8 @@ class _BaseExecutor:
         return len(self._operations.settler.waiting())
 
     def _durations_ms(self, hold: Duration | None, retention: Duration | None) -> tuple[int, int]:
-        retention_ms = self._retention_ms if retention is None else validate.milliseconds("retention", retention)
+        max_ms = self._max_retention_ms
+        retention_ms = self._retention_ms if retention is None else validate.retention_ms(retention, max_ms)
         return retention_ms, validate.hold_ms(hold, self._hold_ms, retention_ms)
 
     async def _execute(

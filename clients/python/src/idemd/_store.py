@@ -83,10 +83,11 @@ class Store:
         except ResponseError as error:
             demoted = isinstance(error, ReadOnlyError | MasterDownError) or str(error).startswith("NOREPLICAS")
             full = isinstance(error, OutOfMemoryError) or str(error).startswith("MISCONF")
+            transient = demoted or full or str(error).startswith("IOERR")
             self._idle.append(connection)
             if demoted:
                 self.close()
-            raise StoreError(f"the server refused {action}: {error}", transient=demoted or full) from error
+            raise StoreError(f"the server refused {action}: {error}", transient=transient) from error
         except (redis.AuthenticationError, redis.BusyLoadingError) as error:
             # redis-py counts NOAUTH and LOADING as connection errors, but the command did not run.
             # Only a new connection logs in, or finds another primary.

@@ -8,16 +8,31 @@ Duration: TypeAlias = float | timedelta
 """A number means seconds."""
 
 DAY = timedelta(days=1)
-DURATION_MS_MAX = 604_800_000
+WEEK = timedelta(days=7)
+DAY_MS = 86_400_000
+DURATION_MS_MAX = 7 * DAY_MS
+RETENTION_MS_CEILING = 90 * DAY_MS
 TOKEN_BYTES_MAX = 128
 RESULT_BYTES_MAX = 4 * 1024 * 1024
 
 
-def milliseconds(name: str, duration: Duration) -> int:
+def milliseconds(name: str, duration: Duration, max_ms: int = DURATION_MS_MAX, advice_above_max: str = "") -> int:
     ms = 1000.0 * (duration.total_seconds() if isinstance(duration, timedelta) else duration)
-    if not (1 <= ms <= DURATION_MS_MAX and math.isclose(ms, round(ms), rel_tol=0, abs_tol=1e-4)):
-        raise ValueError(f"{name} is {duration!r}, expected 0.001 seconds to 7 days in whole milliseconds")
+    # The conversion from seconds can put the bound itself slightly above `max_ms`.
+    is_above_max = ms > max_ms + 1e-4
+    if is_above_max or not (ms >= 1 and math.isclose(ms, round(ms), rel_tol=0, abs_tol=1e-4)):
+        expected = f"0.001 seconds to {max_ms / DAY_MS:g} days in whole milliseconds"
+        raise ValueError(f"{name} is {duration!r}, expected {expected}{advice_above_max if is_above_max else ''}")
     return round(ms)
+
+
+def max_retention_ms(max_retention: Duration) -> int:
+    return milliseconds("max_retention", max_retention, RETENTION_MS_CEILING)
+
+
+def retention_ms(retention: Duration, max_ms: int) -> int:
+    advice = "; raise max_retention, which the server's idem-max-ttl-ms must allow too"
+    return milliseconds("retention", retention, max_ms, advice)
 
 
 def seconds(name: str, duration: Duration) -> float:
@@ -28,7 +43,7 @@ def hold_ms(hold: Duration | None, default_ms: int, retention_ms: int) -> int:
     """A short retention shortens the default hold, but an explicit `hold` must fit."""
     if hold is None:
         return min(default_ms, retention_ms)
-    ms = milliseconds("hold", hold)
+    ms = milliseconds("hold", hold, max(DURATION_MS_MAX, retention_ms))
     if ms > retention_ms:
         raise ValueError(f"hold is {ms} ms, expected at most the retention of {retention_ms} ms")
     return ms

@@ -168,6 +168,7 @@ fn classify_reply(code: &str, detail: Option<&str>) -> Classification {
         "READONLY" | "MASTERDOWN" | "LOADING" | "BUSY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN"
         | "FAILOVER" => (ErrorKind::NotWritable, false),
         "OOM" | "MISCONF" => (ErrorKind::NoSpace, false),
+        "IOERR" => (ErrorKind::Unreadable, false),
         "NOREPLICAS" => (
             ErrorKind::NoReplicas,
             !starts_with("not enough") && !detail.contains("not executed"),

@@ -42,6 +42,7 @@ fn error_replies_are_classified_by_code_and_text() {
             false,
         ),
         ("MISCONF no log space can be reserved", NoSpace, true, false),
+        ("IOERR The stored result cannot be read", Unreadable, true, false),
         (
             "NOREPLICAS not enough members are connected",
             NoReplicas,

@@ -124,7 +124,8 @@ impl<C: redis::ConnectionLike + ?Sized> IdempotencyCommands for C {}
 commands! {
     /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold]`: tries to acquire an operation.
     ///
-    /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 7 days in whole milliseconds.
+    /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 90 days in whole milliseconds.
+    /// The server rejects a `ttl` above its `idem-max-ttl-ms` (default: 7 days).
     /// `hold` is how long the work may take: 1 ms to `ttl`.
     ///
     /// With a hold, the reply is [`Begin::Abandoned`] for a pending record whose own hold has ended. COMPLETE or ABORT

@@ -6,7 +6,7 @@ use redis::Cmd;
 
 use crate::error::Error;
 use crate::limit::LimitMode;
-use crate::validate;
+use crate::validate::{self, RETENTION_CEILING, RETENTION_MAX};
 
 fn idem(key: &[u8], action: &str) -> Cmd {
     let mut cmd = redis::cmd("IDEM");
@@ -23,7 +23,9 @@ pub(super) fn begin(
 ) -> Result<Cmd, Error> {
     validate::attempt(key, fingerprint, owner)?;
     let mut cmd = idem(key, "BEGIN");
-    cmd.arg(fingerprint).arg(owner).arg(validate::ttl_ms(ttl)?);
+    cmd.arg(fingerprint)
+        .arg(owner)
+        .arg(validate::ttl_ms(ttl, RETENTION_CEILING)?);
     if let Some(hold) = hold {
         cmd.arg("HOLD").arg(validate::hold_ms(hold, ttl)?);
     }
@@ -52,7 +54,7 @@ pub(super) fn inspect(key: &[u8]) -> Result<Cmd, Error> {
 
 pub(super) fn once(key: &[u8], ttl: Duration) -> Result<Cmd, Error> {
     validate::key(key)?;
-    let ttl_ms = validate::ttl_ms(ttl)?;
+    let ttl_ms = validate::ttl_ms(ttl, RETENTION_MAX)?;
     let mut cmd = redis::cmd("ONCE");
     cmd.arg(key).arg(ttl_ms);
     Ok(cmd)

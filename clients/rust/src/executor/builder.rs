@@ -72,6 +72,7 @@ impl<V: Serialize + 'static> Resolver<V> {
 pub(super) struct Options {
     pub(super) key_prefix: Vec<u8>,
     pub(super) retention: Duration,
+    pub(super) max_retention: Duration,
     pub(super) hold: Option<Duration>,
     pub(super) abort_on_error: bool,
     is_hold_default: bool,
@@ -107,6 +108,7 @@ impl<S: Store> IdempotentExecutor<S> {
             options: Options {
                 key_prefix: key_prefix.into(),
                 retention: DEFAULT_RETENTION,
+                max_retention: validate::RETENTION_MAX,
                 hold: Some(DEFAULT_HOLD),
                 abort_on_error: false,
                 is_hold_default: true,
@@ -117,10 +119,17 @@ impl<S: Store> IdempotentExecutor<S> {
 }
 
 impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
-    /// Sets how long results are kept, unless a call overrides it: 1 ms to 7 days in whole milliseconds. Default: one
-    /// day.
+    /// Sets how long results are kept, unless a call overrides it: 1 ms to `max_retention` in whole milliseconds.
+    /// Default: one day.
     pub fn retention(mut self, retention: Duration) -> Self {
         self.options.retention = retention;
+        self
+    }
+
+    /// Sets the upper bound of every retention: at most 90 days in whole milliseconds. Default: 7 days. The server's
+    /// `idem-max-ttl-ms` must allow it too.
+    pub fn max_retention(mut self, max_retention: Duration) -> Self {
+        self.options.max_retention = max_retention;
         self
     }
 
@@ -191,7 +200,8 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
                 "the key prefix is empty; pass a prefix that only this executor uses",
             ));
         }
-        validate::ttl_ms(options.retention)?;
+        validate::max_retention(options.max_retention)?;
+        validate::retention_ms(options.retention, options.max_retention)?;
         if let Some(hold) = options.hold.filter(|_| !options.is_hold_default) {
             validate::hold_ms(hold, options.retention)?;
         }

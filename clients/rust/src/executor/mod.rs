@@ -146,7 +146,7 @@ impl<S: Store, C: Codec> IdempotentExecutor<S, C> {
         let key = key.as_ref();
         validate_key(&options.key_prefix, key)
             .and_then(|()| validate::token("fingerprint", fingerprint.as_bytes()))
-            .and_then(|()| validate::ttl_ms(retention))
+            .and_then(|()| validate::retention_ms(retention, options.max_retention))
             .map_err(ExecuteError::Refused)?;
         let operation = Operation {
             key: &[options.key_prefix.as_slice(), key].concat(),

@@ -46,7 +46,7 @@ pub struct Operation<'a> {
     pub key: &'a [u8],
     /// 1 to 128 bytes.
     pub fingerprint: &'a [u8],
-    /// 1 ms to 7 days in whole milliseconds.
+    /// 1 ms to 90 days in whole milliseconds. The server rejects more than its `idem-max-ttl-ms` (default: 7 days).
     pub retention: Duration,
     /// How long the work may take, in whole milliseconds. A hold above the retention is reduced to the retention.
     pub hold: Option<Duration>,
@@ -203,7 +203,7 @@ impl<S: Store> Settler<S> {
 
     fn attempt(&self, operation: Operation<'_>, owner: &[u8]) -> Result<Attempt<S>, Error> {
         validate::attempt(operation.key, operation.fingerprint, owner)?;
-        validate::ttl_ms(operation.retention)?;
+        validate::ttl_ms(operation.retention, validate::RETENTION_CEILING)?;
         let record = Record {
             key: operation.key.into(),
             fingerprint: operation.fingerprint.to_vec(),

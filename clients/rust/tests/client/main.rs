@@ -20,4 +20,5 @@ mod recording;
 mod restarts;
 mod security;
 mod settling;
+mod storage;
 mod support;

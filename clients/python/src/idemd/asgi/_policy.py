@@ -38,6 +38,7 @@ class Policy:
     principal: Callable[[HTTPConnection], MaybeAwaitable[Principal | None]]
     scope: Callable[[HTTPConnection], MaybeAwaitable[str]]
     retention: validate.Duration = validate.DAY
+    max_retention: validate.Duration = validate.WEEK
     hold: validate.Duration | None = None
     response_timeout: validate.Duration = 30
     resolve_abandoned: Callable[[Request, Abandoned], MaybeAwaitable[Resolution[Any]]] | None = None
@@ -56,7 +57,7 @@ class Policy:
         self._check()
         timeout_ms = validate.milliseconds("response_timeout", self.response_timeout)
         self._timeout = timeout_ms / 1000
-        self._retention_ms = validate.milliseconds("retention", self.retention)
+        self._retention_ms = validate.retention_ms(self.retention, validate.max_retention_ms(self.max_retention))
         self._hold_ms = validate.hold_ms(self.hold, 2 * timeout_ms + 60_000, self._retention_ms)
         self._operations = Operations(self.store, Asyncio(), self._timeout, self.on_outcome)
         self._in_flight: set[asyncio.Task[Response]] = set()

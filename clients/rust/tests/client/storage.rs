@@ -1,0 +1,89 @@
+//! Retentions above 7 days, and results that the server cannot read from its disk.
+
+use std::cell::OnceCell;
+use std::fs;
+use std::time::Duration;
+
+use idem_client::{
+    ErrorKind, ExecuteError, IdempotencyCommands, IdempotentExecutor, MemoryStore, RETENTION_CEILING,
+    RedisStore, Store,
+};
+use idem_testsuite::nodes::Node;
+use idem_testsuite::wait::TIMEOUT;
+use tokio::time::timeout;
+
+use crate::executor::{DAY, executor, never_run, succeed};
+use crate::support::{can_start, options};
+
+fn start(test: &str, option: &str, value: &str) -> Option<(Node, RedisStore)> {
+    let node = can_start(test).then(|| Node::primary(options().option(option, value)))?;
+    let store = RedisStore::open(format!("redis://{}/", node.address)).unwrap();
+    Some((node, store))
+}
+
+#[tokio::test]
+async fn max_retention_raises_the_bound() {
+    async fn check(store: impl Store) {
+        let builder = || IdempotentExecutor::builder(store.clone(), "test:");
+        let error = builder().retention(8 * DAY).build().err().unwrap().to_string();
+        assert!(error.contains("max_retention") && error.contains("idem-max-ttl-ms"));
+        assert!(
+            builder()
+                .max_retention(90 * DAY + Duration::from_millis(1))
+                .build()
+                .is_err()
+        );
+        let longest = builder()
+            .max_retention(90 * DAY)
+            .retention(30 * DAY)
+            .hold(30 * DAY);
+        let once = longest.build().unwrap();
+        assert_eq!(once.run_once("k", None, 90 * DAY, succeed).await.unwrap(), 42);
+    }
+    check(MemoryStore::new().with_max_retention(RETENTION_CEILING).unwrap()).await;
+    let Some((node, store)) = start("max_retention", "idem-max-ttl-ms", "7776000000") else {
+        return;
+    };
+    check(store.clone()).await;
+    assert!(store.inspect(b"test:k").await.unwrap().unwrap().ttl > 89 * DAY);
+    let mut client = redis::Client::open(format!("redis://{}/", node.address)).unwrap();
+    let error = client.once("k", 8 * DAY).unwrap_err();
+    assert!(error.to_string().contains("7 days"), "{error}");
+}
+
+#[tokio::test]
+async fn an_unreadable_result_refuses_begin_and_delays_complete() {
+    let Some((node, store)) = start("unreadable_result", "result-memory-bytes", "1") else {
+        return;
+    };
+    let (file, hidden) = (OnceCell::new(), node.dir.path().join("hidden"));
+    let builder = IdempotentExecutor::builder(store.clone(), "test:");
+    let once = builder.settle_for(Duration::from_millis(100)).build().unwrap();
+    let work = || async {
+        // The server has executed an earlier copy of this call's COMPLETE.
+        let owner = store.inspect(b"test:k").await.unwrap().unwrap().owner;
+        assert!(store.complete(b"test:k", b"-", &owner, b"42").await.unwrap());
+        node.wait_for("results_on_disk", "1");
+        let mut files = fs::read_dir(node.data.join("results")).unwrap();
+        fs::rename(
+            file.get_or_init(|| files.next().unwrap().unwrap().path()),
+            &hidden,
+        )
+        .unwrap();
+        succeed().await
+    };
+    let unsettled = once.execute_once("k", None, None, work).await;
+    assert!(matches!(unsettled, Err(ExecuteError::Complete { error, .. }) if error.is_transient()));
+    let Err(ExecuteError::Begin(error)) = executor(&store).execute_once("k", None, None, never_run).await
+    else {
+        panic!("BEGIN must fail");
+    };
+    assert_eq!(
+        (error.kind(), error.is_transient(), error.may_have_run()),
+        (ErrorKind::Unreadable, true, false)
+    );
+    assert!(timeout(Duration::ZERO, once.idle()).await.is_err());
+    fs::rename(&hidden, file.get().unwrap()).unwrap();
+    timeout(TIMEOUT, once.idle()).await.unwrap();
+    assert_eq!(once.run_once("k", None, None, never_run).await.unwrap(), 42);
+}
