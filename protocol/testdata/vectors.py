@@ -245,8 +245,8 @@ def history(entries):
 HISTORY = [(BEFORE, NODE_B, 0), (EPOCH, NODE_A, 4_000_000_000)]
 
 
-def snapshot(start, items, end, value, end_crc, log_time, entries, databases):
-    rows = raw(b"IDEMSNP1", "magic") + u32(1, "format 1") + u32(0, "zero")
+def snapshot(start, items, end, value, end_crc, log_time, entries, databases, version=1):
+    rows = raw(b"IDEMSNP1", "magic") + u32(version, f"format {version}") + u32(0, "zero")
     rows += raw(CLUSTER, "cluster id") + u64(start, f"start lsn {start}")
     rows += u32(crc(join(rows)), "CRC-32 of bytes 0-39")
     for item in items:
@@ -271,6 +271,20 @@ def snapshots():
     full = snapshot(5000, items, 7000, EPOCH, 0xCAFEF00D, TIME + 9, HISTORY, [(0, 2), (3, 1)])
     empty = snapshot(0, [], 0, (0, 0), 0, 0, [], [])
     return [("full", full), ("empty", empty)]
+
+
+def results():
+    """The second item of a result file, and a snapshot that refers to it."""
+    file, offset, value = 0xFFFFFFFFFFFFFF00, 300, join(COMPLETED)
+    item = record((file + offset) % 2**64, TIME, 1, "StringPut", 3, string_put(b"order:1", DEADLINE, value))
+    body = string(b"order:1", "key") + u64(DEADLINE + 1, "deadline, Unix ms")
+    body += u64(file, "file id") + u32(offset, "offset of the item") + u32(len(value), "length of the IDEM record")
+    items = [record(5000, TIME, 64, "Spilled", 3, body)]
+    rows = snapshot(5000, items, 7000, EPOCH, 0xCAFEF00D, TIME + 9, HISTORY, [(3, 1)], version=2)
+    files = u32(1, "file count") + u64(file, "file: id") + u64(offset + len(join(item)), "file: length")
+    files += u64(DEADLINE, "file: last deadline, Unix ms")
+    files += u32(crc(join(files)), "CRC-32 of the list") + u64(len(join(rows)), "offset of the list")
+    return [("item", item), ("snapshot", rows + files)]
 
 
 def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, detail):
@@ -336,6 +350,9 @@ def links():
         message(7, "heartbeat", in_round + u64(TIME, "time, Unix ms") + u64(7000, "sent lsn")),
         message(8, "ack", in_round + u64(7024, "received") + u64(7000, "durable") + u64(6999, "applied")),
         message(9, "cluster", raw(b"opaque", "message of the consensus library")),
+        message(10, "want-file", u64(0x1122334455667788, "file id")),
+        message(10, "want-log", []),
+        message(11, "result-file", u64(0x1122334455667788, "file id") + u64(2**26, "size in bytes")),
     ]
     name, rows = message(1, "hello", hello(1, "observer", u32(0, "history count")))
     return vectors + [(f"{name}-observer", rows)]
@@ -386,6 +403,7 @@ def main():
     write("frame", "Frames: a group of two records, and a seal; salt 50 51 52 53 54 55 56 57", frames())
     write("segment-header", "The first page of a segment, without and with a predecessor", segments())
     write("snapshot", "Whole snapshot files", snapshots())
+    write("results", "An item of a result file, and a snapshot of format 2", results())
     write("control", "Whole control files", controls())
     write("link", "Messages of the link, each type once", links())
 

@@ -12,6 +12,7 @@ mod refusals;
 mod resp_decode;
 mod resp_inline;
 mod resp_reply;
+mod results;
 mod roundtrip;
 mod support;
 mod transition;

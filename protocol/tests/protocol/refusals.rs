@@ -204,9 +204,10 @@ fn reports_newer_formats_and_treats_version_0_as_damage() {
             "snapshot" => idem_protocol::snapshot::SnapshotHeader::decode(bytes).map(|_| ()),
             _ => idem_protocol::control::Control::decode(bytes).map(|_| ()),
         };
+        let newer = if file == "snapshot" { 3 } else { 2 };
         for (version, expected) in [
             (0, HeaderError::Damaged),
-            (2, HeaderError::NewerFormat(2)),
+            (newer, HeaderError::NewerFormat(newer)),
             (u32::MAX, HeaderError::NewerFormat(u32::MAX)),
         ] {
             let mut bytes = bytes(file, name);
@@ -250,7 +251,7 @@ fn rejects_invalid_link_messages_after_five_bytes() {
         repl::decode(&u32::MAX.to_le_bytes()),
         Err(repl::ReplError::Length(u32::MAX))
     );
-    for kind in [0, 10, 255] {
+    for kind in [0, 12, 255] {
         assert_eq!(decode(9, kind), Err(repl::ReplError::Type(kind)));
     }
     for vector in crate::support::golden::load("link") {
@@ -259,7 +260,12 @@ fn rejects_invalid_link_messages_after_five_bytes() {
         // Only variable-length types can have a megabyte.
         let variable = matches!(kind, 1 | 3 | 5 | 6 | 9);
         assert_eq!(decode(1 << 20, kind).is_ok(), variable, "[{}]", vector.name);
-        assert_eq!(decode(1, kind).is_ok(), kind == 9, "[{}]", vector.name);
+        assert_eq!(
+            decode(1, kind).is_ok(),
+            matches!(kind, 9 | 10),
+            "[{}]",
+            vector.name
+        );
     }
 }
 

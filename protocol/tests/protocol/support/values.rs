@@ -7,6 +7,7 @@ use idem_protocol::control::{Control, ControlCopy, Role};
 use idem_protocol::idem::IdemState;
 use idem_protocol::limit::{LimitRecord, Usage};
 use idem_protocol::repl::{Hello, HelloEpoch, LinkKind, Message};
+use idem_protocol::results::FileId;
 use idem_protocol::snapshot::{SnapshotHeader, SnapshotTrailer};
 use idem_protocol::wal::{Predecessor, Salt, SegmentHeader};
 use idem_protocol::{ClusterId, Epoch, HistoryEntry, Lsn, NodeId, UnixMs};
@@ -269,6 +270,7 @@ pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
         durable: at,
         applied: Lsn::new(6999),
     };
+    let id = FileId(0x1122_3344_5566_7788);
     vec![
         ("hello", hello(LinkKind::Replica, epochs)),
         ("continue", Message::Continue { lsn: at }),
@@ -279,6 +281,9 @@ pub(crate) fn messages(log_data: &[u8]) -> Vec<(&'static str, Message<'_>)> {
         ("heartbeat", heartbeat),
         ("ack", ack),
         ("cluster", Message::Cluster(b"opaque")),
+        ("want-file", Message::WantFile(Some(id))),
+        ("want-log", Message::WantFile(None)),
+        ("result-file", Message::ResultFile { id, size: 1 << 26 }),
         ("hello-observer", hello(LinkKind::Observer, Vec::new())),
     ]
 }
