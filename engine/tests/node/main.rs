@@ -18,6 +18,7 @@ mod model;
 mod recovery;
 mod sabotage;
 mod space;
+mod spilling;
 mod strings;
 mod support;
 mod time;

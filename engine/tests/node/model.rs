@@ -212,8 +212,9 @@ proptest! {
     #![proptest_config(seeded(400))]
 
     #[test]
-    fn idem_agrees_with_the_model(steps in steps(), reports_stall in any::<bool>()) {
+    fn idem_agrees_with_the_model(steps in steps(), reports_stall in any::<bool>(), result_limit in 0..2_u64) {
         let mut world = World::new(Durability::Always);
+        world.limit_results(result_limit);
         world.log.reports_stall = true;
         world.now = 1000;
         let mut model = Model::default();
@@ -229,13 +230,14 @@ proptest! {
                 Step::Tick => _ = world.tick(),
                 Step::Space(mode) => world.log.mode = *mode,
                 Step::Restart { behind } => {
-                    let before = digest(world.node.keyspace(), world.node.log_time());
+                    let before = world.digest();
                     let (mode, time) = (world.log.mode, world.node.log_time());
                     let log = world.log.prefix(world.node.appended());
                     let wall = world.now.saturating_sub(*behind);
                     let opened = World::open(Durability::Always, log, wall);
                     prop_assert_eq!(digest(opened.node.keyspace(), time), before, "state equals replay");
                     world = opened;
+                    world.limit_results(result_limit);
                     world.log.mode = mode;
                     prop_assert!(world.now >= model.revealed_expiry, "the clock restarts after every revealed expiry");
                 }
@@ -245,7 +247,7 @@ proptest! {
                     let now = if full { world.node.log_time().get() } else { world.now };
                     let expected = model.reply(command, now, full);
                     let line = line(command).expect("a command");
-                    let result = world.line(&line);
+                    let result = world.serve(&line);
                     let actual = result.text();
                     let same = if expected == "-MISCONF" { actual.starts_with(&expected) } else { actual == expected };
                     prop_assert!(same, "{} at {}: {} instead of {}", line, now, actual, expected);

@@ -6,6 +6,7 @@ mod model;
 pub(crate) mod operations;
 mod same_as_model;
 mod scanning;
+mod spilling;
 
 use super::Keyspace;
 use super::hasher::KeyHasher;

@@ -126,7 +126,8 @@ fn records_share_their_allocations() {
         completed < 1_000,
         "{completed} allocations for 20 000 completions"
     );
-    // A completion of the same size uses a cell of an existing page.
+    // A completion uses a cell of an existing page.
+    put(&mut keyspace, 20_001, IdemState::Completed, b"");
     put(&mut keyspace, 20_000, IdemState::Pending, b"");
     assert_eq!(
         allocations(|| put(&mut keyspace, 20_000, IdemState::Completed, b"")),

@@ -1,6 +1,7 @@
 //! Test fixtures.
 
 mod log;
+mod results;
 mod script;
 mod world;
 

@@ -8,6 +8,7 @@ use idem_protocol::wal::{EpochReason, Record};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
 use super::log::MemoryLog;
+use super::results::ResultFiles;
 
 /// The result of one command.
 #[derive(Debug)]
@@ -30,6 +31,7 @@ impl Executed {
 pub(crate) struct World {
     pub(crate) node: Node,
     pub(crate) log: MemoryLog,
+    pub(crate) results: ResultFiles,
     pub(crate) session: Session,
     pub(crate) now: u64,
     pub(crate) policy: Durability,
@@ -70,6 +72,7 @@ impl World {
         World {
             node,
             log,
+            results: ResultFiles::default(),
             session: Session::default(),
             now,
             policy,
