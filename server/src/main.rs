@@ -120,6 +120,8 @@ fn settings(flags: &Flags, levels: Levels) -> Result<Settings, String> {
         "non-member-promoted" => sabotage.cluster = Some(Fault::PromoteNonMember),
         "epoch-reused" => sabotage.cluster = Some(Fault::ReuseEpoch),
         "no-directory-sync" => sabotage.no_directory_sync = true,
+        "no-result-sync" => sabotage.no_result_sync = true,
+        "listed-result-removed" => sabotage.removes_listed_results = true,
         "deadline-in-second-record" => sabotage.node = idem_engine::Sabotage::DeadlineInSecondRecord,
         _ => {
             return Err(format!("IDEM_SABOTAGE: unknown value `{word}`"));

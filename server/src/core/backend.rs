@@ -40,6 +40,9 @@ pub(crate) struct Backend {
     /// DELIBERATE BUG: the follower ignores epochs.
     #[cfg(feature = "sabotage")]
     pub(crate) ignores_epochs: bool,
+    /// DELIBERATE BUG: unused result files are removed although a snapshot lists them.
+    #[cfg(feature = "sabotage")]
+    pub(crate) removes_listed_results: bool,
 }
 
 impl Backend {
@@ -87,6 +90,8 @@ impl Backend {
             is_size_outdated: true,
             #[cfg(feature = "sabotage")]
             ignores_epochs: false,
+            #[cfg(feature = "sabotage")]
+            removes_listed_results: false,
         };
         Ok((backend, log))
     }

@@ -68,6 +68,11 @@ impl Serving<'_> {
             && let Some(unused) = self.node.spilling().0.files_mut().take_unused()
         {
             store.is_removing = true;
+            #[cfg(feature = "sabotage")]
+            for id in unused.iter().filter(|_| self.backend.removes_listed_results) {
+                let dir = idem_wal::storage::Dir::Results;
+                let _ = self.backend.storage.remove(dir, &id.name());
+            }
             self.backend.housekeeping.send(Task::RemoveResults(unused));
         }
     }
@@ -78,7 +83,7 @@ impl Serving<'_> {
             self.backend.results.retry_at = Some(now + SWEEP_EVERY);
             self.state.client_log.write(ClientLine::ResultFailed, now, || {
                 tracing::error!(
-                    "cannot write a result file: {error}; retrying, and BEGIN gets MISCONF meanwhile"
+                    "cannot write a result file: {error}; this node takes no new operations until a retry succeeds"
                 );
             });
         }
@@ -121,7 +126,7 @@ impl Serving<'_> {
                 self.backend.pins.break_all();
                 self.state.client_log.write(ClientLine::ResultFailed, now, || {
                     tracing::error!(
-                        "disk space is short; BEGIN gets MISCONF until records expire or space is freed"
+                        "disk space is short; this node takes no new operations until records expire or space is freed"
                     );
                 });
             }

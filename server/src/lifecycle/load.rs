@@ -167,6 +167,10 @@ impl Loader {
         if self.settings.sabotage.no_directory_sync {
             storage.set_sabotage_no_directory_sync();
         }
+        #[cfg(feature = "sabotage")]
+        if self.settings.sabotage.no_result_sync {
+            storage.set_sabotage_no_result_sync();
+        }
         Ok(storage)
     }
 

@@ -182,6 +182,7 @@ impl Process {
         #[cfg(feature = "sabotage")]
         {
             backend.ignores_epochs = self.settings.sabotage.follower_ignores_epoch;
+            backend.removes_listed_results = self.settings.sabotage.removes_listed_results;
         }
         let path = backend.path();
         core.open(node, log, backend);

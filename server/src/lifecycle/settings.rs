@@ -12,6 +12,10 @@ pub struct Sabotage {
     pub node: idem_engine::Sabotage,
     /// Directory syncs do nothing.
     pub no_directory_sync: bool,
+    /// Syncs of result files do nothing.
+    pub no_result_sync: bool,
+    /// Unused result files are removed although a snapshot lists them.
+    pub removes_listed_results: bool,
     /// A replica does not check epochs.
     pub follower_ignores_epoch: bool,
     /// The rule that a cluster node violates.

@@ -53,6 +53,8 @@ pub struct DiskStorage {
     sync_failed: SyncFailed,
     #[cfg(feature = "sabotage")]
     no_directory_sync: bool,
+    #[cfg(feature = "sabotage")]
+    no_result_sync: bool,
 }
 
 /// Permissions of new files before the umask: the log holds clients' values.
@@ -73,6 +75,8 @@ impl DiskStorage {
             sync_failed: SyncFailed::default(),
             #[cfg(feature = "sabotage")]
             no_directory_sync: false,
+            #[cfg(feature = "sabotage")]
+            no_result_sync: false,
         }
     }
 
@@ -111,6 +115,12 @@ impl DiskStorage {
         self.no_directory_sync = true;
     }
 
+    /// Turns the syncs of new result files into no-ops, for the same purpose.
+    #[cfg(feature = "sabotage")]
+    pub fn set_sabotage_no_result_sync(&mut self) {
+        self.no_result_sync = true;
+    }
+
     fn open_with(&self, dir: Dir, name: &str, flags: OFlags) -> io::Result<DiskFile> {
         let opened = self
             .handles
@@ -123,6 +133,8 @@ impl DiskStorage {
             file,
             id: FileId::from(stat),
             sync_failed: self.sync_failed.clone(),
+            #[cfg(feature = "sabotage")]
+            no_sync: false,
         }
     }
 }
@@ -207,6 +219,13 @@ impl Storage for DiskStorage {
         let made = self
             .handles
             .with(dir, |directory| regular::create_regular(directory, name, mode))?;
+        #[cfg(feature = "sabotage")]
+        if self.no_result_sync && dir == Dir::Results {
+            return Ok(DiskFile {
+                no_sync: true,
+                ..self.file(made)
+            });
+        }
         Ok(self.file(made))
     }
 
@@ -314,6 +333,8 @@ pub struct DiskFile {
     file: File,
     id: FileId,
     sync_failed: SyncFailed,
+    #[cfg(feature = "sabotage")]
+    no_sync: bool,
 }
 
 impl StorageFile for DiskFile {
@@ -331,6 +352,10 @@ impl StorageFile for DiskFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        #[cfg(feature = "sabotage")]
+        if self.no_sync {
+            return Ok(());
+        }
         self.sync_failed.sync(|| self.file.sync_data())
     }
 
