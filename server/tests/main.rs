@@ -14,5 +14,7 @@ mod process_recovery;
 mod process_snapshots;
 mod process_start;
 mod pubsub_memory;
+mod results_on_disk;
+mod simulated;
 mod support;
 mod transactions_on_disk;

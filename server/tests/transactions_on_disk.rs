@@ -5,104 +5,28 @@
 //! start, the four keys must agree.
 
 use idem_engine::keyspace::ValueRef;
-use idem_engine::{Durability, Log, NoHost, Node, NodeConfig, Request, Reservation, Session};
+use idem_engine::{Log, NoHost, Request, Session};
+use idem_protocol::UnixMs;
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::resp::Args;
-use idem_protocol::snapshot::SnapshotItem;
-use idem_protocol::wal::{RawRecord, Record, SEGMENT_HEADER_BYTES};
-use idem_protocol::{Lsn, UnixMs};
-use idem_wal::batch::{Batch, NotReserved, Spare};
-use idem_wal::recovery::{OpenParams, Opened, RecordLocation, Sink, VerifyOptions, open, verify_log};
-use idem_wal::segment::make_spare;
+use idem_protocol::wal::SEGMENT_HEADER_BYTES;
+use idem_wal::recovery::{Opened, VerifyOptions, open, verify_log};
 use idem_wal::storage::Dir;
-use idem_wal::storage::sim::{SimDisk, SimStorage, SplitMix};
+use idem_wal::storage::sim::{SimDisk, SimStorage};
 
-const SEGMENT_BYTES: u64 = 4096 + 3072;
-
-/// A log that allocates spare segments on demand.
-struct DiskLog {
-    storage: SimStorage,
-    batch: Batch,
-    spares: u32,
-}
-
-impl Log for DiskLog {
-    fn reserve(&mut self, record_bytes: u64) -> Reservation {
-        loop {
-            match self.batch.reserve(record_bytes) {
-                Ok(()) => return Reservation::Granted,
-                Err(NotReserved::GroupFull) => return Reservation::Wait,
-                Err(NotReserved::NeedsSpare { bytes }) => {
-                    self.spares += 1;
-                    let spare = Spare {
-                        number: self.spares,
-                        bytes,
-                    };
-                    make_spare(&self.storage, spare, &mut || {}).unwrap();
-                    self.batch.spare_ready(spare);
-                }
-            }
-        }
-    }
-
-    fn append(&mut self, time: UnixMs, db: u8, record: &Record<'_>) -> Lsn {
-        self.batch.append(time, db, record)
-    }
-
-    fn appended(&self) -> Lsn {
-        self.batch.appended()
-    }
-}
-
-fn node() -> Node {
-    Node::new(NodeConfig {
-        databases: 16,
-        hash_seed: [1, 2, 3, 4],
-        policy: Durability::Always,
-        bulk_bytes_max: 1 << 20,
-        #[cfg(feature = "sabotage")]
-        sabotage: idem_engine::Sabotage::None,
-    })
-}
+use crate::simulated::{DiskLog, Replay, node, open_params};
 
 fn start(storage: &SimStorage) -> Opened<SimStorage> {
     let options = VerifyOptions {
         retain_tail: true,
         ..VerifyOptions::default()
     };
-    let mut random = SplitMix(7);
-    let params = OpenParams {
-        now: UnixMs::new(1_000),
-        segment_bytes: SEGMENT_BYTES,
-        entropy: Box::new(move || {
-            let mut bytes = [0; 16];
-            bytes[..8].copy_from_slice(&random.next_u64().to_le_bytes());
-            bytes
-        }),
-    };
     open(
         storage,
         verify_log(storage, &options, &mut Replay(node())),
-        params,
+        open_params(),
     )
     .expect("a new directory opens")
-}
-
-/// Replays recovered records into a node.
-struct Replay(Node);
-
-impl Sink for Replay {
-    fn reset(&mut self) {
-        self.0.reset();
-    }
-
-    fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &SnapshotItem<'_>) {
-        self.0.recover_item(raw.lsn, raw.time, raw.db, item);
-    }
-
-    fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
-        self.0.recover(raw.end(), raw.time, raw.db, record);
-    }
 }
 
 impl Replay {
@@ -144,11 +68,7 @@ fn written(rounds: u32, synced: u32) -> SimDisk {
     let Opened {
         batch, mut writer, ..
     } = start(&storage);
-    let mut log = DiskLog {
-        storage,
-        batch,
-        spares: 1_000,
-    };
+    let mut log = DiskLog::new(storage, batch);
     let mut node = node();
     node.open(log.appended(), UnixMs::new(1_000), writer.epoch());
     let mut session = Session::default();

@@ -32,7 +32,8 @@ fn info() {
             "Cluster",
             "Keyspace",
             "Idempotency",
-            "Wal"
+            "Wal",
+            "Results"
         ]
     );
     assert!(
@@ -57,14 +58,14 @@ fn info() {
         all.contains("# Replication\r\nrole:master\r\n"),
         "the role comes first in its section"
     );
-    assert_eq!(text(&mut world, "INFO default").matches("\r\n# ").count(), 11);
+    assert_eq!(text(&mut world, "INFO default").matches("\r\n# ").count(), 12);
     for same in [
         "INFO default commandstats",
         "INFO ALL",
         "INFO everything",
         "INFO all wal",
     ] {
-        assert_eq!(text(&mut world, same).matches("\r\n# ").count(), 12, "{same}");
+        assert_eq!(text(&mut world, same).matches("\r\n# ").count(), 13, "{same}");
     }
     assert!(text(&mut world, "INFO keyspace").starts_with("# Keyspace\r\ndb0:"));
     assert_eq!(text(&mut world, "INFO wal IDEMPOTENCY").matches("# ").count(), 2);
