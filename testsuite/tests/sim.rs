@@ -29,6 +29,11 @@ fn no_seed_breaks_an_invariant() {
         coverage.truncations,
         coverage.copies,
         coverage.wipes,
+        coverage.copies_with_results,
+        coverage.snapshot_starts,
+        coverage.result_reads,
+        coverage.removed_segments,
+        coverage.removed_result_files,
     ];
     assert!(coverage.replies > 100 * seeds && coverage.epochs > 2 * seeds);
     assert!(rare.iter().all(|count| *count > seeds / 20));
@@ -56,23 +61,23 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
     const LOSS: &str = "acked_is_durable";
     match rule {
         Rule::AckAfterSync => (0, LOSS),
-        Rule::Fence => (191, LOSS),
-        Rule::StoreEpoch => (1022, LOSS),
-        Rule::FreshEpoch => (26, LOSS),
+        Rule::Fence => (120, LOSS),
+        Rule::StoreEpoch => (1256, LOSS),
+        Rule::FreshEpoch => (10, LOSS),
         Rule::WaitUntilRemoved => (1, LOSS),
-        Rule::WaitBeforeAdded => (23, LOSS),
-        Rule::JoinWithEpochStart => (6, LOSS),
-        Rule::CompareVersions => (31, LOSS),
-        Rule::RememberAddition => (99, LOSS),
-        Rule::PromoteMembers => (36, LOSS),
-        Rule::KeepMembers => (115, "liveness"),
-        Rule::KeepMinimum => (125, "liveness"),
-        Rule::ReplyWithMinimum => (170, LOSS),
-        Rule::NewId => (6, LOSS),
-        Rule::KeepLog => (25, LOSS),
-        Rule::ConfirmReads => (30, "no_stale_read"),
-        Rule::CompareFailovers => (1078, LOSS),
-        Rule::DiscardOldCopy => (154, LOSS),
+        Rule::WaitBeforeAdded => (31, LOSS),
+        Rule::JoinWithEpochStart => (5, LOSS),
+        Rule::CompareVersions => (36, LOSS),
+        Rule::RememberAddition => (31, LOSS),
+        Rule::PromoteMembers => (17, LOSS),
+        Rule::KeepMembers => (0, "liveness"),
+        Rule::KeepMinimum => (46, "liveness"),
+        Rule::ReplyWithMinimum => (127, LOSS),
+        Rule::NewId => (0, LOSS),
+        Rule::KeepLog => (1, LOSS),
+        Rule::ConfirmReads => (55, "no_stale_read"),
+        Rule::CompareFailovers => (571, LOSS),
+        Rule::DiscardOldCopy => (7, LOSS),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Clients that compete for a few recent keys. Each request has a connection of its own.
 
+use idem_engine::Session;
 use idem_protocol::Lsn;
 use idem_protocol::resp::value::{ReplyDecoder, Value};
 
@@ -42,6 +43,7 @@ impl Command {
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) command: Command,
+    pub(super) session: Session,
     pub(super) sent_at: u64,
     pub(super) stage: Stage,
     pub(super) known_versions: usize,

@@ -1,7 +1,7 @@
 //! The surroundings that all actors share: time, chance, the network and the trace. Times are virtual milliseconds.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::fmt;
 use std::time::Duration;
 
@@ -26,6 +26,16 @@ pub struct Coverage {
     pub truncations: u64,
     /// Whole copies that replaced a log with records.
     pub copies: u64,
+    /// Received copies that include result files.
+    pub copies_with_results: u64,
+    /// Starts from a snapshot.
+    pub snapshot_starts: u64,
+    /// Results that a request has read from a file.
+    pub result_reads: u64,
+    /// Segments that retention has removed.
+    pub removed_segments: u64,
+    /// Result files that were removed.
+    pub removed_result_files: u64,
     /// Starts with an unproven tail.
     pub unproven_starts: u64,
     /// Lost disks.
@@ -51,6 +61,8 @@ pub(super) struct Env<'a> {
     pub(super) network: Network,
     /// All committed states of Raft, oldest first. Voter `n` runs on machine `n`.
     pub(super) topologies: Vec<Topology>,
+    /// For the bytes of each snapshot, the log before its start. Only the invariants use that log.
+    pub(super) replaced_logs: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) coverage: &'a mut Coverage,
     trace: Option<&'a mut dyn FnMut(&str)>,
     agenda: BinaryHeap<Reverse<(u64, Actor)>>,
@@ -72,6 +84,7 @@ impl<'a> Env<'a> {
             without,
             network: Network::default(),
             topologies: Vec::new(),
+            replaced_logs: BTreeMap::new(),
             coverage,
             trace,
             agenda: BinaryHeap::new(),

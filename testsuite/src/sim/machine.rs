@@ -123,10 +123,11 @@ impl Machine {
             }
             Restart::Truncate(_) if env.rng.chance(env.mix.noise.copy_percent) => self.can_truncate = false,
             Restart::Truncate(lsn) => {
-                if !rewind::begin(&self.disk.storage(), lsn)? {
+                self.can_truncate = rewind::begin(&self.disk.storage(), lsn)?;
+                if !self.can_truncate && !process.has_snapshot() {
                     return Err(format!("a complete log cannot be truncated at lsn {lsn}").into());
                 }
-                env.coverage.truncations += 1;
+                env.coverage.truncations += u64::from(self.can_truncate);
             }
         }
         self.left_on_disk = self.synced_log().to_vec();

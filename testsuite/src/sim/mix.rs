@@ -28,6 +28,11 @@ pub(super) struct Mix {
     /// The last machine holds no data.
     pub(super) has_witness: bool,
     pub(super) page_bytes: usize,
+    /// The server's options of these names.
+    pub(super) result_memory_bytes: u64,
+    pub(super) snapshot_wal_bytes: u64,
+    /// The share of background steps in which an operator sends BGSAVE.
+    pub(super) saves_per_mille: u64,
     /// The longest durations without a fault.
     pub(super) latency_ms: u64,
     pub(super) sync_ms: [u64; MACHINES],
@@ -49,7 +54,7 @@ pub(super) struct Noise {
     pub(super) proposal_delay_ms: u64,
     /// A start sees a topology that is up to this many changes older than the last one.
     pub(super) forgotten_topologies: usize,
-    /// The share of links and truncations that need a whole copy, as if retention had removed the log.
+    /// The share of links and truncations that need a whole copy although retention has kept their log.
     pub(super) copy_percent: u64,
     pub(super) copy_ms: u64,
     /// The share of register changes that a fault follows at once. Nodes are most vulnerable then.
@@ -61,6 +66,9 @@ impl Mix {
         Mix {
             has_witness: rng.chance(30),
             page_bytes: rng.pick(&[512, 4096]),
+            result_memory_bytes: rng.pick(&[1, 1, 200]),
+            snapshot_wal_bytes: rng.pick(&[1000, 8000]),
+            saves_per_mille: rng.pick(&[0, 10, 50]),
             latency_ms: rng.pick(&[1, 5, 25]),
             sync_ms: std::array::from_fn(|_| rng.pick(&[2, 10, 40])),
             request_gap_ms: rng.pick(&[40, 120, 300]),

@@ -15,13 +15,14 @@
 //!
 //! The server's decisions: `RoleMachine` with the failover rules, and `Register::compare_and_set`. The engine's `Node`
 //! and the server's `Clock`. The log's batch, writer, reader, control file, recovery and rewind on a simulated disk.
-//! The replication codec, `Feeder`, `Follower` and `Inbox`.
+//! Spilling, result files, snapshots and retention. The replication codec, `Feeder`, `Follower` and `Inbox`.
 //!
 //! # Not simulated
 //!
 //! * openraft. The register is a linearizable model that needs a majority.
 //! * Threads, sockets and RESP connections. `node` performs the effects of the state machine without them.
-//! * Snapshots, retention, full disks and corruption. A whole copy starts at lsn 0 and is installed atomically.
+//! * Full disks and corruption, and a start that spills during its replay.
+//! * The pace of a whole copy. The sender reads all files at once and needs no pin. The copy is installed atomically.
 //!
 //! The process tests and the tests of `idem-wal` cover these parts.
 //!

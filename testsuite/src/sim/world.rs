@@ -85,9 +85,10 @@ impl<'a> World<'a> {
             has_written,
             &format!("no write succeeded within {limit_ms} ms of a single {fault:?}"),
         )?;
+        let check = |machine| state_equals_replay::on_disk(&mut self.env, machine);
         named(
             "state_equals_replay",
-            self.machines.iter_mut().try_for_each(state_equals_replay::check),
+            self.machines.iter_mut().try_for_each(check),
         )
     }
 
@@ -118,7 +119,14 @@ impl<'a> World<'a> {
 
     fn step_machine(&mut self, index: usize) -> Result<(), Violation> {
         let env = &mut self.env;
+        let was_down = self.machines[index].process.is_none();
         let result = self.machines[index].step(env);
+        if was_down {
+            named(
+                "state_equals_replay",
+                state_equals_replay::in_memory(&self.machines[index]),
+            )?;
+        }
         if let Some(proposal) = self.machines[index]
             .process
             .as_mut()

@@ -15,6 +15,7 @@ mod revealed;
 pub(super) mod state_equals_replay;
 
 use idem_cluster::register::Register;
+use idem_engine::Session;
 use idem_protocol::wal::scan;
 
 use super::clients::{Command, Reply, Request};
@@ -51,6 +52,7 @@ pub(super) struct Checker {
 impl Checker {
     pub(super) fn request(&self, command: Command, now: u64) -> Request {
         Request {
+            session: Session::default(),
             sent_at: now,
             stage: self.acquisitions.lasting.before(&command.key),
             known_versions: self.revealed.versions(&command.key).len(),

@@ -1,7 +1,7 @@
 //! The connections of a process. Each request has its own, so a reply never waits for another reply.
 
 use idem_cluster::role::{Access, Admission};
-use idem_engine::{NoHost, Request, Session};
+use idem_engine::{NoHost, Request, Retry};
 use idem_protocol::resp::Args;
 
 use super::Process;
@@ -30,12 +30,20 @@ impl Process {
                     return;
                 }
             }
-            let session = &mut Session::default();
-            let Ok(depends_on) = self
-                .engine
-                .execute(session, resolved, &mut self.log, &mut NoHost, &mut out)
-            else {
-                return;
+            let request = self.requests.front_mut().expect("the loop has checked it");
+            let depends_on = match self.engine.execute(
+                &mut request.session,
+                resolved,
+                &mut self.log,
+                &mut NoHost,
+                &mut out,
+            ) {
+                Ok(depends_on) => depends_on,
+                Err(Retry::Later) => return,
+                Err(Retry::LoadFirst) => {
+                    self.loading.extend(self.requests.pop_front());
+                    continue;
+                }
             };
             let read_index = self.role.require_read_index(depends_on, appended);
             let confirmed = self.role.confirmed_read_index();

@@ -6,12 +6,15 @@ use idem_cluster::role::ControlChange;
 use idem_engine::{Durability, Log, Node, NodeConfig, Reservation};
 use idem_protocol::control::Control;
 use idem_protocol::snapshot::SnapshotItem;
-use idem_protocol::wal::{RawRecord, Record, scan};
+use idem_protocol::wal::{RawRecord, Record, scan, snapshot_name};
 use idem_protocol::{Lsn, NodeId, UnixMs};
 use idem_wal::batch::{NotReserved, Spare};
+use idem_wal::reader::snapshot;
 use idem_wal::recovery::{self, LogReport, OpenParams, Opened, RecordLocation, Sink, VerifyOptions, rewind};
 use idem_wal::segment::make_spare;
+use idem_wal::storage::durable::{read_exact_or_end, write_all_at};
 use idem_wal::storage::sim::{SimDisk, SimStorage};
+use idem_wal::storage::{Dir, Storage, StorageFile};
 
 use crate::rng::Rng;
 use crate::sim::env::Env;
@@ -25,17 +28,17 @@ pub(in crate::sim) type DiskResult<T = ()> = Result<T, Box<dyn Error>>;
 pub(in crate::sim) struct SimLog {
     pub(super) opened: Opened<SimStorage>,
     pub(super) storage: SimStorage,
-    /// All recovered and appended records, for the invariants. An lsn is an index.
+    /// All records, also those that a snapshot has replaced, for the invariants. An lsn is an index.
     pub(in crate::sim) bytes: Vec<u8>,
 }
 
 impl SimLog {
     /// Recovers the log as a start does. The node is a replica.
-    pub(super) fn open(env: &mut Env<'_>, disk: &SimDisk) -> DiskResult<(SimLog, Node)> {
+    pub(super) fn open(env: &mut Env<'_>, disk: &SimDisk) -> DiskResult<(SimLog, Node, LogReport)> {
         let storage = disk.storage();
         rewind::finish(&storage)?;
-        let (Replay { mut node, bytes }, report) = Replay::read(disk);
-        let opened = recovery::open(&storage, report, open_params(env))?;
+        let (Replay { mut node, bytes }, report) = Replay::read(env, disk)?;
+        let opened = recovery::open(&storage, report.clone(), open_params(env))?;
         node.open(opened.end_lsn, opened.log_time, opened.epoch);
         node.demote();
         Ok((
@@ -45,6 +48,7 @@ impl SimLog {
                 bytes,
             },
             node,
+            report,
         ))
     }
 
@@ -115,17 +119,9 @@ pub(in crate::sim) struct Replay {
 }
 
 impl Replay {
-    pub(in crate::sim) fn read(disk: &SimDisk) -> (Replay, LogReport) {
-        let node = Node::new(NodeConfig {
-            databases: 1,
-            hash_seed: [disk.operations(), 1, 2, 3],
-            policy: Durability::Always,
-            bulk_bytes_max: 1 << 20,
-            #[cfg(feature = "sabotage")]
-            sabotage: idem_engine::Sabotage::None,
-        });
+    pub(in crate::sim) fn read(env: &mut Env<'_>, disk: &SimDisk) -> DiskResult<(Replay, LogReport)> {
         let mut replay = Replay {
-            node,
+            node: empty_node(env.rng.next()),
             bytes: Vec::new(),
         };
         let options = VerifyOptions {
@@ -133,8 +129,31 @@ impl Replay {
             ..VerifyOptions::default()
         };
         let report = recovery::verify_log(&disk.storage(), &options, &mut replay);
-        (replay, report)
+        if let Some(base) = &report.snapshot {
+            let file = read_file(&disk.storage(), Dir::Snap, &snapshot_name(base.start))?;
+            replay.bytes = [&env.replaced_logs[&file][..], &replay.bytes].concat();
+        }
+        Ok((replay, report))
     }
+}
+
+/// `seed` names the result files.
+pub(in crate::sim) fn empty_node(seed: u64) -> Node {
+    Node::new(NodeConfig {
+        databases: 1,
+        hash_seed: [seed, 1, 2, 3],
+        policy: Durability::Always,
+        bulk_bytes_max: 1 << 20,
+        #[cfg(feature = "sabotage")]
+        sabotage: idem_engine::Sabotage::None,
+    })
+}
+
+pub(super) fn read_file(storage: &SimStorage, dir: Dir, name: &str) -> DiskResult<Vec<u8>> {
+    let file = storage.open(dir, name)?;
+    let mut bytes = vec![0; usize::try_from(file.len()?)?];
+    read_exact_or_end(&file, 0, &mut bytes)?;
+    Ok(bytes)
 }
 
 impl Sink for Replay {
@@ -143,8 +162,8 @@ impl Sink for Replay {
         self.bytes.clear();
     }
 
-    fn snapshot_item(&mut self, _: &RawRecord<'_>, _: &SnapshotItem<'_>) {
-        unreachable!("the simulator writes no snapshots");
+    fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &SnapshotItem<'_>) {
+        self.node.recover_item(raw.lsn, raw.time, raw.db, item);
     }
 
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
@@ -171,17 +190,56 @@ pub(in crate::sim) fn empty_disk(env: &mut Env<'_>, node: NodeId, epoch: u64) ->
     disk
 }
 
-/// A disk with a complete copy of `records`.
-pub(super) fn copied_disk(env: &mut Env<'_>, control: Control, records: &[u8]) -> DiskResult<SimDisk> {
+/// The received parts of a whole copy.
+#[derive(Default)]
+pub(super) struct Parts {
+    /// The start lsn of the snapshot, if there is one.
+    pub(super) snapshot: Option<Lsn>,
+    pub(super) files: Vec<(Dir, String, Vec<u8>)>,
+    /// The log from the snapshot's start.
+    pub(super) records: Vec<u8>,
+}
+
+/// A disk with a complete copy, whose log ends at `end`.
+pub(super) fn copied_disk(
+    env: &mut Env<'_>,
+    mut control: Control,
+    parts: &Parts,
+    end: Lsn,
+) -> DiskResult<SimDisk> {
     let disk = SimDisk::with_page_bytes(env.mix.page_bytes);
     let storage = disk.storage();
-    let opened = recovery::begin_copy(&storage, control, Lsn::ZERO, open_params(env))?;
+    for (dir, name, bytes) in &parts.files {
+        storage.create_dir(*dir)?;
+        let file = storage.create(*dir, name)?;
+        write_all_at(&file, 0, bytes)?;
+        file.sync_all()?;
+        storage.sync_dir(*dir)?;
+    }
+    if let Some(start) = parts.snapshot {
+        let read = snapshot::read(
+            &storage,
+            &snapshot_name(start),
+            Some(control.cluster),
+            &mut |_, _| {},
+        );
+        control.history = read.map_err(|problem| problem.to_string())?.trailer.history;
+        control.history.retain(|entry| entry.first_lsn < start);
+        control.newest_snapshot = Some(start);
+    }
+    env.coverage.copies_with_results += u64::from(parts.files.len() > 1);
+    let opened = recovery::begin_copy(
+        &storage,
+        control,
+        parts.snapshot.unwrap_or_default(),
+        open_params(env),
+    )?;
     let mut log = SimLog {
         opened,
         storage,
         bytes: Vec::new(),
     };
-    for (_, raw) in scan::records(records) {
+    for (_, raw) in scan::records(&parts.records).take_while(|(_, raw)| raw.lsn < end) {
         while log.reserve(raw.bytes.len() as u64) != Reservation::Granted {
             log.write()?;
         }

@@ -7,6 +7,7 @@ mod effects;
 pub(super) mod log;
 mod receiver;
 mod sender;
+mod store;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -26,6 +27,7 @@ use idem_wal::storage::sim::SimDisk;
 use self::log::{DiskResult, SimLog};
 use self::receiver::Receiver;
 use self::sender::Sender;
+use self::store::Store;
 use super::clients::{Reply, Request};
 use super::env::{Actor, Env};
 use super::mix::{MACHINES, address, name};
@@ -77,7 +79,10 @@ pub(super) struct Process {
     status: NodeStatus,
     /// The requests wait for the end of a switchover.
     is_paused: bool,
+    /// The requests that wait for a result from the disk.
+    loading: Vec<Request>,
     waiting: Vec<Reply>,
+    store: Store,
     senders: BTreeMap<LinkId, Sender>,
     receiver: Option<Receiver>,
     /// A received copy, and the time at which it is synced.
@@ -95,7 +100,9 @@ impl Process {
         topology_index: usize,
         can_truncate: bool,
     ) -> DiskResult<Process> {
-        let (log, engine) = SimLog::open(env, disk)?;
+        let (log, mut engine, report) = SimLog::open(env, disk)?;
+        let store = Store::open(env, &log, &mut engine, &report)?;
+        env.coverage.snapshot_starts += u64::from(report.snapshot.is_some());
         let mut control = log.opened.control.read();
         // The node also ignores the epoch of its log. That would mask the fault, because a primary syncs its EpochStart
         // before it sends it.
@@ -128,7 +135,9 @@ impl Process {
             cluster: control.cluster,
             status: NodeStatus::default(),
             is_paused: false,
+            loading: Vec::new(),
             waiting: Vec::new(),
+            store,
             senders: BTreeMap::new(),
             receiver: None,
             finished_copy: None,
@@ -166,6 +175,9 @@ impl Process {
         self.run_requests(env);
         if has_disk && self.disk_at.take_if(|at| *at <= env.now).is_some() {
             self.finish_disk_work(env)?;
+        }
+        if has_disk && env.rng.chance(30) {
+            self.step_store(env)?;
         }
         self.work(env)?;
         if env.now >= self.timer_at {
@@ -305,6 +317,10 @@ impl Process {
         {
             self.close(env, link);
         }
+    }
+
+    pub(super) fn has_snapshot(&self) -> bool {
+        self.store.schedule.newest().is_some()
     }
 
     pub(super) fn overview(&self) -> Overview<'_> {

@@ -7,13 +7,15 @@ use idem_cluster::role::{Event, LinkId, Terms};
 use idem_engine::NotReplicated;
 use idem_protocol::control::{Control, Role};
 use idem_protocol::repl::{self, Message};
+use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Epoch, Lsn};
 use idem_replica::feeder::HEARTBEAT_EVERY;
 use idem_replica::follower::{Follower, Step};
 use idem_replica::history::newest_epoch;
 use idem_replica::{Address, Fence, Inbox, LinkError, LinkEvent, Progress};
+use idem_wal::storage::Dir;
 
-use super::log::{DiskResult, copied_disk};
+use super::log::{DiskResult, Parts, copied_disk};
 use super::{Process, Restart};
 use crate::sim::env::Env;
 use crate::sim::mix::{HEALED_AT, MACHINES, address};
@@ -28,9 +30,10 @@ enum Phase {
     Connecting,
     Following(Inbox),
     Copying {
-        records: Vec<u8>,
+        parts: Parts,
         /// The primary's lead over the local wall clock, from the first heartbeat.
         clock_offset_ms: Option<i64>,
+        is_complete: bool,
     },
 }
 
@@ -159,8 +162,9 @@ impl Process {
         match (step, &mut receiver.phase) {
             (Step::FullResync(reason), phase) => {
                 *phase = Phase::Copying {
-                    records: Vec::new(),
+                    parts: Parts::default(),
                     clock_offset_ms: None,
+                    is_complete: false,
                 };
                 self.report(env, LinkEvent::Copying(reason))?;
             }
@@ -177,36 +181,55 @@ impl Process {
                     time.get().cast_signed() - env.wall_time(self.machine).get().cast_signed(),
                 );
             }
-            (
-                Step::Records(new),
+            (Step::Snapshot { start, .. }, Phase::Copying { parts, .. }) => {
+                parts.snapshot = Some(start);
+                parts.files.push((Dir::Snap, snapshot_name(start), Vec::new()));
+            }
+            (Step::ResultFile { id, .. }, Phase::Copying { parts, .. }) => {
+                parts.files.push((Dir::Results, id.name(), Vec::new()));
+            }
+            (Step::FileData(bytes), Phase::Copying { parts, .. }) => {
+                parts.files.last_mut().expect("a file has begun").2.extend(bytes);
+            }
+            (Step::Records(new), Phase::Copying { parts, .. }) => parts.records.extend(new),
+            (step, _) => unreachable!("the follower orders the steps: {step:?}"),
+        }
+        self.finish_copy(env)
+    }
+
+    /// Writes the copy once it reaches the end that the primary's hello has named.
+    fn finish_copy(&mut self, env: &mut Env<'_>) -> DiskResult {
+        let Some(Receiver {
+            follower,
+            phase:
                 Phase::Copying {
-                    records,
-                    clock_offset_ms,
+                    parts,
+                    clock_offset_ms: Some(clock_offset_ms),
+                    is_complete: is_complete @ false,
                 },
-            ) => {
-                let end = usize::try_from(primary.durable.get())?;
-                let was_short = records.len() < end;
-                records.extend(new);
-                if was_short && records.len() >= end {
-                    let control = Control {
-                        node: self.id,
-                        cluster: primary.cluster,
-                        role: Role::ClusterNode,
-                        newest_epoch: newest_epoch(primary).max(self.engine.epoch()),
-                        clock_offset_ms: clock_offset_ms.expect("a stream begins with a heartbeat"),
-                        ..Control::default()
-                    };
-                    // The first copies of a cluster are small.
-                    let synced_at = env.now
-                        + env
-                            .rng
-                            .between(0, env.mix.noise.copy_ms.min(primary.durable.get()));
-                    self.finished_copy = Some((synced_at, copied_disk(env, control, &records[..end])?));
-                }
-            }
-            (step, _) => {
-                unreachable!("the simulator writes no snapshots, and the follower orders the steps: {step:?}")
-            }
+            ..
+        }) = &mut self.receiver
+        else {
+            return Ok(());
+        };
+        let primary = follower.primary();
+        *is_complete =
+            parts.snapshot.unwrap_or_default().get() + parts.records.len() as u64 >= primary.durable.get();
+        if *is_complete {
+            let control = Control {
+                node: self.id,
+                cluster: primary.cluster,
+                role: Role::ClusterNode,
+                newest_epoch: newest_epoch(primary).max(self.engine.epoch()),
+                clock_offset_ms: *clock_offset_ms,
+                ..Control::default()
+            };
+            // The first copies of a cluster are small.
+            let synced_at = env.now
+                + env
+                    .rng
+                    .between(0, env.mix.noise.copy_ms.min(primary.durable.get()));
+            self.finished_copy = Some((synced_at, copied_disk(env, control, parts, primary.durable)?));
         }
         Ok(())
     }

@@ -5,16 +5,19 @@ use std::time::Duration;
 
 use idem_cluster::role::{Event, LinkId};
 use idem_protocol::repl::{self, Hello, Message};
+use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
 use idem_replica::feeder::Feeder;
 use idem_replica::history::{Relation, compare, newest_epoch};
 use idem_replica::sender::SourceRole;
 use idem_replica::{LinkEvent, Progress};
 use idem_wal::reader::LogTail;
+use idem_wal::results;
+use idem_wal::storage::Dir;
 use idem_wal::storage::sim::SimStorage;
 
 use super::Process;
-use super::log::DiskResult;
+use super::log::{DiskResult, read_file};
 use crate::sim::env::Env;
 use crate::sim::mix::address;
 use crate::sim::network::Packet;
@@ -28,6 +31,8 @@ pub(super) struct Sender {
     machine: usize,
     replica: Hello,
     hello: Hello,
+    /// The newest snapshot when the link arrived.
+    snapshot: Option<Lsn>,
     role: SourceRole,
     position: Progress,
     /// Present once the position has reached the end that `hello` names.
@@ -62,15 +67,16 @@ impl Sender {
     fn begin_stream(&mut self, env: &mut Env<'_>, storage: &SimStorage, out: &mut Vec<u8>) -> DiskResult {
         repl::encode(&Message::Hello(self.hello.clone()), out);
         let relation = compare(&self.replica, &self.hello);
-        let is_copying = relation != Relation::Prefix || env.rng.chance(env.mix.noise.copy_percent);
-        let lsn = if is_copying {
-            Lsn::ZERO
-        } else {
-            self.replica.durable
-        };
+        let is_copying = relation != Relation::Prefix
+            || env.rng.chance(env.mix.noise.copy_percent)
+            || LogTail::open(storage, self.replica.durable).is_err();
+        let mut lsn = self.replica.durable;
         if is_copying {
             let reason = format!("{relation:?}");
             repl::encode(&Message::FullResync { reason }, out);
+            self.snapshot
+                .map_or(Ok(()), |start| encode_files(storage, start, out))?;
+            lsn = self.snapshot.unwrap_or_default();
         }
         repl::encode(&Message::Continue { lsn }, out);
         let feeder = Feeder::new(newest_epoch(&self.hello), lsn, env.boot_time());
@@ -117,6 +123,20 @@ impl Sender {
     }
 }
 
+/// Appends the snapshot at `start` and all of its result files, as if the replica had asked for each.
+fn encode_files(storage: &SimStorage, start: Lsn, out: &mut Vec<u8>) -> DiskResult {
+    let snapshot = read_file(storage, Dir::Snap, &snapshot_name(start))?;
+    let size = snapshot.len() as u64;
+    repl::encode(&Message::Snapshot { size, start }, out);
+    out.extend(snapshot);
+    for file in results::listed_by(storage, start).map_err(|problem| problem.to_string())? {
+        let (id, size) = (file.id, file.bytes);
+        repl::encode(&Message::ResultFile { id, size }, out);
+        out.extend(&read_file(storage, Dir::Results, &id.name())?[..usize::try_from(size)?]);
+    }
+    Ok(())
+}
+
 impl Process {
     pub(super) fn accept(
         &mut self,
@@ -134,6 +154,7 @@ impl Process {
             machine,
             replica,
             hello: self.hello(),
+            snapshot: self.store.schedule.newest(),
             role: SourceRole::Replica(None),
             position: Progress::default(),
             stream: None,
