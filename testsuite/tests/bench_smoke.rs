@@ -6,18 +6,11 @@ use idem_testsuite::process::binaries;
 use idem_testsuite::require;
 use idem_testsuite::testdir::TestDir;
 
-#[test]
-fn every_part_of_the_comparison_runs_on_both_servers() {
-    if !require::is_installed("redis-server") {
-        require::skip(
-            "every_part_of_the_comparison_runs_on_both_servers",
-            "redis-server is not installed",
-        );
-        return;
-    }
+/// Runs the selected parts, and returns the report and the progress.
+fn quick_run(only: &str) -> (String, String) {
     let directory = TestDir::new("bench", 0);
     let output = Command::new(env!("CARGO_BIN_EXE_bench"))
-        .arg("--quick")
+        .args(["--quick", "--only", only])
         .arg("--dir")
         .arg(directory.path())
         .arg("--idemd")
@@ -31,6 +24,23 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
         String::from_utf8_lossy(&output.stderr),
     );
     assert!(output.status.success(), "{stderr}");
+    let left: Vec<_> = std::fs::read_dir(directory.path())
+        .expect("the directory exists")
+        .collect();
+    assert!(left.is_empty(), "the benchmark left {left:?}");
+    (report.into_owned(), stderr.into_owned())
+}
+
+#[test]
+fn every_part_of_the_comparison_runs_on_both_servers() {
+    if !require::is_installed("redis-server") {
+        require::skip(
+            "every_part_of_the_comparison_runs_on_both_servers",
+            "redis-server is not installed",
+        );
+        return;
+    }
+    let (report, _) = quick_run("");
     for part in [
         "### Rates",
         "### Latencies",
@@ -48,10 +58,17 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
     }
     // A quick run is too short to compare with the targets.
     assert!(!report.contains("### Targets"), "{report}");
-    let left: Vec<_> = std::fs::read_dir(directory.path())
-        .expect("the directory exists")
-        .collect();
-    assert!(left.is_empty(), "the benchmark left {left:?}");
+}
+
+#[test]
+fn the_part_capacity_runs_beside_postgresql() {
+    let (report, progress) = quick_run("capacity");
+    assert!(report.contains("a new replica copies and starts"), "{report}");
+    if progress.contains("not measured: unshare") {
+        require::not_permitted("capacity", &progress);
+    } else if !report.contains("beside postgres (PostgreSQL)") {
+        require::skip("capacity", &progress);
+    }
 }
 
 /// `cargo xtask bench --help` prints the saved text, because building the benchmark takes minutes.

@@ -1,4 +1,5 @@
-//! The benchmark: runs the same workload on idemd and on `redis-server`, alternating within one run.
+//! The benchmark: runs the same workload on idemd and on `redis-server`, alternating within one run. The part
+//! [`capacity`] compares idemd with PostgreSQL instead.
 //!
 //! # Vocabulary
 //!
@@ -20,6 +21,7 @@
 //!
 //! Tuning of either server beyond making them comparable.
 
+pub mod capacity;
 pub mod cluster;
 mod convert;
 pub mod disk;
@@ -83,6 +85,9 @@ pub fn run(
             results
                 .write_gaps
                 .extend(cluster::gaps::round(testbed, options, round)?);
+        }
+        if options.only.names("capacity") {
+            results.capacities.push(capacity::round(testbed, options, round)?);
         }
         after_round(&results)?;
     }

@@ -8,13 +8,14 @@ use super::wire::Phase;
 use crate::process::Policy;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 16] = [
+const WORDS: [(&str, Kind); 17] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
     ("snapshot", Kind::Part),
     ("replication", Kind::Part),
     ("cluster", Kind::Part),
+    ("capacity", Kind::Part),
     ("always", Kind::Policy),
     ("everysec", Kind::Policy),
     ("c1", Kind::Connections),
@@ -58,6 +59,11 @@ impl Filter {
     /// Whether the part `rates`, `latency`, `insert`, `snapshot`, `replication` or `cluster` is selected.
     pub fn part(&self, word: &str) -> bool {
         self.has(Kind::Part, word)
+    }
+
+    /// Whether the filter has this word. The part `capacity` runs only then, because it needs gigabytes of disk.
+    pub fn names(&self, word: &str) -> bool {
+        self.0.contains(&word)
     }
 
     /// Whether `rates` runs with this policy. The other parts use only `always`.

@@ -11,6 +11,10 @@ pub struct Options {
     pub rounds: usize,
     /// Pending records for memory, pauses, recovery, snapshots and full copies.
     pub records: u64,
+    /// Completed operations for the part `capacity`.
+    pub operations: u64,
+    /// The size of their results; at least 16.
+    pub result_bytes: usize,
     /// The maximum duration of a phase.
     pub phase_time: Duration,
     /// The maximum number of operations in a phase.

@@ -1,5 +1,6 @@
 //! The results of a benchmark run.
 
+use super::capacity::Capacity;
 use super::cluster::gaps::Gap;
 use super::cluster::rates::Rate;
 use super::latency::Latency;
@@ -24,4 +25,6 @@ pub struct Results {
     pub cluster_rates: Vec<Rate>,
     /// Part `cluster`: interruptions.
     pub write_gaps: Vec<Gap>,
+    /// Part `capacity`.
+    pub capacities: Vec<Capacity>,
 }

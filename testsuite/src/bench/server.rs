@@ -198,7 +198,7 @@ impl Server {
         pin::resident_bytes(self.pid())
     }
 
-    fn pid(&self) -> u32 {
+    pub(super) fn pid(&self) -> u32 {
         match &self.running {
             Running::Idemd(server) => server.pid(),
             Running::Redis(process) => process.pid(),
@@ -271,7 +271,7 @@ fn connect(address: SocketAddr) -> Result<Client, Failure> {
 }
 
 /// A command prefix that makes the kernel kill the program when its parent exits. Empty without `setpriv`.
-fn kill_with_parent() -> Vec<OsString> {
+pub(super) fn kill_with_parent() -> Vec<OsString> {
     let words: &[&str] = if is_installed("setpriv") {
         &["setpriv", "--pdeathsig", "KILL", "--"]
     } else {

@@ -4,7 +4,7 @@
 //! copies and compares while it measures. Key, fingerprint, owner and result are all derived from `n`, so it stores
 //! nothing per operation.
 //!
-//! Keys have 20 bytes, fingerprints 64, owners 32 and results 256. A pending record has 107 bytes.
+//! Keys have 20 bytes, fingerprints 64, owners 32, and results 256 by default. A pending record has 107 bytes.
 
 use super::failure::Failure;
 use super::scripts::Scripts;
@@ -15,6 +15,9 @@ const TTL_MS: &str = "86400000";
 
 /// The size of a key plus its pending record.
 pub const KEY_AND_RECORD_BYTES: u64 = 20 + 107;
+
+/// The default size of a result.
+pub const RESULT_BYTES: usize = 256;
 
 /// A step of the workload, in the order in which a key passes through them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,18 +110,26 @@ enum Field {
     Key,
     Fingerprint,
     Owner,
-    Result,
+    /// A result of this many bytes.
+    Result(usize),
 }
 
 impl Field {
-    const ALL: [Field; 4] = [Field::Key, Field::Fingerprint, Field::Owner, Field::Result];
+    fn all(result_bytes: usize) -> [Field; 4] {
+        [
+            Field::Key,
+            Field::Fingerprint,
+            Field::Owner,
+            Field::Result(result_bytes),
+        ]
+    }
 
     fn len(self) -> usize {
         match self {
             Field::Key => 20,
             Field::Fingerprint => 64,
             Field::Owner => 32,
-            Field::Result => 256,
+            Field::Result(bytes) => bytes,
         }
     }
 
@@ -128,7 +139,7 @@ impl Field {
             Field::Key => 0xF0,
             Field::Fingerprint => 0xF1,
             Field::Owner => 0xF2,
-            Field::Result => 0xF3,
+            Field::Result(_) => 0xF3,
         };
         vec![byte; self.len()]
     }
@@ -139,7 +150,7 @@ impl Field {
             Field::Key => bytes[6..].copy_from_slice(&hex(number)[2..]),
             Field::Fingerprint => bytes[..16].copy_from_slice(&hex(mixed(number))),
             Field::Owner => bytes[..16].copy_from_slice(&hex(mixed(!number))),
-            Field::Result => bytes[..16].copy_from_slice(&hex(number)),
+            Field::Result(_) => bytes[..16].copy_from_slice(&hex(number)),
         }
     }
 
@@ -147,7 +158,7 @@ impl Field {
     fn value(self, number: u64) -> Vec<u8> {
         let mut value = match self {
             Field::Key => b"order:".to_vec(),
-            Field::Fingerprint | Field::Owner | Field::Result => Vec::new(),
+            Field::Fingerprint | Field::Owner | Field::Result(_) => Vec::new(),
         };
         value.resize(self.len(), b'f');
         self.update(number, &mut value);
@@ -164,36 +175,37 @@ pub struct Template {
 
 impl Template {
     /// The request of a phase.
-    pub fn request(dialect: &Dialect, phase: Phase) -> Template {
-        let [key, fingerprint, owner, result] = Field::ALL.map(Field::placeholder);
+    pub fn request(dialect: &Dialect, phase: Phase, result_bytes: usize) -> Template {
+        let [key, fingerprint, owner, result] = Field::all(result_bytes).map(Field::placeholder);
         let args = Arguments {
             key: &key,
             fingerprint: &fingerprint,
             owner: &owner,
             result: &result,
         };
-        Template::new(encode_command(&dialect.command(phase, &args)))
+        Template::new(encode_command(&dialect.command(phase, &args)), result_bytes)
     }
 
     /// The expected reply of a phase, in RESP2.
-    pub fn reply(phase: Phase) -> Template {
-        Template::new(match phase {
+    pub fn reply(phase: Phase, result_bytes: usize) -> Template {
+        let bytes = match phase {
             Phase::Begin => b"*1\r\n$8\r\nacquired\r\n".to_vec(),
             Phase::Probe => b"*1\r\n$7\r\npending\r\n".to_vec(),
             Phase::Complete => b":1\r\n".to_vec(),
             Phase::Replay => {
-                let mut reply = b"*2\r\n$9\r\ncompleted\r\n$256\r\n".to_vec();
-                reply.extend(Field::Result.placeholder());
+                let mut reply = format!("*2\r\n$9\r\ncompleted\r\n${result_bytes}\r\n").into_bytes();
+                reply.extend(Field::Result(result_bytes).placeholder());
                 reply.extend(b"\r\n");
                 reply
             }
             Phase::Ping => b"+PONG\r\n".to_vec(),
-        })
+        };
+        Template::new(bytes, result_bytes)
     }
 
-    fn new(mut bytes: Vec<u8>) -> Template {
+    fn new(mut bytes: Vec<u8>, result_bytes: usize) -> Template {
         let mut fields = Vec::new();
-        for field in Field::ALL {
+        for field in Field::all(result_bytes) {
             let placeholder = field.placeholder();
             if let Some(at) = bytes.windows(field.len()).position(|part| part == placeholder) {
                 bytes[at..at + field.len()].copy_from_slice(&field.value(0));
@@ -221,10 +233,10 @@ pub struct Checker {
 
 impl Checker {
     /// A checker for the replies of `phase`.
-    pub fn new(phase: Phase) -> Checker {
+    pub fn new(phase: Phase, result_bytes: usize) -> Checker {
         Checker {
             phase,
-            expected: Template::reply(phase),
+            expected: Template::reply(phase, result_bytes),
         }
     }
 
@@ -271,7 +283,7 @@ mod tests {
 
     #[test]
     fn a_template_renders_a_valid_request() {
-        let mut template = Template::request(&Dialect::Idem, Phase::Begin);
+        let mut template = Template::request(&Dialect::Idem, Phase::Begin, 256);
         let one = template.render(7).to_vec();
         let two = template.render(8).to_vec();
         let text = String::from_utf8(one.clone()).unwrap();
@@ -302,11 +314,11 @@ mod tests {
             (Phase::Complete, "-ERR", false),
             (Phase::Ping, "+PONG\r\n", true),
         ] {
-            let checked = Checker::new(phase).check(1, reply.as_bytes());
+            let checked = Checker::new(phase, 256).check(1, reply.as_bytes());
             assert_eq!(checked.is_ok(), correct, "{phase:?} {reply:?}");
         }
-        let mut replay = Checker::new(Phase::Replay);
-        let of_two = Template::reply(Phase::Replay).render(2).to_vec();
+        let mut replay = Checker::new(Phase::Replay, 256);
+        let of_two = Template::reply(Phase::Replay, 256).render(2).to_vec();
         assert!(replay.check(2, &of_two).is_ok());
         assert!(replay.check(3, &of_two).is_err(), "another operation's result");
     }

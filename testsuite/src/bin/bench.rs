@@ -19,7 +19,8 @@ use idem_testsuite::require::is_installed;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask bench                                        all parts
+  cargo xtask bench                                        all parts except capacity
+  cargo xtask bench --only capacity                        results on disk, beside PostgreSQL
   cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections
   cargo xtask bench --load begin --conns 50 --depth 16 --seconds 10 --addr 127.0.0.1:6379
                                                            one phase, for a profiler";
@@ -34,11 +35,17 @@ struct Flags {
     /// Number of pending records for the parts insert, snapshot and replication.
     #[arg(long, default_value_t = 1_000_000)]
     records: u64,
+    /// Number of completed operations for the part capacity.
+    #[arg(long, value_name = "N", default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(100..=1 << 32))]
+    operations: u64,
+    /// Size of their results in bytes.
+    #[arg(long, value_name = "N", default_value_t = 1024, value_parser = clap::value_parser!(u16).range(16..))]
+    result_bytes: u16,
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with_all = ["strict", "write_docs"])]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster; always, everysec; c1, c50;
-    /// d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, capacity; always, everysec;
+    /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
     /// Duration of each phase in seconds.
@@ -98,7 +105,9 @@ fn main() -> ExitCode {
 }
 
 fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
-    require_redis(&flags.redis)?;
+    if !flags.only.names("capacity") {
+        require_redis(&flags.redis)?;
+    }
     let here = std::env::current_exe().map_err(Failure::io("looking for this program"))?;
     let beside = |given: &Option<PathBuf>, name| given.clone().unwrap_or_else(|| here.with_file_name(name));
     let parent = beside(&flags.dir, "");
@@ -119,6 +128,8 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
     let options = Options {
         rounds: if flags.quick { 1 } else { flags.rounds.max(1) },
         records: if flags.quick { 300 } else { flags.records.max(1) },
+        operations: if flags.quick { 300 } else { flags.operations },
+        result_bytes: flags.result_bytes.into(),
         phase_time: if flags.quick {
             QUICK_PHASE_TIME
         } else {

@@ -11,7 +11,7 @@ use super::nodes::{Nodes, poll};
 use crate::bench::failure::Failure;
 use crate::bench::options::Options;
 use crate::bench::server::{Server, Testbed};
-use crate::bench::wire::{Dialect, Phase, Template};
+use crate::bench::wire::{Dialect, Phase, RESULT_BYTES, Template};
 use crate::process::Client;
 
 /// The client's pause before it tries the next node.
@@ -143,7 +143,7 @@ impl Writer {
 
     /// Begins new operations, and moves to the next node after any failure. Returns the longest gap.
     fn run(&self, addresses: &[SocketAddr], number: &mut u64) -> Duration {
-        let mut request = Template::request(&Dialect::Idem, Phase::Begin);
+        let mut request = Template::request(&Dialect::Idem, Phase::Begin, RESULT_BYTES);
         let acquired = Value::Array(vec![Value::Bulk(b"acquired".into())]);
         let (mut last, mut longest) = (None, Duration::ZERO);
         let is_running = || !self.stop.load(Ordering::Relaxed);

@@ -21,7 +21,7 @@ use rustix::event::{Timespec, epoll};
 use super::convert::{to_f64, to_u64};
 use super::failure::Failure;
 use super::pin::thread_cpu;
-use super::wire::{Checker, Dialect, Phase, Template};
+use super::wire::{Checker, Dialect, Phase, RESULT_BYTES, Template};
 
 /// The run fails when no reply arrives for this long.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -74,6 +74,8 @@ pub enum Numbers {
         /// The length of the range; not 0.
         count: u64,
     },
+    /// The numbers below this one, each once, in an order that defeats read-ahead.
+    Scattered(u64),
 }
 
 impl Numbers {
@@ -81,6 +83,8 @@ impl Numbers {
         match self {
             Numbers::From(first) => first + index,
             Numbers::Cycle { first, count } => first + index % count,
+            // The factor is a prime, so it generates all remainders.
+            Numbers::Scattered(count) => index % count * 2_654_435_761 % count,
         }
     }
 }
@@ -129,6 +133,9 @@ pub struct Connections {
     /// Operations per second.
     rate_max: Option<f64>,
     trailer: Trailer,
+    result_bytes: usize,
+    /// The phase that follows each batch, with the same operations.
+    follow_up: Option<Phase>,
 }
 
 struct Connection {
@@ -138,7 +145,10 @@ struct Connection {
     /// The bytes of `replies` that were received, and that were checked.
     filled: usize,
     checked: usize,
-    /// The operations `next..end` of the batch are still unanswered.
+    /// The batch's index in the steps of the run.
+    step: usize,
+    /// The batch has the operations `first..end`, of which `next..end` are still unanswered.
+    first: u64,
     next: u64,
     end: u64,
     sent: Instant,
@@ -170,6 +180,8 @@ impl Connections {
                 replies: Vec::new(),
                 filled: 0,
                 checked: 0,
+                step: 0,
+                first: 0,
                 next: 0,
                 end: 0,
                 sent: Instant::now(),
@@ -182,7 +194,19 @@ impl Connections {
             dialect: dialect.clone(),
             rate_max: None,
             trailer: Trailer::default(),
+            result_bytes: RESULT_BYTES,
+            follow_up: None,
         })
+    }
+
+    /// Sets the size of the results of later runs; at least 16.
+    pub fn set_result_bytes(&mut self, bytes: usize) {
+        self.result_bytes = bytes;
+    }
+
+    /// Follows each batch of later runs with its COMPLETEs. An operation counts once, but both latencies are recorded.
+    pub fn complete_each_begin(&mut self) {
+        self.follow_up = Some(Phase::Complete);
     }
 
     /// Limits the average rate of later runs. Their latencies then include the generator's sleeps.
@@ -200,7 +224,7 @@ impl Connections {
 
     /// Runs a plan.
     pub fn run(&mut self, plan: &Plan<'_>) -> Result<Measurement, Failure> {
-        let mut state = RunState::new(&self.dialect, self.trailer, plan);
+        let mut state = RunState::new(self, plan);
         let cpu = thread_cpu();
         let begun = Instant::now();
         let mut now = begun;
@@ -230,7 +254,12 @@ impl Connections {
                         std::thread::sleep(due - now);
                     }
                 }
-                if connection.has_all_replies() && !state.send(connection, now.duration_since(begun))? {
+                if !connection.has_all_replies() {
+                    continue;
+                }
+                if connection.step + 1 < state.steps.len() {
+                    state.send_step(connection, connection.step + 1)?;
+                } else if !state.send(connection, now.duration_since(begun))? {
                     busy -= 1;
                 }
             }
@@ -260,8 +289,8 @@ impl Connections {
 /// The state of a run in progress.
 struct RunState<'a> {
     plan: &'a Plan<'a>,
-    request: Template,
-    checker: Checker,
+    /// The requests and replies of an operation, in their order.
+    steps: Vec<(Template, Checker)>,
     trailer: Trailer,
     batch: Vec<u8>,
     sent: u64,
@@ -270,12 +299,22 @@ struct RunState<'a> {
 }
 
 impl<'a> RunState<'a> {
-    fn new(dialect: &Dialect, trailer: Trailer, plan: &'a Plan<'a>) -> RunState<'a> {
+    fn new(connections: &Connections, plan: &'a Plan<'a>) -> RunState<'a> {
+        let (dialect, bytes) = (&connections.dialect, connections.result_bytes);
+        let step = |phase| {
+            (
+                Template::request(dialect, phase, bytes),
+                Checker::new(phase, bytes),
+            )
+        };
         RunState {
             plan,
-            request: Template::request(dialect, plan.phase),
-            checker: Checker::new(plan.phase),
-            trailer,
+            steps: [plan.phase]
+                .into_iter()
+                .chain(connections.follow_up)
+                .map(step)
+                .collect(),
+            trailer: connections.trailer,
             batch: Vec::new(),
             sent: 0,
             answered: 0,
@@ -294,15 +333,21 @@ impl<'a> RunState<'a> {
         if size == 0 {
             return Ok(false);
         }
-        (connection.next, connection.end) = (self.sent, self.sent + size);
+        (connection.first, connection.end) = (self.sent, self.sent + size);
         self.sent += size;
+        self.send_step(connection, 0).map(|()| true)
+    }
+
+    fn send_step(&mut self, connection: &mut Connection, step: usize) -> Result<(), Failure> {
+        (connection.step, connection.next) = (step, connection.first);
+        let ((request, checker), size) = (&mut self.steps[step], connection.end - connection.first);
         self.batch.clear();
         for index in connection.next..connection.end {
             self.batch
-                .extend_from_slice(self.request.render(self.plan.numbers.nth(index)));
+                .extend_from_slice(request.render(self.plan.numbers.nth(index)));
         }
         self.batch.extend_from_slice(self.trailer.request);
-        let expected = usize::try_from(size).expect("a depth is small") * self.checker.reply_bytes();
+        let expected = usize::try_from(size).expect("a depth is small") * checker.reply_bytes();
         connection
             .replies
             .resize(expected + self.trailer.reply.len() + 1, 0);
@@ -311,8 +356,7 @@ impl<'a> RunState<'a> {
         connection
             .stream
             .write_all(&self.batch)
-            .map_err(Failure::io("sending"))?;
-        Ok(true)
+            .map_err(Failure::io("sending"))
     }
 
     /// Reads once and checks the bytes. Returns the number of replies completed.
@@ -325,12 +369,12 @@ impl<'a> RunState<'a> {
             return Err(Failure::new("the server closed a connection"));
         }
         connection.filled += got;
-        let reply_bytes = self.checker.reply_bytes();
+        let (_, checker) = &mut self.steps[connection.step];
+        let reply_bytes = checker.reply_bytes();
         let mut done = 0;
         while connection.filled - connection.checked >= reply_bytes && connection.next < connection.end {
             let reply = &connection.replies[connection.checked..connection.checked + reply_bytes];
-            self.checker
-                .check(self.plan.numbers.nth(connection.next), reply)?;
+            checker.check(self.plan.numbers.nth(connection.next), reply)?;
             connection.checked += reply_bytes;
             connection.next += 1;
             done += 1;
@@ -344,7 +388,7 @@ impl<'a> RunState<'a> {
             }
         } else if !rest.is_empty() {
             // Check partial replies too. A short error reply would otherwise end in a timeout.
-            self.checker.check(self.plan.numbers.nth(connection.next), rest)?;
+            checker.check(self.plan.numbers.nth(connection.next), rest)?;
         }
         Ok(match self.trailer.reply {
             [] => done,
@@ -356,7 +400,7 @@ impl<'a> RunState<'a> {
     fn record(&mut self, connection: &Connection, done: u64, now: Instant) -> Result<(), Failure> {
         let took = now.duration_since(connection.sent).as_nanos();
         let took = u64::try_from(took).unwrap_or(u64::MAX).clamp(1, LATENCY_NS_MAX);
-        self.answered += done;
+        self.answered += if connection.step == 0 { done } else { 0 };
         self.latency
             .record_n(took, done)
             .map_err(|error| Failure::new(format!("recording a latency: {error}")))

@@ -1,5 +1,6 @@
 //! Renders the results as Markdown, for both the terminal and `docs/benchmarks.md`.
 
+mod capacity;
 mod cluster;
 pub mod docs;
 mod numbers;
@@ -41,6 +42,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         parts::snapshots(&results.snapshots),
         replication::render(&results.replications),
         cluster::render(&results.cluster_rates, &results.write_gaps),
+        capacity::render(&results.capacities),
     ]
     .concat()
 }

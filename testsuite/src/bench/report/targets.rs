@@ -57,6 +57,11 @@ pub fn all(results: &Results) -> Vec<Target> {
         targets.extend(slow_replica(label, &results.replications, case));
     }
     targets.extend(Fault::ALL.map(|fault| write_gap(&results.write_gaps, fault)));
+    // A run of only this part lists no other targets.
+    if !results.capacities.is_empty() {
+        targets.retain(|target| target.ok.is_some());
+        targets.extend(super::capacity::targets(&results.capacities));
+    }
     targets
 }
 
@@ -81,7 +86,11 @@ pub(super) fn render(targets: &[Target]) -> String {
 }
 
 /// `measured` is the formatted result and whether it meets the target.
-fn line(row: impl Into<String>, requirement: impl Into<String>, measured: Option<(String, bool)>) -> Target {
+pub(super) fn line(
+    row: impl Into<String>,
+    requirement: impl Into<String>,
+    measured: Option<(String, bool)>,
+) -> Target {
     let (measured, ok) = measured.map_or(("–".to_owned(), None), |(text, ok)| (text, Some(ok)));
     Target {
         row: row.into(),

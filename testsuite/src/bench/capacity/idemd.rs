@@ -1,0 +1,192 @@
+//! idemd's side of the part `capacity`.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use super::{CONNECTIONS, Device, Fill, IdemdRound, SAMPLE_EVERY, Stop, disk_bytes, evict, written_bytes};
+use crate::bench::convert::to_f64;
+use crate::bench::failure::Failure;
+use crate::bench::load::{self, Connections, Measurement, Numbers, Plan};
+use crate::bench::million::rate;
+use crate::bench::options::Options;
+use crate::bench::pin;
+use crate::bench::server::{Server, Testbed, info, info_text, kill_with_parent};
+use crate::bench::wire::{Dialect, Phase};
+use crate::process::IdemdOptions;
+
+/// The limit for each step.
+const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+pub(super) fn measure(testbed: &Testbed, options: &Options) -> Result<IdemdRound, Failure> {
+    let dir = testbed.root.join("idemd-capacity");
+    // A small run must spill too.
+    let default_bytes = idem_server::config::Options::default().result_memory_bytes;
+    let limit_bytes = default_bytes.min(options.operations * options.result_bytes as u64 / 10 + 1);
+    let flags = IdemdOptions::for_binary(&testbed.idemd)
+        .through(kill_with_parent())
+        .start_timeout(TIMEOUT)
+        .option("result-memory-bytes", limit_bytes.to_string());
+    let start = || pin::on_server_core(testbed.cores, || Server::start_with(&dir, &flags));
+
+    let device = Device::watch(&testbed.root);
+    let server = start()?;
+    let stops = fill(&server, &dir, &device, options, limit_bytes)?;
+    server.kill();
+    let server = start()?;
+    let resident_bytes = server.resident_bytes()?;
+    eprintln!("idemd started in {:.1?}", server.startup_time);
+    settle(&server, options)?;
+    let (replay_rate, bystander_p99) = replay(&server, &dir, options)?;
+
+    let replica_flags = flags.clone().option("replicaof", server.address().to_string());
+    let replica = Server::start_with(&dir.with_extension("replica"), &replica_flags)?;
+    let copied = info_text(&mut replica.client()?, "idem_records")?;
+    if copied != info_text(&mut server.client()?, "idem_records")? {
+        return Err(Failure::new(format!("the replica has only {copied} records")));
+    }
+    let round = IdemdRound {
+        stops,
+        start: server.startup_time,
+        resident_bytes,
+        replay_rate,
+        bystander_p99,
+        copy: replica.startup_time,
+    };
+    replica.kill_and_remove()?;
+    server.kill_and_remove()?;
+    Ok(round)
+}
+
+fn connect(server: &Server, options: &Options) -> Result<Connections, Failure> {
+    let count = usize::try_from(CONNECTIONS).expect("the count is small");
+    let mut connections = Connections::open(server.address(), server.dialect(), count)?;
+    connections.set_result_bytes(options.result_bytes);
+    Ok(connections)
+}
+
+fn run(
+    connections: &mut Connections,
+    phase: Phase,
+    numbers: Numbers,
+    count: u64,
+) -> Result<Measurement, Failure> {
+    connections.run(&Plan {
+        phase,
+        depth: 1,
+        numbers,
+        stop: load::Stop::After(TIMEOUT, count),
+    })
+}
+
+/// Waits until no snapshot is running.
+fn finish_snapshots(server: &Server) -> Result<(), Failure> {
+    let mut client = server.client()?;
+    while info(&mut client, "rdb_bgsave_in_progress")? > 0.0 {
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(())
+}
+
+fn settle(server: &Server, options: &Options) -> Result<(), Failure> {
+    finish_snapshots(server)?;
+    if options.wait_for_idle {
+        server.wait_for_idle()?;
+    }
+    Ok(())
+}
+
+fn fill(
+    server: &Server,
+    dir: &Path,
+    device: &Device,
+    options: &Options,
+    limit_bytes: u64,
+) -> Result<Vec<Stop>, Failure> {
+    settle(server, options)?;
+    let (mut connections, empty_bytes) = (connect(server, options)?, server.resident_bytes()?);
+    connections.complete_each_begin();
+    let (mut stops, mut done) = (Vec::new(), 0);
+    for operations in [1, 3, 10].map(|tenths| options.operations * tenths / 10) {
+        // The time includes the rest of the running snapshot.
+        let began = Instant::now();
+        let measured = run(
+            &mut connections,
+            Phase::Begin,
+            Numbers::From(done),
+            operations - done,
+        )?;
+        finish_snapshots(server)?;
+        let log_bytes = info_text(&mut server.client()?, "wal_lsn")?.parse();
+        let stop = Stop {
+            fill: Fill {
+                operations,
+                rate: to_f64(operations - done) / began.elapsed().as_secs_f64(),
+                written_bytes: written_bytes(server.pid())?,
+                device_bytes: device.written_bytes(),
+                disk_bytes: disk_bytes(dir)?,
+            },
+            log_bytes: log_bytes.map_err(|_| Failure::new("INFO field wal_lsn is not a number"))?,
+            memory_bytes: server.resident_bytes()?.saturating_sub(empty_bytes + limit_bytes),
+            pause: Duration::from_nanos(measured.latency.max()),
+        };
+        eprintln!(
+            "idemd completed {operations} operations at {:.0}/s",
+            stop.fill.rate
+        );
+        stops.push(stop);
+        done = operations;
+    }
+    Ok(stops)
+}
+
+/// Returns the rate of replays from disk, and the latencies of another client.
+fn replay(server: &Server, dir: &Path, options: &Options) -> Result<(f64, [Duration; 3]), Failure> {
+    let (mut connections, mut first) = (connect(server, options)?, options.operations);
+    let count = (options.operations / SAMPLE_EVERY).max(1);
+    // The newest results are in memory, and the older half is on disk.
+    let newest = Numbers::Cycle {
+        first: options.operations - 1,
+        count: 1,
+    };
+    let ((), alone) = beside_bystander(server, &mut first, || {
+        std::thread::sleep(options.snapshot_time);
+        Ok(())
+    })?;
+    let (_, beside_memory) = beside_bystander(server, &mut first, || {
+        run(&mut connections, Phase::Replay, newest, count)
+    })?;
+    evict(dir)?;
+    let older = Numbers::Scattered(options.operations.div_ceil(2));
+    let (cold, beside_disk) = beside_bystander(server, &mut first, || {
+        run(&mut connections, Phase::Replay, older, count)
+    })?;
+    Ok((rate(&cold), [alone, beside_memory, beside_disk]))
+}
+
+/// Runs `work` while one client acquires new keys from `first` on. Also returns the p99 latency of that client.
+fn beside_bystander<T>(
+    server: &Server,
+    first: &mut u64,
+    work: impl FnOnce() -> Result<T, Failure>,
+) -> Result<(T, Duration), Failure> {
+    let (address, is_done) = (server.address(), AtomicBool::new(false));
+    let plan = Plan {
+        phase: Phase::Begin,
+        depth: 1,
+        numbers: Numbers::From(*first),
+        stop: load::Stop::When(&is_done),
+    };
+    let (result, measured) = std::thread::scope(|scope| {
+        let thread = scope.spawn(|| Connections::open(address, &Dialect::Idem, 1)?.run(&plan));
+        let result = work();
+        is_done.store(true, Ordering::Relaxed);
+        (result, thread.join())
+    });
+    let measured = measured.map_err(|_| Failure::new("the other client's thread panicked"))??;
+    *first += measured.operations;
+    Ok((
+        result?,
+        Duration::from_nanos(measured.latency.value_at_quantile(0.99)),
+    ))
+}
