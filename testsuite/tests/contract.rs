@@ -23,27 +23,25 @@ fn an_in_process_node_keeps_the_contract() {
     check(&mut NodeTarget::new());
 }
 
-fn server_keeps_the_contract(policy: Policy) {
+fn server_keeps_the_contract(options: IdemdOptions) {
     let dir = TestDir::new("contract", 1);
-    let options = IdemdOptions::default()
-        .policy(policy)
-        .option("wal-segment-bytes", "16mb");
+    let options = options.option("wal-segment-bytes", "16mb");
     check(&mut ServerTarget::start(&dir.data(), options));
 }
 
 #[test]
-fn the_server_keeps_the_contract_with_always() {
-    server_keeps_the_contract(Policy::Always);
+fn the_server_keeps_the_contract_with_always_and_results_on_disk() {
+    server_keeps_the_contract(IdemdOptions::default().policy(Policy::Always).spilling());
 }
 
 #[test]
 fn the_server_keeps_the_contract_with_everysec() {
-    server_keeps_the_contract(Policy::Everysec);
+    server_keeps_the_contract(IdemdOptions::default().policy(Policy::Everysec));
 }
 
 #[test]
-fn the_server_keeps_the_contract_with_no() {
-    server_keeps_the_contract(Policy::No);
+fn the_server_keeps_the_contract_with_no_and_results_on_disk() {
+    server_keeps_the_contract(IdemdOptions::default().policy(Policy::No).spilling());
 }
 
 /// The primary of a cluster. After each restart of a case, another node answers.

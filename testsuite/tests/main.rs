@@ -27,6 +27,7 @@ mod redis_random;
 mod redis_table;
 mod replication;
 mod restore;
+mod results;
 mod sabotage;
 mod sentinel_writers;
 mod sim;

@@ -380,6 +380,7 @@ fn info_has_the_documented_fields_and_counts_outcomes() {
         "Replication",
         "Keyspace",
         "Idempotency",
+        "Results",
         "Wal",
     ] {
         assert!(text.contains(&format!("# {section}\r\n")), "{section}");

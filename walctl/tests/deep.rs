@@ -52,7 +52,7 @@ fn invalid_transitions_are_reported_with_location_and_key() {
         ("hold_out_of_bounds", held(2), 9_000, None),
         ("hold_out_of_bounds", held(9_001), 9_000, None),
         ("begun_while_live", held(3), 9_000, Some(Pending)),
-        ("deadline_out_of_bounds", held(3), 604_800_003, None),
+        ("deadline_out_of_bounds", held(3), 7_776_000_003, None),
         ("begun_while_live", Pending, 9_000, Some(Pending)),
         ("begun_while_live", Pending, 9_000, Some(Completed)),
         ("completed_without_pending", Completed, 9_000, None),
@@ -61,7 +61,7 @@ fn invalid_transitions_are_reported_with_location_and_key() {
         ("aborted_without_pending", Aborted, 9_000, Some(Completed)),
         ("deadline_changed", Completed, 9_001, Some(Pending)),
         ("deadline_out_of_bounds", Pending, 2, None),
-        ("deadline_out_of_bounds", Pending, 604_800_003, None),
+        ("deadline_out_of_bounds", Pending, 7_776_000_003, None),
     ] {
         let mut log = TestLog::new(0);
         if known.is_some() {

@@ -139,10 +139,10 @@ fn events_can_be_filtered_by_database() {
 }
 
 #[test]
-fn a_log_without_its_beginning_points_to_replay() {
+fn a_log_without_its_beginning_shows_the_stored_record() {
     let output = Sandbox::new("begins-above-zero").run("history data order:4711", 0);
-    assert_eq!(stdout(&output), "");
-    assert_contains(&stderr(&output), "walctl replay data --key order:4711");
+    assert_contains(&stdout(&output), "stored");
+    assert_eq!(stdout(&output).lines().count(), 1);
 }
 
 #[test]

@@ -4,9 +4,11 @@ use idem_protocol::resp::value::Value;
 
 use crate::process::ClientError;
 
-/// Whether the reply says that the server cannot write to its log.
-pub(super) fn is_misconf(reply: &Value) -> bool {
-    reply.as_error().is_some_and(|text| text.starts_with("MISCONF"))
+/// Whether the reply says that the server cannot write its log or read a result.
+pub(super) fn is_disk_error(reply: &Value) -> bool {
+    reply
+        .as_error()
+        .is_some_and(|text| text.starts_with("MISCONF") || text.starts_with("IOERR"))
 }
 
 /// Why a writer stops.

@@ -3,6 +3,7 @@
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::resp::value::Value;
 
+use super::error::is_disk_error;
 use super::state::Oracle;
 use super::writer::{random_key, token_seq};
 use crate::process::{Client, ClientError};
@@ -39,6 +40,7 @@ impl Reader {
                     oracle.observe(writer, seq);
                     self.observed += 1;
                 }
+                Ok(reply) if oracle.disk_may_fail && is_disk_error(&reply) => return Ok(()),
                 Ok(other) => return Err(format!("GET {key} answered {other:?}")),
                 Err(ClientError::Closed | ClientError::Io(_)) => return Ok(()),
                 Err(error) => return Err(format!("reader: {error}")),

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use idem_protocol::idem::IdemRecord;
 use idem_protocol::resp::value::Value;
 
-use super::error::{WorkError, is_misconf};
+use super::error::{WorkError, is_disk_error};
 use super::model::{State, truncated};
 use crate::invariants::at_most_one_acquired::{History, Observation};
 use crate::process::Client;
@@ -65,7 +65,7 @@ impl SharedKeys {
             b"HOLD",
             rng.between(1, HOLD_MS_MAX).to_string().as_bytes(),
         ])?;
-        if is_misconf(&reply) {
+        if is_disk_error(&reply) {
             return Err(WorkError::Refused);
         }
         let observed = parse_begin_reply(&reply, &owner)
@@ -101,7 +101,7 @@ impl SharedKeys {
             owner.as_bytes(),
             &result,
         ])?;
-        if is_misconf(&reply) {
+        if is_disk_error(&reply) {
             return Err(WorkError::Refused);
         }
         if reply != Value::Int(1) {

@@ -12,8 +12,8 @@ pub struct Oracle {
     pub deadlines: Deadlines,
     /// The keys that all writers compete for.
     pub shared: SharedKeys,
-    /// Whether the test makes the disk fail. If so, `MISCONF` stops a client like a broken connection; otherwise it is
-    /// a violation.
+    /// Whether the test makes the disk fail. If so, `MISCONF` and `IOERR` stop a client like a broken connection.
+    /// Otherwise they are violations.
     pub disk_may_fail: bool,
     /// For each writer, the newest operation that a reader observed.
     observed: Vec<AtomicU64>,

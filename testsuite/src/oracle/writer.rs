@@ -1,6 +1,6 @@
 //! A client that writes private keys and checks every reply against the model.
 
-use super::error::{WorkError, is_misconf};
+use super::error::{WorkError, is_disk_error};
 use super::model::{Expected, Model, Op, State, truncated};
 use super::state::Oracle;
 use crate::process::{Client, ClientError};
@@ -70,7 +70,7 @@ impl Writer {
                 }
                 Err(WorkError::Broken(ClientError::Closed | ClientError::Io(_))) => return Ok(()),
                 Err(WorkError::Refused) if oracle.disk_may_fail => return Ok(()),
-                Err(WorkError::Refused) => return Err("MISCONF although the disk has space".to_owned()),
+                Err(WorkError::Refused) => return Err("MISCONF or IOERR although the disk works".to_owned()),
                 Err(WorkError::Violation(text)) => return Err(format!("writer {}: {text}", self.index)),
             }
         }
@@ -98,7 +98,7 @@ impl Writer {
         for expected in expected {
             let reply = client.receive()?;
             let (seq, op) = self.in_flight.remove(0);
-            if is_misconf(&reply) {
+            if is_disk_error(&reply) {
                 // This operation did not happen. The later ones remain in flight.
                 return Err(WorkError::Refused);
             }

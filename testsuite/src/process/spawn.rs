@@ -59,6 +59,8 @@ pub struct IdemdOptions {
     login: Option<[&'static str; 2]>,
     /// Segments have 8 MiB unless the test configures them. Otherwise each start would zero-fill 192 MiB.
     has_small_segments: bool,
+    is_spilling: bool,
+    start_timeout: Duration,
 }
 
 impl Default for IdemdOptions {
@@ -82,6 +84,8 @@ impl IdemdOptions {
             tls: None,
             login: None,
             has_small_segments: false,
+            is_spilling: false,
+            start_timeout: START_TIMEOUT,
         }
     }
 
@@ -120,12 +124,27 @@ impl IdemdOptions {
         self.option("appendfsync", policy.word())
     }
 
-    /// Small files, so that a short test sees rotations, snapshots and retention.
+    /// Moves every result to the disk at once, unless the test sets `result-memory-bytes` or uses a configuration file.
+    #[must_use]
+    pub fn spilling(mut self) -> Self {
+        self.is_spilling = true;
+        self
+    }
+
+    /// Small files, so that a short test sees rotations, spilling, snapshots and retention.
     #[must_use]
     pub fn small_files(self) -> Self {
-        self.option("wal-segment-bytes", "1mb")
+        self.spilling()
+            .option("wal-segment-bytes", "1mb")
             .option("snapshot-wal-bytes", "512kb")
             .option("wal-keep-bytes", "0")
+    }
+
+    /// Sets how long the server may take until its ready line.
+    #[must_use]
+    pub fn start_timeout(mut self, timeout: Duration) -> Self {
+        self.start_timeout = timeout;
+        self
     }
 
     /// Sets an environment variable.
@@ -190,9 +209,13 @@ impl IdemdOptions {
             .arg("--dir")
             .arg(dir)
             .args(&self.args);
-        let configures_segments = |arg: &OsString| arg == "--wal-segment-bytes" || arg == "--config";
-        if self.has_small_segments && !self.args.iter().any(configures_segments) {
-            command.args(["--wal-segment-bytes", "8mb"]);
+        for (is_wanted, flag, value) in [
+            (self.has_small_segments, "--wal-segment-bytes", "8mb"),
+            (self.is_spilling, "--result-memory-bytes", "1"),
+        ] {
+            if is_wanted && !self.args.iter().any(|arg| arg == flag || arg == "--config") {
+                command.args([flag, value]);
+            }
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command
@@ -253,7 +276,7 @@ impl Idemd {
         let stderr = Captured::new(child.stderr.take().expect("stderr is a pipe"));
         let lines = read_lines(stdout);
         let process = Process::new(child);
-        match lines.recv_timeout(START_TIMEOUT) {
+        match lines.recv_timeout(options.start_timeout) {
             Ok(line) => match Ready::parse(&line) {
                 Ok(ready) => Ok(Idemd {
                     process,

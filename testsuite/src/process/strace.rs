@@ -124,7 +124,12 @@ fn thread_id(pid: u32, name: &str) -> u32 {
 
 fn arguments(log: &Path, injections: &[&str]) -> Vec<OsString> {
     // -y names the file of each descriptor, -ttt and -T give times, -s 0 leaves the data out.
-    let mut words: Vec<OsString> = ["-y", "-ttt", "-T", "-s", "0", "-e", TRACED, "-o"]
+    // strace injects only into the calls that it traces.
+    let injected = injections
+        .iter()
+        .filter_map(|injection| injection.split(':').next());
+    let traced = [TRACED].into_iter().chain(injected).collect::<Vec<_>>().join(",");
+    let mut words: Vec<OsString> = ["-y", "-ttt", "-T", "-s", "0", "-e", &traced, "-o"]
         .map(OsString::from)
         .into();
     words.push(log.into());

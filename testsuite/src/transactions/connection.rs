@@ -25,7 +25,10 @@ impl Connection {
     pub(super) fn receive(&mut self) -> Result<Option<Value>, String> {
         match self.client.receive() {
             Ok(Value::Error(text))
-                if self.disk_may_fail && (text.starts_with("MISCONF") || text.starts_with("EXECABORT")) =>
+                if self.disk_may_fail
+                    && ["MISCONF", "IOERR", "EXECABORT"]
+                        .iter()
+                        .any(|code| text.starts_with(code)) =>
             {
                 Ok(None)
             }

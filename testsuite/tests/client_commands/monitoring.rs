@@ -137,14 +137,14 @@ fn info_has_the_same_order_as_in_redis() {
             .filter(|name| ours.iter().any(|(ours, _)| ours == *name))
             .collect();
         assert_eq!(names, expected, "{command}");
-        // idemd adds exactly two sections.
+        // idemd adds exactly three sections.
         let extra: Vec<&str> = ours
             .iter()
             .map(|(name, _)| name.as_str())
             .filter(|name| !names.contains(&&(*name).to_owned()))
             .collect();
         assert!(
-            extra.is_empty() || extra == ["Idempotency", "Wal"],
+            extra.is_empty() || extra == ["Idempotency", "Wal", "Results"],
             "{command}: {extra:?}"
         );
         for (name, fields) in &ours {

@@ -124,7 +124,7 @@ fn full_disks_on_both_members_refuse_begin_before_complete() {
     let mut nodes = Cluster::nodes(&patient());
     let mut disks = Vec::new();
     for node in &mut nodes[1..] {
-        let disk = match SmallDisk::mount(node.dir.path(), 24 << 20) {
+        let disk = match SmallDisk::mount(node.dir.path(), 32 << 20) {
             Ok(disk) => disk,
             Err(reason) => return not_permitted("cluster-full-members", &reason),
         };
@@ -138,7 +138,7 @@ fn full_disks_on_both_members_refuse_begin_before_complete() {
         wait_until("the spares exist", || {
             disk.host_path().join("data/wal/spare-2").exists()
         });
-        fs::write(disk.host_path().join("filler"), vec![0; 24 << 20]).unwrap_err();
+        fs::write(disk.host_path().join("filler"), vec![0; 32 << 20]).unwrap_err();
     }
     // The second value makes each member take a spare that it cannot replace.
     let mut client = cluster[0].client();

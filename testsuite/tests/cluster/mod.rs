@@ -18,3 +18,5 @@ mod rules;
 mod start;
 mod support;
 mod timing;
+
+pub(crate) use self::support::switch_to;

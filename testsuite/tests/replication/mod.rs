@@ -21,3 +21,5 @@ mod retention;
 mod sabotage;
 mod sentinel;
 mod stream;
+
+pub(crate) use self::fixture::Proxy;

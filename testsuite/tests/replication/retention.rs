@@ -59,19 +59,6 @@ fn a_replica_that_falls_behind_causes_a_warning_and_resyncs() {
 }
 
 #[test]
-fn retention_during_a_full_copy_causes_a_warning() {
-    let primary = Node::primary(options());
-    assert_eq!(primary.ask("INCR n; SAVE"), ":1; OK");
-    write_kib(&primary, BACKLOG_KIB);
-    let (_process, replica, proxy) = start_copy(&primary, 64 << 10);
-    outrun_the_log(&primary);
-    proxy.resume();
-    wait_for_line(&primary, "WARN", "wal-keep-bytes");
-    replica.catch_up(&primary);
-    assert_no_alarm(&primary);
-}
-
-#[test]
 fn retention_during_the_handshake_causes_a_retry() {
     let remove_snapshot = |primary: &Node| drop(primary.ask("INCR n; SAVE; INCR n; SAVE"));
     for remove in [remove_snapshot, outrun_the_log] {

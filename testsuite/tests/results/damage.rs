@@ -1,0 +1,149 @@
+//! Damage in a result file gives `IOERR` for exactly the affected keys. None of them is ever acquired again.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use idem_testsuite::nodes::Node;
+use idem_testsuite::{files, walctl};
+
+use crate::results::support::*;
+
+const OPERATIONS: u32 = 2500;
+
+/// The operations whose item ends after `offset` of a file, in their order. Each item ends with its result.
+fn ending_after(file: &Path, offset: usize) -> Vec<u32> {
+    let bytes = fs::read(file).unwrap();
+    let (mut end, mut found) = (0, Vec::new());
+    while end < bytes.len() {
+        end += 24 + u32::from_le_bytes(*bytes[end..].first_chunk().unwrap()) as usize;
+        let number: u32 = std::str::from_utf8(&bytes[end - 8..end])
+            .unwrap()
+            .parse()
+            .unwrap();
+        found.extend((end > offset).then_some(number));
+    }
+    found
+}
+
+/// Damages the largest file of a running server. `damage` returns the affected operations.
+fn check(damage: impl Fn(&Path) -> Vec<u32>) {
+    let mut node = Node::primary(all_on_disk());
+    fill(&node, 0..OPERATIONS);
+    save_twice(&node);
+    let file = result_files(&node.data).remove(0);
+    let affected = BTreeSet::from_iter(damage(&file));
+    let name = file.file_name().unwrap().to_string_lossy();
+    assert_eq!(unreadable(&mut node.client(), 0..OPERATIONS), affected);
+    assert_eq!(node.number("result_read_errors"), affected.len() as u64);
+    idem_testsuite::wait::wait_until("the log names the file", || {
+        node.server().stderr().contains(&format!("{name} offset"))
+    });
+
+    // The second start uses only snapshots that were taken after the damage.
+    for _ in 0..2 {
+        assert_eq!(named_by_verify(&node.data), (4, affected.clone()));
+        node.kill_and_start();
+        assert_eq!(unreadable(&mut node.client(), 0..OPERATIONS), affected);
+        save_twice(&node);
+    }
+
+    let replica = Node::replica(node.address, all_on_disk());
+    assert_eq!(replica.ask("REPLICAOF NO ONE"), "OK");
+    assert_eq!(unreadable(&mut replica.client(), 0..OPERATIONS), affected);
+
+    let mut restored = Node::new("restored", all_on_disk());
+    let restore = walctl::run(
+        "restore",
+        &node.data,
+        &["--into", &restored.data.to_string_lossy()],
+    );
+    assert_eq!(
+        (restore.code, restore.last()["lost_results"].as_u64()),
+        (0, Some(affected.len() as u64))
+    );
+    restored.start();
+    assert_eq!(unreadable(&mut restored.client(), 0..OPERATIONS), affected);
+}
+
+#[test]
+fn a_flipped_bit_affects_its_item() {
+    check(|file| {
+        // The first flip makes a length wrong, so that a sequential reader cannot find the next item.
+        let offsets = [1, 500_000];
+        let affected = offsets.map(|offset| ending_after(file, offset)[0]).into();
+        offsets
+            .into_iter()
+            .for_each(|offset| files::flip(file, offset as u64));
+        affected
+    });
+}
+
+#[test]
+fn a_short_file_affects_the_items_after_its_end() {
+    check(|file| {
+        let affected = ending_after(file, 700_000);
+        fs::File::options()
+            .write(true)
+            .open(file)
+            .unwrap()
+            .set_len(700_000)
+            .unwrap();
+        affected
+    });
+}
+
+#[test]
+fn a_missing_file_affects_its_items() {
+    check(|file| {
+        let affected = ending_after(file, 0);
+        fs::remove_file(file).unwrap();
+        affected
+    });
+}
+
+#[test]
+fn a_start_prefers_a_snapshot_whose_files_exist() {
+    let mut node = Node::primary(all_on_disk());
+    fill(&node, 0..100);
+    assert_eq!(node.ask("SAVE"), "OK");
+    fill(&node, 100..600);
+    assert_eq!(node.ask("SAVE"), "OK");
+    node.stop();
+    let digest = walctl::run("replay", &node.data, &[]).last()["digest"].clone();
+    fs::remove_file(&result_files(&node.data)[0]).unwrap();
+    assert_eq!(walctl::run("replay", &node.data, &[]).last()["digest"], digest);
+    node.start();
+    assert_replays(&node, 0..600);
+    save_twice(&node);
+    assert_eq!(named_by_verify(&node.data), (0, BTreeSet::new()));
+}
+
+#[test]
+fn no_file_is_removed_while_a_list_is_unreadable() {
+    let mut node = Node::primary(all_on_disk());
+    fill(&node, 0..100);
+    assert_eq!(node.ask("SAVE"), "OK");
+    fill(&node, 100..200);
+    node.stop();
+    let (snapshot, before) = (files::snapshots(&node.data).remove(0), result_files(&node.data));
+    files::flip(&snapshot, snapshot.metadata().unwrap().len() - 20);
+    node.start();
+    assert!(before.iter().all(|file| file.exists()));
+    assert_replays(&node, 0..200);
+    save_twice(&node);
+    idem_testsuite::wait::wait_until("the files go after the damaged snapshot", || {
+        before.iter().all(|file| !file.exists())
+    });
+}
+
+#[test]
+fn results_stay_in_memory_when_their_open_file_is_removed() {
+    let mut node = Node::primary(all_on_disk());
+    fill(&node, 0..1);
+    fs::remove_dir_all(node.data.join("results")).unwrap();
+    fill(&node, 1..2);
+    save_twice(&node);
+    node.kill_and_start();
+    assert_eq!(unreadable(&mut node.client(), 0..2), BTreeSet::from([0]));
+}

@@ -1,0 +1,188 @@
+//! Memory and disk level off under a steady load, and a full disk frees itself.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use idem_testsuite::cluster::{Cluster, Timeouts};
+use idem_testsuite::env::quick_or_long;
+use idem_testsuite::nodes::{Node, receive};
+use idem_testsuite::process::namespace::SmallDisk;
+use idem_testsuite::process::{Client, IdemdOptions};
+use idem_testsuite::require::not_permitted;
+use idem_testsuite::wait::wait_until;
+
+use crate::results::support::*;
+
+fn small_snapshots() -> IdemdOptions {
+    all_on_disk().option("snapshot-wal-bytes", "1mb")
+}
+
+/// Moves the node onto a disk of 32 MiB.
+fn shrink_disk(node: &mut Node) -> Option<SmallDisk> {
+    let disk = SmallDisk::mount(node.dir.path(), 32 << 20)
+        .map_err(|reason| not_permitted("results-full-disk", &reason));
+    disk.inspect(|disk| node.options = node.options.clone().through(disk.enter()))
+        .ok()
+}
+
+/// Runs operations with results of 32 KiB until a BEGIN is refused. Returns their keys.
+fn fill_disk(client: &mut Client) -> Vec<String> {
+    let mut keys = Vec::new();
+    loop {
+        let key = format!("large:{}", keys.len());
+        match client.ask(&format!("IDEM {key} BEGIN f o {HOUR_MS}")).as_error() {
+            Some(error) if error.starts_with("MISCONF") => return keys,
+            error => assert_eq!(error, None),
+        }
+        let reply = client.call(&[b"IDEM", key.as_bytes(), b"COMPLETE", b"f", b"o", &[7; 32 << 10]]);
+        assert_eq!(reply.unwrap().as_int(), Some(1));
+        keys.push(key);
+        assert!(keys.len() < 2000, "the disk never fills");
+    }
+}
+
+/// Brings the deadlines forward, so that the test need not guess how long filling takes.
+fn expire(client: &mut Client, keys: &[String]) {
+    let commands: String = keys.iter().map(|key| format!("PEXPIRE {key} 300\n")).collect();
+    client.send_raw(commands.as_bytes()).unwrap();
+    assert!(!receive(client, keys.len()).contains('-'));
+}
+
+#[test]
+fn a_full_disk_refuses_begin_completes_running_operations_and_frees_itself() {
+    let mut node = Node::new("full", small_snapshots());
+    let Some(_disk) = shrink_disk(&mut node) else {
+        return;
+    };
+    node.start();
+    for round in 0..2 {
+        let mut client = node.client();
+        for n in 0..20 {
+            assert_eq!(
+                node.ask(&format!("IDEM running:{round}:{n} BEGIN f o 60000")),
+                "[acquired]"
+            );
+        }
+        let keys = fill_disk(&mut client);
+        assert!(keys.len() > 300, "only {} results fit", keys.len());
+        for n in 0..20 {
+            assert_eq!(
+                node.ask(&format!("IDEM running:{round}:{n} COMPLETE f o {}", result(n))),
+                ":1"
+            );
+        }
+        if round == 1 {
+            node.kill_and_start();
+        }
+        assert!(node.ask("IDEM large:0 BEGIN f o 1000").contains("completed"));
+        expire(&mut node.client(), &keys);
+        wait_until("the disk is back", || {
+            node.number("results_on_disk_bytes") < 5 << 20 && node.number("result_disk_full") == 0
+        });
+        assert_eq!(node.info("rdb_last_bgsave_status"), "ok");
+        assert!(
+            node.ask(&format!("IDEM running:{round}:0 BEGIN f o 1000"))
+                .contains(&result(0))
+        );
+    }
+}
+
+#[test]
+fn a_replica_without_space_stops_reading_until_it_has_some() {
+    let primary = Node::primary(small_snapshots());
+    let mut replica = Node::new(
+        "replica",
+        small_snapshots().option("replicaof", primary.address.to_string()),
+    );
+    let Some(disk) = shrink_disk(&mut replica) else {
+        return;
+    };
+    fs::write(disk.host_path().join("filler"), vec![0; 12 << 20]).unwrap();
+    replica.start();
+    fill(&primary, 0..10);
+    replica.wait_for("results_on_disk", "10");
+    fs::write(disk.host_path().join("filler"), vec![0; 21 << 20]).unwrap();
+    replica.wait_for("result_disk_full", "1");
+    fill(&primary, 10..20);
+    assert_eq!(primary.ask("INCR n; WAIT 1 200"), ":1; :0");
+    assert_eq!(replica.number("idem_records"), 10);
+    fs::remove_file(disk.host_path().join("filler")).unwrap();
+    replica.wait_for("results_on_disk", "20");
+}
+
+#[test]
+fn the_primary_removes_a_member_without_space_and_refuses_begin_for_the_last_one() {
+    let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(small_snapshots()));
+    let disks: Option<Vec<_>> = nodes[1..].iter_mut().map(shrink_disk).collect();
+    let Some(disks) = disks else { return };
+    let cluster = Cluster::of(nodes).start();
+    crate::cluster::switch_to(&cluster, 0);
+    fill(&cluster[0], 0..1);
+    cluster[2].wait_for("results_on_disk", "1");
+    let filler = disks[1].host_path().join("filler");
+    fs::write(&filler, vec![0; 21 << 20]).unwrap();
+    cluster.wait_for_members(2);
+
+    // The last member lacks space until these results have expired.
+    assert_eq!(cluster[0].ask("IDEM running BEGIN f o 60000"), "[acquired]");
+    complete(&mut cluster[0].client(), 1..6000, 8000);
+    cluster[1].wait_for("results_in_memory_bytes", "0");
+    let free = rustix::fs::statvfs(disks[0].host_path())
+        .map(|disk| disk.f_bavail * disk.f_frsize)
+        .unwrap();
+    fs::write(
+        disks[0].host_path().join("filler"),
+        vec![0; usize::try_from(free).unwrap() - (3 << 20)],
+    )
+    .unwrap();
+    wait_until("the primary refuses writes", || {
+        cluster[0].ask("SET probe 1").starts_with("-MISCONF")
+    });
+    assert_eq!(cluster[0].ask("IDEM running COMPLETE f o r"), ":1");
+    wait_until("the records expire and BEGIN works again", || {
+        cluster[0].number("idem_records") == 2 && cluster[0].ask("IDEM new BEGIN f o 60000") == "[acquired]"
+    });
+    fs::remove_file(filler).unwrap();
+    cluster.wait_for_members(3);
+}
+
+fn disk_bytes(dir: &Path) -> u64 {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let bytes = |entry: fs::DirEntry| {
+        entry.metadata().map_or(0, |file| {
+            if file.is_dir() {
+                disk_bytes(&entry.path())
+            } else {
+                file.len()
+            }
+        })
+    };
+    entries.map(bytes).sum()
+}
+
+#[test]
+fn memory_and_disk_level_off_under_mixed_lifetimes() {
+    let node = Node::primary(small_snapshots());
+    let (mut client, began, mut samples) = (node.client(), Instant::now(), Vec::new());
+    // The load is paced at 2 MB a second, and the longest lifetime is 1.2 seconds.
+    for step in 0..quick_or_long(160, 1200) {
+        complete(
+            &mut client,
+            step * 100..(step + 1) * 100,
+            [200, 500, 1200][step as usize % 3],
+        );
+        samples.push((client.info("used_memory"), disk_bytes(&node.data)));
+        std::thread::sleep(
+            (began + step * Duration::from_millis(50)).saturating_duration_since(Instant::now()),
+        );
+    }
+    let (memory, disk) = samples.iter().fold((0, 0), |(memory, disk), sample| {
+        (sample.0.max(memory), sample.1.max(disk))
+    });
+    // Without removal, the log, the spares and the results would take 43 MB, and 270 MB in the long run.
+    assert!(memory < 3 << 20 && disk < 28 << 20, "{memory} {disk}");
+    wait_until("the disk is back", || {
+        disk_bytes(&node.data.join("results")) < 2 << 20 && node.number("results_on_disk") == 0
+    });
+}

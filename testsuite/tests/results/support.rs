@@ -1,0 +1,100 @@
+//! Operations whose results follow from their keys.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use idem_testsuite::nodes::{Node, options, receive, text};
+use idem_testsuite::process::{Client, IdemdOptions};
+use idem_testsuite::walctl;
+
+pub(crate) const HOUR_MS: u64 = 3_600_000;
+
+/// Every result goes to the disk, and only SAVE takes a snapshot.
+pub(crate) fn all_on_disk() -> IdemdOptions {
+    options().option("wal-keep-bytes", "0")
+}
+
+pub(crate) fn result(number: u32) -> String {
+    format!("{number:08}").repeat(128)
+}
+
+/// Runs the operations `op:N` with results of 1 KiB.
+pub(crate) fn complete(client: &mut Client, numbers: Range<u32>, ttl_ms: u64) {
+    for chunk in Vec::from_iter(numbers).chunks(200) {
+        let commands = |n: &u32| {
+            format!(
+                "IDEM op:{n} BEGIN f o {ttl_ms}\nIDEM op:{n} COMPLETE f o {}\n",
+                result(*n)
+            )
+        };
+        client
+            .send_raw(chunk.iter().map(commands).collect::<String>().as_bytes())
+            .unwrap();
+        for number in chunk {
+            let replies = receive(client, 2);
+            assert!(replies.starts_with("[acquired]; :"), "op:{number}: {replies}");
+        }
+    }
+}
+
+/// Completes the operations, and waits until their results are on disk.
+pub(crate) fn fill(node: &Node, numbers: Range<u32>) {
+    complete(&mut node.client(), numbers, HOUR_MS);
+    node.wait_for("results_in_memory_bytes", "0");
+}
+
+/// Repeats each operation. Returns those that get `IOERR`; all others must replay their result.
+#[track_caller]
+pub(crate) fn unreadable(client: &mut Client, numbers: Range<u32>) -> BTreeSet<u32> {
+    let mut failed = BTreeSet::new();
+    for chunk in Vec::from_iter(numbers).chunks(200) {
+        let commands: String = chunk
+            .iter()
+            .map(|n| format!("IDEM op:{n} BEGIN f other 1000\n"))
+            .collect();
+        client.send_raw(commands.as_bytes()).unwrap();
+        for &number in chunk {
+            match text(&client.receive().unwrap()) {
+                reply if reply.starts_with("-IOERR") => _ = failed.insert(number),
+                reply => assert!(
+                    reply.contains("completed") && reply.contains(&result(number)),
+                    "op:{number}: {reply}"
+                ),
+            }
+        }
+    }
+    failed
+}
+
+#[track_caller]
+pub(crate) fn assert_replays(node: &Node, numbers: Range<u32>) {
+    assert_eq!(unreadable(&mut node.client(), numbers), BTreeSet::new());
+}
+
+/// The result files of a data directory, largest first.
+pub(crate) fn result_files(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir.join("results")).into_iter().flatten().flatten();
+    let mut files: Vec<_> = entries
+        .map(|entry| entry.path())
+        .filter(|path| path.extension().is_some_and(|end| end == "res"))
+        .collect();
+    files.sort_by_cached_key(|path| std::cmp::Reverse(path.metadata().map_or(0, |file| file.len())));
+    files
+}
+
+/// Takes two snapshots, so that no kept snapshot and no log can replace the result files.
+pub(crate) fn save_twice(node: &Node) {
+    assert_eq!(node.ask("SAVE; INCR saves; SAVE").matches("OK").count(), 2);
+}
+
+/// The exit code of `walctl verify`, and the operations that it names.
+pub(crate) fn named_by_verify(dir: &Path) -> (i32, BTreeSet<u32>) {
+    let verify = walctl::verify(dir);
+    let numbers = verify
+        .lines
+        .iter()
+        .filter_map(|line| line["key"].as_str()?.strip_prefix("op:")?.parse().ok());
+    (verify.code, numbers.collect())
+}

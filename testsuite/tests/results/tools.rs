@@ -1,0 +1,116 @@
+//! walctl on directories with result files.
+
+use std::fs;
+
+use idem_testsuite::nodes::{Node, options, outrun_the_log, receive, send};
+use idem_testsuite::walctl;
+
+use crate::results::support::*;
+
+/// Results in closed files, in the log alone, and inside a transaction.
+fn mixed() -> Node {
+    let node = Node::primary(options().option("idem-max-ttl-ms", "7776000000"));
+    fill(&node, 0..1500);
+    save_twice(&node);
+    complete(&mut node.client(), 1500..1600, 7_776_000_000);
+    let operation = |n| {
+        format!(
+            "IDEM op:{n} BEGIN f o {HOUR_MS}; IDEM op:{n} COMPLETE f o {}",
+            result(n)
+        )
+    };
+    let mut client = node.client();
+    let count = send(
+        &mut client,
+        &format!("MULTI; {}; {}; EXEC", operation(1600), operation(1601)),
+    );
+    assert!(!receive(&mut client, count).contains('-'));
+    node
+}
+
+#[test]
+fn every_copy_has_the_digest_of_a_run_in_memory() {
+    let node = mixed();
+    let at = |name: &str| node.dir.path().join(name).to_string_lossy().into_owned();
+    let fetch = walctl::run(
+        "fetch",
+        node.address.to_string(),
+        &["--into", &at("fetched"), "--until-lsn", &node.info("wal_lsn")],
+    );
+    assert_eq!(fetch.code, 0, "{fetch:?}");
+    node.stop();
+    let archive = walctl::run("archive", &node.data, &["--into", &at("archive")]);
+    assert_eq!(
+        archive.last()["result_files_copied"],
+        2,
+        "only listed files, each once: {archive:?}"
+    );
+    assert_eq!(
+        walctl::run("archive", &node.data, &["--into", &at("archive")]).last()["bytes_copied"],
+        0
+    );
+    assert_eq!(
+        walctl::run("restore", at("archive"), &["--into", &at("restored")]).code,
+        0
+    );
+    let deep = walctl::run("verify", &node.data, &["--deep"]);
+    assert_eq!(
+        (
+            deep.code,
+            &deep.last()["deep"]["findings"],
+            &deep.last()["deep"]["snapshots"]
+        ),
+        (0, &0.into(), &2.into())
+    );
+
+    // Without its snapshots, the archive is replayed from lsn 0 in memory.
+    let digest = |dir: &str| walctl::run("replay", dir, &[]).last()["digest"].to_string();
+    let copies = [&node.data.to_string_lossy(), &*at("archive"), &at("fetched")].map(digest);
+    for name in ["archive/snap", "archive/results", "data"] {
+        fs::remove_dir_all(at(name)).unwrap();
+    }
+    assert_eq!(copies, [(); 3].map(|()| digest(&at("archive"))));
+    assert_eq!(digest(&at("restored")), copies[0]);
+    let mut restored = Node::new("restored", options());
+    restored.data = at("restored").into();
+    restored.start();
+    assert_replays(&restored, 0..1602);
+}
+
+#[test]
+fn history_and_replay_show_a_result_whose_log_is_gone() {
+    let node = mixed();
+    let export = node.dir.path().join("export.jsonl");
+    assert_eq!(
+        walctl::run("replay", &node.data, &["--export", &export.to_string_lossy()]).code,
+        0
+    );
+    assert_eq!(
+        fs::read_to_string(export)
+            .unwrap()
+            .matches(r#""state":"completed""#)
+            .count(),
+        1602
+    );
+    outrun_the_log(&node);
+    let history = walctl::run("history", &node.data, &["op:7", "--values"]);
+    assert_eq!(
+        (history.lines.len(), &history.last()["event"]),
+        (1, &"stored".into())
+    );
+    assert_eq!(history.last()["result"], result(7));
+    assert_eq!(
+        walctl::run("replay", &node.data, &["--key", "op:7", "--values"]).last()["result"],
+        result(7)
+    );
+    let snapshot = idem_testsuite::files::snapshots(&node.data).pop().unwrap();
+    let items = walctl::run("snapshot", snapshot, &["--items"]);
+    assert_eq!(
+        items
+            .lines
+            .iter()
+            .filter(|line| line["type"] == "spilled")
+            .count(),
+        1602
+    );
+}
