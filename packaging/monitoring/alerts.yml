@@ -65,6 +65,20 @@ groups:
           summary: "{{ $labels.instance }} cannot allocate or write its log."
           description: Free or add disk space, or lower wal-keep-bytes, but never delete files in wal/ or snap/.
 
+      - alert: IdemResultDiskFull
+        expr: idem_result_disk_full == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has no disk space for more results, so it takes no new operations."
+          description: Add disk space or lower wal-keep-bytes, but never delete files in results/.
+
+      - alert: IdemUnreadableResults
+        expr: increase(idem_result_read_errors_total[10m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot read stored results, so their keys get IOERR."
+          description: List the keys with `walctl verify`, then follow "A key gets IOERR" in docs/runbook.md.
+
       - alert: IdemDiskAlmostFull
         expr: idem_disk_available_bytes / idem_disk_size_bytes < 0.15
         for: 5m
@@ -102,7 +116,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses more than 85% of maxmemory."
-          description: Raise maxmemory, or store smaller results.
+          description: Raise maxmemory, or use shorter keys or a shorter retention.
 
       - alert: IdemOutOfMemory
         expr: increase(idem_error_replies_total{code="OOM"}[5m]) > 0
