@@ -279,7 +279,7 @@ impl Sender<'_> {
                 Ok(opened) => Some(opened),
                 // A file is lost only if its snapshot is still kept. Otherwise retention has removed both.
                 Err(error)
-                    if error.kind() == io::ErrorKind::NotFound
+                    if results::is_lost(&error)
                         && self.source.storage.is_still_linked(Dir::Snap, &name, &file, 0)? =>
                 {
                     None

@@ -53,6 +53,8 @@ pub struct Files {
     is_snapshot_running: bool,
     /// The set of unused files, or of kept snapshots, has changed since the last request for a removal.
     may_remove: bool,
+    /// A file is longer than the newest snapshot says, because an operator has brought it back.
+    is_list_outdated: bool,
     random: Random,
 }
 
@@ -64,6 +66,7 @@ impl Files {
             closing: Vec::new(),
             is_snapshot_running: false,
             may_remove: false,
+            is_list_outdated: false,
             random,
         }
     }
@@ -90,6 +93,11 @@ impl Files {
         self.all.values().filter(is_held).map(|file| file.bytes).sum()
     }
 
+    /// Whether a copy of the newest snapshot would omit results that the node has. A snapshot is then due.
+    pub fn is_list_outdated(&self) -> bool {
+        self.is_list_outdated
+    }
+
     /// Takes over the files of a start. `listed` comes from the loaded snapshot, and `found` has the lengths on disk.
     ///
     /// Later snapshots list the found length, so a missing or short file counts as lost from then on.
@@ -99,6 +107,7 @@ impl Files {
         listed: &[ListedFile],
         found: &BTreeMap<FileId, u64>,
     ) {
+        self.is_list_outdated = listed.iter().any(|file| found.get(&file.id) > Some(&file.bytes));
         let unlisted = found
             .keys()
             .copied()
@@ -165,7 +174,7 @@ impl Files {
         }
     }
 
-    /// Notes the files that have lost their last reference. An open one must be closed first.
+    /// Notes the closed files that have lost their last reference.
     ///
     /// A running snapshot may already contain references that are gone now, so no file becomes unused during it.
     pub(super) fn sweep(&mut self, keyspace: &Keyspace) {
@@ -189,6 +198,11 @@ impl Files {
             .iter()
             .filter(|(_, file)| matches!(file.state, State::Unused { .. }));
         Some(unused.map(|(id, _)| *id).collect::<BTreeSet<_>>()).filter(|unused| !unused.is_empty())
+    }
+
+    /// Makes [`Files::take_unused`] return the files again, because a pin or an error may have kept them.
+    pub fn retry_removal(&mut self) {
+        self.may_remove = true;
     }
 
     /// Forgets files of [`Files::take_unused`] that are gone.
@@ -223,6 +237,7 @@ impl Files {
 
     pub(super) fn end_snapshot(&mut self, is_published: bool) {
         (self.is_snapshot_running, self.may_remove) = (false, true);
+        self.is_list_outdated &= !is_published;
         for file in self.all.values_mut() {
             if let State::Unused { snapshots } = &mut file.state {
                 *snapshots = snapshots.saturating_add(is_published.into());

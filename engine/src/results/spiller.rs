@@ -201,7 +201,7 @@ impl Spiller {
         list
     }
 
-    /// Ends a snapshot that was published or has failed.
+    /// Ends a snapshot. One that has only replaced a snapshot of the same lsn does not count as published.
     pub fn end_snapshot(&mut self, is_published: bool) {
         self.is_list_wanted = false;
         self.files.end_snapshot(is_published);

@@ -29,7 +29,10 @@ pub(super) struct Search {
 
 impl Search {
     pub(super) fn start_if_needed(&mut self, files: &mut Files, keyspace: &Keyspace, now: UnixMs) {
+        // A backlog of expired entries starts a search too. It ends when they are gone.
+        self.files.retain(|id, _| keyspace.refers_to(*id));
         if self.files.is_empty() {
+            (self.db, self.position) = (0, 0);
             self.files = files.take_overdue(keyspace, now.get().saturating_sub(GRACE_MS));
         }
     }

@@ -17,6 +17,8 @@ pub struct Conditions {
     pub every_bytes: u64,
     /// The result files that only snapshots hold.
     pub held_bytes: u64,
+    /// The newest snapshot lists a result file as lost, but the file is back.
+    pub is_list_outdated: bool,
     /// While the disk lacks space: the expected size of the next snapshot.
     pub shortage: Option<u64>,
 }
@@ -28,7 +30,7 @@ pub enum Due {
     No,
     /// A snapshot is due.
     Now,
-    /// A snapshot would free space, but it needs a new start lsn. A primary appends a Clock record.
+    /// A snapshot is wanted, but it needs a new start lsn. A primary appends a Clock record.
     AfterAppend,
 }
 
@@ -72,10 +74,10 @@ impl Schedule {
         } else {
             interval.saturating_mul(2)
         };
-        let frees_space = self.owed > 0 || now.held_bytes >= held_max;
+        let is_wanted = self.owed > 0 || now.held_bytes >= held_max || now.is_list_outdated;
         match grown {
-            0 if frees_space => Due::AfterAppend,
-            _ if frees_space || grown >= interval => Due::Now,
+            0 if is_wanted => Due::AfterAppend,
+            _ if is_wanted || grown >= interval => Due::Now,
             _ => Due::No,
         }
     }

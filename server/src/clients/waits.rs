@@ -33,7 +33,7 @@ const LISTS: usize = Wait::Background as usize + 1;
 
 impl Wait {
     /// The reasons for which INFO and CLIENT LIST show a client as blocked.
-    pub(super) const BLOCKING: [Wait; 3] = [Wait::LogSpace, Wait::Pause, Wait::Replicas];
+    pub(super) const BLOCKING: [Wait; 4] = [Wait::LogSpace, Wait::Load, Wait::Pause, Wait::Replicas];
 
     /// Whether a command can wait this way without limit. The connection then discards it when the client leaves.
     pub(crate) fn is_unbounded(self) -> bool {

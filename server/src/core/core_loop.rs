@@ -120,16 +120,9 @@ impl CoreLoop {
             {
                 self.measure_log(backend.storage.clone());
             }
-            if is_timer
-                && let Some(backend) = core
-                    .backend
-                    .as_mut()
-                    .filter(|backend| !backend.results.is_relocating)
-            {
-                let (spiller, keyspace) = core.node.spilling();
-                let stragglers = spiller.next_stragglers(keyspace);
+            if is_timer && let Some(backend) = &mut core.backend {
+                let stragglers = backend.results.next_stragglers(&mut core.node);
                 if !stragglers.is_empty() {
-                    backend.results.is_relocating = true;
                     self.shared
                         .tasks
                         .spawn(loads::relocate(Rc::clone(&self.shared), stragglers));

@@ -204,8 +204,11 @@ impl Serving<'_> {
             // The tick can append a Clock record.
             if !role.is_paused() {
                 // A cluster detects a frozen disk by a late sync, but a command that waits for a spare causes no sync.
+                // Neither does a command that waits for a spill.
                 // The wait alone proves nothing: a large spare takes long on a healthy disk too.
-                if role.is_cluster_node() && self.log.space.is_waited_for() && !self.log.is_disk_full() {
+                let is_waiting =
+                    self.log.space.is_waited_for() || self.node.spiller().is_behind(self.node.keyspace());
+                if role.is_cluster_node() && is_waiting && !self.log.is_disk_full() {
                     self.node.probe_disk(time, self.log);
                 }
                 self.node.set_has_replicas(role.has_incoming_links());
@@ -251,6 +254,7 @@ impl Serving<'_> {
             appended: self.node.appended(),
             every_bytes: state.config.options().snapshot_wal_bytes,
             held_bytes: backend.results.held_bytes(),
+            is_list_outdated: self.node.spiller().files().is_list_outdated(),
             shortage: backend.results.shortage(),
         };
         if self.timers.is_ticking()

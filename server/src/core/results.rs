@@ -4,16 +4,23 @@
 
 use std::time::{Duration, Instant};
 
+use idem_engine::Node;
+use idem_engine::results::Load;
 use idem_protocol::results::FileId;
 use idem_wal::housekeeping::Task;
-use idem_wal::storage::Storage;
 
 use super::events::Serving;
 use crate::clients::{ClientLine, Wait};
-use crate::results::{Readers, SpillReport, SpillThread, reserve_bytes};
+use crate::results::{Readers, SpillReport, SpillThread, has_less_space, reserve_bytes};
 
 /// The interval between two searches for unused files, and between two attempts after a failed write.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
+
+/// The interval between two attempts to remove the files that a pin or an error has kept.
+const RETRY_REMOVAL_EVERY: Duration = Duration::from_secs(10);
+
+/// The search for stragglers takes at most a tenth of the command thread, however often the timer fires.
+const SEARCH_EVERY: Duration = Duration::from_millis(10);
 
 /// The result files of an open log.
 pub(super) struct ResultStore {
@@ -21,7 +28,9 @@ pub(super) struct ResultStore {
     pub(super) readers: Readers,
     /// A task is reading stragglers.
     pub(super) is_relocating: bool,
+    search_at: Instant,
     sweep_at: Instant,
+    retry_removal_at: Instant,
     /// Spilling pauses until then, because a write has failed.
     retry_at: Option<Instant>,
     /// While free space is short: the expected size of the next snapshot.
@@ -38,12 +47,26 @@ impl ResultStore {
             writer,
             readers,
             is_relocating: false,
+            search_at: Instant::now(),
             sweep_at: Instant::now(),
+            retry_removal_at: Instant::now() + RETRY_REMOVAL_EVERY,
             retry_at: None,
             shortage: None,
             is_removing: false,
             held_bytes: 0,
         }
+    }
+
+    /// Advances the search for stragglers. The caller starts a task that reads them.
+    pub(super) fn next_stragglers(&mut self, node: &mut Node) -> Vec<Load> {
+        let now = Instant::now();
+        if self.is_relocating || now < self.search_at {
+            return Vec::new();
+        }
+        let (spiller, keyspace) = node.spilling();
+        let stragglers = spiller.next_stragglers(keyspace);
+        (self.search_at, self.is_relocating) = (now + SEARCH_EVERY, !stragglers.is_empty());
+        stragglers
     }
 
     /// The bytes of the files that only snapshots hold. It is zero while a removal may change that.
@@ -71,7 +94,7 @@ impl Serving<'_> {
             #[cfg(feature = "sabotage")]
             for id in unused.iter().filter(|_| self.backend.removes_listed_results) {
                 let dir = idem_wal::storage::Dir::Results;
-                let _ = self.backend.storage.remove(dir, &id.name());
+                let _ = idem_wal::storage::Storage::remove(&self.backend.storage, dir, &id.name());
             }
             self.backend.housekeeping.send(Task::RemoveResults(unused));
         }
@@ -113,17 +136,28 @@ impl Serving<'_> {
             let (spiller, keyspace) = self.node.spilling();
             spiller.sweep(keyspace, time);
         }
+        if now >= self.backend.results.retry_removal_at {
+            self.backend.results.retry_removal_at = now + RETRY_REMOVAL_EVERY;
+            if self.backend.pins.take_activity() {
+                let end = self.node.synced();
+                self.backend.housekeeping.send(Task::Retain { end });
+                self.backend.is_size_outdated = true;
+            }
+            self.node.spilling().0.files_mut().retry_removal();
+        }
         self.check_space(now);
     }
 
     /// Pauses or resumes spilling. A server without result files behaves as if they did not exist.
     pub(super) fn check_space(&mut self, now: Instant) {
         let is_short = self.is_space_short();
+        if is_short || self.log.lacks_space() {
+            // The pinned log may be what fills the disk.
+            self.backend.pins.break_all();
+        }
         let store = &mut self.backend.results;
         match (store.shortage.is_some(), is_short) {
             (false, true) => {
-                // The pinned log may be what fills the disk.
-                self.backend.pins.break_all();
                 self.state.client_log.write(ClientLine::ResultFailed, now, || {
                     tracing::error!(
                         "disk space is short; this node takes no new operations until records expire or space is freed"
@@ -155,9 +189,6 @@ impl Serving<'_> {
         // The reserve exists for the running snapshot, so its file counts as free.
         let needed = (reserve_bytes(self.node, segment_bytes) + margin)
             .saturating_sub(self.state.snapshots.running_bytes());
-        self.backend
-            .storage
-            .available_bytes()
-            .is_ok_and(|free| free < needed)
+        has_less_space(&self.backend.storage, needed)
     }
 }

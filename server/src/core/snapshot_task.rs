@@ -34,7 +34,10 @@ pub(super) async fn run(shared: Rc<Shared>) {
     let records = shared.core.borrow().state.stats.records();
     let result = take(&shared).await;
     let core = &mut *shared.core.borrow_mut();
-    core.node.spilling().0.end_snapshot(result.is_ok());
+    let is_new = result
+        .as_ref()
+        .is_ok_and(|(start, _)| Some(*start) != core.state.snapshots.last_start());
+    core.node.spilling().0.end_snapshot(is_new);
     let state = &mut core.state;
     if let Err(reason) = &result {
         state

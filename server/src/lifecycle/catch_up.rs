@@ -12,17 +12,30 @@ use idem_protocol::results::ListedFile;
 use idem_wal::WriteError;
 use idem_wal::reader::{LogReader, LogStep, frame_records};
 use idem_wal::results::{self, ResultWriter};
-use idem_wal::storage::{DiskStorage, Storage};
+use idem_wal::storage::DiskStorage;
 
 use super::recover::Expiry;
-use crate::results::reserve_bytes;
+use crate::results::{has_less_space, reserve_bytes};
 
 /// Tells the node which result files exist. `listed` comes from the snapshot that it has loaded.
 pub(super) fn adopt_files(storage: &DiskStorage, node: &mut Node, listed: &[ListedFile]) {
     let ids = results::list(storage).inspect_err(|error| tracing::error!("cannot list results/: {error}"));
-    let mut found = BTreeMap::new();
-    for id in ids.into_iter().flatten() {
-        found.insert(id, results::file_bytes(storage, id).unwrap_or(0));
+    let mut found: BTreeMap<_, _> = ids
+        .into_iter()
+        .flatten()
+        .map(|id| (id, results::file_bytes(storage, id).unwrap_or(0)))
+        .collect();
+    for file in listed {
+        // An operator can correct a permission, so such a file keeps its length. Copies would otherwise omit it.
+        if let Err(error) = results::file_bytes(storage, file.id).map(|bytes| found.insert(file.id, bytes))
+            && !results::is_lost(&error)
+        {
+            tracing::error!(
+                "cannot open results/{}: {error}; its keys get IOERR meanwhile",
+                file.id
+            );
+            found.insert(file.id, file.bytes);
+        }
     }
     for file in listed {
         let problem = match found.get(&file.id) {
@@ -92,11 +105,7 @@ impl CatchUp<'_> {
                 result => result.err().map(|error| error.to_string()),
             };
             self.node.finish_spill(&spill, failure.is_none());
-            let is_short = |free| free < reserve_bytes(self.node, self.segment_bytes);
-            let shortage = self
-                .storage
-                .available_bytes()
-                .is_ok_and(is_short)
+            let shortage = has_less_space(self.storage, reserve_bytes(self.node, self.segment_bytes))
                 .then(|| "disk space is short".to_owned());
             let (spiller, keyspace) = self.node.spilling();
             if let Some(reason) = failure.or(shortage).filter(|_| !spiller.is_paused()) {

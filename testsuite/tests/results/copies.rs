@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::MetadataExt;
 
+use idem_testsuite::env::is_long;
 use idem_testsuite::files;
 use idem_testsuite::nodes::{Node, stop_and_compare, write_kib};
 use idem_testsuite::process::Idemd;
@@ -53,7 +54,10 @@ fn a_slow_copy_outlasts_snapshots_and_retention() {
         (1, 1)
     );
 
-    assert_eq!(primary.ask("SAVE"), "OK");
+    // Without a snapshot, the files go after ten seconds.
+    if !is_long() {
+        assert_eq!(primary.ask("SAVE"), "OK");
+    }
     wait_until("the pin is gone", || {
         pinned.iter().all(|file| !file.exists()) && !segment.exists()
     });

@@ -147,3 +147,53 @@ fn results_stay_in_memory_when_their_open_file_is_removed() {
     node.kill_and_start();
     assert_eq!(unreadable(&mut node.client(), 0..2), BTreeSet::from([0]));
 }
+
+#[test]
+fn copies_include_a_file_that_was_lost_and_is_back() {
+    let mut node = Node::primary(all_on_disk());
+    fill(&node, 0..100);
+    save_twice(&node);
+    let (file, backup) = (result_files(&node.data).remove(0), node.dir.path().join("backup"));
+    fs::rename(&file, &backup).unwrap();
+    node.kill_and_start();
+    save_twice(&node);
+    node.stop();
+    fs::rename(&backup, &file).unwrap();
+
+    let mut restored = Node::new("restored", all_on_disk());
+    assert_eq!(
+        walctl::run(
+            "restore",
+            &node.data,
+            &["--into", &restored.data.to_string_lossy()]
+        )
+        .code,
+        0
+    );
+    restored.start();
+    assert_replays(&restored, 0..100);
+
+    node.start();
+    node.wait_for("rdb_saves", "1");
+    let replica = Node::replica(node.address, all_on_disk());
+    replica.promote();
+    assert_replays(&replica, 0..100);
+}
+
+#[test]
+fn a_file_that_cannot_be_opened_at_a_start_is_not_lost() {
+    let mut node = Node::primary(all_on_disk());
+    fill(&node, 0..100);
+    save_twice(&node);
+    let (file, backup) = (result_files(&node.data).remove(0), node.dir.path().join("backup"));
+    fs::rename(&file, &backup).unwrap();
+    // A loop of links fails for root too, unlike a missing permission.
+    std::os::unix::fs::symlink(&file, &file).unwrap();
+    node.kill_and_start();
+    save_twice(&node);
+    assert_eq!(unreadable(&mut node.client(), 0..100).len(), 100);
+    fs::rename(&backup, &file).unwrap();
+    let replica = Node::replica(node.address, all_on_disk());
+    replica.promote();
+    assert_replays(&replica, 0..100);
+}

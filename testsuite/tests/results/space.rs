@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use idem_testsuite::cluster::{Cluster, Timeouts};
 use idem_testsuite::env::quick_or_long;
-use idem_testsuite::nodes::{Node, receive};
+use idem_testsuite::nodes::{Node, options, receive};
 use idem_testsuite::process::namespace::SmallDisk;
 use idem_testsuite::process::{Client, IdemdOptions};
 use idem_testsuite::require::not_permitted;
+use idem_testsuite::testdir::TestDir;
 use idem_testsuite::wait::wait_until;
 
 use crate::results::support::*;
@@ -86,6 +87,42 @@ fn a_full_disk_refuses_begin_completes_running_operations_and_frees_itself() {
                 .contains(&result(0))
         );
     }
+}
+
+#[test]
+fn a_backlog_spills_if_it_fits_once() {
+    let mut node = Node::new("backlog", options().option("result-memory-bytes", "0"));
+    let Some(disk) = SmallDisk::mount(node.dir.path(), 56 << 20)
+        .map_err(|reason| not_permitted("results-backlog", &reason))
+        .ok()
+    else {
+        return;
+    };
+    node.options = node.options.clone().through(disk.enter());
+    node.start();
+    // The log and its spares leave about 31 MiB, which is too little for the reserve and two snapshots of these results.
+    complete(&mut node.client(), 0..15_000, HOUR_MS);
+    assert_eq!(node.ask("CONFIG SET result-memory-bytes 1"), "OK");
+    node.wait_for("results_in_memory_bytes", "0");
+}
+
+#[test]
+fn the_space_for_results_is_not_that_of_a_separate_log_disk() {
+    let mut node = Node::new("log-disk", small_snapshots());
+    let Some(disk) = shrink_disk(&mut node) else {
+        return;
+    };
+    let log_disk = TestDir::new("log-disk", 0);
+    fs::create_dir(disk.host_path().join("data")).unwrap();
+    std::os::unix::fs::symlink(log_disk.path(), disk.host_path().join("data/wal")).unwrap();
+    node.start();
+    let keys = fill_disk(&mut node.client());
+    expire(&mut node.client(), &keys);
+    wait_until("the disk is back", || {
+        node.number("results_on_disk_bytes") < 5 << 20
+    });
+    assert!(!node.server().stderr().contains("No space left"));
+    node.kill();
 }
 
 #[test]

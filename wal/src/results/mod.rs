@@ -15,6 +15,7 @@ use std::io;
 use idem_protocol::Lsn;
 use idem_protocol::results::{FileId, Item, ItemError, ListedFile, Reference};
 use idem_protocol::wal::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RawRecord, snapshot_name};
+use rustix::io::Errno;
 
 pub use self::writer::ResultWriter;
 use crate::error::WriteError;
@@ -126,6 +127,12 @@ pub fn list<S: Storage>(storage: &S) -> io::Result<BTreeSet<FileId>> {
 /// The length of a file.
 pub fn file_bytes<S: Storage>(storage: &S, id: FileId) -> io::Result<u64> {
     storage.open(Dir::Results, &id.name())?.len()
+}
+
+/// Whether a failed `open` means that the file is missing or destroyed. Other errors, such as a wrong permission, can pass.
+pub fn is_lost(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound
+        || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::UCLEAN))
 }
 
 /// Whether each file exists with at least its listed length. A file that is listed as lost need not exist.

@@ -19,6 +19,8 @@ pub struct Pins(Arc<Mutex<Table>>);
 struct Table {
     next_number: u64,
     held: BTreeMap<u64, Held>,
+    /// A pin has existed since the last call of [`Pins::take_activity`].
+    is_active: bool,
 }
 
 #[derive(Debug)]
@@ -43,6 +45,7 @@ impl Pins {
         let mut table = self.table();
         let number = table.next_number;
         table.next_number += 1;
+        table.is_active = true;
         let held = Held {
             lsn,
             log_bytes_max,
@@ -66,6 +69,13 @@ impl Pins {
             pins: self.clone(),
             number: *number,
         })
+    }
+
+    /// Whether any pin has existed since the last call. Retention must then run again, because the pin may have ended.
+    pub fn take_activity(&self) -> bool {
+        let mut table = self.table();
+        let has_pins = !table.held.is_empty();
+        std::mem::replace(&mut table.is_active, has_pins)
     }
 
     /// Breaks all pins, because the disk is nearly full.

@@ -208,7 +208,7 @@ fn copy_result_file(source: &Source, store: &mut Store, start: Lsn, listed: List
                 .unwrap_or(bytes)
         }
         Err(_) if source.has_removed_snapshot(start) => return Err(Error::Overtaken),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+        Err(error) if results::is_lost(&error) => 0,
         Err(error) => return Err(error).context(source.describe(Dir::Results, &name)),
     };
     if bytes < listed.bytes {

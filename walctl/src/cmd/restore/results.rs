@@ -6,7 +6,7 @@ use std::io;
 
 use idem_engine::results::{Load, Spiller};
 use idem_protocol::results::{FileId, ListedFile};
-use idem_wal::results::ResultWriter;
+use idem_wal::results::{self, ResultWriter};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use crate::exit::{Context, Error, Result};
@@ -75,21 +75,20 @@ pub(super) fn write(source: &Source, storage: &DiskStorage, state: &mut State) -
 }
 
 /// Returns the length of each copy. A missing file stays missing.
+///
+/// A file that is listed as lost may be back, so it is copied whole.
 fn copy_files(source: &Source, storage: &DiskStorage, state: &State) -> Result<BTreeMap<FileId, u64>> {
     let mut copied = BTreeMap::new();
     for listed in needed_files(state) {
         let name = listed.id.name();
         let from = match source.open(Dir::Results, &name) {
             Err(_) if state.is_overtaken() => return Err(Error::Overtaken),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) if results::is_lost(&error) => continue,
             opened => opened.context(source.describe(Dir::Results, &name))?,
         };
         let copy = || -> io::Result<u64> {
             storage.create_dir(Dir::Results)?;
-            let (to, bytes) = (
-                storage.create(Dir::Results, &name)?,
-                from.len()?.min(listed.bytes),
-            );
+            let (to, bytes) = (storage.create(Dir::Results, &name)?, from.len()?);
             from.copy_to(Dir::Results, &to, bytes)?;
             to.sync_data().map(|()| bytes)
         };
