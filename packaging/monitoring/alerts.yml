@@ -77,7 +77,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot read stored results, so their keys get IOERR."
-          description: List the keys with `walctl verify`, then follow "A key gets IOERR" in docs/runbook.md.
+          description: List the keys with `walctl verify`, then follow "A key gets IOERR" in docs/operations.md.
 
       - alert: IdemDiskAlmostFull
         expr: idem_disk_available_bytes / idem_disk_size_bytes < 0.15

@@ -77,8 +77,9 @@ fn failing_sync(name: &str, policy: Policy, call: &str, when: u32, result_bytes:
         .file()
         .and_then(|file| Path::new(file).parent())
         .expect("a sync has a file argument");
+    // The spill thread can notice the failure and end the process first.
     assert!(
-        fatal[0].contains(&*directory.to_string_lossy()),
+        fatal[0].contains(&*directory.to_string_lossy()) || fatal[0].contains("an earlier sync failed: "),
         "the line names the file: {}",
         fatal[0]
     );

@@ -42,12 +42,18 @@ impl ResultReads {
         page.field("result_reads", self.reads)
             .counter("idem_result_reads_total", "Reads of results on disk.");
         page.field_as("result_read_usec_p50", quantile(0.5), |time| time.as_micros())
-            .gauge("idem_result_read_p50_seconds", "Median duration of these reads.");
+            .gauge(
+                "idem_result_read_p50_seconds",
+                "Median duration of reads of results on disk.",
+            );
         page.field_as("result_read_usec_p99", quantile(0.99), |time| time.as_micros())
-            .gauge("idem_result_read_p99_seconds", "Their 99th percentile.");
+            .gauge(
+                "idem_result_read_p99_seconds",
+                "99th percentile of the duration of reads of results on disk.",
+            );
         page.field("result_read_errors", self.errors).counter(
             "idem_result_read_errors_total",
-            "Reads that have failed with IOERR.",
+            "Reads of results on disk that have failed with IOERR.",
         );
     }
 }

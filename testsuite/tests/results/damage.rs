@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use idem_testsuite::nodes::Node;
+use idem_testsuite::nodes::{Node, receive, send};
 use idem_testsuite::{files, walctl};
 
 use crate::results::support::*;
@@ -48,9 +48,27 @@ fn check(damage: impl Fn(&Path) -> Vec<u32>) {
         save_twice(&node);
     }
 
+    let deep = walctl::run("verify", &node.data, &["--deep"]);
+    assert_eq!(
+        deep.last()["deep"]["findings"],
+        1,
+        "the documented check of a backup fails"
+    );
+
     let replica = Node::replica(node.address, all_on_disk());
     assert_eq!(replica.ask("REPLICAOF NO ONE"), "OK");
     assert_eq!(unreadable(&mut replica.client(), 0..OPERATIONS), affected);
+    // docs/operations.md stores a result again in this way.
+    let (mut client, n) = (replica.client(), *affected.first().unwrap());
+    let count = send(
+        &mut client,
+        &format!(
+            "MULTI; DEL op:{n}; IDEM op:{n} BEGIN f x {HOUR_MS}; IDEM op:{n} COMPLETE f x {}; EXEC",
+            result(n)
+        ),
+    );
+    assert!(!receive(&mut client, count).contains('-'));
+    assert_replays(&replica, n..n + 1);
 
     let mut restored = Node::new("restored", all_on_disk());
     let restore = walctl::run(

@@ -198,7 +198,7 @@ fn recover_log<S: Storage>(
     match results::remove_unlisted(storage, |_| true) {
         Ok(removed) if removed.is_empty() => {}
         Ok(removed) => notes.push(format!(
-            "removed {} result files that no snapshot lists",
+            "removed {} result files that no snapshot lists; the log has any of their results that are still needed",
             removed.len()
         )),
         Err(WriteError::Retry(error)) => notes.push(format!("unused result files stay for now: {error}")),

@@ -8,8 +8,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use rustix::fs::{AtFlags, Mode, OFlags, Stat, StatxFlags, makedev, mkdirat, renameat, statat, statx};
 use rustix::io::Errno;
@@ -23,18 +22,19 @@ pub(crate) use self::regular::open_directory;
 mod handles;
 mod regular;
 
-/// A flag that the first failed sync sets, shared by all handles of a directory.
+/// The error of the first failed sync, shared by all handles of a directory.
 ///
 /// It blocks all writes, syncs and renames until the process exits. Otherwise a second sync on another thread could
 /// succeed without the lost data, and the server could acknowledge that data.
 #[derive(Clone, Debug, Default)]
-struct SyncFailed(Arc<AtomicBool>);
+struct SyncFailed(Arc<OnceLock<String>>);
 
 impl SyncFailed {
     /// Fails if a sync has failed.
     fn check(&self) -> io::Result<()> {
-        if self.0.load(Ordering::SeqCst) {
-            return Err(io::Error::other("an earlier sync failed"));
+        // Another thread may end the process first, so its message must have the cause too.
+        if let Some(cause) = self.0.get() {
+            return Err(io::Error::other(format!("an earlier sync failed: {cause}")));
         }
         Ok(())
     }
@@ -42,7 +42,7 @@ impl SyncFailed {
     /// Runs `sync` unless an earlier sync failed.
     fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.check()?;
-        sync().inspect_err(|_| self.0.store(true, Ordering::SeqCst))
+        sync().inspect_err(|error| _ = self.0.set(error.to_string()))
     }
 }
 

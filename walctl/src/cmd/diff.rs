@@ -14,7 +14,7 @@ Records are compared byte for byte over the lsn range that both logs hold. The c
 difference or damage.
 
 The exit code is 0 if the range is equal. It is 7 for a different record, epoch or cluster, or if there is no common \
-range. Damage gives the exit code of walctl verify.
+range. Damage in a log gives the exit code of walctl verify. diff does not read result files.
 
 Example:
   walctl diff /var/lib/idemd /mnt/backup/idemd";

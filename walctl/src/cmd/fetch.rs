@@ -26,8 +26,8 @@ use crate::text::now_ms;
 use crate::{output_guard, parse};
 
 const HELP: &str = "\
-walctl connects as an observer: the primary does not count it as a replica. The first run copies the newest snapshot \
-and the log after it. A later run resumes at the end of DIR. Without --until-lsn, walctl runs until it is killed. It \
+walctl connects as an observer: the primary does not count it as a replica. The first run copies the newest snapshot, \
+its result files and the log after it. A later run resumes at the end of DIR. Without --until-lsn, walctl runs until it is killed. It \
 reconnects when an established link fails, and follows a primary that has become a replica to its successor.
 
 walctl never removes or replaces data in DIR. It exits with 6 if the primary belongs to another cluster, and with 7 if \

@@ -34,7 +34,7 @@ Restore first reports two kinds of loss. Lost ranges are missing or unreadable (
 are readable but not applied (dropped_records). A loss needs confirmation, or --yes when there is no terminal.
 
 NEW gets its own copies of the result files. A key whose result is damaged or missing stays, and gets IOERR \
-(lost_results).
+(lost_results). That needs no confirmation, because its operation cannot run again.
 
 DIR is never changed. NEW appears only when it is complete. It gets the owner and mode of DIR, a new node id, a new \
 cluster id and a higher epoch.
@@ -79,9 +79,7 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
     progress::finish();
     loss.report();
     if lost_results > 0 {
-        note!(
-            "{lost_results} keys have lost their result; they stay, get IOERR and are never acquired again"
-        );
+        note!("{lost_results} keys have lost their result; they stay and get IOERR until their deadline");
     }
     // The source can be a stale backup, so this also holds when it is restored completely.
     note!(

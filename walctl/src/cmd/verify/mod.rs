@@ -23,7 +23,7 @@ Verdicts and exit codes:
   0  CLEAN, or NEW if the directory has no log yet
   2  TORN_TAIL      the last write is incomplete; the server truncates it
   3  UNPROVEN_TAIL  invalid bytes end the log; the server truncates them and warns
-  4  ROT            synced data is corrupt
+  4  ROT            synced data is corrupt; or only a result file is damaged, see below
   5  HOLE           a required file is missing, too short or unusable
   6  FOREIGN        a file has a newer format, or belongs to another node or cluster
   8  BUG            checksums are valid, but the contents contradict each other
@@ -31,7 +31,7 @@ Verdicts and exit codes:
 The server refuses to start from code 4 up. The output then ends with the restore command.
 
 verify also reads every result file that a snapshot lists, and names the keys of damaged results. They give exit code 4, \
-although the server starts: only these keys get IOERR.
+although the server starts: only these keys get IOERR. The verdict can then be CLEAN, and deep.findings counts the files.
 
 A live directory is checked up to its newest synced mark. Like the server, verify skips the segments before the newest \
 snapshot.

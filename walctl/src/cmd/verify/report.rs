@@ -63,8 +63,8 @@ pub(super) fn print_summary(
     out: &mut Output,
 ) -> Result<()> {
     let next = if results.has_damage() && !report.row.refuses() {
-        "Next: the server can start, but the damaged results are lost. Their keys get IOERR and are never acquired again.\n\
-         To get them back, stop the server and copy the damaged files from an archive."
+        "Next: the server can start, but these keys get IOERR. They are not acquired again before their deadline.\n\
+         To get their results back, stop the server and copy the damaged files from an intact archive."
             .to_owned()
     } else if only_deep_fails(report, deep) {
         "Next: keep a copy and investigate the deep findings. They do not prevent a start.\n\
@@ -261,7 +261,9 @@ fn verdict_json(
         }),
         deep: deep.map(|deep| object! {
             from_lsn: deep.from.unwrap_or(report.end_lsn).get(), to_lsn: report.end_lsn.get(),
-            records: deep.records, snapshots: deep.snapshots, findings: deep.contradictions + deep.gaps,
+            records: deep.records, snapshots: deep.snapshots,
+            // Scripts check only this count.
+            findings: deep.contradictions + deep.gaps + results.damaged_files.max(results.has_damage().into()),
         }),
         segments: segments.collect::<Vec<_>>(),
         skipped_segments: names(&report.skipped_segments),
