@@ -29,9 +29,7 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 
 fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let (key, fingerprint, owner) = tokens(call)?;
-    let ttl_ms = call
-        .positive(5, "ttl_ms", view.ttl_ms_max())
-        .map_err(|error| format!("{error}; the option idem-max-ttl-ms sets this bound"))?;
+    let ttl_ms = call.positive(5, "ttl_ms", view.ttl_ms_max())?;
     let hold_ms = match call.args.len() {
         6 => None,
         8 if call.arg(6).eq_ignore_ascii_case(b"hold") => Some(call.positive(7, "hold_ms", ttl_ms)?),
