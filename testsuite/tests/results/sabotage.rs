@@ -53,7 +53,8 @@ fn the_removal_of_a_listed_file_is_caught() {
         fill(&node, 1..2);
         let unlisted = result_files(&node.data)
             .into_iter()
-            .find(|file| *file != listed)?;
+            .find(|file| *file != listed)
+            .expect("a spill after a snapshot begins a new file");
         assert_eq!(node.ask("FLUSHALL"), "OK");
         wait_until("a removal has run", || !unlisted.exists());
         Some(named_by_verify(&node.data).0 != 0)
