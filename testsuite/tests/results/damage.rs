@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use idem_testsuite::nodes::{Node, receive, send};
+use idem_testsuite::nodes::{Node, options, receive, send, write_kib};
 use idem_testsuite::{files, walctl};
 
 use crate::results::support::*;
@@ -135,6 +135,93 @@ fn a_start_prefers_a_snapshot_whose_files_exist() {
     assert_replays(&node, 0..600);
     save_twice(&node);
     assert_eq!(named_by_verify(&node.data), (0, BTreeSet::new()));
+}
+
+#[test]
+fn restore_takes_damaged_results_from_the_log() {
+    let node = Node::primary(options());
+    fill(&node, 0..300);
+    // The log also has an older operation under this key, and the entry has another deadline than its completion.
+    assert_eq!(
+        node.ask("IDEM op:300 BEGIN f o 9000; IDEM op:300 COMPLETE f o old; DEL op:300"),
+        "[acquired]; :1; :1"
+    );
+    fill(&node, 300..301);
+    assert_eq!(node.ask("EXPIREAT op:300 9000000000"), ":1");
+    save_twice(&node);
+    node.stop();
+    let digest = walctl::run("replay", &node.data, &[]).last()["digest"].clone();
+    let file = result_files(&node.data).remove(0);
+    files::flip(&file, 5000);
+    files::flip(&file, file.metadata().unwrap().len() - 20);
+
+    let mut restored = Node::new("restored", all_on_disk());
+    let restore = walctl::run(
+        "restore",
+        &node.data,
+        &["--into", &restored.data.to_string_lossy()],
+    );
+    assert_eq!(
+        (restore.code, &restore.last()["digest"]),
+        (0, &digest),
+        "{restore:?}"
+    );
+    assert_eq!(named_by_verify(&restored.data), (0, BTreeSet::new()));
+    restored.start();
+    assert_replays(&restored, 0..301);
+    assert_eq!(restored.ask("EXPIRETIME op:300"), ":9000000000");
+}
+
+#[test]
+fn restore_takes_no_result_from_before_a_gap_in_the_log() {
+    let node = Node::primary(options());
+    assert_eq!(
+        node.ask("IDEM op:0 BEGIN f o 60000; IDEM op:0 COMPLETE f o old"),
+        "[acquired]; :1"
+    );
+    write_kib(&node, 1200);
+    assert_eq!(node.ask("DEL op:0"), ":1");
+    fill(&node, 0..1);
+    let hidden = files::segments(&node.data).pop().unwrap();
+    write_kib(&node, 1200);
+    save_twice(&node);
+    node.stop();
+    fs::remove_file(hidden).unwrap();
+    fs::remove_dir_all(node.data.join("results")).unwrap();
+    let into = node.dir.path().join("restored");
+    let restore = walctl::run(
+        "restore",
+        &node.data,
+        &["--yes", "--into", &into.to_string_lossy()],
+    );
+    assert_eq!(restore.last()["lost_results"], 1, "{restore:?}");
+}
+
+#[test]
+fn archive_reports_a_damaged_file_until_it_has_an_intact_copy() {
+    let damages: [fn(&Path); 3] = [
+        |file| files::flip(file, 5000),
+        |file| fs::write(file, &fs::read(file).unwrap()[..5000]).unwrap(),
+        |file| fs::remove_file(file).unwrap(),
+    ];
+    let node = Node::primary(all_on_disk());
+    fill(&node, 0..100);
+    save_twice(&node);
+    node.stop();
+    let file = result_files(&node.data).remove(0);
+    let intact = fs::read(&file).unwrap();
+    for (number, damage) in damages.into_iter().enumerate() {
+        let store = node.dir.path().join(format!("store-{number}"));
+        let archive = || {
+            let run = walctl::run("archive", &node.data, &["--into", &store.to_string_lossy()]);
+            (run.code, run.last()["bytes_copied"] != 0)
+        };
+        damage(&file);
+        assert_eq!([archive(), archive()], [(4, true), (4, false)]);
+        fs::write(&file, &intact).unwrap();
+        assert_eq!([archive(), archive()], [(0, true), (0, false)]);
+        assert_eq!(named_by_verify(&store), (0, BTreeSet::new()));
+    }
 }
 
 #[test]

@@ -69,7 +69,8 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
         if let Some(key) = &args.key {
             return print_key(args, &source, &state, &key.0, out);
         }
-        let Checksum { digest, lost_results } = state.checksum()?;
+        let Checksum { digest, lost } = state.checksum()?;
+        let lost_results = lost.len();
         if let Some(path) = &export_path {
             export(&state, path)?;
         }

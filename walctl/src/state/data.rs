@@ -1,13 +1,14 @@
 //! A keyspace and its position in the log.
 
 use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
 use idem_engine::Keyspace;
 use idem_engine::digest::{Digest, digest_with};
 use idem_engine::keyspace::{EntryRef, ValueRef};
 use idem_protocol::idem::IdemRecord;
-use idem_protocol::results::{FileId, ListedFile, Reference};
+use idem_protocol::results::{ListedFile, Reference};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::Record;
 use idem_protocol::{ClusterId, HistoryEntry, Lsn, UnixMs};
@@ -15,7 +16,7 @@ use idem_protocol::{ClusterId, HistoryEntry, Lsn, UnixMs};
 use super::spilled::{Spilled, Stored};
 use crate::exit::Result;
 use crate::line::Line;
-use crate::log::{Entry, Part};
+use crate::log::{Entry, Log, Part};
 use crate::output::note;
 use crate::source::Source;
 use crate::text::Escaped;
@@ -27,10 +28,10 @@ const CLEANUP_BUDGET: usize = 8192;
 /// The server's default for `result-memory-bytes`. Further results stay in the log.
 const RESIDENT_BYTES_MAX: u64 = 256 << 20;
 
-/// A digest, and the number of results that could not be read for it.
+/// A digest, and the results that could not be read for it.
 pub(crate) struct Checksum {
     pub(crate) digest: Digest,
-    pub(crate) lost_results: u64,
+    pub(crate) lost: BTreeSet<Reference>,
 }
 
 pub(crate) struct State {
@@ -152,11 +153,6 @@ impl State {
         self.spilled.borrow().is_overtaken()
     }
 
-    /// Whether references to `file` point into a segment.
-    pub(crate) fn is_segment(&self, file: FileId) -> bool {
-        self.spilled.borrow().is_segment(file)
-    }
-
     /// Reads a spilled record. Fails only if a running server has removed its file.
     pub(crate) fn read(&self, db: u8, key: &[u8], reference: Reference) -> Result<Stored> {
         self.spilled.borrow_mut().read(db, key, reference)
@@ -189,16 +185,54 @@ impl State {
 
     /// Reads every result.
     pub(crate) fn checksum(&self) -> Result<Checksum> {
-        let mut lost_results = Ok(0);
+        let mut outcome = Ok(BTreeSet::new());
         let digest = digest_with(&self.keyspace, self.time, |db, key, reference| {
-            let lost = lost_results.as_mut().ok()?;
+            let lost = outcome.as_mut().ok()?;
             match self.read(db, key, reference) {
-                Ok(stored) => return stored.inspect_err(|_| *lost += 1).ok(),
-                Err(error) => lost_results = Err(error),
+                Ok(stored) => return stored.inspect_err(|_| _ = lost.insert(reference)).ok(),
+                Err(error) => outcome = Err(error),
             }
             None
         });
-        lost_results.map(|lost_results| Checksum { digest, lost_results })
+        outcome.map(|lost| Checksum { digest, lost })
+    }
+
+    /// Points the entries of `lost` results to their completions in the log, where `source` still has them.
+    pub(crate) fn find_in_log(&mut self, source: &Source, lost: &BTreeSet<Reference>) -> Result<()> {
+        let (spilled, mut found) = (self.spilled.get_mut(), BTreeMap::new());
+        // Later records have replaced the references of their keys.
+        let until = spilled.snapshot.unwrap_or_default();
+        let (mut log, mut end) = (Log::open(source, Lsn::ZERO..until)?.salvage(true), Lsn::ZERO);
+        while let Some(next) = log.next_record()? {
+            let Ok(entry) = next else { continue };
+            // A gap may hide a later operation under the same key.
+            if std::mem::replace(&mut end, entry.raw.end()) != entry.raw.lsn {
+                found.clear();
+            }
+            for part in entry.parts() {
+                if let Record::IdempotencyPut { key, .. } | Record::StringPut { key, .. } = part.record
+                    && let Some(current) = self.keyspace.get(part.db, key)
+                    && current
+                        .reference()
+                        .is_some_and(|reference| lost.contains(&reference))
+                {
+                    let place = spilled.refer_to(&entry, &part);
+                    found.insert((part.db, key.to_vec()), (current.deadline(), place));
+                }
+            }
+        }
+        for ((db, key), (deadline, place)) in found.iter().filter(|_| end == until) {
+            if let Some(reference) = *place {
+                let deadline = *deadline;
+                let item = SnapshotItem::Spilled {
+                    key,
+                    deadline,
+                    reference,
+                };
+                self.keyspace.load(self.time, *db, &item);
+            }
+        }
+        Ok(())
     }
 }
 

@@ -34,7 +34,7 @@ Exit codes:
   6  STORE belongs to another cluster or node
   7  DIR does not continue the log in STORE
 Damage in DIR stops the copy there and gives the exit code of walctl verify. A damaged or missing result file gives 4, \
-but does not stop the copy.
+but does not stop the copy. Each run reports that file again, until DIR has an intact one or no longer lists it.
 
 Examples:
   walctl archive /var/lib/idemd --into /mnt/backup/idemd
@@ -69,7 +69,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     match damage {
         Some(error) => Err(error),
         None if store.has_new_hole => Ok(Exit::Hole),
-        None if store.has_damaged_results => Ok(Exit::Rot),
+        None if !store.damaged_results.is_empty() => Ok(Exit::Rot),
         None => Ok(Exit::Clean),
     }
 }
@@ -96,8 +96,15 @@ fn archive(source: &Source, store: &mut Store) -> Result<Option<Error>> {
     };
     let gap = copy_segments(source, store, end)?;
     let archived = store.contents.snapshots()?;
-    for start in snapshots.into_iter().filter(|start| !archived.contains(start)) {
-        copy_snapshot(source, store, start)?;
+    for start in snapshots {
+        if !archived.contains(&start) {
+            copy_snapshot(source, store, start)?;
+            continue;
+        }
+        // The source may have been repaired since the last run.
+        for listed in results::listed_by(&store.contents, start).unwrap_or_default() {
+            copy_result_file(source, store, start, listed)?;
+        }
     }
     store.write_control(control)?;
     let refusal = || report.row.refuses().then(|| verdict::refusal(source, &report));
@@ -188,33 +195,39 @@ fn copy_snapshot(source: &Source, store: &mut Store, start: Lsn) -> Result<()> {
     Ok(())
 }
 
-/// Copies a file that the snapshot at `start` lists, unless the store has it.
+/// Copies a file that the snapshot at `start` lists, unless the store has an intact copy. Each run reports all others.
 fn copy_result_file(source: &Source, store: &mut Store, start: Lsn, listed: ListedFile) -> Result<()> {
-    if results::are_present(&store.contents, &[listed]) {
+    let (id, name) = (listed.id, listed.id.name());
+    let archived_bytes = results::file_bytes(&store.contents, id).unwrap_or(0);
+    // A snapshot lists a lost file without a length.
+    let is_whole = |bytes| bytes >= listed.bytes.max(1);
+    if store.damaged_results.contains(&id) || (is_whole(archived_bytes) && !store.is_marked_damaged(id)) {
         return Ok(());
     }
-    let name = listed.id.name();
-    let bytes = match source.open(Dir::Results, &name) {
+    let valid_bytes = match source.open(Dir::Results, &name) {
         Ok(file) => {
-            let bytes = file
-                .len()
-                .context(source.describe(Dir::Results, &name))?
-                .min(listed.bytes);
-            store.copy(Dir::Results, &name, &file, bytes, 0)?;
-            let copy = store.contents.open(Dir::Results, &name);
-            let damage = copy.and_then(|copy| results::first_damage(copy, listed.id, &mut || {}));
-            damage
-                .context(store.contents.describe(Dir::Results, &name))?
-                .unwrap_or(bytes)
+            let bytes = file.len().context(source.describe(Dir::Results, &name))?;
+            let damage = results::first_damage(open(source, Dir::Results, &name)?, id, &mut || {});
+            let valid_bytes = damage.map_or(0, |offset| offset.unwrap_or(bytes));
+            // The mark comes first and goes last, so a killed run never leaves a damaged copy without it.
+            if !is_whole(valid_bytes) {
+                store.mark_damaged(id)?;
+            }
+            if is_whole(valid_bytes) || bytes > archived_bytes {
+                store.copy(Dir::Results, &name, &file, bytes, 0)?;
+            }
+            valid_bytes
         }
         Err(_) if source.has_removed_snapshot(start) => return Err(Error::Overtaken),
         Err(error) if results::is_lost(&error) => 0,
         Err(error) => return Err(error).context(source.describe(Dir::Results, &name)),
     };
-    if bytes < listed.bytes {
-        store.has_damaged_results = true;
+    if is_whole(valid_bytes) {
+        store.unmark_damaged(id);
+    } else {
+        store.damaged_results.insert(id);
         note!(
-            "results/{name} is missing or damaged from offset {bytes} on; walctl verify names the affected keys"
+            "results/{name} is missing or damaged from offset {valid_bytes} on; walctl verify names the affected keys"
         );
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! The directory that `archive` writes.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -7,6 +8,7 @@ use std::path::Path;
 
 use idem_protocol::Lsn;
 use idem_protocol::control::Control;
+use idem_protocol::results::FileId;
 use idem_wal::control::{CONTROL_NAME, ControlFile};
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
@@ -30,7 +32,8 @@ pub(super) struct Store {
     /// The end of the archived log. `None` if the store has no segment.
     pub(super) end: Option<Lsn>,
     pub(super) has_new_hole: bool,
-    pub(super) has_damaged_results: bool,
+    /// The result files that this run has reported.
+    pub(super) damaged_results: BTreeSet<FileId>,
     pub(super) result_files_copied: u64,
     pub(super) segments_copied: u64,
     pub(super) snapshots_copied: u64,
@@ -78,7 +81,7 @@ impl Store {
             contents,
             end,
             has_new_hole: false,
-            has_damaged_results: false,
+            damaged_results: BTreeSet::new(),
             result_files_copied: 0,
             segments_copied: 0,
             snapshots_copied: 0,
@@ -117,6 +120,25 @@ impl Store {
         Ok(())
     }
 
+    /// Whether an earlier run has copied this result file from a damaged source.
+    pub(super) fn is_marked_damaged(&self, id: FileId) -> bool {
+        self.disk.open(Dir::Results, &mark_name(id)).is_ok()
+    }
+
+    pub(super) fn mark_damaged(&self, id: FileId) -> Result<()> {
+        let mark = || -> io::Result<()> {
+            self.disk.create_dir(Dir::Results)?;
+            self.disk.create(Dir::Results, &mark_name(id))?;
+            self.disk.sync_dir(Dir::Results)
+        };
+        mark().context(self.disk.describe(Dir::Results, &mark_name(id)))
+    }
+
+    /// A mark that stays costs only another copy.
+    pub(super) fn unmark_damaged(&self, id: FileId) {
+        let _ = self.disk.remove(Dir::Results, &mark_name(id));
+    }
+
     /// Records that the segment from `first` to `end` was archived.
     pub(super) fn extend(&mut self, first: Lsn, end: Lsn) {
         if let Some(previous) = self.end.replace(end).filter(|previous| *previous < first) {
@@ -142,6 +164,10 @@ impl Store {
         }
         Ok(())
     }
+}
+
+fn mark_name(id: FileId) -> String {
+    format!("{id}.damaged")
 }
 
 /// Gives `store` the mode of `source`. The store stays writable for its owner, even if the source is read-only.

@@ -33,8 +33,8 @@ lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the
 Restore first reports two kinds of loss. Lost ranges are missing or unreadable (lost_ranges). Records left behind \
 are readable but not applied (dropped_records). A loss needs confirmation, or --yes when there is no terminal.
 
-NEW gets its own copies of the result files. A key whose result is damaged or missing stays, and gets IOERR \
-(lost_results). That needs no confirmation, because its operation cannot run again.
+NEW gets its own copies of the result files. A damaged or missing result comes from the log, if DIR still has its \
+completion. Otherwise its key stays, and gets IOERR (lost_results). That needs no confirmation, because its operation cannot run again.
 
 DIR is never changed. NEW appears only when it is complete. It gets the owner and mode of DIR, a new node id, a new \
 cluster id and a higher epoch.
@@ -75,7 +75,8 @@ fn restore(args: &Args, source: &Source, destination: &Path, out: &mut Output) -
     let built = state::build(source, args.point.target().unwrap_or(Target::Repair))?;
     let origin = origin(source, &built, args.same_cluster)?;
     let Built { mut state, loss, .. } = built;
-    let Checksum { digest, lost_results } = state.checksum()?;
+    let Checksum { digest, lost } = results::check_and_repair(source, &mut state)?;
+    let lost_results = lost.len();
     progress::finish();
     loss.report();
     if lost_results > 0 {

@@ -1,20 +1,42 @@
 //! Gives the new directory its own result files, so that it does not depend on its source.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 
 use idem_engine::results::{Load, Spiller};
 use idem_protocol::results::{FileId, ListedFile};
+use idem_protocol::wal::{DeleteReason, Record};
 use idem_wal::results::{self, ResultWriter};
 use idem_wal::storage::{Dir, DiskStorage, Storage, StorageFile};
 
 use crate::exit::{Context, Error, Result};
+use crate::output::note;
 use crate::source::Source;
-use crate::state::State;
+use crate::state::{Checksum, State};
 
 /// The length of new files: the server's default for `wal-segment-bytes`.
 const FILE_BYTES: u64 = 64 << 20;
+
+/// Reads every result, and takes the lost ones from the log if it has them.
+///
+/// A damaged file whose results are all readable then leaves `state.files`, so that it is not copied.
+pub(super) fn check_and_repair(source: &Source, state: &mut State) -> Result<Checksum> {
+    let before = state.checksum()?;
+    if before.lost.is_empty() {
+        return Ok(before);
+    }
+    state.find_in_log(source, &before.lost)?;
+    let after = state.checksum()?;
+    let files =
+        |checksum: &Checksum| BTreeSet::from_iter(checksum.lost.iter().map(|reference| reference.file));
+    let repaired = &files(&before) - &files(&after);
+    state.files.retain(|file| !repaired.contains(&file.id));
+    if let count @ 1.. = before.lost.len().saturating_sub(after.lost.len()) {
+        note!("{count} damaged or missing results were recovered from the log");
+    }
+    Ok(after)
+}
 
 /// The files of the source that the state still needs.
 fn needed_files(state: &State) -> impl Iterator<Item = &ListedFile> {
@@ -24,27 +46,31 @@ fn needed_files(state: &State) -> impl Iterator<Item = &ListedFile> {
         .filter(|file| state.keyspace.refers_to(file.id))
 }
 
-/// The records that the state has left in the source's log.
-fn in_segments(state: &State) -> impl Iterator<Item = Load> {
-    state.keyspace.spilled_in_file_order().filter_map(|(db, entry)| {
-        let reference = entry
-            .reference()
-            .filter(|reference| state.is_segment(reference.file))?;
-        let key = entry.key().into();
-        Some(Load { db, key, reference })
-    })
+/// The records in the source's log and in its repaired files.
+fn to_rewrite(state: &State) -> impl Iterator<Item = Load> {
+    let copied = BTreeSet::from_iter(state.files.iter().map(|file| file.id));
+    state
+        .keyspace
+        .spilled_in_file_order()
+        .filter_map(move |(db, entry)| {
+            let reference = entry
+                .reference()
+                .filter(|reference| !copied.contains(&reference.file))?;
+            let key = entry.key().into();
+            Some(Load { db, key, reference })
+        })
 }
 
 /// The disk space that [`write()`] needs.
 pub(super) fn required_bytes(state: &State) -> u64 {
     let copied: u64 = needed_files(state).map(|file| file.bytes).sum();
     copied
-        + in_segments(state)
+        + to_rewrite(state)
             .map(|load| load.reference.item_bytes(&load.key))
             .sum::<u64>()
 }
 
-/// Copies the needed files as they are, and spills the records from the log like a server. Returns the synced files.
+/// Copies the needed files as they are, and spills the other records like a server. Returns the synced files.
 pub(super) fn write(source: &Source, storage: &DiskStorage, state: &mut State) -> Result<Vec<ListedFile>> {
     let copied = copy_files(source, storage, state)?;
     let mut spiller = Spiller::new([0, 1, 2, 3].map(|index| RandomState::new().hash_one(index)));
@@ -58,7 +84,15 @@ pub(super) fn write(source: &Source, storage: &DiskStorage, state: &mut State) -
         }
         Ok(())
     };
-    for Load { db, key, reference } in in_segments(state).collect::<Vec<_>>() {
+    for Load { db, key, reference } in to_rewrite(state).collect::<Vec<_>>() {
+        // An expired entry's item may be damaged. The snapshot omits that entry.
+        if state.get(db, &key).is_none() {
+            let (key, reason) = (&*key, DeleteReason::Command);
+            state
+                .keyspace
+                .apply(state.time, db, &Record::Delete { key, reason });
+            continue;
+        }
         let value = state.read(db, &key, reference)?.context("reading a result")?;
         state.keyspace.unspill(db, &key, reference, &value);
         if spiller.is_behind(&state.keyspace) {

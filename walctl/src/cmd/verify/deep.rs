@@ -12,7 +12,7 @@ use idem_wal::storage::Dir;
 use super::transition;
 use crate::exit::Result;
 use crate::log::{Cause, Entry, Gap, Log};
-use crate::output::{Object, object};
+use crate::output::{Object, note, object};
 use crate::source::Source;
 use crate::state::{Checksum, State, Target, load_snapshot};
 use crate::text::Escaped;
@@ -59,8 +59,8 @@ pub(super) fn check(source: &Source, end: Lsn) -> Result<DeepReport> {
         }
         let Some(state) = &mut state else { continue };
         report.check_record(state, &entry);
-        if let Some((start, Some(checksum))) = snapshots_by_end.get(&state.lsn) {
-            report.check_snapshot(state, *start, checksum);
+        if let Some((start, checksum)) = snapshots_by_end.get(&state.lsn) {
+            report.check_snapshot(state, *start, checksum.as_ref());
         }
     }
     Ok(report)
@@ -114,16 +114,19 @@ impl DeepReport {
         });
     }
 
-    fn check_snapshot(&mut self, state: &State, start: Lsn, expected: &Checksum) {
+    fn check_snapshot(&mut self, state: &State, start: Lsn, expected: Option<&Checksum>) {
         // A lost result changes a digest. The check of the result files reports it.
         let replayed = state.checksum().ok();
-        let Some(replayed) = replayed.filter(|replayed| replayed.lost_results + expected.lost_results == 0)
+        let digest = |checksum: &Checksum| checksum.lost.is_empty().then_some(checksum.digest);
+        let file = Dir::Snap.join(&snapshot_name(start));
+        let Some((replayed, expected)) = replayed.as_ref().and_then(digest).zip(expected.and_then(digest))
         else {
-            return;
+            return note!(
+                "{file} was not compared with the log, because a result is lost or was just removed"
+            );
         };
         self.snapshots += 1;
-        if replayed.digest != expected.digest {
-            let file = Dir::Snap.join(&snapshot_name(start));
+        if replayed != expected {
             let message = "the snapshot differs from the replayed log";
             let json =
                 object! { finding: message, kind: "snapshot_differs", lsn: state.lsn.get(), file: file };
