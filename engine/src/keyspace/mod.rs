@@ -46,6 +46,7 @@ pub(crate) mod tests;
 mod wheel;
 
 use idem_protocol::UnixMs;
+use smallvec::SmallVec;
 
 pub use self::entry::{EntryRef, ValueRef};
 pub(crate) use self::hash_value::HashPart;
@@ -55,6 +56,9 @@ pub(crate) use self::scan::{cursor_of, position_of};
 use self::database::Database;
 use self::hasher::KeyHasher;
 use self::lazy_free::LazyFree;
+
+/// A good number of keys for one [`Keyspace::prefetch`].
+pub const PREFETCH_KEYS: usize = 64;
 
 /// The result of [`Keyspace::remove_expired`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,6 +106,19 @@ impl Keyspace {
     #[inline]
     pub(crate) fn get_hashed(&self, db: u8, hash: u64, key: &[u8]) -> Option<EntryRef<'_>> {
         self.database(db)?.find(hash, key)
+    }
+
+    /// Brings the table's memory for these keys into the cache. A caller does this before it changes many keys.
+    ///
+    /// In a large table, each lookup waits for the memory. Back to back, the processor overlaps those waits.
+    pub fn prefetch<'k>(&self, keys: impl IntoIterator<Item = (u8, &'k [u8])>) {
+        let hashes: SmallVec<[_; PREFETCH_KEYS]> = keys
+            .into_iter()
+            .map(|(db, key)| (db, self.key_hash(key)))
+            .collect();
+        for (db, hash) in hashes {
+            self.database(db).inspect(|database| database.prefetch(hash));
+        }
     }
 
     /// Removes entries whose deadline is at or below `up_to`, earliest wheel slot first.

@@ -6,9 +6,9 @@
 //! A client's cursor is the upper 32 bits of the position ([`cursor_of`]); the lower bits are always zero. JavaScript
 //! clients would round a cursor above 2^53 and silently skip entries.
 
-use super::Keyspace;
 use super::entry::EntryRef;
 use super::table::Hashed;
+use super::{Keyspace, PREFETCH_KEYS};
 
 /// One call may visit this many partitions even when `count` is small, to skip those that a mass deletion emptied.
 const PARTITIONS_MIN: usize = 16;
@@ -69,10 +69,16 @@ impl Keyspace {
     ) -> Option<u64> {
         let database = self.database(db)?;
         let ordered = database.ordered(from);
-        let mut enough = false;
-        for same_hash in ordered.entries.chunk_by(|a, b| a.hash() == b.hash()) {
+        let (mut enough, mut ahead) = (false, ordered.entries.chunks(PREFETCH_KEYS));
+        for (number, same_hash) in ordered.entries.chunk_by(|a, b| a.hash() == b.hash()).enumerate() {
             if enough {
                 return Some(same_hash[0].hash());
+            }
+            // The cells lie all over the memory. Reading them back to back overlaps the waits.
+            if number.is_multiple_of(PREFETCH_KEYS) {
+                for slot in ahead.next().unwrap_or_default() {
+                    std::hint::black_box(database.entry(**slot).key().last().copied());
+                }
             }
             same_hash
                 .iter()

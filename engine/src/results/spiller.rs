@@ -163,7 +163,9 @@ impl Spiller {
             let closed = self.files.take_closing();
             return self.files.closed(&closed);
         }
-        for (reference, item) in spill.appends.iter().flat_map(Append::items) {
+        let items = Vec::from_iter(spill.appends.iter().flat_map(Append::items));
+        keyspace.prefetch(items.iter().map(|(_, item)| (item.db, item.key)));
+        for (reference, item) in items {
             let end = u64::from(reference.offset) + reference.item_bytes(item.key);
             self.files.appended(reference.file, end, item.deadline);
             keyspace.spill(item.db, item.key, item.value, reference);

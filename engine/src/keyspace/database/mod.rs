@@ -63,6 +63,12 @@ impl Database {
         self.locate(hash, key).map(|handle| self.entries.get(handle))
     }
 
+    /// Reads the table's part of a lookup, to bring it into the cache.
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        std::hint::black_box(self.table.find(hash, |slot| slot.hash == upper(hash)));
+    }
+
     pub(super) fn entry(&self, slot: Slot) -> EntryRef<'_> {
         self.entries.get(slot.handle)
     }
