@@ -17,6 +17,8 @@ use crate::wal::record::encode_with;
 use crate::wal::{BodyError, FORMAT_VERSION, HeaderError, RawRecord, Record};
 use crate::{ClusterId, Deadline, Epoch, HistoryEntry, Lsn, UnixMs, idem};
 
+/// The number of valid snapshots that a directory keeps. It takes as many new ones to free what they hold.
+pub const SNAPSHOTS_KEPT: u8 = 2;
 /// The first eight bytes.
 pub const MAGIC: [u8; 8] = *b"IDEMSNP1";
 /// Bytes before the first item.

@@ -65,6 +65,8 @@ pub enum Task {
     },
     /// Remove these result files, unless a snapshot lists them. No entry and no running snapshot may refer to them.
     RemoveResults(BTreeSet<FileId>),
+    /// Remove these result files although snapshots list them. The synced log must end all references to them.
+    DiscardResults(BTreeSet<FileId>),
     /// Change `wal-keep-bytes`.
     SetKeepBytes {
         /// The amount of log to keep, counted back from its end.
@@ -100,7 +102,7 @@ pub enum TaskEvent {
         /// The error message.
         reason: String,
     },
-    /// The answer to [`Task::RemoveResults`]: these files are gone.
+    /// The answer to [`Task::RemoveResults`] and [`Task::DiscardResults`]: these files are gone.
     ResultsRemoved(Vec<FileId>),
     /// Retention failed and will be retried at its next run. Published snapshots are not affected.
     Failed {
@@ -286,6 +288,15 @@ impl<S: Storage> Housekeeper<S> {
                     Ok::<_, String>(Vec::new())
                 })?;
                 events(TaskEvent::ResultsRemoved(removed));
+            }
+            Task::DiscardResults(dead) => {
+                let is_gone = |id: &FileId| match self.storage.remove(Dir::Results, &id.name()) {
+                    Ok(()) => true,
+                    Err(error) => error.kind() == io::ErrorKind::NotFound,
+                };
+                events(TaskEvent::ResultsRemoved(
+                    dead.into_iter().filter(is_gone).collect(),
+                ));
             }
             Task::SetKeepBytes { bytes } => self.keep_bytes = bytes,
             Task::Stop => {}

@@ -17,15 +17,13 @@
 mod pins;
 
 use idem_protocol::Lsn;
+use idem_protocol::snapshot::SNAPSHOTS_KEPT;
 use idem_protocol::wal::{parse_segment_name, parse_snapshot_name, segment_name, snapshot_name};
 
 pub use self::pins::{Pin, Pins};
 use crate::error::WriteError;
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
-
-/// The number of valid snapshots to keep.
-pub const SNAPSHOTS_KEPT: usize = 2;
 
 /// The existing files and the limits of retention.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,7 +58,11 @@ pub fn plan(inventory: &Inventory) -> Removals {
         .filter(|(_, valid)| *valid)
         .map(|(start, _)| *start)
         .collect();
-    let Some(older) = valid.len().checked_sub(SNAPSHOTS_KEPT).map(|index| valid[index]) else {
+    let Some(older) = valid
+        .len()
+        .checked_sub(SNAPSHOTS_KEPT.into())
+        .map(|index| valid[index])
+    else {
         return Removals::default();
     };
     let outdated = snapshots

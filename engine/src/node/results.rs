@@ -37,7 +37,9 @@ impl Node {
 
     /// Brings a straggler back into memory, unless its entry has changed.
     pub fn unspill(&mut self, load: &Load, value: &[u8]) {
-        self.keyspace.unspill(load.db, &load.key, load.reference, value);
+        if self.keyspace.unspill(load.db, &load.key, load.reference, value) {
+            self.spiller.files_mut().note_moved_record(load.reference.file);
+        }
     }
 
     /// Whether the entry still has the reference of `load`. Otherwise its file may be gone, and a failed read means nothing.

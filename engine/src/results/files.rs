@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use idem_protocol::results::{FileId, ListedFile};
+use idem_protocol::snapshot::SNAPSHOTS_KEPT;
 use idem_protocol::{Deadline, UnixMs};
 
 use crate::keyspace::Keyspace;
@@ -16,8 +17,8 @@ use crate::random::Random;
 const LIFETIME_MS_MIN: u64 = 1 << 10;
 const LIFETIME_MS_MAX: u64 = 1 << 33;
 
-/// Retention keeps two snapshots, so two new ones release an unused file.
-const SNAPSHOTS_KEPT: u8 = 2;
+/// The shortest interval between two searches for the stragglers of one file.
+const SEARCH_AGAIN_MS_MIN: u64 = 60_000;
 
 /// The deadline of a record that has none.
 pub(super) const NEVER: u64 = u64::MAX;
@@ -38,8 +39,26 @@ struct File {
     state: State,
     bytes: u64,
     last_deadline_ms: u64,
-    /// The search for stragglers has covered this file. Any that are left are unreadable.
-    is_searched: bool,
+    /// The earliest time of the next search for stragglers. The last search may have failed to read some.
+    search_at_ms: u64,
+    /// A straggler has left. The log does not record that, so a start would look for the straggler here.
+    has_moved_records: bool,
+}
+
+impl File {
+    fn new(state: State, bytes: u64, last_deadline_ms: u64) -> File {
+        File {
+            state,
+            bytes,
+            last_deadline_ms,
+            search_at_ms: 0,
+            has_moved_records: false,
+        }
+    }
+
+    fn is_unused(&self) -> bool {
+        matches!(self.state, State::Unused { .. })
+    }
 }
 
 /// The table of result files.
@@ -53,8 +72,10 @@ pub struct Files {
     is_snapshot_running: bool,
     /// The set of unused files, or of kept snapshots, has changed since the last request for a removal.
     may_remove: bool,
-    /// A file is longer than the newest snapshot says, because an operator has brought it back.
-    is_list_outdated: bool,
+    /// The number of new snapshots that it takes until the kept lists match the disk again.
+    outdated_lists: u8,
+    /// The bytes that were appended since the newest snapshot.
+    unlisted_bytes: u64,
     random: Random,
 }
 
@@ -66,7 +87,8 @@ impl Files {
             closing: Vec::new(),
             is_snapshot_running: false,
             may_remove: false,
-            is_list_outdated: false,
+            outdated_lists: 0,
+            unlisted_bytes: 0,
             random,
         }
     }
@@ -93,9 +115,14 @@ impl Files {
         self.all.values().filter(is_held).map(|file| file.bytes).sum()
     }
 
-    /// Whether a copy of the newest snapshot would omit results that the node has. A snapshot is then due.
+    /// Whether a kept snapshot lists a file as lost that is back, or lists a discarded file. A snapshot is then due.
     pub fn is_list_outdated(&self) -> bool {
-        self.is_list_outdated
+        self.outdated_lists > 0
+    }
+
+    /// The bytes that were spilled since the newest snapshot. A start would spill them again.
+    pub fn unlisted_bytes(&self) -> u64 {
+        self.unlisted_bytes
     }
 
     /// Takes over the files of a start. `listed` comes from the loaded snapshot, and `found` has the lengths on disk.
@@ -107,7 +134,8 @@ impl Files {
         listed: &[ListedFile],
         found: &BTreeMap<FileId, u64>,
     ) {
-        self.is_list_outdated = listed.iter().any(|file| found.get(&file.id) > Some(&file.bytes));
+        let is_back = |file: &ListedFile| found.get(&file.id) > Some(&file.bytes);
+        self.outdated_lists = listed.iter().any(is_back).into();
         let unlisted = found
             .keys()
             .copied()
@@ -116,13 +144,9 @@ impl Files {
             .iter()
             .map(|file| (file.id, deadline_ms(file.last_deadline)));
         for (id, last_deadline_ms) in unlisted.map(|id| (id, NEVER)).chain(listed) {
-            let file = File {
-                state: State::Closed,
-                bytes: found.get(&id).copied().unwrap_or(0),
-                last_deadline_ms,
-                is_searched: false,
-            };
-            self.all.insert(id, file);
+            let bytes = found.get(&id).copied().unwrap_or(0);
+            self.all
+                .insert(id, File::new(State::Closed, bytes, last_deadline_ms));
         }
     }
 
@@ -138,13 +162,7 @@ impl Files {
         while self.all.contains_key(&id) {
             id = FileId(self.random.next());
         }
-        let file = File {
-            state: State::Open,
-            bytes: 0,
-            last_deadline_ms: 0,
-            is_searched: false,
-        };
-        self.all.insert(id, file);
+        self.all.insert(id, File::new(State::Open, 0, 0));
         self.open.insert(class, id);
         (id, 0)
     }
@@ -152,7 +170,8 @@ impl Files {
     /// Records an item that was written and ends at `end`.
     pub(super) fn appended(&mut self, id: FileId, end: u64, deadline: Deadline) {
         let file = self.all.get_mut(&id).expect("an open file is not removed");
-        (file.bytes, file.is_searched) = (end, false);
+        self.unlisted_bytes += end - file.bytes;
+        (file.bytes, file.search_at_ms) = (end, 0);
         file.last_deadline_ms = file.last_deadline_ms.max(deadline_ms(deadline));
     }
 
@@ -193,11 +212,27 @@ impl Files {
         if !std::mem::take(&mut self.may_remove) {
             return None;
         }
-        let unused = self
-            .all
-            .iter()
-            .filter(|(_, file)| matches!(file.state, State::Unused { .. }));
-        Some(unused.map(|(id, _)| *id).collect::<BTreeSet<_>>()).filter(|unused| !unused.is_empty())
+        self.select(File::is_unused)
+    }
+
+    /// The unused files that the log has emptied. The caller removes them although snapshots list them.
+    ///
+    /// This is the last way to free a disk that has no room for a snapshot. The whole log must be synced and committed:
+    /// a start then loads references to these files, but its replay ends each of them.
+    pub fn take_dead(&mut self) -> Option<BTreeSet<FileId>> {
+        self.select(|file| file.is_unused() && !file.has_moved_records)
+            .inspect(|_| self.outdated_lists = SNAPSHOTS_KEPT)
+    }
+
+    fn select(&self, is_selected: impl Fn(&File) -> bool) -> Option<BTreeSet<FileId>> {
+        let selected = self.all.iter().filter(|(_, file)| is_selected(file));
+        Some(selected.map(|(id, _)| *id).collect::<BTreeSet<_>>()).filter(|ids| !ids.is_empty())
+    }
+
+    pub(crate) fn note_moved_record(&mut self, id: FileId) {
+        self.all
+            .entry(id)
+            .and_modify(|file| file.has_moved_records = true);
     }
 
     /// Makes [`Files::take_unused`] return the files again, because a pin or an error may have kept them.
@@ -205,7 +240,7 @@ impl Files {
         self.may_remove = true;
     }
 
-    /// Forgets files of [`Files::take_unused`] that are gone.
+    /// Forgets unused files that are gone.
     pub fn removed(&mut self, ids: &[FileId]) {
         ids.iter().for_each(|id| _ = self.all.remove(id));
     }
@@ -217,10 +252,12 @@ impl Files {
 
     /// The list for the running snapshot, or `None` while a file is not closed.
     pub(super) fn list(&self) -> Option<Vec<ListedFile>> {
+        // A file whose first write has failed would look like a lost one.
+        let never_had_items = |file: &File| file.state == State::Closed && file.last_deadline_ms == 0;
         let used = self
             .all
             .iter()
-            .filter(|(_, file)| !matches!(file.state, State::Unused { .. }));
+            .filter(|(_, file)| !file.is_unused() && !never_had_items(file));
         used.map(|(id, file)| {
             (file.state == State::Closed).then(|| ListedFile {
                 id: *id,
@@ -237,23 +274,27 @@ impl Files {
 
     pub(super) fn end_snapshot(&mut self, is_published: bool) {
         (self.is_snapshot_running, self.may_remove) = (false, true);
-        self.is_list_outdated &= !is_published;
+        if !is_published {
+            return;
+        }
+        (self.outdated_lists, self.unlisted_bytes) = (self.outdated_lists.saturating_sub(1), 0);
         for file in self.all.values_mut() {
             if let State::Unused { snapshots } = &mut file.state {
-                *snapshots = snapshots.saturating_add(is_published.into());
+                *snapshots = snapshots.saturating_add(1);
             }
         }
     }
 
-    /// The files that still have references although their last deadline is before `time_ms`, with that deadline. Each
-    /// file is returned once.
+    /// The files that still have references although their last deadline is before `time_ms`, with that deadline.
+    ///
+    /// A file whose stragglers were unreadable is returned again, at intervals that double.
     pub(super) fn take_overdue(&mut self, keyspace: &Keyspace, time_ms: u64) -> BTreeMap<FileId, u64> {
         let overdue = self.all.iter_mut().filter(|(id, file)| {
-            file.last_deadline_ms < time_ms && !file.is_searched && keyspace.refers_to(**id)
+            file.last_deadline_ms < time_ms && file.search_at_ms <= time_ms && keyspace.refers_to(**id)
         });
         overdue
             .map(|(id, file)| {
-                file.is_searched = true;
+                file.search_at_ms = time_ms + (time_ms - file.last_deadline_ms).max(SEARCH_AGAIN_MS_MIN);
                 (*id, file.last_deadline_ms)
             })
             .collect()

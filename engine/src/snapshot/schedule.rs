@@ -1,12 +1,10 @@
 //! Decides when a snapshot is due.
 //!
 //! The log between two snapshots is at least as long as the first of them. Snapshots therefore write about one byte per
-//! byte of log, at any size. Further snapshots run only to free disk space.
+//! byte of log, at any size. Further snapshots run only to free disk space, or after a backlog has spilled.
 
 use idem_protocol::Lsn;
-
-/// Retention keeps two snapshots, so it takes two to free what the present ones hold.
-const SNAPSHOTS_KEPT: u8 = 2;
+use idem_protocol::snapshot::SNAPSHOTS_KEPT;
 
 /// The inputs of [`Schedule::check`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,7 +15,9 @@ pub struct Conditions {
     pub every_bytes: u64,
     /// The result files that only snapshots hold.
     pub held_bytes: u64,
-    /// The newest snapshot lists a result file as lost, but the file is back.
+    /// The bytes that were spilled since the newest snapshot.
+    pub spilled_bytes: u64,
+    /// A kept snapshot's list of result files does not match the disk.
     pub is_list_outdated: bool,
     /// While the disk lacks space: the expected size of the next snapshot.
     pub shortage: Option<u64>,
@@ -74,7 +74,9 @@ impl Schedule {
         } else {
             interval.saturating_mul(2)
         };
-        let is_wanted = self.owed > 0 || now.held_bytes >= held_max || now.is_list_outdated;
+        // Results that the log does not explain come from the snapshot. Each start would load and spill them again.
+        let is_bloated = now.spilled_bytes.saturating_sub(grown) >= now.every_bytes.max(bytes / 2).max(1);
+        let is_wanted = self.owed > 0 || now.held_bytes >= held_max || now.is_list_outdated || is_bloated;
         match grown {
             0 if is_wanted => Due::AfterAppend,
             _ if is_wanted || grown >= interval => Due::Now,
@@ -129,6 +131,22 @@ mod tests {
         assert_eq!(check(51, 6 * EVERY - 1), Due::No);
         assert_eq!(check(50, 6 * EVERY), Due::AfterAppend);
         assert_eq!(check(51, 6 * EVERY), Due::Now);
+    }
+
+    #[test]
+    fn a_snapshot_is_due_when_half_of_the_newest_one_has_spilled() {
+        let mut schedule = Schedule::default();
+        schedule.published(Lsn::new(50), 10 * EVERY);
+        let mut check = |appended, spilled_bytes| {
+            schedule.check(Conditions {
+                spilled_bytes,
+                ..at(appended)
+            })
+        };
+        assert_eq!(check(50, 5 * EVERY), Due::AfterAppend);
+        assert_eq!(check(51, 5 * EVERY), Due::No);
+        assert_eq!(check(51, 5 * EVERY + 1), Due::Now);
+        assert_eq!(check(9 * EVERY, 9 * EVERY), Due::No, "a steady load");
     }
 
     #[test]

@@ -364,14 +364,19 @@ fn a_command_loads_at_most_the_reply_budget() {
     assert!(reply.ends_with("command not executed]"), "{reply}");
 }
 
-/// Sweeps until nothing changes, and returns the number of files that could be removed.
-fn unused_files(world: &mut World) -> usize {
+/// Sweeps until nothing changes.
+fn sweep(world: &mut World) {
     for _ in 0..2 {
         let now = world.now();
         let (spiller, keyspace) = world.node.spilling();
         spiller.sweep(keyspace, now);
         world.spill();
     }
+}
+
+/// The number of files that could be removed.
+fn unused_files(world: &mut World) -> usize {
+    sweep(world);
     let files = world.node.spilling().0.files_mut();
     let unused = Vec::from_iter(files.take_unused().unwrap_or_default());
     files.removed(&unused);
@@ -439,6 +444,38 @@ fn a_record_that_outlives_its_file_moves_to_a_new_one() {
             (digest, 0)
         );
     }
+}
+
+#[test]
+fn an_unreadable_straggler_is_retried_and_its_emptied_file_waits_for_snapshots() {
+    let mut world = spilling();
+    complete(&mut world, "expiring", 1000, "r");
+    complete(&mut world, "persisted", 5000, "r");
+    world.line("PERSIST persisted");
+    let mut found = Vec::new();
+    for (now, expected) in [(7000, 1), (60_000, 0), (70_000, 1), (130_000, 0), (140_000, 1)] {
+        world.now = now;
+        for _ in 0..2 {
+            world.tick();
+            world.sync();
+        }
+        let now = world.now();
+        let (spiller, keyspace) = world.node.spilling();
+        spiller.sweep(keyspace, now);
+        found = spiller.next_stragglers(keyspace);
+        assert_eq!(found.len(), expected, "at {now}");
+        world.spill();
+    }
+    let load = &found[0];
+    let value = world.results.read(load.db, &load.key, load.reference).unwrap();
+    world.node.unspill(load, &value);
+    sweep(&mut world);
+    let files = world.node.spilling().0.files_mut();
+    let (unused, dead) = (files.take_unused().unwrap(), files.take_dead().unwrap());
+    assert_eq!(
+        (unused.len(), Vec::from_iter(&unused - &dead)),
+        (2, vec![load.reference.file])
+    );
 }
 
 #[test]

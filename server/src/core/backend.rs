@@ -19,7 +19,7 @@ use super::results::ResultStore;
 use crate::config::Options;
 use crate::os::exit::end_at_once;
 use crate::replication::Links;
-use crate::results::{Readers, SpillThread};
+use crate::results::SpillThread;
 
 /// The parts of a run that exist only while its log is open.
 pub(crate) struct Backend {
@@ -81,7 +81,7 @@ impl Backend {
         let backend = Backend {
             commit: Commit::new(wal, policy),
             housekeeping,
-            results: ResultStore::new(spills, Readers::new(storage.clone())),
+            results: ResultStore::new(spills),
             storage,
             pins,
             links: Links::new(move |link, report| send(Event::Link(link, report))),

@@ -7,7 +7,7 @@ use idem_engine::results::Load;
 
 use super::shared::Shared;
 use crate::clients::{Client, ClientLine, Wait};
-use crate::results::READS_PER_TURN;
+use crate::results::{self, READS_PER_TURN};
 
 /// Reads the records that the client's next command needs, and then ends its [`Wait::Load`].
 pub(crate) async fn for_client(shared: Rc<Shared>, client: Rc<Client>) {
@@ -38,11 +38,11 @@ pub(super) async fn relocate(shared: Rc<Shared>, stragglers: Vec<Load>) {
 
 /// Returns each load with its record, or with `None` after a failed read.
 async fn read(shared: &Shared, loads: Vec<Load>) -> Vec<(Load, Option<Vec<u8>>)> {
-    let (began, readers) = (
+    let (began, storage) = (
         Instant::now(),
-        shared.core.borrow_mut().serving().backend.results.readers.clone(),
+        shared.core.borrow_mut().serving().backend.storage.clone(),
     );
-    let values = readers.read(loads).await;
+    let values = results::read(storage, loads).await;
     let (now, core) = (Instant::now(), &mut *shared.core.borrow_mut());
     core.state.stats.result_reads.count(values.len(), now - began);
     let checked = values.into_iter().map(|(load, value)| {

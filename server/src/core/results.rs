@@ -1,6 +1,7 @@
 //! Drives the engine's spiller: sends its steps to the spill thread, removes unused files and watches the free space.
 //!
 //! While space is short, spilling and BEGIN stop. Completions and snapshots continue, so expired records free the disk.
+//! If not even a snapshot fits, the server removes the files of those records without one.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use idem_wal::housekeeping::Task;
 
 use super::events::Serving;
 use crate::clients::{ClientLine, Wait};
-use crate::results::{Readers, SpillReport, SpillThread, has_less_space, reserve_bytes};
+use crate::results::{SpillReport, SpillThread, has_less_space, reserve_bytes};
 
 /// The interval between two searches for unused files, and between two attempts after a failed write.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
@@ -25,7 +26,6 @@ const SEARCH_EVERY: Duration = Duration::from_millis(10);
 /// The result files of an open log.
 pub(super) struct ResultStore {
     pub(super) writer: SpillThread,
-    pub(super) readers: Readers,
     /// A task is reading stragglers.
     pub(super) is_relocating: bool,
     search_at: Instant,
@@ -42,10 +42,9 @@ pub(super) struct ResultStore {
 }
 
 impl ResultStore {
-    pub(super) fn new(writer: SpillThread, readers: Readers) -> ResultStore {
+    pub(super) fn new(writer: SpillThread) -> ResultStore {
         ResultStore {
             writer,
-            readers,
             is_relocating: false,
             search_at: Instant::now(),
             sweep_at: Instant::now(),
@@ -120,6 +119,9 @@ impl Serving<'_> {
         files.removed(ids);
         let store = &mut self.backend.results;
         (store.is_removing, store.held_bytes) = (false, files.held_bytes());
+        if !ids.is_empty() {
+            self.state.snapshots.retry_now();
+        }
         self.check_space(now);
     }
 
@@ -146,6 +148,29 @@ impl Serving<'_> {
             self.node.spilling().0.files_mut().retry_removal();
         }
         self.check_space(now);
+        if self.backend.results.shortage.is_some() && self.state.snapshots.last_failed() {
+            self.discard_dead_files(now);
+        }
+    }
+
+    /// Removes the files that only snapshots hold, because the snapshots that would release them do not fit.
+    fn discard_dead_files(&mut self, now: Instant) {
+        // A power loss or a failover could otherwise undo the records that have emptied a file.
+        let end = self.node.appended();
+        let is_final = self.sync_to(end) && self.node.barrier(self.state.clock.now()) >= end;
+        if is_final
+            && !self.backend.results.is_removing
+            && let Some(dead) = self.node.spilling().0.files_mut().take_dead()
+        {
+            self.state.client_log.write(ClientLine::Snapshot, now, || {
+                tracing::warn!(
+                    files = dead.len(),
+                    "no snapshot fits on the disk; removing the result files whose records have all ended"
+                );
+            });
+            self.backend.results.is_removing = true;
+            self.backend.housekeeping.send(Task::DiscardResults(dead));
+        }
     }
 
     /// Pauses or resumes spilling. A server without result files behaves as if they did not exist.

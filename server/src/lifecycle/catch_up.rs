@@ -1,16 +1,18 @@
-//! The last step of a start: adopts the result files, replays the rest of the log, and spills.
+//! The last step of a start: adopts the result files, applies the rest of the snapshot and of the log, and spills.
 //!
-//! Nothing may be written before the verdict. The first pass over the log therefore stops applying at `result-memory-bytes`.
+//! Nothing may be written before the verdict. The first pass therefore stops applying at `result-memory-bytes`.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
 use idem_engine::Node;
+use idem_engine::keyspace::PREFETCH_KEYS;
 use idem_protocol::Lsn;
 use idem_protocol::results::ListedFile;
+use idem_protocol::wal::{Record, snapshot_name};
 use idem_wal::WriteError;
-use idem_wal::reader::{LogReader, LogStep, frame_records};
+use idem_wal::reader::{LogReader, LogStep, frame_records, snapshot};
 use idem_wal::results::{self, ResultWriter};
 use idem_wal::storage::DiskStorage;
 
@@ -39,7 +41,7 @@ pub(super) fn adopt_files(storage: &DiskStorage, node: &mut Node, listed: &[List
     }
     for file in listed {
         let problem = match found.get(&file.id) {
-            None if node.keyspace().refers_to(file.id) => "is missing".to_owned(),
+            None if file.bytes > 0 || node.keyspace().refers_to(file.id) => "is missing".to_owned(),
             Some(bytes) if *bytes < file.bytes => format!("has {bytes} of {} bytes", file.bytes),
             _ => continue,
         };
@@ -61,6 +63,19 @@ pub(super) struct CatchUp<'a> {
 }
 
 impl CatchUp<'_> {
+    /// Reads the snapshot at `start` again, and applies its items from the number `first` on.
+    pub(super) fn load_items(&mut self, start: Lsn, first: u64) -> io::Result<()> {
+        let (storage, mut number, mut spilled) = (self.storage, 0, Ok(()));
+        let read = snapshot::read(storage, &snapshot_name(start), None, &mut |raw, item| {
+            if number >= first && spilled.is_ok() {
+                self.node.recover_item(raw.lsn, raw.time, raw.db, item);
+                spilled = self.spill_if_behind();
+            }
+            number += 1;
+        });
+        spilled.and(read.map(drop).map_err(io::Error::other))
+    }
+
     /// Applies the records in `rest`, which the verdict has accepted. Ends below the limit, if the disk has space.
     pub(super) fn run(mut self, rest: Range<Lsn>) -> io::Result<()> {
         self.spill()?;
@@ -77,24 +92,35 @@ impl CatchUp<'_> {
             let LogStep::Frame { file, frame } = log.next_step()? else {
                 return Err(changed(at));
             };
-            for raw in frame_records(file, frame)
+            let mut records = frame_records(file, frame)
                 .map(|record| record.raw)
                 .filter(|raw| rest.contains(&raw.lsn))
-            {
-                let record = raw
-                    .decode()
-                    .ok()
-                    .filter(|_| raw.lsn == at)
-                    .ok_or_else(|| changed(at))?;
-                at = raw.end();
-                self.node.recover(at, raw.time, raw.db, &record);
-                expiry.after_record(self.node, raw.time);
+                .map(|raw| (raw.decode().ok(), raw))
+                .peekable();
+            while records.peek().is_some() {
+                let batch = Vec::from_iter(records.by_ref().take(PREFETCH_KEYS));
+                let keys = batch.iter().filter_map(|(record, raw)| match record {
+                    Some(Record::IdempotencyPut { key, .. }) => Some((raw.db, *key)),
+                    _ => None,
+                });
+                self.node.keyspace().prefetch(keys);
+                for (record, raw) in batch {
+                    let record = record.filter(|_| raw.lsn == at).ok_or_else(|| changed(at))?;
+                    at = raw.end();
+                    self.node.recover(at, raw.time, raw.db, &record);
+                    expiry.after_record(self.node, raw.time);
+                }
             }
-            if self.node.spiller().is_behind(self.node.keyspace()) {
-                self.spill()?;
-            }
+            self.spill_if_behind()?;
         }
         self.spill()
+    }
+
+    fn spill_if_behind(&mut self) -> io::Result<()> {
+        if self.node.spiller().is_behind(self.node.keyspace()) {
+            self.spill()?;
+        }
+        Ok(())
     }
 
     /// Spills down to the limit. Without space, the results stay in memory, and the running server tries again.

@@ -76,6 +76,8 @@ pub(super) struct Loaded {
     pub(super) records: u64,
     /// The records that are not applied yet.
     rest: Range<Lsn>,
+    /// The items of the snapshot that are not applied yet.
+    skipped_items: Range<u64>,
 }
 
 impl Loaded {
@@ -265,18 +267,26 @@ impl Loader {
             snapshot,
             records,
             rest,
+            skipped_items: rebuild.skipped_items,
         })
     }
 
     /// Applies the records that [`Loader::recover`] has left, and spills.
     pub(super) fn catch_up(&self, mut loaded: Loaded) -> Result<Loaded, StartError> {
-        let catch_up = CatchUp {
+        let mut catch_up = CatchUp {
             storage: &loaded.storage,
             node: &mut loaded.node,
             writer: &mut loaded.results,
             segment_bytes: self.options.wal_segment_bytes,
         };
         let dir = self.options.dir.display();
+        if let Some((start, _)) = loaded.snapshot.filter(|_| !loaded.skipped_items.is_empty()) {
+            catch_up
+                .load_items(start, loaded.skipped_items.start)
+                .map_err(|error| {
+                    StartError::failure(format!("cannot load the snapshot in {dir}: {error}"))
+                })?;
+        }
         catch_up
             .run(loaded.rest.clone())
             .map_err(|error| StartError::failure(format!("cannot replay the log in {dir}: {error}")))?;

@@ -3,6 +3,8 @@
 //! Recovered records use the same `apply` as live commands. The server discards the node if the verdict refuses the
 //! start.
 
+use std::ops::Range;
+
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::control::Role;
 use idem_protocol::snapshot::SnapshotItem;
@@ -15,6 +17,7 @@ use idem_wal::recovery::{
 use idem_wal::storage::DiskStorage;
 
 use super::error::StartError;
+use super::item_batch::ItemBatch;
 use crate::config::Options;
 use crate::core::configure_node;
 use crate::os::exit::Exit;
@@ -27,8 +30,11 @@ pub(super) struct Rebuild {
     pub(super) node: Node,
     /// The first record that was not applied, because the results had reached their limit.
     pub(super) stopped_at: Option<Lsn>,
+    /// The items of the snapshot that were not applied for the same reason, by their numbers.
+    pub(super) skipped_items: Range<u64>,
     /// The highest database number in the log, plus one.
     databases_needed: u16,
+    items: ItemBatch,
     expiry: Expiry,
 }
 
@@ -62,16 +68,25 @@ fn databases_of(db: u8, record: &Record<'_>) -> u16 {
 impl Sink for Rebuild {
     fn reset(&mut self) {
         self.node.reset();
-        (self.stopped_at, self.databases_needed) = (None, 0);
+        self.items = ItemBatch::default();
+        (self.stopped_at, self.skipped_items, self.databases_needed) = (None, 0..0, 0);
     }
 
     fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &SnapshotItem<'_>) {
         self.databases_needed = self.databases_needed.max(u16::from(raw.db) + 1);
-        // A snapshot item has the lsn at which its partition was written. It occupies no log bytes.
-        self.node.recover_item(raw.lsn, raw.time, raw.db, item);
+        // Only a snapshot that was taken under a higher limit gets this far above it.
+        let is_skipped =
+            !self.skipped_items.is_empty() || self.node.spiller().is_behind(self.node.keyspace());
+        self.skipped_items.end += 1;
+        if is_skipped {
+            return;
+        }
+        self.skipped_items.start += 1;
+        self.items.push(&mut self.node, raw, item);
     }
 
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
+        self.items.flush(&mut self.node);
         self.databases_needed = self.databases_needed.max(databases_of(raw.db, record));
         if self.stopped_at.is_some() || self.node.spiller().excess_bytes(self.node.keyspace()) > 0 {
             self.stopped_at.get_or_insert(raw.lsn);
@@ -90,7 +105,9 @@ pub(super) fn recover(
     let mut rebuild = Rebuild {
         node: Node::new(config),
         stopped_at: None,
+        skipped_items: 0..0,
         databases_needed: 0,
+        items: ItemBatch::default(),
         expiry: Expiry::default(),
     };
     configure_node(&mut rebuild.node, options);
@@ -100,6 +117,7 @@ pub(super) fn recover(
     };
     tracing::info!("reading the log in {}", options.dir.display());
     let report = recovery::verify_log(storage, &verify_options, &mut rebuild);
+    rebuild.items.flush(&mut rebuild.node);
     check_verdict(&report, options)?;
     // A replica or cluster node holds all databases of its primary, even those that its own clients cannot select.
     let is_replica = report

@@ -7,7 +7,7 @@ use idem_engine::Node;
 use idem_wal::batch::{COMPLETION_BYTES, SPARES_READY};
 use idem_wal::storage::{Dir, DiskStorage};
 
-pub(crate) use self::readers::{READS_PER_TURN, Readers};
+pub(crate) use self::readers::{READS_PER_TURN, read};
 pub(crate) use self::writer::{SpillReport, SpillThread};
 
 /// The free space that spilling must leave: the log's spares, and twice the next snapshot.

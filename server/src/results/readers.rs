@@ -1,49 +1,46 @@
-//! Reads spilled records on tokio's blocking threads.
+//! Reads spilled records on a pool of threads.
 
-use std::sync::Arc;
+use std::sync::LazyLock;
 
 use idem_engine::results::Load;
 use idem_wal::results::{ReadError, ResultReader};
 use idem_wal::storage::DiskStorage;
-use tokio::sync::Semaphore;
+use rustix::process::{getpriority_process, setpriority_process};
+use tokio::runtime::{Builder, Runtime};
 
 /// The number of concurrent reads. Each needs a thread and a file descriptor.
-const READERS_MAX: usize = 16;
+const READERS_MAX: usize = 8;
+
+/// The readers' nice value, relative to the process. All readers together then weigh about as much as one other thread.
+const NICER: i32 = 10;
 
 /// A caller passes at most this many loads at a time, so that a long MGET shares the readers with other commands.
 pub(crate) const READS_PER_TURN: usize = 64;
 
-/// Clones share the limit on concurrent reads.
-#[derive(Clone)]
-pub(crate) struct Readers {
-    storage: DiskStorage,
-    permits: Arc<Semaphore>,
+/// Only the blocking threads of this runtime are used. They start on demand, and end when they are idle.
+static POOL: LazyLock<Runtime> = LazyLock::new(|| {
+    Builder::new_current_thread()
+        .max_blocking_threads(READERS_MAX)
+        .thread_name("idem-read")
+        .on_thread_start(yield_to_other_threads)
+        .build()
+        .expect("a runtime without drivers needs no resources")
+});
+
+/// With few cores, many busy readers would otherwise delay the command thread and the wal thread, and thus every client.
+fn yield_to_other_threads() {
+    let thread = Some(rustix::thread::gettid());
+    let _ = getpriority_process(thread).and_then(|nice| setpriority_process(thread, nice + NICER));
 }
 
-impl Readers {
-    pub(crate) fn new(storage: DiskStorage) -> Readers {
-        Readers {
-            storage,
-            permits: Arc::new(Semaphore::new(READERS_MAX)),
-        }
-    }
-
-    /// Returns each load with its record. Callers get their turns in order.
-    pub(crate) async fn read(&self, loads: Vec<Load>) -> Vec<(Load, Result<Vec<u8>, ReadError>)> {
-        let _permit = self
-            .permits
-            .acquire()
-            .await
-            .expect("the semaphore is never closed");
-        let mut reader = ResultReader::new(self.storage.clone());
-        let read_one = move |load: Load| {
-            let value = reader.read(load.db, &load.key, load.reference);
-            (load, value)
-        };
-        match tokio::task::spawn_blocking(|| loads.into_iter().map(read_one).collect()).await {
-            Ok(values) => values,
-            // Only the exit of the process cancels a read.
-            Err(_) => std::future::pending().await,
-        }
-    }
+/// Returns each load with its record. Callers get their turns in order.
+pub(crate) async fn read(storage: DiskStorage, loads: Vec<Load>) -> Vec<(Load, Result<Vec<u8>, ReadError>)> {
+    let mut reader = ResultReader::new(storage);
+    let read_one = move |load: Load| {
+        let value = reader.read(load.db, &load.key, load.reference);
+        (load, value)
+    };
+    let read = POOL.spawn_blocking(|| loads.into_iter().map(read_one).collect());
+    read.await
+        .expect("the pool never shuts down, and a panic ends the process")
 }

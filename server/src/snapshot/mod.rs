@@ -135,6 +135,11 @@ impl Snapshots {
         due
     }
 
+    /// Ends the delay after a failure, because disk space was freed.
+    pub(crate) fn retry_now(&mut self) {
+        self.not_before = None;
+    }
+
     fn start(&mut self) {
         if !self.is_running() {
             self.running_since = Some(Instant::now());

@@ -61,6 +61,27 @@ fn a_start_spills_again_and_removes_the_files_that_no_snapshot_lists() {
 }
 
 #[test]
+fn a_snapshot_above_the_limit_loads_within_it_and_is_replaced() {
+    let mut node = Node::primary(options().option("snapshot-wal-bytes", "1mb"));
+    assert_eq!(
+        node.ask("CONFIG SET result-memory-bytes 0 snapshot-wal-bytes 1gb"),
+        "OK"
+    );
+    complete(&mut node.client(), 0..30_000, HOUR_MS);
+    let empty_bytes = Node::primary(options()).number("used_memory_rss_peak");
+    assert_eq!(snapshot_format(&node), 1);
+    complete(&mut node.client(), 30_000..30_010, HOUR_MS);
+    node.kill_and_start();
+    let peak_bytes = node.number("used_memory_rss_peak") - empty_bytes;
+    assert!(peak_bytes < 24 << 20, "{peak_bytes} bytes for 30 MiB of results");
+    node.wait_for("rdb_saves", "1");
+    let newest = files::snapshots(&node.data).pop().unwrap();
+    assert!(newest.metadata().unwrap().len() < 3 << 20);
+    assert_eq!(node.number("results_on_disk"), 30_010);
+    assert_replays(&node, 29_000..30_010);
+}
+
+#[test]
 fn a_refused_start_spills_and_removes_nothing() {
     let node = Node::primary(all_on_disk());
     fill(&node, 0..3000);

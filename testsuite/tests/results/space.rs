@@ -1,6 +1,7 @@
 //! Memory and disk level off under a steady load, and a full disk frees itself.
 
 use std::fs;
+use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -87,6 +88,40 @@ fn a_full_disk_refuses_begin_completes_running_operations_and_frees_itself() {
                 .contains(&result(0))
         );
     }
+}
+
+#[test]
+fn a_disk_without_room_for_a_snapshot_frees_itself() {
+    let mut node = Node::new("no-snapshot", small_snapshots());
+    let Some(disk) = shrink_disk(&mut node) else {
+        return;
+    };
+    node.start();
+    let mut client = node.client();
+    assert_eq!(
+        node.ask(&format!("IDEM running BEGIN f o {HOUR_MS}")),
+        "[acquired]"
+    );
+    let keys = fill_disk(&mut client);
+    // This result stays in memory, so each snapshot needs room for it.
+    let large = vec![8; 900 << 10];
+    let reply = client.call(&[b"IDEM", b"running", b"COMPLETE", b"f", b"o", &large]);
+    assert_eq!(reply.unwrap().as_int(), Some(1));
+    let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
+    wait_until("no snapshot fits", || {
+        while filler.write_all(&[0; 4096]).is_ok() {}
+        node.ask("SAVE") != "OK"
+    });
+    expire(&mut client, &keys);
+    wait_until("BEGIN works again", || {
+        node.try_ask("IDEM new BEGIN f o 60000").as_deref() == Some("[acquired]")
+    });
+    wait_until("no snapshot lists a discarded file", || {
+        named_by_verify(&disk.host_path().join("data")).0 == 0
+    });
+    node.kill_and_start();
+    assert_eq!(node.ask("STRLEN running"), format!(":{}", large.len() + 13));
+    assert_eq!(node.ask("EXISTS large:0"), ":0");
 }
 
 #[test]

@@ -4,7 +4,8 @@
 //!
 //! * A file is only appended to, and never changes after it is closed. Closing syncs the file and its directory.
 //! * An unlisted file is never needed after a crash, because the log holds its records too.
-//! * A file is removed only if the lists of all snapshots are readable and none contains it.
+//! * A file is removed only if the lists of all snapshots are readable and none contains it. The one exception is
+//!   [`Task::DiscardResults`](crate::housekeeping::Task::DiscardResults) on a full disk.
 //! * A failed read is an error. It never looks like a missing key.
 
 mod writer;
