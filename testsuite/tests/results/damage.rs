@@ -176,7 +176,10 @@ fn restore_takes_damaged_results_from_the_log() {
 fn restore_takes_no_result_from_before_a_gap_in_the_log() {
     let node = Node::primary(options());
     assert_eq!(
-        node.ask("IDEM op:0 BEGIN f o 60000; IDEM op:0 COMPLETE f o old"),
+        node.ask(&format!(
+            "IDEM op:0 BEGIN f o 60000; IDEM op:0 COMPLETE f o {}",
+            result(1)
+        )),
         "[acquired]; :1"
     );
     write_kib(&node, 1200);

@@ -204,19 +204,22 @@ impl State {
         let until = spilled.snapshot.unwrap_or_default();
         let (mut log, mut end) = (Log::open(source, Lsn::ZERO..until)?.salvage(true), Lsn::ZERO);
         while let Some(next) = log.next_record()? {
-            let Ok(entry) = next else { continue };
-            // A gap may hide a later operation under the same key.
+            // A gap may hide a later operation under the same key, or separate two histories.
+            let Ok(entry) = next.inspect_err(|_| found.clear()) else {
+                continue;
+            };
             if std::mem::replace(&mut end, entry.raw.end()) != entry.raw.lsn {
                 found.clear();
             }
             for part in entry.parts() {
                 if let Record::IdempotencyPut { key, .. } | Record::StringPut { key, .. } = part.record
                     && let Some(current) = self.keyspace.get(part.db, key)
-                    && current
-                        .reference()
-                        .is_some_and(|reference| lost.contains(&reference))
+                    && let Some(reference) = current.reference().filter(|reference| lost.contains(reference))
+                    // Such a reference comes from a record after `until`.
+                    && !spilled.is_segment(reference.file)
                 {
                     let place = spilled.refer_to(&entry, &part);
+                    let place = place.filter(|place| place.value_bytes == reference.value_bytes);
                     found.insert((part.db, key.to_vec()), (current.deadline(), place));
                 }
             }

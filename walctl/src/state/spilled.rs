@@ -58,7 +58,7 @@ impl Spilled {
         Some(reference)
     }
 
-    fn is_segment(&self, file: FileId) -> bool {
+    pub(super) fn is_segment(&self, file: FileId) -> bool {
         self.segments.contains(&file)
     }
 

@@ -195,42 +195,49 @@ fn copy_snapshot(source: &Source, store: &mut Store, start: Lsn) -> Result<()> {
     Ok(())
 }
 
-/// Copies a file that the snapshot at `start` lists, unless the store has an intact copy. Each run reports all others.
+/// Copies a file that the snapshot at `start` lists, unless the store has it. Each run reports files without an intact copy.
 fn copy_result_file(source: &Source, store: &mut Store, start: Lsn, listed: ListedFile) -> Result<()> {
     let (id, name) = (listed.id, listed.id.name());
     let archived_bytes = results::file_bytes(&store.contents, id).unwrap_or(0);
-    // A snapshot lists a lost file without a length.
-    let is_whole = |bytes| bytes >= listed.bytes.max(1);
-    if store.damaged_results.contains(&id) || (is_whole(archived_bytes) && !store.is_marked_damaged(id)) {
+    let is_archived = archived_bytes >= listed.bytes.max(1) && !store.is_marked_damaged(id);
+    if is_archived || store.damaged_results.contains(&id) {
         return Ok(());
     }
-    let valid_bytes = match source.open(Dir::Results, &name) {
+    match source.open(Dir::Results, &name) {
         Ok(file) => {
             let bytes = file.len().context(source.describe(Dir::Results, &name))?;
-            let damage = results::first_damage(open(source, Dir::Results, &name)?, id, &mut || {});
-            let valid_bytes = damage.map_or(0, |offset| offset.unwrap_or(bytes));
-            // The mark comes first and goes last, so a killed run never leaves a damaged copy without it.
-            if !is_whole(valid_bytes) {
+            if bytes > archived_bytes || first_damage(source, listed).is_none() {
+                // The mark comes first and goes last, so a killed run never leaves an unchecked copy without it.
                 store.mark_damaged(id)?;
-            }
-            if is_whole(valid_bytes) || bytes > archived_bytes {
                 store.copy(Dir::Results, &name, &file, bytes, 0)?;
             }
-            valid_bytes
         }
         Err(_) if source.has_removed_snapshot(start) => return Err(Error::Overtaken),
-        Err(error) if results::is_lost(&error) => 0,
+        Err(error) if results::is_lost(&error) => {}
         Err(error) => return Err(error).context(source.describe(Dir::Results, &name)),
-    };
-    if is_whole(valid_bytes) {
-        store.unmark_damaged(id);
-    } else {
-        store.damaged_results.insert(id);
-        note!(
-            "results/{name} is missing or damaged from offset {valid_bytes} on; walctl verify names the affected keys"
-        );
+    }
+    match first_damage(&store.contents, listed) {
+        None => store.unmark_damaged(id),
+        Some(offset) => {
+            store.damaged_results.insert(id);
+            note!(
+                "results/{name} is missing or damaged from offset {offset} on; walctl verify names the affected keys"
+            );
+        }
     }
     Ok(())
+}
+
+/// The offset from which a listed file is damaged, missing or unreadable.
+fn first_damage(dir: &Source, listed: ListedFile) -> Option<u64> {
+    let check = |file: SourceFile| {
+        // A snapshot lists a lost file with the length 0.
+        let end = Some(file.len()?).filter(|bytes| *bytes < listed.bytes.max(1));
+        Ok(results::first_damage(file, listed.id, &mut || {})?.or(end))
+    };
+    dir.open(Dir::Results, &listed.id.name())
+        .and_then(check)
+        .unwrap_or(Some(0))
 }
 
 /// Opens a file that was just listed. Once open, it stays readable even if the server removes it.

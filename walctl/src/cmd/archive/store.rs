@@ -120,7 +120,7 @@ impl Store {
         Ok(())
     }
 
-    /// Whether an earlier run has copied this result file from a damaged source.
+    /// Whether the copy of this result file is damaged, or was never checked.
     pub(super) fn is_marked_damaged(&self, id: FileId) -> bool {
         self.disk.open(Dir::Results, &mark_name(id)).is_ok()
     }

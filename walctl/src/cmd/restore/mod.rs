@@ -33,8 +33,9 @@ lsn 0, or a snapshot with its log. Without either, it exits with 5 and names the
 Restore first reports two kinds of loss. Lost ranges are missing or unreadable (lost_ranges). Records left behind \
 are readable but not applied (dropped_records). A loss needs confirmation, or --yes when there is no terminal.
 
-NEW gets its own copies of the result files. A damaged or missing result comes from the log, if DIR still has its \
-completion. Otherwise its key stays, and gets IOERR (lost_results). That needs no confirmation, because its operation cannot run again.
+NEW gets its own copies of the result files. A damaged or missing result comes from the log, if DIR still has the \
+completion. Otherwise the key stays, and gets IOERR (lost_results). A lost result needs no confirmation, because the \
+operation cannot run again.
 
 DIR is never changed. NEW appears only when it is complete. It gets the owner and mode of DIR, a new node id, a new \
 cluster id and a higher epoch.
