@@ -41,8 +41,10 @@ struct File {
     last_deadline_ms: u64,
     /// The earliest time of the next search for stragglers. The last search may have failed to read some.
     search_at_ms: u64,
-    /// A straggler has left. The log does not record that, so a start would look for the straggler here.
+    /// A straggler may have moved to another file. The log does not record that, so a start could look for it here.
     has_moved_records: bool,
+    /// Snapshots list this file, but the disk lacks it.
+    is_missing: bool,
 }
 
 impl File {
@@ -53,6 +55,7 @@ impl File {
             last_deadline_ms,
             search_at_ms: 0,
             has_moved_records: false,
+            is_missing: false,
         }
     }
 
@@ -75,7 +78,7 @@ pub struct Files {
     /// The number of new snapshots that it takes until the kept lists match the disk again.
     outdated_lists: u8,
     /// The bytes that were appended since the newest snapshot.
-    unlisted_bytes: u64,
+    spilled_since_snapshot: u64,
     random: Random,
 }
 
@@ -88,7 +91,7 @@ impl Files {
             is_snapshot_running: false,
             may_remove: false,
             outdated_lists: 0,
-            unlisted_bytes: 0,
+            spilled_since_snapshot: 0,
             random,
         }
     }
@@ -115,14 +118,14 @@ impl Files {
         self.all.values().filter(is_held).map(|file| file.bytes).sum()
     }
 
-    /// Whether a kept snapshot lists a file as lost that is back, or lists a discarded file. A snapshot is then due.
+    /// Whether a kept snapshot lists a file as lost that is back, or lists a missing file that no entry needs. A snapshot is then due.
     pub fn is_list_outdated(&self) -> bool {
         self.outdated_lists > 0
     }
 
     /// The bytes that were spilled since the newest snapshot. A start would spill them again.
-    pub fn unlisted_bytes(&self) -> u64 {
-        self.unlisted_bytes
+    pub fn spilled_since_snapshot(&self) -> u64 {
+        self.spilled_since_snapshot
     }
 
     /// Takes over the files of a start. `listed` comes from the loaded snapshot, and `found` has the lengths on disk.
@@ -140,13 +143,17 @@ impl Files {
             .keys()
             .copied()
             .chain(keyspace.referenced_files().into_keys());
-        let listed = listed
-            .iter()
-            .map(|file| (file.id, deadline_ms(file.last_deadline)));
-        for (id, last_deadline_ms) in unlisted.map(|id| (id, NEVER)).chain(listed) {
-            let bytes = found.get(&id).copied().unwrap_or(0);
-            self.all
-                .insert(id, File::new(State::Closed, bytes, last_deadline_ms));
+        let bytes = |id| found.get(&id).copied().unwrap_or(0);
+        for id in unlisted {
+            let mut file = File::new(State::Closed, bytes(id), NEVER);
+            // An older snapshot may still have stragglers in it.
+            file.has_moved_records = true;
+            self.all.insert(id, file);
+        }
+        for listed in listed {
+            let mut file = File::new(State::Closed, bytes(listed.id), deadline_ms(listed.last_deadline));
+            file.is_missing = !found.contains_key(&listed.id);
+            self.all.insert(listed.id, file);
         }
     }
 
@@ -170,7 +177,7 @@ impl Files {
     /// Records an item that was written and ends at `end`.
     pub(super) fn appended(&mut self, id: FileId, end: u64, deadline: Deadline) {
         let file = self.all.get_mut(&id).expect("an open file is not removed");
-        self.unlisted_bytes += end - file.bytes;
+        self.spilled_since_snapshot += end - file.bytes;
         (file.bytes, file.search_at_ms) = (end, 0);
         file.last_deadline_ms = file.last_deadline_ms.max(deadline_ms(deadline));
     }
@@ -215,13 +222,18 @@ impl Files {
         self.select(File::is_unused)
     }
 
-    /// The unused files that the log has emptied. The caller removes them although snapshots list them.
+    /// The unused files whose references a replay of the present log would end.
     ///
-    /// This is the last way to free a disk that has no room for a snapshot. The whole log must be synced and committed:
-    /// a start then loads references to these files, but its replay ends each of them.
-    pub fn take_dead(&mut self) -> Option<BTreeSet<FileId>> {
+    /// Once that log is synced and committed, a full disk may lose them although snapshots list them.
+    pub fn dead(&self) -> Option<BTreeSet<FileId>> {
         self.select(|file| file.is_unused() && !file.has_moved_records)
-            .inspect(|_| self.outdated_lists = SNAPSHOTS_KEPT)
+    }
+
+    /// Notes that the caller removes these dead files. New snapshots are due afterwards, so that no list names them.
+    pub fn discard(&mut self, ids: &BTreeSet<FileId>) {
+        for id in ids {
+            self.all.entry(*id).and_modify(|file| file.is_missing = true);
+        }
     }
 
     fn select(&self, is_selected: impl Fn(&File) -> bool) -> Option<BTreeSet<FileId>> {
@@ -242,7 +254,11 @@ impl Files {
 
     /// Forgets unused files that are gone.
     pub fn removed(&mut self, ids: &[FileId]) {
-        ids.iter().for_each(|id| _ = self.all.remove(id));
+        for id in ids {
+            if self.all.remove(id).is_some_and(|file| file.is_missing) {
+                self.outdated_lists = SNAPSHOTS_KEPT;
+            }
+        }
     }
 
     pub(super) fn begin_snapshot(&mut self, keyspace: &Keyspace) {
@@ -277,7 +293,7 @@ impl Files {
         if !is_published {
             return;
         }
-        (self.outdated_lists, self.unlisted_bytes) = (self.outdated_lists.saturating_sub(1), 0);
+        (self.outdated_lists, self.spilled_since_snapshot) = (self.outdated_lists.saturating_sub(1), 0);
         for file in self.all.values_mut() {
             if let State::Unused { snapshots } = &mut file.state {
                 *snapshots = snapshots.saturating_add(1);

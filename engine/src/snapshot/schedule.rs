@@ -16,7 +16,7 @@ pub struct Conditions {
     /// The result files that only snapshots hold.
     pub held_bytes: u64,
     /// The bytes that were spilled since the newest snapshot.
-    pub spilled_bytes: u64,
+    pub spilled_since_snapshot: u64,
     /// A kept snapshot's list of result files does not match the disk.
     pub is_list_outdated: bool,
     /// While the disk lacks space: the expected size of the next snapshot.
@@ -74,8 +74,9 @@ impl Schedule {
         } else {
             interval.saturating_mul(2)
         };
-        // Results that the log does not explain come from the snapshot. Each start would load and spill them again.
-        let is_bloated = now.spilled_bytes.saturating_sub(grown) >= now.every_bytes.max(bytes / 2).max(1);
+        // Spilled bytes beyond the log's growth were stored in the snapshot. Each start would load and spill them again.
+        let is_bloated =
+            now.spilled_since_snapshot.saturating_sub(grown) >= now.every_bytes.max(bytes / 2).max(1);
         let is_wanted = self.owed > 0 || now.held_bytes >= held_max || now.is_list_outdated || is_bloated;
         match grown {
             0 if is_wanted => Due::AfterAppend,
@@ -137,9 +138,9 @@ mod tests {
     fn a_snapshot_is_due_when_half_of_the_newest_one_has_spilled() {
         let mut schedule = Schedule::default();
         schedule.published(Lsn::new(50), 10 * EVERY);
-        let mut check = |appended, spilled_bytes| {
+        let mut check = |appended, spilled_since_snapshot| {
             schedule.check(Conditions {
-                spilled_bytes,
+                spilled_since_snapshot,
                 ..at(appended)
             })
         };

@@ -471,7 +471,7 @@ fn an_unreadable_straggler_is_retried_and_its_emptied_file_waits_for_snapshots()
     world.node.unspill(load, &value);
     sweep(&mut world);
     let files = world.node.spilling().0.files_mut();
-    let (unused, dead) = (files.take_unused().unwrap(), files.take_dead().unwrap());
+    let (unused, dead) = (files.take_unused().unwrap(), files.dead().unwrap());
     assert_eq!(
         (unused.len(), Vec::from_iter(&unused - &dead)),
         (2, vec![load.reference.file])

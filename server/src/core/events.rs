@@ -254,7 +254,7 @@ impl Serving<'_> {
             appended: self.node.appended(),
             every_bytes: state.config.options().snapshot_wal_bytes,
             held_bytes: backend.results.held_bytes(),
-            spilled_bytes: self.node.spiller().files().unlisted_bytes(),
+            spilled_since_snapshot: self.node.spiller().files().spilled_since_snapshot(),
             is_list_outdated: self.node.spiller().files().is_list_outdated(),
             shortage: backend.results.shortage(),
         };

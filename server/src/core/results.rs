@@ -1,12 +1,14 @@
 //! Drives the engine's spiller: sends its steps to the spill thread, removes unused files and watches the free space.
 //!
 //! While space is short, spilling and BEGIN stop. Completions and snapshots continue, so expired records free the disk.
-//! If not even a snapshot fits, the server removes the files of those records without one.
+//! If not even a snapshot fits, the server removes the files of those records without waiting for a snapshot.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use idem_engine::Node;
 use idem_engine::results::Load;
+use idem_protocol::Lsn;
 use idem_protocol::results::FileId;
 use idem_wal::housekeeping::Task;
 
@@ -39,6 +41,8 @@ pub(super) struct ResultStore {
     is_removing: bool,
     /// The unused files that the last removal has left to the snapshots.
     held_bytes: u64,
+    /// The files to discard once the log is synced and committed up to this lsn.
+    dead: Option<(Lsn, BTreeSet<FileId>)>,
 }
 
 impl ResultStore {
@@ -53,6 +57,7 @@ impl ResultStore {
             shortage: None,
             is_removing: false,
             held_bytes: 0,
+            dead: None,
         }
     }
 
@@ -148,29 +153,37 @@ impl Serving<'_> {
             self.node.spilling().0.files_mut().retry_removal();
         }
         self.check_space(now);
-        if self.backend.results.shortage.is_some() && self.state.snapshots.last_failed() {
-            self.discard_dead_files(now);
-        }
+        self.discard_dead_files(now);
     }
 
-    /// Removes the files that only snapshots hold, because the snapshots that would release them do not fit.
+    /// Removes the files that only snapshots hold, if the snapshots that would release them do not fit.
     fn discard_dead_files(&mut self, now: Instant) {
-        // A power loss or a failover could otherwise undo the records that have emptied a file.
-        let end = self.node.appended();
-        let is_final = self.sync_to(end) && self.node.barrier(self.state.clock.now()) >= end;
-        if is_final
-            && !self.backend.results.is_removing
-            && let Some(dead) = self.node.spilling().0.files_mut().take_dead()
-        {
-            self.state.client_log.write(ClientLine::Snapshot, now, || {
-                tracing::warn!(
-                    files = dead.len(),
-                    "no snapshot fits on the disk; removing the result files whose records have all ended"
-                );
-            });
-            self.backend.results.is_removing = true;
-            self.backend.housekeeping.send(Task::DiscardResults(dead));
+        let store = &mut self.backend.results;
+        // Only a cluster's primary knows which records are committed. A failover could undo the others.
+        let knows_commits = !(self.node.is_replica() && self.state.role.is_cluster_node());
+        if !(store.shortage.is_some() && self.state.snapshots.last_failed() && knows_commits) {
+            store.dead = None;
+            return;
         }
+        let found = || Some((self.node.appended(), self.node.spiller().files().dead()?));
+        let Some((end, dead)) = store.dead.take().or_else(found) else {
+            return;
+        };
+        let is_final = self.sync_to(end) && self.node.barrier(self.state.clock.now()) >= end;
+        if !is_final || self.backend.results.is_removing {
+            self.backend.results.dead = Some((end, dead));
+            return;
+        }
+        self.state.client_log.write(ClientLine::Snapshot, now, || {
+            tracing::warn!(
+                files = dead.len(),
+                "disk space is short and the last snapshot has failed; removing the result files that no key needs. \
+                 `walctl verify` reports them as missing until two snapshots have succeeded"
+            );
+        });
+        self.node.spilling().0.files_mut().discard(&dead);
+        self.backend.results.is_removing = true;
+        self.backend.housekeeping.send(Task::DiscardResults(dead));
     }
 
     /// Pauses or resumes spilling. A server without result files behaves as if they did not exist.

@@ -9,7 +9,7 @@ use std::ops::Range;
 use idem_engine::Node;
 use idem_engine::keyspace::PREFETCH_KEYS;
 use idem_protocol::Lsn;
-use idem_protocol::results::ListedFile;
+use idem_protocol::results::{FileId, ListedFile};
 use idem_protocol::wal::{Record, snapshot_name};
 use idem_wal::WriteError;
 use idem_wal::reader::{LogReader, LogStep, frame_records, snapshot};
@@ -20,7 +20,13 @@ use super::recover::Expiry;
 use crate::results::{has_less_space, reserve_bytes};
 
 /// Tells the node which result files exist. `listed` comes from the snapshot that it has loaded.
-pub(super) fn adopt_files(storage: &DiskStorage, node: &mut Node, listed: &[ListedFile]) {
+///
+/// Returns the missing and short files, with their problem.
+pub(super) fn adopt_files(
+    storage: &DiskStorage,
+    node: &mut Node,
+    listed: &[ListedFile],
+) -> Vec<(FileId, String)> {
     let ids = results::list(storage).inspect_err(|error| tracing::error!("cannot list results/: {error}"));
     let mut found: BTreeMap<_, _> = ids
         .into_iter()
@@ -39,19 +45,13 @@ pub(super) fn adopt_files(storage: &DiskStorage, node: &mut Node, listed: &[List
             found.insert(file.id, file.bytes);
         }
     }
-    for file in listed {
-        let problem = match found.get(&file.id) {
-            None if file.bytes > 0 || node.keyspace().refers_to(file.id) => "is missing".to_owned(),
-            Some(bytes) if *bytes < file.bytes => format!("has {bytes} of {} bytes", file.bytes),
-            _ => continue,
-        };
-        tracing::error!(
-            "results/{} {problem}; the affected keys get IOERR. `walctl verify` lists them",
-            file.id
-        );
-    }
     let (spiller, keyspace) = node.spilling();
     spiller.adopt(keyspace, listed, &found);
+    let problem = |file: &ListedFile| match found.get(&file.id) {
+        None => Some("is missing".to_owned()),
+        Some(bytes) => (*bytes < file.bytes).then(|| format!("has {bytes} of {} bytes", file.bytes)),
+    };
+    Vec::from_iter(listed.iter().filter_map(|file| Some((file.id, problem(file)?))))
 }
 
 /// Applies records and spills on the loading thread.

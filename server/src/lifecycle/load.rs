@@ -8,6 +8,7 @@ use idem_cluster::role::ClusterSettings;
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::Lsn;
 use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
+use idem_protocol::results::FileId;
 use idem_replica::Address;
 use idem_transport::{Dialer, Tls};
 use idem_wal::control::{CONTROL_NAME, read_copies};
@@ -76,14 +77,29 @@ pub(super) struct Loaded {
     pub(super) records: u64,
     /// The records that are not applied yet.
     rest: Range<Lsn>,
-    /// The items of the snapshot that are not applied yet.
-    skipped_items: Range<u64>,
+    /// The number of the first snapshot item that is not applied yet.
+    first_skipped_item: Option<u64>,
+    /// The missing and short result files, with their problem.
+    incomplete_files: Vec<(FileId, String)>,
 }
 
 impl Loaded {
     /// Whether [`Loader::catch_up`] has work.
     pub(super) fn is_behind(&self) -> bool {
-        !self.rest.is_empty() || self.node.spiller().excess_bytes(self.node.keyspace()) > 0
+        self.first_skipped_item.is_some()
+            || !self.rest.is_empty()
+            || self.node.spiller().excess_bytes(self.node.keyspace()) > 0
+    }
+
+    /// Logs the incomplete result files that entries still need. Call it after the whole log is applied.
+    pub(super) fn report_incomplete_files(&self) {
+        for (id, problem) in &self.incomplete_files {
+            if self.node.keyspace().refers_to(*id) {
+                tracing::error!(
+                    "results/{id} {problem}; the affected keys get IOERR. `walctl verify` lists them"
+                );
+            }
+        }
     }
 }
 
@@ -257,7 +273,7 @@ impl Loader {
                  primary until it has compared its log with another member's, unless it is the only member"
             );
         }
-        adopt_files(&storage, &mut node, &listed.unwrap_or_default());
+        let incomplete_files = adopt_files(&storage, &mut node, &listed.unwrap_or_default());
         Ok(Loaded {
             results: ResultWriter::new(storage.clone()),
             storage,
@@ -267,7 +283,8 @@ impl Loader {
             snapshot,
             records,
             rest,
-            skipped_items: rebuild.skipped_items,
+            first_skipped_item: rebuild.first_skipped_item,
+            incomplete_files,
         })
     }
 
@@ -280,12 +297,10 @@ impl Loader {
             segment_bytes: self.options.wal_segment_bytes,
         };
         let dir = self.options.dir.display();
-        if let Some((start, _)) = loaded.snapshot.filter(|_| !loaded.skipped_items.is_empty()) {
-            catch_up
-                .load_items(start, loaded.skipped_items.start)
-                .map_err(|error| {
-                    StartError::failure(format!("cannot load the snapshot in {dir}: {error}"))
-                })?;
+        if let Some(((start, _), first)) = loaded.snapshot.zip(loaded.first_skipped_item) {
+            catch_up.load_items(start, first).map_err(|error| {
+                StartError::failure(format!("cannot load the snapshot in {dir}: {error}"))
+            })?;
         }
         catch_up
             .run(loaded.rest.clone())

@@ -249,13 +249,14 @@ async fn load(core_loop: &mut CoreLoop, mut loader: Loader) -> Result<Option<(Lo
         core_loop.shared().core.borrow_mut().state.phase = phase;
     };
     // Opening removes the clean mark, so a shutdown must wait for it and write the mark again.
-    match on_thread(core_loop, loader, false, |loader| loader.open(*recovered)).await? {
+    let loaded = match on_thread(core_loop, loader, false, |loader| loader.open(*recovered)).await? {
         // This can take as long as the first pass. A signal abandons it, and the next start finds no clean mark.
         Some((loader, loaded)) if loaded.is_behind() => {
-            on_thread(core_loop, loader, true, |loader| loader.catch_up(loaded)).await
+            on_thread(core_loop, loader, true, |loader| loader.catch_up(loaded)).await?
         }
-        opened => Ok(opened),
-    }
+        opened => opened,
+    };
+    Ok(loaded.inspect(|(_, loaded)| loaded.report_incomplete_files()))
 }
 
 /// Runs `step` on a new thread. Returns `None` if a shutdown begins meanwhile and the step `can_abandon`.

@@ -3,8 +3,6 @@
 //! Recovered records use the same `apply` as live commands. The server discards the node if the verdict refuses the
 //! start.
 
-use std::ops::Range;
-
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::control::Role;
 use idem_protocol::snapshot::SnapshotItem;
@@ -30,8 +28,9 @@ pub(super) struct Rebuild {
     pub(super) node: Node,
     /// The first record that was not applied, because the results had reached their limit.
     pub(super) stopped_at: Option<Lsn>,
-    /// The items of the snapshot that were not applied for the same reason, by their numbers.
-    pub(super) skipped_items: Range<u64>,
+    /// The number of the first snapshot item that was not applied, for the same reason.
+    pub(super) first_skipped_item: Option<u64>,
+    applied_items: u64,
     /// The highest database number in the log, plus one.
     databases_needed: u16,
     items: ItemBatch,
@@ -69,26 +68,28 @@ impl Sink for Rebuild {
     fn reset(&mut self) {
         self.node.reset();
         self.items = ItemBatch::default();
-        (self.stopped_at, self.skipped_items, self.databases_needed) = (None, 0..0, 0);
+        (self.stopped_at, self.first_skipped_item) = (None, None);
+        (self.applied_items, self.databases_needed) = (0, 0);
     }
 
     fn snapshot_item(&mut self, raw: &RawRecord<'_>, item: &SnapshotItem<'_>) {
         self.databases_needed = self.databases_needed.max(u16::from(raw.db) + 1);
-        // Only a snapshot that was taken under a higher limit gets this far above it.
-        let is_skipped =
-            !self.skipped_items.is_empty() || self.node.spiller().is_behind(self.node.keyspace());
-        self.skipped_items.end += 1;
-        if is_skipped {
+        // The results in a snapshot can exceed the limit a little. That should not cost a second pass.
+        if self.first_skipped_item.is_some() || self.node.spiller().is_behind(self.node.keyspace()) {
+            self.first_skipped_item = Some(self.applied_items);
             return;
         }
-        self.skipped_items.start += 1;
+        self.applied_items += 1;
         self.items.push(&mut self.node, raw, item);
     }
 
     fn record(&mut self, _: RecordLocation<'_>, raw: &RawRecord<'_>, record: &Record<'_>) {
         self.items.flush(&mut self.node);
         self.databases_needed = self.databases_needed.max(databases_of(raw.db, record));
-        if self.stopped_at.is_some() || self.node.spiller().excess_bytes(self.node.keyspace()) > 0 {
+        if self.stopped_at.is_some()
+            || self.first_skipped_item.is_some()
+            || self.node.spiller().excess_bytes(self.node.keyspace()) > 0
+        {
             self.stopped_at.get_or_insert(raw.lsn);
             return;
         }
@@ -105,7 +106,8 @@ pub(super) fn recover(
     let mut rebuild = Rebuild {
         node: Node::new(config),
         stopped_at: None,
-        skipped_items: 0..0,
+        first_skipped_item: None,
+        applied_items: 0,
         databases_needed: 0,
         items: ItemBatch::default(),
         expiry: Expiry::default(),

@@ -90,6 +90,22 @@ fn a_full_disk_refuses_begin_completes_running_operations_and_frees_itself() {
     }
 }
 
+const LARGE_BYTES: usize = 900 << 10;
+
+/// Completes the operation `running` during a shortage, and takes the remaining space. The result stays in memory.
+fn leave_no_room_for_a_snapshot(node: &Node, disk: &SmallDisk) {
+    let large = vec![8; LARGE_BYTES];
+    let reply = node
+        .client()
+        .call(&[b"IDEM", b"running", b"COMPLETE", b"f", b"o", &large]);
+    assert_eq!(reply.unwrap().as_int(), Some(1));
+    let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
+    wait_until("no snapshot fits", || {
+        while filler.write_all(&[0; 4096]).is_ok() {}
+        node.ask("SAVE").contains("No space")
+    });
+}
+
 #[test]
 fn a_disk_without_room_for_a_snapshot_frees_itself() {
     let mut node = Node::new("no-snapshot", small_snapshots());
@@ -103,15 +119,7 @@ fn a_disk_without_room_for_a_snapshot_frees_itself() {
         "[acquired]"
     );
     let keys = fill_disk(&mut client);
-    // This result stays in memory, so each snapshot needs room for it.
-    let large = vec![8; 900 << 10];
-    let reply = client.call(&[b"IDEM", b"running", b"COMPLETE", b"f", b"o", &large]);
-    assert_eq!(reply.unwrap().as_int(), Some(1));
-    let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
-    wait_until("no snapshot fits", || {
-        while filler.write_all(&[0; 4096]).is_ok() {}
-        node.ask("SAVE") != "OK"
-    });
+    leave_no_room_for_a_snapshot(&node, &disk);
     expire(&mut client, &keys);
     wait_until("BEGIN works again", || {
         node.try_ask("IDEM new BEGIN f o 60000").as_deref() == Some("[acquired]")
@@ -120,8 +128,30 @@ fn a_disk_without_room_for_a_snapshot_frees_itself() {
         named_by_verify(&disk.host_path().join("data")).0 == 0
     });
     node.kill_and_start();
-    assert_eq!(node.ask("STRLEN running"), format!(":{}", large.len() + 13));
+    assert_eq!(node.ask("STRLEN running"), format!(":{}", LARGE_BYTES + 13));
     assert_eq!(node.ask("EXISTS large:0"), ":0");
+}
+
+#[test]
+fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
+    let mut nodes = Cluster::nodes(&Timeouts::PATIENT.add_to(small_snapshots()));
+    let Some(disk) = shrink_disk(&mut nodes[0]) else {
+        return;
+    };
+    let cluster = Cluster::of(nodes).start();
+    crate::cluster::switch_to(&cluster, 0);
+    assert_eq!(cluster[0].ask("IDEM running BEGIN f o 60000"), "[acquired]");
+    fill_disk(&mut cluster[0].client());
+    leave_no_room_for_a_snapshot(&cluster[0], &disk);
+    let files = cluster[0].number("result_files");
+    cluster[1].pause();
+    cluster[2].pause();
+    let mut client = cluster[0].client();
+    client.send_raw(b"FLUSHALL\n").unwrap();
+    cluster[0].wait_for("results_on_disk", "0");
+    // Nothing must happen, so no event ends this wait. The server looks for unused files once a second.
+    std::thread::sleep(Duration::from_millis(2500));
+    assert_eq!(cluster[0].number("result_files"), files);
 }
 
 #[test]
