@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use idem_protocol::Lsn;
 
-/// A replica closes its link while it loads its copy, which takes about a second per million keys.
-const LOAD_TIME_MAX: Duration = Duration::from_secs(30 * 60);
+/// A replica closes its link while it loads its copy, which takes about a second per million keys. This covers 4 billion.
+const LOAD_TIME_MAX: Duration = Duration::from_secs(2 * 3600);
 
 /// The pins of one log. Clones share them.
 #[derive(Clone, Debug, Default)]
