@@ -173,6 +173,22 @@ fn restore_takes_damaged_results_from_the_log() {
 }
 
 #[test]
+fn restore_leaves_a_damaged_item_behind_that_no_key_needs() {
+    let node = Node::primary(all_on_disk());
+    fill(&node, 0..10);
+    assert_eq!(node.ask("DEL op:0"), ":1");
+    save_twice(&node);
+    node.stop();
+    files::flip(&result_files(&node.data)[0], 100);
+    let into = node.dir.path().join("restored");
+    assert_eq!(
+        walctl::run("restore", &node.data, &["--into", &into.to_string_lossy()]).code,
+        0
+    );
+    assert_eq!([&node.data, &into].map(|dir| named_by_verify(dir).0), [4, 0]);
+}
+
+#[test]
 fn restore_takes_no_result_from_before_a_gap_in_the_log() {
     let node = Node::primary(options());
     assert_eq!(
@@ -221,6 +237,10 @@ fn archive_reports_a_damaged_file_until_it_has_an_intact_copy() {
         };
         damage(&file);
         assert_eq!([archive(), archive()], [(4, true), (4, false)]);
+        if file.exists() {
+            fs::write(&file, vec![0; intact.len()]).unwrap();
+            assert_eq!(archive(), (4, false), "a worse file replaces no copy");
+        }
         fs::write(&file, &intact).unwrap();
         assert_eq!([archive(), archive()], [(0, true), (0, false)]);
         assert_eq!(named_by_verify(&store), (0, BTreeSet::new()));

@@ -107,6 +107,17 @@ pub fn first_damage(
     Ok(None)
 }
 
+/// Reads a listed file, and returns the offset from which it is damaged, missing or unreadable.
+pub fn first_fault<S: Storage>(storage: &S, listed: ListedFile) -> Option<u64> {
+    let check = |file: S::File| {
+        // A snapshot lists a lost file with the length 0.
+        let end = Some(file.len()?).filter(|bytes| *bytes < listed.bytes.max(1));
+        Ok(first_damage(file, listed.id, &mut || {})?.or(end))
+    };
+    let opened = storage.open(Dir::Results, &listed.id.name());
+    opened.and_then(check).unwrap_or(Some(0))
+}
+
 /// Fills `buf` from `offset` of a file that is being copied. Unreadable pages become zeros, so only their items are lost.
 pub fn read_for_copy(file: &impl StorageFile, offset: u64, buf: &mut [u8]) {
     const PAGE_BYTES: usize = 4096;

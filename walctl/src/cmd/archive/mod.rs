@@ -206,7 +206,8 @@ fn copy_result_file(source: &Source, store: &mut Store, start: Lsn, listed: List
     match source.open(Dir::Results, &name) {
         Ok(file) => {
             let bytes = file.len().context(source.describe(Dir::Results, &name))?;
-            if bytes > archived_bytes || first_damage(source, listed).is_none() {
+            // A damaged file never replaces a copy, which may have more results.
+            if (archived_bytes == 0 && bytes > 0) || results::first_fault(source, listed).is_none() {
                 // The mark comes first and goes last, so a killed run never leaves an unchecked copy without it.
                 store.mark_damaged(id)?;
                 store.copy(Dir::Results, &name, &file, bytes, 0)?;
@@ -216,7 +217,7 @@ fn copy_result_file(source: &Source, store: &mut Store, start: Lsn, listed: List
         Err(error) if results::is_lost(&error) => {}
         Err(error) => return Err(error).context(source.describe(Dir::Results, &name)),
     }
-    match first_damage(&store.contents, listed) {
+    match results::first_fault(&store.contents, listed) {
         None => store.unmark_damaged(id),
         Some(offset) => {
             store.damaged_results.insert(id);
@@ -226,18 +227,6 @@ fn copy_result_file(source: &Source, store: &mut Store, start: Lsn, listed: List
         }
     }
     Ok(())
-}
-
-/// The offset from which a listed file is damaged, missing or unreadable.
-fn first_damage(dir: &Source, listed: ListedFile) -> Option<u64> {
-    let check = |file: SourceFile| {
-        // A snapshot lists a lost file with the length 0.
-        let end = Some(file.len()?).filter(|bytes| *bytes < listed.bytes.max(1));
-        Ok(results::first_damage(file, listed.id, &mut || {})?.or(end))
-    };
-    dir.open(Dir::Results, &listed.id.name())
-        .and_then(check)
-        .unwrap_or(Some(0))
 }
 
 /// Opens a file that was just listed. Once open, it stays readable even if the server removes it.

@@ -20,22 +20,21 @@ const FILE_BYTES: u64 = 64 << 20;
 
 /// Reads every result, and takes the lost ones from the log if it has them.
 ///
-/// A damaged file whose results are all readable then leaves `state.files`, so that it is not copied.
+/// A damaged file that has lost no key's result then leaves `state.files`. Its records are rewritten instead of copied.
 pub(super) fn check_and_repair(source: &Source, state: &mut State) -> Result<Checksum> {
-    let before = state.checksum()?;
-    if before.lost.is_empty() {
-        return Ok(before);
+    let mut checksum = state.checksum()?;
+    if let lost_before @ 1.. = checksum.lost.len() {
+        state.find_in_log(source, &checksum.lost)?;
+        checksum = state.checksum()?;
+        if let count @ 1.. = lost_before.saturating_sub(checksum.lost.len()) {
+            note!("{count} damaged or missing results were recovered from the log");
+        }
     }
-    state.find_in_log(source, &before.lost)?;
-    let after = state.checksum()?;
-    let files =
-        |checksum: &Checksum| BTreeSet::from_iter(checksum.lost.iter().map(|reference| reference.file));
-    let repaired = &files(&before) - &files(&after);
-    state.files.retain(|file| !repaired.contains(&file.id));
-    if let count @ 1.. = before.lost.len().saturating_sub(after.lost.len()) {
-        note!("{count} damaged or missing results were recovered from the log");
-    }
-    Ok(after)
+    let with_losses = BTreeSet::from_iter(checksum.lost.iter().map(|reference| reference.file));
+    let is_copied =
+        |file: &ListedFile| with_losses.contains(&file.id) || results::first_fault(source, *file).is_none();
+    state.files.retain(is_copied);
+    Ok(checksum)
 }
 
 /// The files of the source that the state still needs.
