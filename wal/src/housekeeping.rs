@@ -102,6 +102,8 @@ pub enum TaskEvent {
         /// The error message.
         reason: String,
     },
+    /// [`Task::Retain`] has removed segments.
+    SegmentsRemoved,
     /// The answer to [`Task::RemoveResults`] and [`Task::DiscardResults`]: these files are gone.
     ResultsRemoved(Vec<FileId>),
     /// Retention failed and will be retried at its next run. Published snapshots are not affected.
@@ -272,15 +274,17 @@ impl<S: Storage> Housekeeper<S> {
                     events(TaskEvent::SnapshotFailed { start, reason });
                 }
             },
-            Task::Retain { end } => {
-                if let Err(error) = self.retain(end) {
+            Task::Retain { end } => match self.retain(end) {
+                Ok(0) => {}
+                Ok(_) => events(TaskEvent::SegmentsRemoved),
+                Err(error) => {
                     let what = format!(
                         "removing obsolete snapshots and segments: {}",
                         into_retryable(error)?
                     );
                     events(TaskEvent::Failed { what });
                 }
-            }
+            },
             Task::RemoveResults(unused) => {
                 let removed = self.remove_results(&unused).or_else(|error| {
                     let what = format!("removing result files: {}", into_retryable(error)?);

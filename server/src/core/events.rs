@@ -178,6 +178,7 @@ impl Serving<'_> {
                 backend.is_size_outdated = true;
             }
             TaskEvent::SnapshotFailed { start, reason } => state.snapshots.published(start, Err(reason)),
+            TaskEvent::SegmentsRemoved => backend.is_size_outdated = true,
             TaskEvent::ResultsRemoved(ids) => self.results_removed(&ids, now),
             TaskEvent::Failed { what } => state
                 .client_log

@@ -211,7 +211,10 @@ fn a_damaged_snapshot_does_not_allow_segment_removal() {
     assert_eq!(handle(&mut log, Task::Retain { end }).unwrap(), []);
     assert!(disk.contents() == before, "one valid snapshot is not enough");
     disk.flip(Dir::Snap, &starts[0], 50, 1);
-    assert_eq!(handle(&mut log, Task::Retain { end }).unwrap(), []);
+    assert_eq!(
+        handle(&mut log, Task::Retain { end }).unwrap(),
+        [TaskEvent::SegmentsRemoved]
+    );
     assert!(disk.names(Dir::Wal).len() < 4 + 1 && !disk.names(Dir::Wal).contains(&segment_name(Lsn::ZERO)));
 }
 
