@@ -23,10 +23,16 @@ pub trait Log {
     /// reservation replaces the rest of the previous one.
     fn reserve(&mut self, record_bytes: u64) -> Reservation;
 
-    /// Like [`Log::reserve`], but may use the space that the log keeps for COMPLETE and ABORT. An EpochStart, a
-    /// replica's records and the Clock record that ends a hold may use it too, because completions depend on them.
+    /// Like [`Log::reserve`], but may use the space that the log keeps for COMPLETE and ABORT. The Clock record
+    /// that ends a hold may use it too, because completions depend on it.
     fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {
         self.reserve(record_bytes)
+    }
+
+    /// Like [`Log::reserve_completion`], but may use the log's last bytes. A node cannot recover from a full disk without
+    /// these records: an EpochStart, a replica's records, and the Clock record that frees a result file.
+    fn reserve_essential(&mut self, record_bytes: u64) -> Reservation {
+        self.reserve_completion(record_bytes)
     }
 
     /// Reserves the Clock record that lets entries expire. Expiry frees space, so a log may prefer it to other writes.

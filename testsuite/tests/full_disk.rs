@@ -324,15 +324,19 @@ fn a_start_without_space_reports_the_bytes_needed() {
             key += 1;
         }
     }
-    // This record is smaller than EpochStart. Once it no longer fits, a start needs a new segment.
-    while client.ask(&format!("IDEM {key} ABORT f o")) == Value::Int(1) {
-        key += 1;
-    }
     server.sigkill();
     drop(server);
-    let before = fixture.files();
-    let failure = Idemd::try_start(&fixture.dir.data(), &fixture.options("1mb"))
-        .expect_err("there is no room for a start");
+    // Completions leave room for many starts. Once an EpochStart no longer fits, a start needs a new segment.
+    let mut starts = 0;
+    let (before, failure) = loop {
+        let before = fixture.files();
+        match Idemd::try_start(&fixture.dir.data(), &fixture.options("1mb")) {
+            Ok(server) => _ = server.sigkill(),
+            Err(failure) => break (before, failure),
+        }
+        starts += 1;
+    };
+    assert!(starts > 50, "{starts}");
     assert_eq!(failure.code(), 1, "{}", failure.stderr);
     assert!(
         failure.stderr.contains("bytes"),

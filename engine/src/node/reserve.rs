@@ -8,6 +8,9 @@ use crate::log::{Log, Reservation};
 
 pub(super) const NO_SPACE: &str = "MISCONF Log disk is full; the command was not executed. Reads still work.";
 
+const NO_SPACE_FOR_RESULTS: &str =
+    "MISCONF The disk has no room for more results; the command was not executed. Reads still work.";
+
 pub(super) const NO_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
 /// The conditions of one attempt to run a command. They include what earlier attempts found out.
@@ -45,7 +48,7 @@ impl Node {
             return Err(Shortage::SpillBehind);
         }
         if needs_memory && self.spiller.is_paused() {
-            return Ok(Some(NO_SPACE));
+            return Ok(Some(NO_SPACE_FOR_RESULTS));
         }
         // Eviction writes records. If the log is full too, the error is MISCONF.
         if needs_memory && self.is_full() && (attempt.can_write || !self.evicts()) {

@@ -3,6 +3,7 @@
 use idem_protocol::UnixMs;
 use idem_protocol::command::{self, CommandId};
 use idem_protocol::results::Spill;
+use idem_protocol::wal::{RECORD_HEADER_BYTES, Record};
 
 use super::Node;
 use crate::decide::call::Call;
@@ -10,6 +11,7 @@ use crate::decide::limits::reply_bytes_max;
 use crate::decide::{decide, reads_strings};
 use crate::decision::Scratch;
 use crate::keyspace::Keyspace;
+use crate::log::{Log, Reservation};
 use crate::request::Request;
 use crate::results::{Load, Spiller};
 use crate::session::{Session, SessionChange};
@@ -35,10 +37,20 @@ impl Node {
         self.spiller.finish(&mut self.keyspace, spill, is_written);
     }
 
+    /// Appends a Clock record if a result file has expired by `now`, but not by the log's time.
+    ///
+    /// A full log refuses the Clock records of ticks. Without this one, the file would stay, and so would the shortage.
+    pub fn expire_result_files<L: Log>(&mut self, now: UnixMs, log: &mut L) {
+        let is_due = !self.is_replica && self.spiller.files().expires_between(self.log_time(), now);
+        if is_due && log.reserve_essential(RECORD_HEADER_BYTES as u64) == Reservation::Granted {
+            self.commit(log, now, 0, &Record::Clock);
+        }
+    }
+
     /// Brings a straggler back into memory, unless its entry has changed.
     pub fn unspill(&mut self, load: &Load, value: &[u8]) {
         if self.keyspace.unspill(load.db, &load.key, load.reference, value) {
-            self.spiller.files_mut().note_moved_record(load.reference.file);
+            self.spiller.note_moved_record(load.reference);
         }
     }
 

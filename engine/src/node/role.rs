@@ -58,7 +58,7 @@ impl Node {
             previous: self.epoch,
             reason: EpochReason::Promotion,
         };
-        if !log.close_group() || log.reserve_completion(record.encoded_len()) != Reservation::Granted {
+        if !log.close_group() || log.reserve_essential(record.encoded_len()) != Reservation::Granted {
             return false;
         }
         self.is_replica = false;
@@ -104,7 +104,7 @@ impl Node {
         }
         let record = raw.decode().map_err(NotReplicated::Malformed)?;
         if self.spiller.is_behind(&self.keyspace)
-            || log.reserve_completion(raw.bytes.len() as u64) != Reservation::Granted
+            || log.reserve_essential(raw.bytes.len() as u64) != Reservation::Granted
         {
             return Err(NotReplicated::NoRoom);
         }

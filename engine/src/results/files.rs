@@ -17,6 +17,9 @@ use crate::random::Random;
 const LIFETIME_MS_MIN: u64 = 1 << 10;
 const LIFETIME_MS_MAX: u64 = 1 << 33;
 
+/// The expiry index removes an entry within this time after its deadline.
+pub(super) const GRACE_MS: u64 = 1000;
+
 /// The shortest interval between two searches for the stragglers of one file.
 const SEARCH_AGAIN_MS_MIN: u64 = 60_000;
 
@@ -126,6 +129,13 @@ impl Files {
     /// The bytes that were spilled since the newest snapshot. A start would spill them again.
     pub fn spilled_since_snapshot(&self) -> u64 {
         self.spilled_since_snapshot
+    }
+
+    /// Whether the entries of a used file become removable after `from`, and not after `to`.
+    pub(crate) fn expires_between(&self, from: UnixMs, to: UnixMs) -> bool {
+        let used = self.all.values().filter(|file| !file.is_unused());
+        used.map(|file| file.last_deadline_ms.saturating_add(GRACE_MS))
+            .any(|time_ms| from.get() < time_ms && time_ms <= to.get())
     }
 
     /// Takes over the files of a start. `listed` comes from the loaded snapshot, and `found` has the lengths on disk.
@@ -241,7 +251,7 @@ impl Files {
         Some(selected.map(|(id, _)| *id).collect::<BTreeSet<_>>()).filter(|ids| !ids.is_empty())
     }
 
-    pub(crate) fn note_moved_record(&mut self, id: FileId) {
+    pub(super) fn note_moved_record(&mut self, id: FileId) {
         self.all
             .entry(id)
             .and_modify(|file| file.has_moved_records = true);

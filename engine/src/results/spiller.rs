@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::UnixMs;
-use idem_protocol::results::{Append, FileId, Item, ListedFile, Spill};
+use idem_protocol::results::{Append, FileId, Item, ListedFile, Reference, Spill};
 
 use super::files::Files;
 use super::loads::Load;
@@ -17,6 +17,8 @@ const SPILL_BYTES_MAX: u64 = 512 << 10;
 const RECORD_COST_BYTES: u64 = 256;
 /// Writes wait only after spilling is behind by this much, however small the limit is.
 const LAG_BYTES_MIN: u64 = 1 << 20;
+/// A pause may bring this many bytes of stragglers into memory, however small the limit is.
+const MOVED_IN_PAUSE_BYTES_MIN: u64 = 16 << 20;
 /// Offsets have 32 bits.
 const FILE_BYTES_MAX: u64 = 1 << 32;
 
@@ -32,6 +34,8 @@ pub struct Spiller {
     stragglers: Search,
     is_writing: bool,
     is_paused: bool,
+    /// The stragglers that the present pause has brought into memory.
+    moved_in_pause_bytes: u64,
     /// A snapshot waits until all files are closed.
     is_list_wanted: bool,
 }
@@ -47,6 +51,7 @@ impl Spiller {
             stragglers: Search::default(),
             is_writing: false,
             is_paused: false,
+            moved_in_pause_bytes: 0,
             is_list_wanted: false,
         }
     }
@@ -77,7 +82,7 @@ impl Spiller {
     /// Stops or resumes spilling, because the disk lacks space or fails. Files are still closed.
     pub fn set_paused(&mut self, keyspace: &Keyspace, is_paused: bool) {
         if std::mem::replace(&mut self.is_paused, is_paused) {
-            self.backlog_bytes = keyspace.resident_bytes();
+            (self.backlog_bytes, self.moved_in_pause_bytes) = (keyspace.resident_bytes(), 0);
         }
     }
 
@@ -185,10 +190,20 @@ impl Spiller {
 
     /// The next records that keep an overdue file. The caller reads them and calls [`Keyspace::unspill`].
     pub fn next_stragglers(&mut self, keyspace: &Keyspace) -> Vec<Load> {
-        if self.is_paused || self.is_behind(keyspace) {
+        // Stragglers can be what keeps a disk full. During a pause they stay in memory, so their size is bounded.
+        let is_full = self.moved_in_pause_bytes >= self.limit_bytes.max(MOVED_IN_PAUSE_BYTES_MIN);
+        if is_full || self.is_behind(keyspace) {
             return Vec::new();
         }
         self.stragglers.step(keyspace)
+    }
+
+    /// Records that the straggler at `reference` is back in memory.
+    pub(crate) fn note_moved_record(&mut self, reference: Reference) {
+        self.files.note_moved_record(reference.file);
+        if self.is_paused {
+            self.moved_in_pause_bytes += u64::from(reference.value_bytes);
+        }
     }
 
     /// Keeps all files that have references now or later, until [`Spiller::end_snapshot`].

@@ -7,12 +7,10 @@ use std::collections::BTreeMap;
 use idem_protocol::UnixMs;
 use idem_protocol::results::FileId;
 
-use super::files::{Files, deadline_ms};
+use super::files::{Files, GRACE_MS, deadline_ms};
 use super::loads::Load;
 use crate::keyspace::Keyspace;
 
-/// Expired entries get this time to be removed, so that they start no search.
-const GRACE_MS: u64 = 1000;
 /// One step visits this many partitions, which takes about a millisecond.
 const PARTITIONS_PER_STEP: usize = 16;
 /// One step stops after finding records of this total length.

@@ -91,7 +91,7 @@ impl Serving<'_> {
         }
         let next = self.backend.links.inbox().and_then(Inbox::next_record_bytes);
         self.log
-            .reserve_completion(next.unwrap_or(0).max(epoch_start_bytes()))
+            .reserve_essential(next.unwrap_or(0).max(epoch_start_bytes()))
             != Reservation::Granted
     }
 

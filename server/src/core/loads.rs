@@ -52,7 +52,7 @@ async fn read(shared: &Shared, loads: Vec<Load>) -> Vec<(Load, Option<Vec<u8>>)>
         {
             core.state.stats.result_reads.count_error();
             core.state.client_log.write(ClientLine::ResultFailed, now, || {
-                tracing::error!("cannot read a stored result: {error}; its key gets IOERR. `walctl verify` lists such keys");
+                tracing::error!("cannot read a stored result: {error}; its key gets IOERR. Act now: see \"A key gets IOERR\" in operations.md");
             });
         }
         (load, value.ok())

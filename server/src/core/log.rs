@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | leaves the completion spare | is granted | is granted |
 //! | needs the completion spare | takes it if no other spare can be allocated | needs another spare |
-//! | finds no completion spare | is granted if it fits | needs a new completion spare |
+//! | finds no completion spare | is granted if it leaves room for essential records | needs a new completion spare |
 
 use idem_engine::{Log, Reservation};
 use idem_protocol::lsn::Lsn;
@@ -21,6 +21,9 @@ use super::space::Space;
 const CLOSED_GROUPS_MAX: usize = 64;
 /// Maximum bytes in closed groups: about one full group.
 const CLOSED_BYTES_MAX: usize = 8 << 20;
+
+/// Completions leave this much of the last segment: enough for some hundred starts and Clock records.
+const ESSENTIAL_BYTES: u64 = 16 << 10;
 
 /// The appending side of the log.
 pub(crate) struct ServerLog {
@@ -149,6 +152,11 @@ impl Log for ServerLog {
     }
 
     fn reserve_completion(&mut self, record_bytes: u64) -> Reservation {
+        let kept_bytes = self.batch.wants_completion_spare().map_or(0, |_| ESSENTIAL_BYTES);
+        self.reserve_essential(record_bytes + kept_bytes)
+    }
+
+    fn reserve_essential(&mut self, record_bytes: u64) -> Reservation {
         let has_spare = self.batch.wants_completion_spare().is_none();
         match self.reserve_anywhere(record_bytes) {
             // Taking the spare on a healthy disk would stall every BEGIN until its replacement is ready.

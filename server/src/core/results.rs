@@ -140,6 +140,9 @@ impl Serving<'_> {
             } else {
                 self.state.clock.now()
             };
+            if !self.state.role.is_paused() {
+                self.node.expire_result_files(time, self.log);
+            }
             let (spiller, keyspace) = self.node.spilling();
             spiller.sweep(keyspace, time);
         }
@@ -148,7 +151,6 @@ impl Serving<'_> {
             if self.backend.pins.take_activity() {
                 let end = self.node.synced();
                 self.backend.housekeeping.send(Task::Retain { end });
-                self.backend.is_size_outdated = true;
             }
             self.node.spilling().0.files_mut().retry_removal();
         }
@@ -188,7 +190,8 @@ impl Serving<'_> {
 
     /// Pauses or resumes spilling. A server without result files behaves as if they did not exist.
     pub(super) fn check_space(&mut self, now: Instant) {
-        let is_short = self.is_space_short();
+        let needed_bytes = self.needed_bytes();
+        let is_short = needed_bytes > 0 && has_less_space(&self.backend.storage, needed_bytes);
         if is_short || self.log.lacks_space() {
             // The pinned log may be what fills the disk.
             self.backend.pins.break_all();
@@ -198,7 +201,8 @@ impl Serving<'_> {
             (false, true) => {
                 self.state.client_log.write(ClientLine::ResultFailed, now, || {
                     tracing::error!(
-                        "disk space is short; this node takes no new operations until records expire or space is freed"
+                        "disk space is short: the log and the snapshots need {needed_bytes} free bytes; this node takes no new \
+                         operations until records expire or space is freed"
                     );
                 });
             }
@@ -217,16 +221,16 @@ impl Serving<'_> {
         }
     }
 
-    fn is_space_short(&self) -> bool {
+    /// The free space that spilling must leave.
+    fn needed_bytes(&self) -> u64 {
         let (spiller, segment_bytes) = (self.node.spiller(), self.state.config.options().wal_segment_bytes);
         if spiller.files().is_empty() && spiller.excess_bytes(self.node.keyspace()) == 0 {
-            return false;
+            return 0;
         }
         // Without this margin, the next spill would bring the shortage back.
         let margin = self.backend.results.shortage.map_or(0, |_| segment_bytes);
         // The reserve exists for the running snapshot, so its file counts as free.
-        let needed = (reserve_bytes(self.node, segment_bytes) + margin)
-            .saturating_sub(self.state.snapshots.running_bytes());
-        has_less_space(&self.backend.storage, needed)
+        (reserve_bytes(self.node, segment_bytes) + margin)
+            .saturating_sub(self.state.snapshots.running_bytes())
     }
 }

@@ -1,5 +1,6 @@
 //! The blocking steps that turn a locked directory into an open log. They run on their own thread, once per run.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::thread::JoinHandle;
 
@@ -93,12 +94,17 @@ impl Loaded {
 
     /// Logs the incomplete result files that entries still need. Call it after the whole log is applied.
     pub(super) fn report_incomplete_files(&self) {
-        for (id, problem) in &self.incomplete_files {
-            if self.node.keyspace().refers_to(*id) {
-                tracing::error!(
-                    "results/{id} {problem}; the affected keys get IOERR. `walctl verify` lists them"
-                );
-            }
+        if self.incomplete_files.is_empty() {
+            return;
+        }
+        let entries = self.node.keyspace().iter().map(|(_, entry)| entry);
+        let live = entries.filter(|entry| !entry.deadline().has_expired(self.node.log_time()));
+        let mut needed = BTreeSet::new();
+        needed.extend(live.filter_map(|entry| Some(entry.reference()?.file)));
+        for (id, problem) in self.incomplete_files.iter().filter(|(id, _)| needed.contains(id)) {
+            tracing::error!(
+                "results/{id} {problem}; the affected keys get IOERR. `walctl verify` lists them"
+            );
         }
     }
 }

@@ -30,10 +30,14 @@ fn shrink_disk(node: &mut Node) -> Option<SmallDisk> {
 
 /// Runs operations with results of 32 KiB until a BEGIN is refused. Returns their keys.
 fn fill_disk(client: &mut Client) -> Vec<String> {
+    fill_disk_for(client, HOUR_MS)
+}
+
+fn fill_disk_for(client: &mut Client, ttl_ms: u64) -> Vec<String> {
     let mut keys = Vec::new();
     loop {
         let key = format!("large:{}", keys.len());
-        match client.ask(&format!("IDEM {key} BEGIN f o {HOUR_MS}")).as_error() {
+        match client.ask(&format!("IDEM {key} BEGIN f o {ttl_ms}")).as_error() {
             Some(error) if error.starts_with("MISCONF") => return keys,
             error => assert_eq!(error, None),
         }
@@ -130,6 +134,81 @@ fn a_disk_without_room_for_a_snapshot_frees_itself() {
     node.kill_and_start();
     assert_eq!(node.ask("STRLEN running"), format!(":{}", LARGE_BYTES + 13));
     assert_eq!(node.ask("EXISTS large:0"), ":0");
+}
+
+#[test]
+fn records_expire_after_completions_have_used_up_the_log() {
+    let mut node = Node::new("no-log", small_snapshots());
+    let Some(disk) = shrink_disk(&mut node) else {
+        return;
+    };
+    node.start();
+    let mut client = node.client();
+    for n in 0..200 {
+        assert_eq!(
+            node.ask(&format!("IDEM running:{n} BEGIN f o {HOUR_MS}")),
+            "[acquired]"
+        );
+    }
+    fill_disk_for(&mut client, 6000);
+    let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
+    // Ever smaller results take every byte that a completion can get.
+    let (mut completed, mut bytes) = (0, 256 << 10);
+    while bytes > 0 {
+        while filler.write_all(&[0; 4096]).is_ok() {}
+        let key = format!("running:{completed}");
+        let reply = client.call(&[b"IDEM", key.as_bytes(), b"COMPLETE", b"f", b"o", &vec![8; bytes]]);
+        match reply.unwrap().as_int() {
+            Some(1) => completed += 1,
+            _ => bytes /= 2,
+        }
+    }
+    node.kill_and_start();
+    wait_until("the files are gone", || {
+        node.number("results_on_disk_bytes") < 2 << 20
+    });
+    wait_until("COMPLETE works again", || {
+        node.ask(&format!("IDEM running:{completed} COMPLETE f o r")) == ":1"
+    });
+}
+
+#[test]
+fn stragglers_in_every_file_do_not_keep_the_disk_full() {
+    let mut node = Node::new("stragglers", small_snapshots());
+    let Some(disk) = shrink_disk(&mut node) else {
+        return;
+    };
+    node.start();
+    let mut client = node.client();
+    let keys = fill_disk_for(&mut client, 6000);
+    let kept = Vec::from_iter(
+        keys.iter()
+            .step_by(25)
+            .filter(|key| node.ask(&format!("EXPIRE {key} 3600")) == ":1"),
+    );
+    // The log that the shortage frees must not be enough.
+    let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
+    let free_bytes = || {
+        rustix::fs::statvfs(disk.host_path())
+            .map(|disk| disk.f_bavail * disk.f_frsize)
+            .unwrap()
+    };
+    wait_until("only the stragglers are left", || {
+        while node.number("result_disk_full") == 0
+            && free_bytes() > 4 << 20
+            && node.number("idem_records") > 100
+        {
+            filler.write_all(&[0; 256 << 10]).unwrap();
+        }
+        node.number("idem_records") == kept.len() as u64
+    });
+    wait_until("the disk is back", || {
+        node.number("results_on_disk_bytes") < 4 << 20 && node.number("result_disk_full") == 0
+    });
+    node.kill_and_start();
+    for key in kept {
+        assert!(node.ask(&format!("IDEM {key} BEGIN f o 1")).contains("completed"));
+    }
 }
 
 #[test]
