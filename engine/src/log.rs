@@ -30,7 +30,7 @@ pub trait Log {
     }
 
     /// Like [`Log::reserve_completion`], but may use the log's last bytes. A node cannot recover from a full disk without
-    /// these records: an EpochStart, a replica's records, and the Clock record that frees a result file.
+    /// these records: an EpochStart, a replica's records, and the Clock records that expiry and snapshots need.
     fn reserve_essential(&mut self, record_bytes: u64) -> Reservation {
         self.reserve_completion(record_bytes)
     }

@@ -335,6 +335,7 @@ fn a_start_without_space_reports_the_bytes_needed() {
             Err(failure) => break (before, failure),
         }
         starts += 1;
+        assert!(starts < 1000, "the starts use no log");
     };
     assert!(starts > 50, "{starts}");
     assert_eq!(failure.code(), 1, "{}", failure.stderr);

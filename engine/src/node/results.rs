@@ -3,7 +3,6 @@
 use idem_protocol::UnixMs;
 use idem_protocol::command::{self, CommandId};
 use idem_protocol::results::Spill;
-use idem_protocol::wal::{RECORD_HEADER_BYTES, Record};
 
 use super::Node;
 use crate::decide::call::Call;
@@ -11,7 +10,7 @@ use crate::decide::limits::reply_bytes_max;
 use crate::decide::{decide, reads_strings};
 use crate::decision::Scratch;
 use crate::keyspace::Keyspace;
-use crate::log::{Log, Reservation};
+use crate::log::Log;
 use crate::request::Request;
 use crate::results::{Load, Spiller};
 use crate::session::{Session, SessionChange};
@@ -41,9 +40,8 @@ impl Node {
     ///
     /// A full log refuses the Clock records of ticks. Without this one, the file would stay, and so would the shortage.
     pub fn expire_result_files<L: Log>(&mut self, now: UnixMs, log: &mut L) {
-        let is_due = !self.is_replica && self.spiller.files().expires_between(self.log_time(), now);
-        if is_due && log.reserve_essential(RECORD_HEADER_BYTES as u64) == Reservation::Granted {
-            self.commit(log, now, 0, &Record::Clock);
+        if self.spiller.files().expires_between(self.log_time(), now) {
+            self.append_clock(now, log);
         }
     }
 

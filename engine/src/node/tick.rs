@@ -59,9 +59,9 @@ impl Node {
         }
     }
 
-    /// Appends a Clock record to a primary's log, if it fits.
+    /// Appends a Clock record to a primary's log, if it fits. It may take the last bytes of a full log.
     pub fn append_clock<L: Log>(&mut self, now: UnixMs, log: &mut L) {
-        if !self.is_replica && log.reserve_completion(RECORD_HEADER_BYTES as u64) == Reservation::Granted {
+        if !self.is_replica && log.reserve_essential(RECORD_HEADER_BYTES as u64) == Reservation::Granted {
             self.commit(log, now.max(self.log_time()), 0, &Record::Clock);
         }
     }

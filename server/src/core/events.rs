@@ -214,7 +214,8 @@ impl Serving<'_> {
                 }
                 self.node.set_has_replicas(role.has_incoming_links());
                 has_more = self.node.tick(time, self.log).more;
-                if role.has_incoming_links() && time.get() >= self.node.log_time().get() + IDLE_CLOCK_MS {
+                let is_idle = time.get() >= self.node.log_time().get() + IDLE_CLOCK_MS;
+                if role.has_incoming_links() && is_idle && !self.log.is_disk_full() {
                     self.node.append_clock(time, self.log);
                 }
             }

@@ -37,6 +37,8 @@ pub(super) struct ResultStore {
     retry_at: Option<Instant>,
     /// While free space is short: the expected size of the next snapshot.
     shortage: Option<u64>,
+    /// No snapshot fits. Stragglers then stay, because only snapshots can release a file that they have left.
+    lacks_snapshot_room: bool,
     /// Housekeeping has not answered the last request for a removal.
     is_removing: bool,
     /// The unused files that the last removal has left to the snapshots.
@@ -55,6 +57,7 @@ impl ResultStore {
             retry_removal_at: Instant::now() + RETRY_REMOVAL_EVERY,
             retry_at: None,
             shortage: None,
+            lacks_snapshot_room: false,
             is_removing: false,
             held_bytes: 0,
             dead: None,
@@ -64,7 +67,7 @@ impl ResultStore {
     /// Advances the search for stragglers. The caller starts a task that reads them.
     pub(super) fn next_stragglers(&mut self, node: &mut Node) -> Vec<Load> {
         let now = Instant::now();
-        if self.is_relocating || now < self.search_at {
+        if self.is_relocating || self.lacks_snapshot_room || now < self.search_at {
             return Vec::new();
         }
         let (spiller, keyspace) = node.spilling();
@@ -212,6 +215,9 @@ impl Serving<'_> {
             _ => {}
         }
         store.shortage = is_short.then(|| self.node.used_bytes());
+        store.lacks_snapshot_room = store.shortage.is_some_and(|snapshot_bytes| {
+            self.state.snapshots.last_failed() || has_less_space(&self.backend.storage, snapshot_bytes)
+        });
         store.retry_at.take_if(|at| *at <= now);
         let (spiller, keyspace) = self.node.spilling();
         let is_paused = is_short || store.retry_at.is_some();

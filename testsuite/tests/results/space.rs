@@ -150,11 +150,12 @@ fn records_expire_after_completions_have_used_up_the_log() {
             "[acquired]"
         );
     }
+    let began = Instant::now();
     fill_disk_for(&mut client, 6000);
     let mut filler = fs::File::create(disk.host_path().join("filler")).unwrap();
-    // Ever smaller results take every byte that a completion can get.
+    // Ever smaller results take every byte that a completion can get. A slow run stops before the first file goes.
     let (mut completed, mut bytes) = (0, 256 << 10);
-    while bytes > 0 {
+    while bytes > 0 && began.elapsed() < Duration::from_secs(6) {
         while filler.write_all(&[0; 4096]).is_ok() {}
         let key = format!("running:{completed}");
         let reply = client.call(&[b"IDEM", key.as_bytes(), b"COMPLETE", b"f", b"o", &vec![8; bytes]]);
@@ -209,6 +210,31 @@ fn stragglers_in_every_file_do_not_keep_the_disk_full() {
     for key in kept {
         assert!(node.ask(&format!("IDEM {key} BEGIN f o 1")).contains("completed"));
     }
+}
+
+#[test]
+fn a_disk_without_room_for_a_snapshot_frees_itself_when_its_stragglers_end() {
+    let mut node = Node::new("late-stragglers", small_snapshots());
+    let Some(disk) = shrink_disk(&mut node) else {
+        return;
+    };
+    node.start();
+    let mut client = node.client();
+    assert_eq!(node.ask("IDEM running BEGIN f o 60000"), "[acquired]");
+    let keys = fill_disk_for(&mut client, 6000);
+    let kept = Vec::from_iter(keys.into_iter().step_by(10));
+    kept.iter()
+        .for_each(|key| _ = node.ask(&format!("EXPIRE {key} 3600")));
+    leave_no_room_for_a_snapshot(&node, &disk);
+    wait_until("only the stragglers are left", || {
+        node.number("idem_records") <= kept.len() as u64 + 1
+    });
+    // Nothing must move, so no event ends this wait. A search would begin within two seconds.
+    std::thread::sleep(Duration::from_millis(2500));
+    expire(&mut client, &kept);
+    wait_until("the disk is back", || {
+        node.number("results_on_disk_bytes") < 2 << 20
+    });
 }
 
 #[test]
