@@ -156,6 +156,11 @@ impl Serving<'_> {
                 self.backend.housekeeping.send(Task::Retain { end });
             }
             self.node.spilling().0.files_mut().retry_removal();
+            // A spare that was being allocated may have made the snapshot fail. A shortage should not wait a minute.
+            let fits = |snapshot_bytes| !has_less_space(&self.backend.storage, snapshot_bytes);
+            if self.backend.results.shortage.is_some_and(fits) {
+                self.state.snapshots.retry_now();
+            }
         }
         self.check_space(now);
         self.discard_dead_files(now);

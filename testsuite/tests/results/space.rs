@@ -22,7 +22,11 @@ fn small_snapshots() -> IdemdOptions {
 
 /// Moves the node onto a disk of 32 MiB.
 fn shrink_disk(node: &mut Node) -> Option<SmallDisk> {
-    let disk = SmallDisk::mount(node.dir.path(), 32 << 20)
+    shrink_disk_to(node, 32 << 20)
+}
+
+fn shrink_disk_to(node: &mut Node, bytes: u64) -> Option<SmallDisk> {
+    let disk = SmallDisk::mount(node.dir.path(), bytes)
         .map_err(|reason| not_permitted("results-full-disk", &reason));
     disk.inspect(|disk| node.options = node.options.clone().through(disk.enter()))
         .ok()
@@ -139,7 +143,8 @@ fn a_disk_without_room_for_a_snapshot_frees_itself() {
 #[test]
 fn records_expire_after_completions_have_used_up_the_log() {
     let mut node = Node::new("no-log", small_snapshots());
-    let Some(disk) = shrink_disk(&mut node) else {
+    // The expired files must make room for several copies of the 7 MiB of completions.
+    let Some(disk) = shrink_disk_to(&mut node, 56 << 20) else {
         return;
     };
     node.start();
@@ -165,8 +170,8 @@ fn records_expire_after_completions_have_used_up_the_log() {
         }
     }
     node.kill_and_start();
-    wait_until("the files are gone", || {
-        node.number("results_on_disk_bytes") < 2 << 20
+    wait_until("the expired files are gone", || {
+        node.number("results_on_disk_bytes") < 16 << 20
     });
     wait_until("COMPLETE works again", || {
         node.ask(&format!("IDEM running:{completed} COMPLETE f o r")) == ":1"
