@@ -7,7 +7,7 @@ use idem_protocol::{ClusterId, Epoch, Lsn};
 use idem_wal::recovery::OpenError;
 use idem_wal::{FatalError, WriteError};
 
-use crate::address::Address;
+use crate::Address;
 use crate::node_list::NodeList;
 
 /// The reason why a link ended. Each message is one line for the operator.

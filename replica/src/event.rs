@@ -3,7 +3,7 @@
 use idem_protocol::repl::Hello;
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
-use crate::address::Address;
+use crate::Address;
 use crate::error::LinkError;
 use crate::history::newest_epoch;
 use crate::node_list::NodeList;

@@ -20,7 +20,7 @@ use idem_wal::storage::durable::sync_directory;
 use idem_wal::storage::{Dir, DiskStorage, Storage};
 use idem_wal::{FatalError, WriteError};
 
-use crate::address::Address;
+use crate::Address;
 use crate::error::LinkError;
 use crate::follower::{Follower, Step};
 use crate::history::{hello, newest_epoch};

@@ -24,7 +24,6 @@
 
 #![forbid(unsafe_code)]
 
-mod address;
 mod error;
 mod event;
 pub mod feeder;
@@ -41,10 +40,10 @@ mod reconnect;
 mod result_files;
 pub mod sender;
 
-pub use address::Address;
 pub use error::LinkError;
 pub use event::LinkEvent;
 pub use follower::Fence;
+pub use idem_transport::Address;
 pub use inbox::Inbox;
 pub use link::LinkHandle;
 pub use node_list::NodeList;

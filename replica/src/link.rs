@@ -13,7 +13,7 @@ use idem_transport::{Dialer, Stream};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::Errno;
 
-use crate::address::Address;
+use crate::Address;
 use crate::error::LinkError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -5,7 +5,7 @@
 
 use idem_protocol::repl::Hello;
 
-use crate::address::Address;
+use crate::Address;
 
 /// Further addresses are ignored, so that the list fits the control file.
 const NODES_MAX: usize = 16;

@@ -9,7 +9,7 @@ use idem_wal::WriteError;
 use idem_wal::storage::durable::{sync_file, write_all_at};
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage};
 
-use crate::address::Address;
+use crate::Address;
 use crate::error::LinkError;
 use crate::feeder::HEARTBEAT_EVERY;
 use crate::follower::{Follower, Step};

@@ -15,7 +15,7 @@ use idem_wal::retention::{Pin, Pins};
 use idem_wal::storage::durable::read_exact_or_end;
 use idem_wal::storage::{Dir, DiskFile, DiskStorage, Storage, StorageFile};
 
-use crate::address::Address;
+use crate::Address;
 use crate::error::LinkError;
 use crate::event::LinkEvent;
 use crate::feeder::{Feeder, HEARTBEAT_EVERY};

@@ -18,6 +18,7 @@
 
 #![forbid(unsafe_code)]
 
+mod address;
 #[cfg(feature = "tokio")]
 mod async_stream;
 mod certificates;
@@ -27,6 +28,7 @@ mod session;
 mod stream;
 mod uses;
 
+pub use address::Address;
 #[cfg(feature = "tokio")]
 pub use async_stream::AsyncStream;
 pub use certificates::{ClientAuth, Tls, TlsFiles};
