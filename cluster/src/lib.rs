@@ -10,8 +10,8 @@
 //! * A node stores its place in a cluster before it becomes a voter. A voter without that record is refused.
 //!
 //! This crate deliberately knows nothing about records, and does not reveal the leader: an isolated leader cannot know
-//! that it was replaced. The server checks the login of an incoming link. The ids in a message protect against mistakes, not
-//! against a peer that has logged in.
+//! that it was replaced. The server's peer port checks the secret of an incoming link. The ids in a message protect against
+//! mistakes, not against a peer that knows the secret.
 
 #![forbid(unsafe_code)]
 
@@ -24,7 +24,7 @@ pub mod role;
 use std::path::PathBuf;
 
 use idem_protocol::{ClusterId, NodeId};
-use idem_transport::Dialer;
+use idem_transport::{Dialer, NodeAddress, PeerAuth};
 
 use crate::register::NodeStatus;
 
@@ -59,8 +59,8 @@ pub struct Identity {
     pub node: NodeId,
     /// The cluster, once the node has formed or joined one.
     pub cluster: Option<ClusterId>,
-    /// The node's own `HOST:PORT`.
-    pub address: String,
+    /// The node's own address.
+    pub address: NodeAddress,
     /// The node holds no data.
     pub is_witness: bool,
 }
@@ -74,18 +74,20 @@ pub struct Config {
     pub node: NodeId,
     /// The cluster id of the local log. It becomes the cluster's id if this node is the founder.
     pub log_cluster: ClusterId,
-    /// The node's own `HOST:PORT`.
-    pub address: String,
+    /// The node's own address.
+    pub address: NodeAddress,
     /// `cluster-nodes`. If it is empty, the stored list applies.
-    pub nodes: Vec<String>,
+    pub nodes: Vec<NodeAddress>,
     /// The node holds no data.
     pub is_witness: bool,
     /// The log has client records. Such a node can found a cluster, but cannot join one.
     pub has_data: bool,
     /// The node has lost its place in a cluster. It can join one, but must not help to form one.
     pub must_join: bool,
-    /// The TLS settings and the credentials for the links to other nodes.
+    /// The TLS settings and the table of addresses for the links to other nodes.
     pub dialer: Dialer,
+    /// The proof of the cluster's secret.
+    pub auth: PeerAuth,
     /// Ends the process after a failed sync or a fatal error of Raft.
     pub on_fatal: fn(&str) -> !,
 }

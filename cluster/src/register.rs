@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use idem_protocol::{ClusterId, Lsn, NodeId};
-use idem_replica::Address;
+use idem_transport::Address;
 
 /// Names the primary and the nodes that count for replies. Raft keeps it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -56,8 +56,10 @@ impl Register {
 pub struct Voter {
     /// The id of its data directory.
     pub id: NodeId,
-    /// `HOST:PORT`, for clients and for the other nodes.
-    pub address: String,
+    /// Its address for clients.
+    pub address: Address,
+    /// Its port for the other nodes.
+    pub peer_port: u16,
     /// The node holds no data and is never a member.
     pub is_witness: bool,
 }
@@ -66,7 +68,7 @@ pub struct Voter {
 pub fn minimum_members(voters: &[Voter]) -> usize {
     // A replaced node and its successor share an address and count once.
     let data_nodes = voters.iter().filter(|voter| !voter.is_witness);
-    let addresses: BTreeSet<&str> = data_nodes.map(|voter| voter.address.as_str()).collect();
+    let addresses: BTreeSet<&Address> = data_nodes.map(|voter| &voter.address).collect();
     if addresses.len() < 3 && voters.iter().any(|voter| voter.is_witness) {
         1
     } else {
@@ -112,12 +114,12 @@ impl Topology {
 
     /// The address of a voter.
     pub fn address_of(&self, node: NodeId) -> Option<Address> {
-        self.voter(node)?.address.parse().ok()
+        Some(self.voter(node)?.address.clone())
     }
 
     /// The address of a voter, or the id of any other node.
     pub fn name(&self, node: NodeId) -> String {
         self.voter(node)
-            .map_or_else(|| node.to_string(), |voter| voter.address.clone())
+            .map_or_else(|| node.to_string(), |voter| voter.address.to_string())
     }
 }

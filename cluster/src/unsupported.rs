@@ -28,7 +28,7 @@ impl Consensus {
     }
     pub fn subscribe(&self, _: Box<dyn Fn(Event) + Send>) {}
     pub fn accept(&self, _: Stream, _: Vec<u8>) {}
-    pub fn close_accepted(&self) {}
+    pub fn close_links(&self) {}
     pub fn propose(&self, _: Register) {}
     pub fn publish(&self, _: NodeStatus) {}
     pub fn add_voter(&self, _: String, _: Done) {}

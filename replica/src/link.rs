@@ -1,7 +1,6 @@
 //! The socket of a link. One thread polls it together with an eventfd, through which the link's owner wakes the thread.
 
 use std::io::{self, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -15,8 +14,6 @@ use rustix::io::Errno;
 
 use crate::Address;
 use crate::error::LinkError;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The minimum free space for one read.
 const READ_BYTES: usize = 256 << 10;
@@ -124,9 +121,7 @@ impl Link {
         timeout: Duration,
         handle: LinkHandle,
     ) -> Result<Link, LinkError> {
-        match dialer.open_link(connect_socket(address)?, &address.host, timeout, &|| {
-            handle.is_stopped()
-        }) {
+        match dialer.open_link(address, timeout, &|| handle.is_stopped()) {
             _ if handle.is_stopped() => Err(LinkError::Stopped),
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 Err(LinkError::Refused(error.to_string()))
@@ -225,18 +220,6 @@ impl Link {
             Err(error) => Err(error),
         }
     }
-}
-
-/// Resolves `address` on every call, because a host name can move.
-fn connect_socket(address: &Address) -> io::Result<TcpStream> {
-    let mut failure = io::ErrorKind::AddrNotAvailable.into();
-    for candidate in (address.host.as_str(), address.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT) {
-            Ok(socket) => return Ok(socket),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
 }
 
 fn must_wait(error: &io::Error) -> bool {

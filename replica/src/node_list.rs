@@ -15,10 +15,10 @@ const NODES_MAX: usize = 16;
 pub struct NodeList(Vec<Address>);
 
 impl NodeList {
-    /// Skips invalid and repeated addresses.
-    pub fn new<'a>(addresses: impl Iterator<Item = &'a str>) -> NodeList {
+    /// Skips repeated addresses.
+    pub fn new(addresses: impl Iterator<Item = Address>) -> NodeList {
         let mut nodes = Vec::new();
-        for address in addresses.take(NODES_MAX).flat_map(str::parse) {
+        for address in addresses.take(NODES_MAX) {
             if !nodes.contains(&address) {
                 nodes.push(address);
             }
@@ -34,7 +34,10 @@ impl NodeList {
     /// Splits a field into its first address and the list.
     pub fn split(field: &str) -> (&str, NodeList) {
         let mut parts = field.split(',');
-        (parts.next().unwrap_or_default(), NodeList::new(parts))
+        (
+            parts.next().unwrap_or_default(),
+            NodeList::new(parts.flat_map(str::parse)),
+        )
     }
 
     /// The inverse of [`NodeList::split`].
@@ -46,6 +49,11 @@ impl NodeList {
     /// Whether no cluster is known.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// The voters.
+    pub fn iter(&self) -> impl Iterator<Item = &Address> {
+        self.0.iter()
     }
 
     /// The voter after `address`, in a circle.

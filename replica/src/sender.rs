@@ -57,7 +57,7 @@ pub struct Source {
     pub clock: Box<dyn Fn() -> UnixMs + Send>,
 }
 
-/// Serves a connection after `IDEMREPL 1` and its `+OK`. `input` holds the bytes after that command. Blocks until the link ends.
+/// Serves a connection after `IDEMREPL 1` or the peer handshake. `input` holds the bytes after that. Blocks until the link ends.
 pub fn serve(
     stream: Stream,
     input: Vec<u8>,
@@ -150,7 +150,7 @@ fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError>
     let (code, text) = if replica.kind == LinkKind::Voter {
         (
             Refusal::Other,
-            "this node is not a cluster node; start it with --cluster-nodes".to_owned(),
+            "a link on the client port only reads; cluster nodes use the peer port".to_owned(),
         )
     } else if let SourceRole::Replica(Some(primary)) = &source.role {
         primary_address = primary.to_string();

@@ -279,16 +279,40 @@ fn a_file_without_a_flag_is_refused_with_the_right_form() {
 fn cluster_options() {
     let load_line = |line: &str| load(None, &line.split(' ').collect::<Vec<_>>());
     assert!(
-        load_line("--witness --cluster-nodes a:1,b:1,c:1 --announce c:1")
+        load_line("--cluster-name n --witness --cluster-nodes a:1,b:1,c:1 --announce c:1")
             .unwrap()
             .witness
     );
-    assert!(load_line("--cluster-nodes a:1,b:1,[::1]:7 --bind ::1 --port 7").is_ok());
+    for (flags, own, peer_port) in [
+        ("--port 7", "[::1]:7", 10_007),
+        ("--port 60000", "[::1]:60000@9", 9),
+        ("--port 60000 --peer-port 9", "[::1]:60000@9", 9),
+        ("--port 8 --announce [::1]:60000", "[::1]:60000@9", 10_008),
+        ("--port 8 --announce [::1]:7@10007 --peer-port 9", "[::1]:7", 9),
+    ] {
+        let options = load_line(&format!(
+            "--cluster-nodes localhost:1,[::1]:60000@9,[::1]:7 --bind ::1 {flags}"
+        ))
+        .unwrap();
+        let address = options.cluster_address().unwrap();
+        assert_eq!(
+            (address.to_string(), options.peer_listen_port(&address).unwrap()),
+            (own.to_owned(), peer_port)
+        );
+        assert_eq!(options.cluster_name(), "idem");
+    }
     for (rest, words) in [
         ("a:1,b:1", "3 to 7"),
         ("a:1,a:2,a:3,a:4,a:5,a:6,a:7,a:8", "3 to 7"),
         ("a:1,b:1,b:1", "b:1 is listed twice"),
         ("a:1,b,c:1", "HOST:PORT"),
+        ("a:1,b:1,b:1@2", "b:1 is listed twice"),
+        ("a:1,b:1,c:55536", "no default peer port"),
+        ("a:1,b:1,c:1@1", "must differ"),
+        ("a:1,b:1,c:1@", "the peer port must be an integer"),
+        ("a:1,b:1,c:1", "cluster-name is required"),
+        ("a:1,b:1,c:1 --cluster-name é", "ASCII characters"),
+        ("a:1,b:1,c:1 --requirepass p", "needs cluster-secret-file"),
         ("b:1,c:1,d:1", "lacks this node's address a:1"),
         ("a:1,b:1,c:1 --appendfsync everysec", "appendfsync must be always"),
         ("a:1,b:1,c:1 --replicaof b:1", "replicaof is not allowed"),

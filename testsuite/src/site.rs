@@ -15,6 +15,8 @@ pub struct Site {
     pub identity: Identity,
     /// The directory of the files.
     pub dir: TestDir,
+    /// The value of `cluster-secret-file`.
+    pub secret_file: PathBuf,
     users_file: PathBuf,
 }
 
@@ -28,17 +30,27 @@ impl Site {
         let users = rules.expect("the manual has rules").to_owned() + "user tester on >tester ~* &* +@all\n";
         let users_file = dir.path().join("users.acl");
         std::fs::write(&users_file, users).expect("the test directory is writable");
+        let secret_file = dir.path().join("cluster.secret");
+        std::fs::write(&secret_file, "the first secret of the site\n")
+            .expect("the test directory is writable");
         let authority = Authority::new(dir.path(), "ca");
         Site {
             identity: authority.issue("node"),
             authority,
             dir,
+            secret_file,
             users_file,
         }
     }
 
-    /// Adds the users to `options`, and the replica user's credentials for links.
+    /// Adds the users to `options`, and the credentials for both kinds of links.
     pub fn with_users(&self, options: IdemdOptions) -> IdemdOptions {
+        self.with_users_only(options)
+            .option("cluster-secret-file", &self.secret_file)
+    }
+
+    /// Like [`Site::with_users`], without the cluster's secret.
+    pub fn with_users_only(&self, options: IdemdOptions) -> IdemdOptions {
         options
             .option("users-file", &self.users_file)
             .option("primaryuser", "replica")

@@ -104,3 +104,8 @@ fn each_target_has_its_program() {
     }
     assert_eq!(manifest.matches("[[bin]]").count(), TARGETS.len());
 }
+
+#[test]
+fn peer_port() {
+    run_target("peer_port");
+}

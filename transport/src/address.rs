@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// A host and a port, written `HOST:PORT`. An IPv6 host is written in brackets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
     /// A host name or an IP address, without brackets.
     pub host: String,
@@ -50,6 +50,72 @@ impl fmt::Display for Address {
             write!(out, "[{}]:{}", self.host, self.port)
         } else {
             write!(out, "{}:{}", self.host, self.port)
+        }
+    }
+}
+
+/// The default peer port is this far above the client port, as in Redis Cluster.
+const PEER_PORT_OFFSET: u16 = 10_000;
+
+/// The two ports of a cluster node, written `HOST:PORT[@PEERPORT]`. The text omits the default peer port.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NodeAddress {
+    /// The address for clients. It also names the node.
+    pub client: Address,
+    /// The port for the other nodes, on the same host.
+    pub peer_port: u16,
+}
+
+impl NodeAddress {
+    /// Without `peer_port`, the node uses the default.
+    ///
+    /// # Errors
+    /// The client port is too high for a default, or both ports are equal.
+    pub fn new(client: Address, peer_port: Option<u16>) -> Result<NodeAddress, &'static str> {
+        match peer_port.or(NodeAddress::default_peer_port(client.port)) {
+            None => Err("a port above 55535 has no default peer port; write HOST:PORT@PEERPORT"),
+            Some(peer_port) if peer_port == client.port => {
+                Err("the peer port must differ from the client port")
+            }
+            Some(peer_port) => Ok(NodeAddress { client, peer_port }),
+        }
+    }
+
+    /// The default for a node with this client port, if it is a valid port.
+    pub fn default_peer_port(client_port: u16) -> Option<u16> {
+        client_port.checked_add(PEER_PORT_OFFSET)
+    }
+
+    /// Parses the text, but applies no default.
+    ///
+    /// # Errors
+    /// The message names the invalid part and its limits.
+    pub fn split(text: &str) -> Result<(Address, Option<u16>), &'static str> {
+        let Some((client, peer_port)) = text.split_once('@') else {
+            return Ok((text.parse()?, None));
+        };
+        let client: Address = client.parse()?;
+        let peer = Address::new(&client.host, peer_port)
+            .map_err(|_| "the peer port must be an integer from 1 to 65535")?;
+        Ok((client, Some(peer.port)))
+    }
+}
+
+impl FromStr for NodeAddress {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<NodeAddress, Self::Err> {
+        let (client, peer_port) = NodeAddress::split(text)?;
+        NodeAddress::new(client, peer_port)
+    }
+}
+
+impl fmt::Display for NodeAddress {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if NodeAddress::default_peer_port(self.client.port) == Some(self.peer_port) {
+            self.client.fmt(out)
+        } else {
+            write!(out, "{}@{}", self.client, self.peer_port)
         }
     }
 }

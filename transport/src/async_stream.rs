@@ -10,6 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::certificates::Tls;
+use crate::handshake_thread;
 use crate::session::Session;
 use crate::stream::Stream;
 
@@ -58,8 +59,39 @@ impl AsyncStream {
     pub fn accept(socket: TcpStream, tls: Option<&Tls>) -> io::Result<AsyncStream> {
         Ok(AsyncStream::new(
             socket,
-            tls.map(Tls::server_session).transpose()?,
+            tls.map(|tls| tls.server_session(false)).transpose()?,
         ))
+    }
+
+    /// Like [`AsyncStream::accept`], but a TLS client always needs a certificate.
+    pub fn accept_peer(socket: TcpStream, tls: Option<&Tls>) -> io::Result<AsyncStream> {
+        let session = tls.map(|tls| tls.server_session(true)).transpose()?;
+        Ok(AsyncStream::new(socket, session))
+    }
+
+    /// Like [`AsyncStream::handshake`], but another thread does the computation. After an error, the stream can only
+    /// be closed.
+    pub async fn handshake_elsewhere(self) -> (AsyncStream, io::Result<()>) {
+        let Kind::Tls(mut socket, mut session) = self.0 else {
+            return (self, Ok(()));
+        };
+        let result = loop {
+            match poll_fn(|context| to_poll(session.exchange_handshake(&mut Polled(&mut socket, context))))
+                .await
+            {
+                Ok(true) => {}
+                ended => break ended.map(drop),
+            }
+            let processed;
+            (processed, session) = match handshake_thread::run(move || (session.process(), session)).await {
+                Ok(returned) => returned,
+                Err(error) => return (socket.into(), Err(error)),
+            };
+            if let Err(error) = session.check(processed, &mut Direct(socket.as_fd())) {
+                break Err(error);
+            }
+        };
+        (AsyncStream(Kind::Tls(socket, session)), result)
     }
 
     /// Completes the TLS handshake, if any. The call has no timeout, and can be cancelled and repeated.

@@ -56,6 +56,9 @@ struct Shared {
 struct Loaded {
     #[cfg_attr(not(feature = "tokio"), allow(dead_code))]
     server: Option<Arc<ServerConfig>>,
+    /// Like `server`, but it always requires a certificate. It needs a CA file.
+    #[cfg_attr(not(feature = "tokio"), allow(dead_code))]
+    peer_server: Option<Arc<ServerConfig>>,
     client: Arc<ClientConfig>,
     expires_at: Option<u64>,
     chain: Vec<CertificateDer<'static>>,
@@ -127,8 +130,12 @@ impl Tls {
     }
 
     #[cfg(feature = "tokio")]
-    pub(crate) fn server_session(&self) -> io::Result<Box<Session>> {
-        let config = self.loaded().server.clone();
+    pub(crate) fn server_session(&self, is_peer_port: bool) -> io::Result<Box<Session>> {
+        let config = if is_peer_port {
+            self.loaded().peer_server.clone()
+        } else {
+            self.loaded().server.clone()
+        };
         let config = config.ok_or_else(|| io::Error::other("a TLS server needs a certificate"))?;
         Ok(Session::new(
             rustls::ServerConnection::new(config)
@@ -177,10 +184,16 @@ impl Loaded {
             None => builder.with_no_client_auth(),
         };
         client.resumption = Resumption::disabled();
+        let server = |auth| {
+            let config = |identity| server_config(identity, Arc::clone(&roots), auth, Arc::clone(&provider));
+            identity.clone().map(config).transpose()
+        };
         Ok(Loaded {
-            server: identity
-                .map(|identity| server_config(identity, Arc::clone(&roots), auth, provider))
-                .transpose()?,
+            server: server(auth)?,
+            peer_server: files
+                .ca
+                .as_ref()
+                .map_or(Ok(None), |_| server(ClientAuth::Required))?,
             client: Arc::new(client),
             expires_at: chain.first().and_then(expiry),
             chain,
@@ -264,7 +277,7 @@ fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     }
 }
 
-fn read_file(path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let metadata = fs::metadata(path).map_err(|error| file_error(path, error))?;
     // Reading a pipe or a device might never finish.
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
@@ -276,6 +289,6 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path).map_err(|error| file_error(path, error))
 }
 
-fn file_error(path: &Path, problem: impl fmt::Display) -> io::Error {
+pub(crate) fn file_error(path: &Path, problem: impl fmt::Display) -> io::Error {
     io::Error::other(format!("{}: {problem}", path.display()))
 }

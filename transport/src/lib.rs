@@ -2,7 +2,7 @@
 //!
 //! [`Tls`] holds the certificates. [`Stream`] serves a thread, and `AsyncStream` serves a tokio task. Each converts into the
 //! other in the middle of a TLS session, because `IDEMREPL` moves a connection to another thread. [`Dialer`] opens
-//! such a link from the other side.
+//! such a link from the other side. On a peer port, a [`Handshake`] proves the cluster's secret instead.
 //!
 //! # Invariants
 //!
@@ -22,17 +22,23 @@ mod address;
 #[cfg(feature = "tokio")]
 mod async_stream;
 mod certificates;
+mod connect;
 mod dial;
 mod explain;
+#[cfg(feature = "tokio")]
+mod handshake_thread;
+mod names;
+mod peer;
 mod session;
 mod stream;
 mod uses;
 
-pub use address::Address;
+pub use address::{Address, NodeAddress};
 #[cfg(feature = "tokio")]
 pub use async_stream::AsyncStream;
 pub use certificates::{ClientAuth, Tls, TlsFiles};
 pub use dial::{Dialer, Login};
 pub use explain::looks_like_tls;
+pub use peer::{Handshake, PEER_MAGIC, PeerAuth, Secrets};
 pub use stream::Stream;
 pub use uses::Uses;

@@ -36,25 +36,33 @@ impl Session {
     }
 
     pub(crate) fn handshake(&mut self, socket: &mut (impl Read + Write)) -> io::Result<()> {
-        loop {
-            self.flush(socket)?;
-            if !self.connection.is_handshaking() {
-                return Ok(());
-            }
-            if self.receive(socket)? == 0 {
-                let text = format!(
-                    "the {} closed the connection during the TLS handshake",
-                    self.peer()
-                );
-                // Some libraries reject a certificate without an alert.
-                let kind = if self.awaits_hello() {
-                    ErrorKind::UnexpectedEof
-                } else {
-                    ErrorKind::InvalidData
-                };
-                return Err(io::Error::new(kind, text));
-            }
+        while self.exchange_handshake(socket)? {
+            let processed = self.process();
+            self.check(processed, socket)?;
         }
+        Ok(())
+    }
+
+    /// The I/O of one step of the handshake. Returns false at its end. Otherwise [`Session::process`] must follow.
+    pub(crate) fn exchange_handshake(&mut self, socket: &mut (impl Read + Write)) -> io::Result<bool> {
+        self.flush(socket)?;
+        if !self.connection.is_handshaking() {
+            return Ok(false);
+        }
+        if self.connection.read_tls(socket)? > 0 {
+            return Ok(true);
+        }
+        let text = format!(
+            "the {} closed the connection during the TLS handshake",
+            self.peer()
+        );
+        // Some libraries reject a certificate without an alert.
+        let kind = if self.awaits_hello() {
+            ErrorKind::UnexpectedEof
+        } else {
+            ErrorKind::InvalidData
+        };
+        Err(io::Error::new(kind, text))
     }
 
     pub(crate) fn wants_write(&self) -> bool {
@@ -134,13 +142,22 @@ impl Session {
     /// Reads once and decrypts all complete records. Returns the size of the ciphertext.
     fn receive(&mut self, socket: &mut (impl Read + Write)) -> io::Result<usize> {
         let count = self.connection.read_tls(socket)?;
-        let error = match self.connection.process_new_packets() {
-            Ok(state) => {
-                self.plaintext_bytes = state.plaintext_bytes_to_read();
-                return Ok(count);
-            }
-            Err(error) => error,
-        };
+        let processed = self.process();
+        self.check(processed, socket).map(|()| count)
+    }
+
+    /// The computation for the records that have arrived. [`Session::check`] takes the result.
+    pub(crate) fn process(&mut self) -> Result<(), rustls::Error> {
+        self.plaintext_bytes = self.connection.process_new_packets()?.plaintext_bytes_to_read();
+        Ok(())
+    }
+
+    pub(crate) fn check(
+        &mut self,
+        processed: Result<(), rustls::Error>,
+        socket: &mut impl Write,
+    ) -> io::Result<()> {
+        let Err(error) = processed else { return Ok(()) };
         if !std::mem::replace(&mut self.is_closed, true) {
             // The other side gets the reason if the socket has room for it.
             let _ = if self.awaits_hello() && is_plaintext(&error) {

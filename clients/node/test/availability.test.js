@@ -75,13 +75,13 @@ async function settleAfterLoading(client, options) {
 
 async function failOver() {
   const nodes = [new Server(), new Server(), new Server()];
-  const start = (node) => node.start(["--cluster-nodes", nodes.map(({ address }) => address).join()]);
+  const start = (node) => node.start(["--cluster-name", "shop", "--cluster-nodes", nodes.map(({ address }) => address).join()]);
   await Promise.all(nodes.map(start));
   const sentinels = nodes.map(({ host, port }) => ({ host, port }));
   const sentinelClientOptions = { pingInterval: 500, socket: { connectTimeout: 1000, socketTimeout: 1000 } };
   const [outer, inner] = [
-    LIBRARIES.ioredis({}, { name: "idem", sentinels }),
-    require("redis").createSentinel({ name: "idem", sentinelRootNodes: sentinels, sentinelClientOptions }),
+    LIBRARIES.ioredis({}, { name: "shop", sentinels }),
+    require("redis").createSentinel({ name: "shop", sentinelRootNodes: sentinels, sentinelClientOptions }),
   ].map((client, index) => new Executor(client, { prefix: `${index}:`, settleForMs: 60_000 }));
   const run = (once, key, work) => until(() => once.runOnce(key, work).catch(({ code }) => assert.match(code, /unavailable|pending/)));
   const findPrimary = async () => {

@@ -45,8 +45,8 @@ def test_credentials_pass_through_and_stay_out_of_errors(redis_url):
 
 @pytest.mark.parametrize("how", ["SIGKILL", "SIGSTOP", "FAILOVER"] if LONG else ["SIGKILL"])
 def test_the_result_survives_a_failover_during_the_work(tmp_path, how):
-    addresses = {port: f"127.0.0.1:{port}" for port in (free_port(), free_port(), free_port())}
-    options = ["--cluster-nodes", ",".join(addresses.values())]
+    addresses = {port: f"127.0.0.1:{port}@{free_port()}" for port in (free_port(), free_port(), free_port())}
+    options = ["--cluster-name", "shop", "--cluster-nodes", ",".join(addresses.values())]
     nodes = []
 
     def work():
@@ -63,15 +63,19 @@ def test_the_result_survives_a_failover_during_the_work(tmp_path, how):
         for port, address in addresses.items():
             nodes.append(Server(tmp_path / str(port), *options, "--announce", address, port=port))
             cleanup.callback(nodes[-1].stop)
-        once = Executor([node.url for node in nodes], prefix="t:")
+        urls = [node.url for node in nodes]
+        once = Executor(Store(urls, cluster_name="shop"), prefix="t:")
         assert until(lambda: once.execute_once("k", work), StoreError) == Executed(1, stored=True)
         assert until(lambda: once.run_once("k", never), StoreError) == 1
+        with pytest.raises(StoreError, match="cannot reach the primary"):
+            Executor(urls, prefix="other:").run_once("k", never)
 
 
 def test_complete_outlasts_a_failover_and_a_failed_login_over_tls(tmp_path):
     subprocess.run([ROOT / "testsuite/clients/make-site", tmp_path, "127.0.0.1"], check=True)
     ports = [str(free_port()) for _ in range(3)]
-    options = ["--config", tmp_path / "idemd.toml", "--cluster-nodes", ",".join(f"127.0.0.1:{port}" for port in ports)]
+    addresses = ",".join(f"127.0.0.1:{port}@{free_port()}" for port in ports)
+    options = ["--config", tmp_path / "idemd.toml", "--cluster-nodes", addresses]
     urls = [f"rediss://payments:CHANGE-payments@127.0.0.1:{port}" for port in ports]
     login = {"username": "tester", "password": "tester"}
     nodes = []

@@ -3,7 +3,8 @@
 //! The search polls all listed nodes concurrently, so that a silent node does not delay it. A node counts only if it
 //! confirms that it serves commands. An isolated old primary still reports the role `master`, but not that state.
 //!
-//! Safety does not depend on the result: a replaced primary cannot acknowledge a command.
+//! A replaced primary cannot acknowledge a command, so an outdated result is safe. A node of another cluster would grant
+//! every key again, so each node must report the cluster's name.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,12 +29,12 @@ enum Primary {
 }
 
 /// Waits at most `limit` for a primary. `nodes` must not be empty.
-pub(crate) async fn find_primary(nodes: &[Client], limit: Duration) -> RedisResult<Client> {
+pub(crate) async fn find_primary(name: &str, nodes: &[Client], limit: Duration) -> RedisResult<Client> {
     let mut failures = vec![None; nodes.len()];
     let searches = nodes
         .iter()
         .zip(&mut failures)
-        .map(|(node, failure)| poll(node, failure).boxed());
+        .map(|(node, failure)| poll(name, node, failure).boxed());
     if let Ok(found) = timeout(limit, select_ok(searches)).await {
         return found.map(|(primary, _)| primary);
     }
@@ -47,9 +48,9 @@ pub(crate) async fn find_primary(nodes: &[Client], limit: Duration) -> RedisResu
 }
 
 /// Ends only with a primary or a permanent error. Keeps the message of the last error in `failure`.
-async fn poll(node: &Client, failure: &mut Option<String>) -> RedisResult<Client> {
+async fn poll(name: &str, node: &Client, failure: &mut Option<String>) -> RedisResult<Client> {
     loop {
-        match resolve(node).await {
+        match resolve(name, node).await {
             Ok(Some(primary)) => return Ok(primary),
             Ok(None) => *failure = None,
             Err(error) => {
@@ -65,18 +66,18 @@ async fn poll(node: &Client, failure: &mut Option<String>) -> RedisResult<Client
 }
 
 /// Follows one referral, because the primary may have joined the cluster after the application started.
-async fn resolve(node: &Client) -> RedisResult<Option<Client>> {
-    Ok(match probe(node).await? {
+async fn resolve(name: &str, node: &Client) -> RedisResult<Option<Client>> {
+    Ok(match probe(name, node).await? {
         Primary::ThisNode => Some(node.clone()),
         Primary::At(host, port) => {
             let named = with_address(node, host, port)?;
-            matches!(probe(&named).await?, Primary::ThisNode).then_some(named)
+            matches!(probe(name, &named).await?, Primary::ThisNode).then_some(named)
         }
         Primary::Unknown => None,
     })
 }
 
-async fn probe(node: &Client) -> RedisResult<Primary> {
+async fn probe(name: &str, node: &Client) -> RedisResult<Primary> {
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(PROBE_TIMEOUT))
         .set_response_timeout(Some(PROBE_TIMEOUT));
@@ -94,6 +95,14 @@ async fn probe(node: &Client) -> RedisResult<Primary> {
         let text = "a listed server is not a cluster node; use RedisStore::open for a single server";
         return Err((ErrorKind::InvalidClientConfig, text).into());
     };
+    if let Some(other) = info.get::<String>("cluster_name").filter(|other| other != name) {
+        // The error is transient, because the other listed nodes may be right.
+        let address = node.get_connection_info().addr();
+        return Err(io::Error::other(format!(
+            "{address} belongs to the cluster `{other}`, not to `{name}`"
+        ))
+        .into());
+    }
     if info.get::<String>("role").as_deref() == Some("master") {
         return Ok(if state == "ok" {
             Primary::ThisNode
@@ -102,7 +111,7 @@ async fn probe(node: &Client) -> RedisResult<Primary> {
         });
     }
     let address: Option<(String, u16)> = redis::cmd("SENTINEL")
-        .arg(("get-master-addr-by-name", "idem"))
+        .arg(("get-master-addr-by-name", name))
         .query_async(&mut connection)
         .await?;
     Ok(address.map_or(Primary::Unknown, |(host, port)| Primary::At(host, port)))

@@ -52,7 +52,8 @@ pub struct LazyConnection {
 enum Target {
     Server(Box<Client>),
     /// At least one node.
-    Cluster(Vec<Client>),
+    /// The cluster's name and its nodes.
+    Cluster(String, Vec<Client>),
 }
 
 struct Settings {
@@ -128,13 +129,14 @@ impl LazyConnection {
     ///
     /// # Errors
     /// `nodes` is empty, or the clients select different databases.
-    pub fn cluster(nodes: &[Client]) -> RedisResult<LazyConnection> {
+    pub fn cluster(name: &str, nodes: &[Client]) -> RedisResult<LazyConnection> {
         // With different databases, a failover would hide every record.
         if nodes.is_empty() || nodes.iter().any(|node| database(node) != database(&nodes[0])) {
             let error = "list at least one node, and the same database for all nodes";
             return Err((ErrorKind::InvalidClientConfig, error).into());
         }
         let target = Target::Cluster(
+            name.to_owned(),
             nodes
                 .iter()
                 .map(with_resp3_and_nodelay)
@@ -278,7 +280,7 @@ impl Settings {
         let task = tokio::spawn(async move {
             let client = match target {
                 Target::Server(client) => *client,
-                Target::Cluster(nodes) => find_primary(&nodes, limit).await?,
+                Target::Cluster(name, nodes) => find_primary(&name, &nodes, limit).await?,
             };
             let mut connection = with_user_timeout(client, response_timeout)?
                 .get_multiplexed_async_connection_with_config(&config)
@@ -351,7 +353,7 @@ impl ConnectionLike for LazyConnection {
         async move {
             let reply = self.send(cmd).await?;
             // Otherwise a planned switchover would reject COMPLETE and leave finished operations pending.
-            if let (Target::Cluster(_), Value::ServerError(error)) = (&self.shared.target, &reply)
+            if let (Target::Cluster(..), Value::ServerError(error)) = (&self.shared.target, &reply)
                 && may_be_demoted(error)
                 && !Error::from_command(error.clone().into()).may_have_run()
             {
@@ -380,7 +382,7 @@ impl ConnectionLike for LazyConnection {
     fn get_db(&self) -> i64 {
         match &self.shared.target {
             Target::Server(client) => database(client),
-            Target::Cluster(nodes) => database(&nodes[0]),
+            Target::Cluster(_, nodes) => database(&nodes[0]),
         }
     }
 }

@@ -36,22 +36,27 @@ impl RedisStore {
         RedisStore::from_client(&Client::open(server).map_err(Error::from_address)?)
     }
 
-    /// Creates a store that follows the primary of an idemd cluster. `nodes` are addresses as for [`RedisStore::open`].
+    /// Creates a store that follows the primary of an idemd cluster. `name` is its `cluster-name`; the store never uses a
+    /// node with another name. `nodes` are addresses as for [`RedisStore::open`].
     ///
     /// The store searches for the primary again after `READONLY`, `NOREPLICAS`, `LOADING`, a timeout or a closed connection.
     /// Calls wait for that search, at most for the connect timeout. The store resends a command once if the old primary
     /// rejected it. It never resends a command whose reply was lost.
     ///
     /// ```
-    /// let store = idem_client::RedisStore::open_cluster(["redis://a:6379", "redis://b:6379", "redis://c:6379"])?;
+    /// let nodes = ["redis://a:6379", "redis://b:6379", "redis://c:6379"];
+    /// let store = idem_client::RedisStore::open_cluster("payments", nodes)?;
     /// # Ok::<(), idem_client::Error>(())
     /// ```
     ///
     /// # Errors
     /// `nodes` is empty, an address is invalid, or the addresses select different databases.
-    pub fn open_cluster(nodes: impl IntoIterator<Item: IntoConnectionInfo>) -> Result<RedisStore, Error> {
+    pub fn open_cluster(
+        name: &str,
+        nodes: impl IntoIterator<Item: IntoConnectionInfo>,
+    ) -> Result<RedisStore, Error> {
         let nodes: Result<Vec<Client>, _> = nodes.into_iter().map(Client::open).collect();
-        let connection = LazyConnection::cluster(&nodes.map_err(Error::from_address)?)?;
+        let connection = LazyConnection::cluster(name, &nodes.map_err(Error::from_address)?)?;
         Ok(RedisStore::from_connection(connection))
     }
 

@@ -26,7 +26,7 @@ pub fn read_identity(dir: &Path) -> Result<Option<Identity>, Error> {
     Ok(file::read(dir)?.map(|(image, _)| Identity {
         node: NodeId(image.node.0),
         cluster: image.raft.map(|raft| ClusterId(raft.known.incarnation.cluster.0)),
-        address: image.endpoint.address,
+        address: image.endpoint.node_address(),
         is_witness: image.endpoint.is_witness,
     }))
 }
@@ -62,7 +62,7 @@ impl Consensus {
         let shared = mailbox.clone();
         let thread = thread::Builder::new().name("raft".to_owned()).spawn(move || {
             LocalSet::new().block_on(&runtime, run(config, image, write, shared));
-            // A DNS lookup may still be running.
+            // A connect may still be running.
             runtime.shutdown_background();
         })?;
         Ok(Consensus(Arc::new(Owner {
@@ -76,7 +76,7 @@ impl Consensus {
         self.0.mailbox.post(|orders| orders.subscriber = Some(report));
     }
 
-    /// Takes a connection after `IDEMREPL 1` and its `+OK`. `input` begins with a whole hello of kind `Voter`.
+    /// Takes a connection that has proven the secret. `input` begins with a whole hello of kind `Voter`.
     pub fn accept(&self, stream: Stream, input: Vec<u8>) {
         self.0.mailbox.post(|orders| {
             if orders.connections.len() < LINKS_MAX {
@@ -85,11 +85,11 @@ impl Consensus {
         });
     }
 
-    /// Closes all connections that were passed to `accept`.
-    pub fn close_accepted(&self) {
+    /// Closes the links in both directions. The nodes open new ones at once.
+    pub fn close_links(&self) {
         self.0.mailbox.post(|orders| {
             orders.connections.clear();
-            orders.must_close_accepted = true;
+            orders.must_close_links = true;
         });
     }
 

@@ -39,10 +39,10 @@ impl Image {
         let mut image = Image {
             node: Id(config.node.0),
             endpoint: Endpoint {
-                address: config.address.clone(),
+                address: config.address.to_string(),
                 is_witness: config.is_witness,
             },
-            list: config.nodes.clone(),
+            list: config.nodes.iter().map(ToString::to_string).collect(),
             plan: None,
             raft: None,
         };

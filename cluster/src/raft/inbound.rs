@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use super::image::Image;
-use super::link::{Link, frame, hello};
+use super::link::{Link, check_version, frame, hello};
 use super::message::{Call, Gossip, Notice};
 use super::peers::Pending;
 use super::runtime::Task;
@@ -58,7 +58,13 @@ impl Inbound {
             let unknown = self.links.iter().position(|(id, _)| !is_voter(*id));
             self.links.remove(unknown.unwrap_or(0));
         }
-        let served = serve(link, hello(image), self.gossip.subscribe(), self.requests.clone());
+        let served = serve(
+            link,
+            hello(image),
+            check_version(&peer),
+            self.gossip.subscribe(),
+            self.requests.clone(),
+        );
         // The connecting node reports a failure and reconnects.
         self.links
             .push((Id(peer.node.0), Task::spawn(async { drop(served.await) })));
@@ -72,10 +78,13 @@ impl Inbound {
 async fn serve(
     mut link: Link,
     hello: Vec<u8>,
+    compatibility: io::Result<()>,
     mut gossip: watch::Receiver<Rc<[u8]>>,
     requests: mpsc::Sender<Pending>,
 ) -> io::Result<Infallible> {
+    // The hello tells a node of another version why its link ends.
     link.send(&hello).await?;
+    compatibility?;
     gossip.mark_changed();
     let mut replies = JoinSet::new();
     loop {

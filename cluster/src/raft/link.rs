@@ -35,6 +35,18 @@ pub(super) fn hello(image: &Image) -> Vec<u8> {
     }))
 }
 
+/// A node must not guess at messages of another version, because a misread field could elect the wrong leader.
+pub(super) fn check_version(peer: &Hello) -> io::Result<()> {
+    if peer.format == FORMAT_VERSION {
+        return Ok(());
+    }
+    let text = format!(
+        "its Raft messages have version {}, and this node's have version {FORMAT_VERSION}; upgrade the older node",
+        peer.format
+    );
+    Err(io::Error::new(ErrorKind::InvalidData, text))
+}
+
 pub(super) fn frame(message: &impl Serialize) -> Vec<u8> {
     encode(&Message::Cluster(
         &serde_json::to_vec(message).expect("all map keys are strings"),
@@ -70,8 +82,8 @@ impl Link {
     pub(super) async fn greet(&mut self, hello: &[u8]) -> io::Result<()> {
         self.send(hello).await?;
         self.next(|message| match message {
-            Message::Hello(hello) if hello.kind == LinkKind::Voter => Ok(()),
-            _ => Err(io::Error::other("it runs without --cluster-nodes")),
+            Message::Hello(hello) if hello.kind == LinkKind::Voter => check_version(&hello),
+            _ => Err(ErrorKind::InvalidData.into()),
         })
         .await
     }

@@ -25,7 +25,7 @@ pub(super) struct Orders {
     pub connections: Vec<(Stream, Vec<u8>)>,
     pub proposal: Option<Register>,
     pub changes: Vec<(Change, Done)>,
-    pub must_close_accepted: bool,
+    pub must_close_links: bool,
     pub must_stop: bool,
 }
 

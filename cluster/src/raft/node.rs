@@ -7,6 +7,7 @@
 //! openraft, the store, a tick ┘            └─▶ elections and entries (openraft)
 //! ```
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ impl Node {
             is_reachable: false,
             endpoint: image.endpoint,
             mailbox,
-            peers: Peers::new(config.dialer.clone(), store.clone(), gossip_sender),
+            peers: Peers::new(config, store.clone(), gossip_sender),
             store,
             inbound: Inbound::new(request_sender),
             received,
@@ -126,8 +127,9 @@ impl Node {
         if let Some(subscriber) = orders.subscriber {
             self.reporter.subscribe(subscriber);
         }
-        if orders.must_close_accepted {
+        if orders.must_close_links {
             self.inbound.close_all();
+            self.peers.connect_to(BTreeSet::new());
         }
         for (stream, input) in orders.connections {
             self.inbound.accept(stream, &input, &self.store.image());
@@ -224,8 +226,8 @@ impl Node {
                 running.condition()
             } else {
                 format!(
-                    "no other node reaches this process at {}, so it stays passive. Check the address and the \
-                     firewall. A copy of another node's directory cannot join",
+                    "no other node reaches this process at {}, so it stays passive. Check the address, the peer \
+                     port and the firewall. A copy of another node's directory cannot join",
                     self.endpoint.address
                 )
             };

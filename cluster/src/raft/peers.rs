@@ -6,27 +6,24 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use idem_transport::{Dialer, Stream};
-use tokio::net::{TcpStream, lookup_host};
+use idem_transport::{Dialer, NodeAddress, PeerAuth};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::link::{Link, frame, hello};
 use super::message::{Call, Envelope, Gossip, Notice, Reply, Request};
 use super::runtime::Task;
 use super::state::Id;
 use super::store::Store;
+use crate::Config;
 
 /// A node counts as absent after five missed reports.
 const GOSSIP_AGE_MAX: Duration = Duration::from_millis(500);
 const SILENCE_MAX: Duration = Duration::from_secs(1);
-/// A new attempt notices the end of a partition sooner than TCP's retransmission does.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const RECONNECT_AFTER: Duration = Duration::from_millis(100);
 const PING_EVERY: Duration = Duration::from_secs(1);
 const QUEUED_MAX: usize = 32;
@@ -49,15 +46,17 @@ type Connection = Rc<RefCell<Result<Connected, String>>>;
 pub(super) struct Peers {
     links: Rc<RefCell<BTreeMap<String, (Connection, Task)>>>,
     dialer: Dialer,
+    auth: PeerAuth,
     store: Store,
     received: mpsc::Sender<Rc<Gossip>>,
 }
 
 impl Peers {
-    pub(super) fn new(dialer: Dialer, store: Store, received: mpsc::Sender<Rc<Gossip>>) -> Peers {
+    pub(super) fn new(config: &Config, store: Store, received: mpsc::Sender<Rc<Gossip>>) -> Peers {
         Peers {
             links: Rc::default(),
-            dialer,
+            dialer: config.dialer.clone(),
+            auth: config.auth.clone(),
             store,
             received,
         }
@@ -72,9 +71,8 @@ impl Peers {
             let connection = Rc::new(RefCell::new(Err("timed out".to_owned())));
             let outbound = Outbound {
                 dialer: self.dialer.clone(),
-                logged: None,
+                auth: self.auth.clone(),
                 address: address.clone(),
-                resolved: Vec::new(),
                 connection: connection.clone(),
                 store: self.store.clone(),
                 received: self.received.clone(),
@@ -124,11 +122,8 @@ impl Peers {
 
 struct Outbound {
     dialer: Dialer,
-    /// The last refusal that was logged since the link worked.
-    logged: Option<String>,
+    auth: PeerAuth,
     address: String,
-    /// The last successful lookup. It keeps the peer reachable while DNS is down.
-    resolved: Vec<SocketAddr>,
     connection: Connection,
     store: Store,
     received: mpsc::Sender<Rc<Gossip>>,
@@ -143,40 +138,29 @@ impl Outbound {
         }
     }
 
-    async fn connect(&mut self) -> io::Result<TcpStream> {
-        let mut failure = io::Error::from(ErrorKind::TimedOut);
-        // The lookup runs on another thread and cannot be cancelled. With a timeout, such threads would accumulate.
-        match lookup_host(&self.address).await {
-            Ok(resolved) => self.resolved = resolved.collect(),
-            Err(error) => failure = error,
-        }
-        for address in &self.resolved {
-            match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(error)) => failure = error,
-                Err(elapsed) => failure = elapsed.into(),
-            }
-        }
-        Err(failure)
-    }
-
-    async fn open(&mut self) -> io::Result<Stream> {
-        let (socket, dialer) = (self.connect().await?.into_std()?, self.dialer.clone());
-        let (host, _) = self.address.rsplit_once(':').unwrap_or_default();
-        let host = host.trim_matches(['[', ']']).to_owned();
-        let opened = spawn_blocking(move || dialer.open_link(socket, &host, SILENCE_MAX, &|| false)).await?;
+    async fn open(&self) -> io::Result<Link> {
+        let NodeAddress { client, peer_port } = self.address.parse().map_err(io::Error::other)?;
+        let (dialer, name) = (
+            self.dialer.to_peer_port(peer_port, &self.auth),
+            client.to_string(),
+        );
+        let opened = async {
+            let stream = spawn_blocking(move || dialer.open_link(&client, SILENCE_MAX, &|| false)).await??;
+            let (mut link, hello) = (
+                Link::new(stream, Vec::new(), SILENCE_MAX)?,
+                hello(&self.store.image()),
+            );
+            link.greet(&hello).await.map(|()| link)
+        };
+        let opened = opened.await;
         match &opened {
-            Ok(_) => self.logged = None,
-            // Unlike an outage, a wrong password or certificate does not end by itself.
+            Ok(_) => self.auth.note_success(&name),
+            // Unlike an outage, a wrong secret, certificate or version does not end by itself.
             Err(error)
                 if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidData)
-                    && self.logged != Some(error.to_string()) =>
+                    && self.auth.note_rejection(&name, &error.to_string()) =>
             {
-                tracing::warn!(
-                    "cannot open a link to the node {}: {error}; retrying",
-                    self.address
-                );
-                self.logged = Some(error.to_string());
+                tracing::warn!("cannot open a link to the node {name}: {error}; retrying");
             }
             Err(_) => {}
         }
@@ -184,9 +168,7 @@ impl Outbound {
     }
 
     async fn exchange(&mut self) -> io::Result<Infallible> {
-        let mut link = Link::new(self.open().await?, Vec::new(), SILENCE_MAX)?;
-        let hello = hello(&self.store.image());
-        link.greet(&hello).await?;
+        let mut link = self.open().await?;
         let (requests, mut queue) = mpsc::channel::<Pending>(QUEUED_MAX);
         let mut waiting: BTreeMap<u64, oneshot::Sender<Reply>> = BTreeMap::new();
         let (mut number, mut ping) = (0, interval(PING_EVERY));

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use idem_protocol::{ClusterId, NodeId};
-use serde::{Deserialize, Serialize};
+use idem_transport::NodeAddress;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::log::{Entry, LogId, Payload, StoredMembership, counter};
 use crate::Topology;
@@ -38,8 +40,23 @@ impl TryFrom<String> for Id {
 /// The address and the kind of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Endpoint {
+    /// A valid [`NodeAddress`] in its shortest form.
+    #[serde(deserialize_with = "node_address")]
     pub address: String,
     pub is_witness: bool,
+}
+
+impl Endpoint {
+    pub(super) fn node_address(&self) -> NodeAddress {
+        self.address.parse().expect("the address was validated")
+    }
+}
+
+fn node_address<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let address: NodeAddress = String::deserialize(deserializer)?
+        .parse()
+        .map_err(D::Error::custom)?;
+    Ok(address.to_string())
 }
 
 /// Identifies one forming of a cluster. The cluster id is not enough, because one log can found a cluster twice.
@@ -128,10 +145,12 @@ impl State {
             .any(|voters| voters.contains(&id))
     }
 
+    /// The client address alone names a voter.
     pub(super) fn voter_at(&self, address: &str) -> Option<Id> {
+        let is_there = |node: &Endpoint| node.address.split('@').next() == address.split('@').next();
         self.endpoints()
             .iter()
-            .find(|(id, node)| node.address == address && self.is_voter(**id))
+            .find(|(id, node)| is_there(node) && self.is_voter(**id))
             .map(|(id, _)| *id)
     }
 
@@ -165,9 +184,11 @@ impl State {
 }
 
 pub(super) fn voter(id: Id, node: &Endpoint) -> Voter {
+    let NodeAddress { client, peer_port } = node.node_address();
     Voter {
         id: NodeId(id.0),
-        address: node.address.clone(),
+        address: client,
+        peer_port,
         is_witness: node.is_witness,
     }
 }

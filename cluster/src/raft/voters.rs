@@ -96,7 +96,7 @@ impl Planner<'_> {
 
     fn admit(&self, peer: &Gossip) -> Result<Step, String> {
         let mut voters = self.state.voters();
-        voters.retain(|voter| voter.address != peer.endpoint.address);
+        voters.retain(|voter| voter.address != peer.endpoint.node_address().client);
         voters.push(voter(peer.id, &peer.endpoint));
         let promotion = change_to(&voters, &(self.reachable | &BTreeSet::from([peer.id])))?;
         if let Phase::Forming(forming) = &peer.phase {

@@ -75,6 +75,17 @@ impl Downstream {
         self.links.insert(id, link);
     }
 
+    pub(super) fn peer(&self, id: LinkId) -> Option<Peer> {
+        self.links.get(&id).map(|link| link.peer)
+    }
+
+    /// Closes a link that has no replica yet.
+    pub(super) fn remove(&mut self, id: LinkId, local: &mut Local) {
+        if self.links.remove(&id).is_some() {
+            local.emit(Effect::Close(id));
+        }
+    }
+
     /// Closes the selected links. `reason` goes into the log line of each lost replica.
     pub(super) fn close(&mut self, reason: &str, local: &mut Local, is_selected: impl Fn(&Link) -> bool) {
         for (id, link) in self.links.extract_if(.., |_, link| is_selected(link)) {

@@ -141,6 +141,8 @@ pub enum Terms {
     ClusterNode {
         /// The only acceptable primary.
         fence: Fence,
+        /// The port of that primary for the link.
+        peer_port: u16,
         /// A diverged log is truncated instead of copied.
         can_truncate: bool,
     },
@@ -151,7 +153,9 @@ impl Terms {
     pub fn follower(self, local: Hello) -> Follower {
         match self {
             Terms::Replica { may_resync } => Follower::new(local, may_resync),
-            Terms::ClusterNode { fence, can_truncate } => Follower::in_cluster(local, fence, can_truncate),
+            Terms::ClusterNode {
+                fence, can_truncate, ..
+            } => Follower::in_cluster(local, fence, can_truncate),
         }
     }
 }

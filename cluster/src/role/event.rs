@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
-use idem_replica::{Address, LinkEvent};
+use idem_replica::LinkEvent;
+use idem_transport::{Address, NodeAddress};
 
 use super::effect::ControlChange;
 use crate::failover::{LogState, Timeouts};
@@ -26,7 +27,7 @@ pub enum Event {
     Incoming {
         /// From [`RoleMachine::new_link`](super::RoleMachine::new_link).
         link: LinkId,
-        /// The id in a replica's hello. Only a cluster node reads the hello this early.
+        /// The id in the hello of a link on the peer port. A link on a client port has none, so it never counts.
         peer: Option<NodeId>,
     },
     /// A link has a report.
@@ -71,7 +72,7 @@ pub enum Change {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VoterChange {
     /// Make the empty node at this address a voter.
-    Add(Address),
+    Add(NodeAddress),
     /// Remove this voter.
     Remove(NodeId),
 }

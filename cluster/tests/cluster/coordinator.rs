@@ -29,7 +29,8 @@ type Proposal = Option<(u64, NodeId, Vec<NodeId>)>;
 fn voter(id: NodeId) -> Voter {
     Voter {
         id,
-        address: id.to_string(),
+        address: format!("{id}:1").parse().unwrap(),
+        peer_port: 2,
         is_witness: false,
     }
 }

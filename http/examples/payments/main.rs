@@ -51,6 +51,9 @@ struct Flags {
         conflicts_with = "store"
     )]
     cluster_nodes: Vec<String>,
+    /// The cluster-name of those nodes.
+    #[arg(long, value_name = "NAME", default_value = "idem")]
+    cluster_name: String,
     /// The address to listen on; port 0 picks a free port.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8080")]
     listen: SocketAddr,
@@ -116,7 +119,7 @@ fn open_store(flags: &Flags) -> Result<RedisStore, String> {
     if flags.cluster_nodes.is_empty() {
         RedisStore::open(url(&flags.store)).map_err(|error| format!("--store: {error}"))
     } else {
-        RedisStore::open_cluster(flags.cluster_nodes.iter().map(url))
+        RedisStore::open_cluster(&flags.cluster_name, flags.cluster_nodes.iter().map(url))
             .map_err(|error| format!("--cluster-nodes: {error}"))
     }
 }

@@ -18,8 +18,6 @@ mod patterns;
 mod user;
 mod users;
 
-use std::collections::BTreeSet;
-
 pub(crate) use self::command_set::routes;
 pub use self::denials::{Denial, DenialLog, Reason};
 pub(crate) use self::file::{load, save};
@@ -35,8 +33,6 @@ pub struct Acl {
     pub users: Users,
     /// `ACL LOG` and the counters of INFO.
     pub denials: DenialLog,
-    /// The users that have opened links to the Raft thread.
-    voter_users: BTreeSet<String>,
 }
 
 impl Acl {
@@ -54,22 +50,8 @@ impl Acl {
         Ok(acl)
     }
 
-    /// Records that `user` has opened a link to the Raft thread.
-    pub(crate) fn note_voter(&mut self, user: &str) {
-        self.voter_users.insert(user.to_owned());
-    }
-
     /// Whether the links of `user` must close: it is the `killed` user, was deleted, or has lost `+idemrepl`.
     pub(crate) fn is_revoked(&self, user: &str, killed: Option<&str>) -> bool {
         killed == Some(user) || !self.users.may_link(user)
-    }
-
-    /// Returns true once if a link to the Raft thread must close. The caller must close all of them.
-    pub(crate) fn take_revoked_voters(&mut self, killed: Option<&str>) -> bool {
-        let is_revoked = self.voter_users.iter().any(|user| self.is_revoked(user, killed));
-        if is_revoked {
-            self.voter_users.clear();
-        }
-        is_revoked
     }
 }

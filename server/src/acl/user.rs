@@ -120,7 +120,7 @@ impl User {
     }
 
     /// Whether this is `default`, and a login succeeds without a password or with the empty one.
-    pub(super) fn is_unprotected_default(&self) -> bool {
+    pub(crate) fn is_unprotected_default(&self) -> bool {
         self.name == DEFAULT_USER && self.accepts(Digest::of(b""))
     }
 

@@ -11,6 +11,12 @@ pub(crate) const METRICS_CONNECTIONS_MAX: usize = 32;
 /// The descriptors of those connections, their listener, their runtime and one file in `/proc`.
 const METRICS_DESCRIPTORS: usize = METRICS_CONNECTIONS_MAX + 8;
 
+/// The unfinished handshakes that the peer port keeps open.
+pub(crate) const PEER_HANDSHAKES_MAX: usize = 16;
+
+/// The descriptors of those handshakes, their listener and their runtime, and the links between the voters.
+const PEER_DESCRIPTORS: usize = PEER_HANDSHAKES_MAX + 24;
+
 /// The bounds for client sockets under the present open file limit.
 pub(crate) fn client_bounds(options: &Options) -> Bounds {
     bounds_within(descriptors_allowed(), options)
@@ -18,17 +24,18 @@ pub(crate) fn client_bounds(options: &Options) -> Bounds {
 
 fn bounds_within(descriptors: usize, options: &Options) -> Bounds {
     Bounds::within(
-        descriptors.saturating_sub(for_metrics(options)),
+        descriptors.saturating_sub(for_other_ports(options)),
         options.maxclients,
     )
 }
 
 fn wanted(options: &Options) -> usize {
-    Bounds::descriptors_for(options.maxclients).saturating_add(for_metrics(options))
+    Bounds::descriptors_for(options.maxclients).saturating_add(for_other_ports(options))
 }
 
-fn for_metrics(options: &Options) -> usize {
-    options.metrics_port.map_or(0, |_| METRICS_DESCRIPTORS)
+fn for_other_ports(options: &Options) -> usize {
+    let for_peers = options.cluster_nodes.first().map_or(0, |_| PEER_DESCRIPTORS);
+    options.metrics_port.map_or(0, |_| METRICS_DESCRIPTORS) + for_peers
 }
 
 /// Raises the open file limit for `maxclients` clients as far as possible. Returns how many clients fit, at least 1.

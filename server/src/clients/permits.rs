@@ -1,12 +1,11 @@
 //! Limits the number of open client sockets.
 //!
 //! The log needs file descriptors for segments, snapshots and directory syncs. Clients that used up all descriptors would
-//! stop the server. Each socket therefore holds a permit from one of four pools until it is closed:
+//! stop the server. Each socket therefore holds a permit from one of three pools until it is closed:
 //!
 //! ```text
 //!   accepted ─▶ served ──(QUIT, protocol error)──▶ lingering ─▶ closed
 //!         └──▶ refused ─▶ closed
-//!                 └──(IDEMREPL on a cluster node)──▶ handshaking ─▶ link
 //! ```
 //!
 //! # Invariants
@@ -27,9 +26,6 @@ const RESERVED: usize = 64;
 
 /// Maximum lingering sockets, and maximum refused sockets. Each stays open for at most half a second, plus a TLS handshake.
 const CLOSING_MAX: usize = 32;
-
-/// Maximum links above `maxclients` that have not sent their hello. They use `RESERVED` descriptors, as all links do.
-const HANDSHAKES_MAX: usize = 4;
 
 /// The size of each pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +104,12 @@ pub struct Socket {
 }
 
 impl Socket {
+    /// Completes the TLS handshake, if any. The command thread only reads and writes for it.
+    pub async fn handshake(self) -> (Socket, std::io::Result<()>) {
+        let (stream, result) = self.stream.handshake_elsewhere().await;
+        (Socket { stream, ..self }, result)
+    }
+
     /// Sends `close_notify` and frees the TLS session, if there is one. The socket must not carry replies afterwards.
     pub fn end_tls(self) -> Socket {
         Socket {
@@ -122,7 +124,6 @@ pub struct Permits {
     served: Pool,
     lingering: Pool,
     refused: Pool,
-    handshaking: Pool,
 }
 
 impl Permits {
@@ -132,7 +133,6 @@ impl Permits {
             served: Pool::new(bounds.served),
             lingering: Pool::new(bounds.lingering),
             refused: Pool::new(bounds.refused),
-            handshaking: Pool::new(HANDSHAKES_MAX),
         }
     }
 
@@ -168,19 +168,6 @@ impl Permits {
     /// Whether [`Permits::serve`] has a free permit.
     pub fn can_serve(&self) -> bool {
         self.served.taken.get() < self.served.bound.get()
-    }
-
-    /// Whether [`Permits::refuse`] has a free permit.
-    pub fn can_refuse(&self) -> bool {
-        self.refused.taken.get() < self.refused.bound.get()
-    }
-
-    /// Exchanges a refused socket's permit for a link's handshake. Closes the socket if no permit is free.
-    pub fn handshake(&self, socket: Socket) -> Option<Socket> {
-        self.handshaking.take().map(|permit| Socket {
-            stream: socket.stream,
-            _permit: permit,
-        })
     }
 
     /// Exchanges a client's permit for a lingering permit. Closes the socket if no permit is free.

@@ -58,6 +58,12 @@ fn set_user<'a>(request: Request<'_>, context: &mut Context<'_>) -> CommandResul
             format!("ERR Error in ACL SETUSER modifier '{shown}': {error}")
         })?;
     }
+    if name == DEFAULT_USER.as_bytes()
+        && !user.is_unprotected_default()
+        && context.state.config.has_open_peer_port()
+    {
+        return Err("ERR The peer port of this node would still need no password. Restart the nodes with cluster-secret-file first".into());
+    }
     users
         .insert(user, context.state.config.options())
         .map_err(|error| format!("ERR {error}"))?;

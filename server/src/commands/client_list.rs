@@ -5,7 +5,6 @@
 
 use std::fmt::{Display, Write as _};
 use std::net::SocketAddr;
-use std::time::Instant;
 
 use idem_engine::request::{count, excerpt};
 use idem_engine::{Request, Session, limits};
@@ -217,15 +216,6 @@ fn flags(client: &Client, session: &Session) -> String {
         .filter_map(|(holds, letter)| holds.then_some(letter))
         .collect();
     if set.is_empty() { "N".to_owned() } else { set }
-}
-
-/// The line of a connection above `maxclients`. Its id is 0.
-pub(crate) fn describe_unregistered(address: SocketAddr) -> String {
-    describe(
-        &Client::new(0, address.into(), Instant::now()),
-        &Session::default(),
-        None,
-    )
 }
 
 /// The line of one client, without its line end.

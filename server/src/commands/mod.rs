@@ -39,7 +39,6 @@ use idem_protocol::{Lsn, UnixMs};
 
 use self::access::Moment;
 use self::admission::refusal;
-pub(crate) use self::client_list::describe_unregistered;
 pub use self::context::Context;
 use self::reply::{CommandResult, int, shorten};
 use self::timing::Sample;

@@ -139,14 +139,8 @@ pub(super) fn idemrepl<'a>(request: Request<'a>, context: &mut Context<'_>) -> C
     if request.arg(1) != b"1" {
         return Err("ERR unsupported link version; this server supports version 1".into());
     }
-    // Other cluster nodes are exempt from the limit, and only the hello identifies them.
-    if !context.state.role.is_cluster_node() {
-        context
-            .state
-            .role
-            .check_link_limit()
-            .map_err(|error| format!("ERR {error}"))?;
-    }
+    let role = &context.state.role;
+    role.check_link_limit().map_err(|error| format!("ERR {error}"))?;
     context.defer(ServerAction::StartLink);
     Ok(Reply::Ok)
 }

@@ -1,4 +1,6 @@
-//! The `SENTINEL` subcommands with which clients find the primary of a cluster. Every service name means this cluster.
+//! The `SENTINEL` subcommands with which clients find the primary of a cluster.
+//!
+//! A node answers only for `cluster-name`. Clients would otherwise follow another cluster that reuses an address.
 //!
 //! A node that sees no living primary must make the client ask the next node. Each library needs another reply for that:
 //!
@@ -21,9 +23,15 @@ use crate::core::figures::replication_offset;
 const NO_PRIMARY: &str = "MASTERDOWN This node sees no working primary; ask another node of the cluster.";
 
 pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node: &Node) -> CommandResult<'a> {
-    let name = request.arg(2);
-    context.state.service_names.remember(name);
     let (overview, options) = (context.cluster()?, context.state.config.options());
+    let name = options.cluster_name();
+    // Both replies are Sentinel's. The error does not name this cluster, because a client would have no use for it.
+    match request.subcommand() {
+        Some(SubcommandId::SentinelMasters) => {}
+        _ if request.arg(2) == name.as_bytes() => {}
+        Some(SubcommandId::SentinelGetMasterAddrByName) => return Ok(Reply::NullArray),
+        _ => return Err("ERR No such master with that name".into()),
+    }
     let rows = overview.rows();
     let primary = overview
         .living_primary()
@@ -33,7 +41,7 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
             .filter(|row| !row.is_witness && row.state != NodeState::Primary)
     };
     let others = || rows.iter().filter(|row| row.id != overview.own_id());
-    let master = |name, primary| {
+    let master = |primary| {
         let details = vec![
             ("down-after-milliseconds", text(options.member_timeout_ms)),
             ("role-reported", text("master")),
@@ -44,7 +52,7 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
             ("failover-timeout", text(options.failover_timeout_ms)),
             ("parallel-syncs", text(replicas().count())),
         ];
-        instance(name, primary, "master", details)
+        instance(text(name), primary, "master", details)
     };
     let items = match (request.subcommand(), primary) {
         (Some(SubcommandId::SentinelSentinels), _) => others()
@@ -56,11 +64,8 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>, node:
         (Some(SubcommandId::SentinelGetMasterAddrByName), Some(primary)) => {
             vec![text(&primary.address.host), text(primary.address.port)]
         }
-        (Some(SubcommandId::SentinelMaster), Some(primary)) => return Ok(master(Reply::Bulk(name), primary)),
-        (Some(SubcommandId::SentinelMasters), Some(primary)) => {
-            let names = context.state.service_names.with(&options.sentinel_names);
-            names.iter().map(|name| master(text(name), primary)).collect()
-        }
+        (Some(SubcommandId::SentinelMaster), Some(primary)) => return Ok(master(primary)),
+        (Some(SubcommandId::SentinelMasters), Some(primary)) => vec![master(primary)],
         // REPLICAS and SLAVES remain.
         (_, Some(primary)) => replicas().map(|row| replica(row, primary, node)).collect(),
     };
@@ -75,14 +80,8 @@ pub(super) fn role<'a>(context: &Context<'_>, node: &Node) -> Option<Reply<'a>> 
     let is_first_command = context.client.state.borrow().last_command == Some("client|setinfo");
     (context.state.role.is_cluster_node() && node.is_replica() && is_first_command && is_redis_rs(context))
         .then(|| {
-            let names = context
-                .state
-                .service_names
-                .with(&context.state.config.options().sentinel_names);
-            Reply::Array(vec![
-                text("sentinel"),
-                Reply::Array(names.iter().map(text).collect()),
-            ])
+            let name = context.state.config.options().cluster_name();
+            Reply::Array(vec![text("sentinel"), Reply::Array(vec![text(name)])])
         })
 }
 

@@ -14,11 +14,12 @@ use idem_transport::{Dialer, Tls};
 
 use super::Options;
 use super::changes::Changes;
+use super::cluster::check_cluster_node;
 use super::error::ConfigError;
 use super::rewrite::rewrite;
 use super::settings::{fixed_option, settings};
 use super::table::{OptionRow, option};
-use super::validate::{check, check_cluster_node};
+use super::validate::check;
 
 /// No valid option value is longer.
 const VALUE_BYTES_MAX: usize = 4096;
@@ -103,6 +104,11 @@ impl Configuration {
     /// Makes CONFIG SET reject the values that a cluster does not allow.
     pub fn restrict_to_cluster(&mut self) {
         self.is_cluster_node = true;
+    }
+
+    /// Whether any process that reaches the peer port can act as a node.
+    pub fn has_open_peer_port(&self) -> bool {
+        self.is_cluster_node && self.options.cluster_secret_file.is_none()
     }
 
     /// The current options.

@@ -6,6 +6,7 @@
 
 mod changes;
 pub mod cli;
+mod cluster;
 mod error;
 pub mod file;
 pub mod live;
@@ -13,7 +14,6 @@ pub mod options;
 pub mod rewrite;
 mod row;
 mod secret;
-pub(crate) mod service_names;
 pub mod settings;
 pub mod size;
 mod syntax;
@@ -23,13 +23,15 @@ mod validate_tls;
 
 pub use changes::Changes;
 pub use cli::{Flags, Generate};
+pub(crate) use cluster::is_loopback;
+pub use cluster::{Announced, check_cluster_node};
 pub use error::ConfigError;
 pub use live::{Configuration, SharedOptions};
 pub use options::{DebugAccess, FsyncPolicy, LogFormat, LogLevel, Thresholds};
 pub use secret::Secret;
 pub use settings::settings;
 pub use table::Options;
-pub use validate::{check, check_cluster_node, warnings};
+pub use validate::{check, warnings};
 
 /// Builds the options from the flags and the `--config` file.
 ///
@@ -42,5 +44,9 @@ pub fn load(flags: &Flags) -> Result<Options, ConfigError> {
     }
     flags.apply(&mut options)?;
     check(&options)?;
+    if !options.cluster_nodes.is_empty() {
+        // CONFIG GET shows the default too.
+        options.given_cluster_name = options.cluster_name().to_owned();
+    }
     Ok(options)
 }

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use idem_engine::{Durability, MemoryLimit};
-use idem_replica::Address;
 use idem_transport::{ClientAuth, Login};
 use idem_wal::thread::Policy;
 use tracing::level_filters::LevelFilter;
@@ -148,18 +147,6 @@ impl Default for Thresholds {
 }
 
 impl Options {
-    /// The address under which this node forms or joins a cluster.
-    pub fn cluster_address(&self) -> Address {
-        self.announce.clone().unwrap_or_else(|| Address {
-            host: self.bind.to_string(),
-            port: self
-                .tls_port
-                .filter(|_| self.tls_replication || self.port.is_none())
-                .or(self.port)
-                .unwrap_or(0),
-        })
-    }
-
     /// Whether clients can connect over TCP. A replica needs that, because its address identifies it.
     pub fn has_tcp_port(&self) -> bool {
         self.port.is_some() || self.tls_port.is_some()

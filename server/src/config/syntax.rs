@@ -282,14 +282,6 @@ pub(super) fn address(text: &str) -> Result<Address, String> {
     text.parse().map_err(|error| format!("`{text}`: {error}"))
 }
 
-pub(super) fn padded_address(text: &str) -> Result<Address, String> {
-    text.trim().parse().map_err(|error| format!("`{text}`: {error}"))
-}
-
-pub(super) fn addresses(text: &str) -> Result<Vec<Address>, String> {
-    text.split_terminator(',').map(padded_address).collect()
-}
-
 pub(super) fn host(text: &str) -> Result<String, String> {
     if !text.is_empty() {
         Address::new(text, "1").map_err(|error| format!("`{text}`: {error}"))?;

@@ -16,18 +16,17 @@ use std::time::Duration;
 
 use idem_engine::EvictionPolicy;
 use idem_protocol::idem::TTL_MS_CEILING;
-use idem_replica::Address;
-use idem_transport::{ClientAuth, TlsFiles};
+use idem_transport::{Address, ClientAuth, NodeAddress, TlsFiles};
 
+use super::cluster::{Announced, parse_name, parse_nodes};
 use super::options::{CLIENT_AUTHS, DebugAccess, FsyncPolicy, LogFormat, LogLevel};
 pub use super::row::OptionRow;
 use super::row::{IMMUTABLE, MUTABLE, choices, kind, options};
 use super::secret::Secret;
-use super::service_names;
 pub use super::syntax::Kind;
 use super::syntax::{
     Choice, List, NormalClass, Number, Or, Password, Path, Permissions, Seconds, Size, Switch, Syntax, Text,
-    address, addresses, host, ip_address, not_empty, padded_address, printable, user_name,
+    address, host, ip_address, not_empty, printable, user_name,
 };
 
 const KB: u64 = 1 << 10;
@@ -83,8 +82,7 @@ options! {
     "replica-announce-port" "PORT", default "0", MUTABLE
         => replica_announce_port: u16 as Number(0, u16::MAX);
 
-    /// User for links to the primary and to other cluster nodes; it needs +idemrepl. Without it, links use the
-    /// default user
+    /// User for a replica's link to its primary; it needs +idemrepl. Without it, the link uses the default user
     "primaryuser" "NAME", default "", MUTABLE
         => primaryuser: String as Text(user_name);
 
@@ -100,15 +98,29 @@ options! {
     "masterauth" "PASSWORD", default "", MUTABLE
         => primaryauth as Password;
 
-    /// Form or join a cluster of these nodes, witness included. Once the node belongs to a cluster, the stored
-    /// addresses win
+    /// Form or join a cluster of these nodes, witness included. HOST:PORT@PEERPORT names another peer port. Once
+    /// the node belongs to a cluster, the stored addresses win
     "cluster-nodes" "HOST:PORT,...", default "", IMMUTABLE
-        => cluster_nodes: Vec<Address> as List(addresses);
+        => cluster_nodes: Vec<NodeAddress> as List(parse_nodes);
 
     /// This node's entry in cluster-nodes. Clients and the other nodes connect to it. Without it, the node uses bind
     /// and port
     "announce" "HOST:PORT", default "", IMMUTABLE
-        => announce: Option<Address> as Or("", Text(padded_address));
+        => announce: Option<Announced> as Or("", Text(Announced::parse));
+
+    /// The name that clients ask the cluster for. Required unless all nodes are on loopback, where it is idem
+    "cluster-name" "NAME", default "", IMMUTABLE
+        => given_cluster_name: String as Text(parse_name);
+
+    /// TCP port for the other cluster nodes. Without it, the node uses the peer port of its address: the client port
+    /// plus 10000, or the number after @
+    "peer-port" "PORT", default "", IMMUTABLE
+        => peer_port: Option<u16> as Or("", Number(1, u16::MAX));
+
+    /// File with the secret that cluster nodes prove to each other: one line, or two during a rotation; SIGHUP reloads
+    /// it. Required if clients need a password
+    "cluster-secret-file" "FILE", default "", IMMUTABLE
+        => cluster_secret_file: Option<PathBuf> as Or("", Path(printable));
 
     /// Vote in the cluster, but hold no data
     "witness" "YES|NO", default "no", IMMUTABLE
@@ -121,10 +133,6 @@ options! {
     /// A member replaces a primary that is silent for this many milliseconds; must be above member-timeout-ms
     "failover-timeout-ms" "MS", default "2000", MUTABLE
         => failover_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
-
-    /// The service names that a cluster node lists in SENTINEL MASTERS. redis-py and redis-rs must use one of them
-    "sentinel-names" "NAME,...", default "mymaster,idemd,idem", MUTABLE
-        => sentinel_names: Vec<String> as List(service_names::parse_list);
 
     /// TCP port for TLS, or off; 0 picks a free port and prints it in the ready line
     "tls-port" "PORT", default "off", IMMUTABLE
@@ -146,7 +154,7 @@ options! {
     "tls-auth-clients" "MODE", default "yes", IMMUTABLE
         => tls_auth_clients: ClientAuth as Choice(CLIENT_AUTHS);
 
-    /// Connect to the primary and to other cluster nodes with TLS, and announce tls-port
+    /// Connect to the primary with TLS, require mutual TLS on the peer port, and announce tls-port
     "tls-replication" "YES|NO", default "no", IMMUTABLE
         => tls_replication: bool as Switch;
 

@@ -2,9 +2,10 @@
 
 use idem_engine::EvictionPolicy;
 
+use super::cluster::check_node_list;
 use super::error::ConfigError;
 use super::size::format_size;
-use super::{FsyncPolicy, Options, validate_tls};
+use super::{Options, validate_tls};
 
 /// Checks that the options do not contradict each other.
 ///
@@ -40,48 +41,8 @@ pub fn check(options: &Options) -> Result<(), ConfigError> {
     }
     if !options.cluster_nodes.is_empty() {
         check_node_list(options)?;
-        check_cluster_node(options)?;
     }
     Ok(())
-}
-
-fn check_node_list(options: &Options) -> Result<(), ConfigError> {
-    let (nodes, own) = (&options.cluster_nodes, options.cluster_address());
-    let problem = if !(3..=7).contains(&nodes.len()) {
-        format!(
-            "a cluster needs 3 to 7 addresses, witness included; the list has {}",
-            nodes.len()
-        )
-    } else if let Some(index) = (1..nodes.len()).find(|index| nodes[..*index].contains(&nodes[*index])) {
-        format!(
-            "{} is listed twice; each node needs its own address",
-            nodes[index]
-        )
-    } else if !nodes.contains(&own) {
-        format!("the list lacks this node's address {own}; set announce to this node's entry in the list")
-    } else {
-        return Ok(());
-    };
-    Err(ConfigError::new(format!("cluster-nodes: {problem}")))
-}
-
-/// Checks the options of a cluster node. Its data directory can make a server one without `cluster-nodes`.
-///
-/// # Errors
-/// The message names the option that a cluster does not allow.
-pub fn check_cluster_node(options: &Options) -> Result<(), ConfigError> {
-    let problem = if options.appendfsync != FsyncPolicy::Always {
-        "appendfsync must be always on a cluster node, because other values can lose acknowledged writes"
-    } else if options.replicaof.is_some() {
-        "replicaof is not allowed on a cluster node, because the cluster chooses the primary; remove the option"
-    } else if options.port.is_none() && !options.tls_replication {
-        "a cluster node with port off needs tls-replication, because the nodes connect to each other's TLS ports"
-    } else if options.tls_port.is_none() && options.tls_replication {
-        "a cluster node with tls-replication needs tls-port, because the other nodes connect to it with TLS"
-    } else {
-        return Ok(());
-    };
-    Err(ConfigError::new(problem.to_owned()))
 }
 
 /// Log messages for settings that are valid but probably unintended.

@@ -1,7 +1,4 @@
 //! Accepts connections.
-//!
-//! The listener does not limit its rate. Links wait in the same queue as clients. With a limit, a busy node accepted them
-//! later than `failover-timeout-ms` during a burst of clients, and the failover never finished.
 
 use std::future::poll_fn;
 use std::io;
@@ -15,7 +12,7 @@ use idem_transport::{AsyncStream, Tls};
 use socket2::{SockRef, Socket, TcpKeepalive};
 use tokio::net::{TcpListener, UnixListener};
 
-use super::overflow::Overflow;
+use super::{socket, tls};
 use crate::clients;
 use crate::clients::{Endpoint, UNIX_ADDRESS};
 use crate::core::Shared;
@@ -70,7 +67,7 @@ impl Listener {
 
 /// Accepts until the run stops.
 pub(crate) async fn accept(shared: Rc<Shared>, listeners: Rc<[Listener]>) {
-    let (mut logged_at, mut overflow) = (None, Overflow::default());
+    let mut logged_at = None;
     for turn in (0..listeners.len()).cycle() {
         // Each turn begins with another listener, so that a flood on one does not starve the others.
         let (later, first) = listeners.split_at(turn);
@@ -92,7 +89,7 @@ pub(crate) async fn accept(shared: Rc<Shared>, listeners: Rc<[Listener]>) {
         match accepted {
             Ok((stream, address)) => match shared.permits.serve(stream) {
                 Ok(socket) => admit(&shared, socket, address),
-                Err(stream) => overflow.handle(&shared, stream, address).await,
+                Err(stream) => refuse(&shared, stream, address),
             },
             Err(error) => {
                 let now = Instant::now();
@@ -123,6 +120,16 @@ async fn make_room(shared: &Shared) {
     }
 }
 
+/// Sends the `maxclients` error, if a permit for that is free.
+fn refuse(shared: &Shared, stream: AsyncStream, address: SocketAddr) {
+    let state = &mut shared.core.borrow_mut().state;
+    state.stats.count_rejected();
+    state.client_log.refused(address, shared.options.get().maxclients);
+    if let Some(socket) = shared.permits.refuse(stream) {
+        shared.tasks.spawn(socket::refuse(socket));
+    }
+}
+
 /// Registers a new client and starts its task.
 fn admit(shared: &Rc<Shared>, socket: clients::Socket, address: SocketAddr) {
     let mut core = shared.core.borrow_mut();
@@ -133,15 +140,14 @@ fn admit(shared: &Rc<Shared>, socket: clients::Socket, address: SocketAddr) {
         descriptor: socket.stream.as_fd().as_raw_fd(),
     };
     let client = core.state.clients.add(endpoint, Instant::now());
-    // A TLS client gets the default user after its handshake. Until then, a new connection can displace it.
-    let user = core
-        .state
-        .acl
-        .users
-        .automatic()
-        .filter(|_| !socket.stream.is_tls());
-    core.state.clients.set_user(&client, user);
-    shared
-        .tasks
-        .spawn(super::serve(Rc::clone(shared), socket, client));
+    let run = Rc::clone(shared);
+    if socket.stream.is_tls() {
+        // A TLS client gets the default user after its handshake. Until then, a new connection can displace it.
+        core.state.clients.set_user(&client, None);
+        shared.tasks.spawn(tls::serve(run, socket, client));
+    } else {
+        let user = core.state.acl.users.automatic();
+        core.state.clients.set_user(&client, user);
+        shared.tasks.spawn(super::serve(run, socket, client));
+    }
 }

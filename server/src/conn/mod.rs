@@ -19,10 +19,7 @@ mod backpressure;
 mod closing;
 mod execute;
 mod limits;
-mod link;
-mod link_request;
 mod listener;
-mod overflow;
 mod query_buffer;
 mod replica_waits;
 mod socket;
@@ -146,11 +143,16 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
         && connection.output.is_empty()
         && let Some(user) = connection.client.login.user()
     {
-        let input = connection.input.bytes().to_vec();
-        let shared = &connection.shared;
-        shared
-            .tasks
-            .spawn(link::start(Rc::clone(shared), connection.socket, input, user));
+        let (input, shared) = (connection.input.bytes().to_vec(), &connection.shared);
+        if let Ok(stream) = connection.socket.stream.into_std() {
+            shared
+                .core
+                .borrow_mut()
+                .serving()
+                .accept_link(stream, input, user.name());
+        }
+        // The next tick lets the link send.
+        shared.wake_core();
         return;
     }
     connection.shared.wake_core();
@@ -179,9 +181,6 @@ async fn serve(shared: Rc<Shared>, socket: Socket, client: Rc<Client>) {
 impl Connection {
     /// Runs until the connection ends. Returns the reason if the server dropped the client.
     async fn run(&mut self) -> io::Result<Option<DropReason>> {
-        if self.socket.stream.is_tls() && !Box::pin(self.handshake()).await? {
-            return Ok(self.client.dropped());
-        }
         loop {
             if let Some(reason) = self.client.dropped() {
                 return Ok(Some(reason));

@@ -88,7 +88,7 @@ pub(super) fn append_error(output: &mut OutputBuffer, protocol: Protocol, text: 
 }
 
 /// Sends a short reply on a new connection, whose send buffer is still empty.
-pub(super) async fn send_first(stream: &mut AsyncStream, reply: &Reply<'_>) -> io::Result<usize> {
+async fn send_first(stream: &mut AsyncStream, reply: &Reply<'_>) -> io::Result<usize> {
     let mut output = OutputBuffer::default();
     append(&mut output, Protocol::Resp2, reply);
     output.release(Lsn::ZERO);
@@ -96,18 +96,12 @@ pub(super) async fn send_first(stream: &mut AsyncStream, reply: &Reply<'_>) -> i
     send(stream, &mut output)
 }
 
-/// Completes the TLS handshake of a connection above `maxclients`. Returns true if the stream is usable.
-pub(super) async fn short_handshake(stream: &mut AsyncStream) -> bool {
-    matches!(
-        tokio::time::timeout(SHORT_HANDSHAKE, stream.handshake()).await,
-        Ok(Ok(()))
-    )
-}
-
 /// Sends the `maxclients` error and closes the socket.
-pub(super) async fn refuse(mut socket: Socket) {
+pub(super) async fn refuse(socket: Socket) {
     let error = Reply::error("ERR max number of clients reached");
-    if short_handshake(&mut socket.stream).await && send_first(&mut socket.stream, &error).await.is_ok() {
+    if let Ok((mut socket, Ok(()))) = tokio::time::timeout(SHORT_HANDSHAKE, socket.handshake()).await
+        && send_first(&mut socket.stream, &error).await.is_ok()
+    {
         linger(socket.end_tls()).await;
     }
 }

@@ -3,7 +3,6 @@
 use std::io;
 use std::path::PathBuf;
 
-use idem_cluster::Consensus;
 use idem_wal::housekeeping::{Housekeeping, HousekeepingParams};
 use idem_wal::recovery::Opened;
 use idem_wal::results::ResultWriter;
@@ -18,7 +17,7 @@ use super::log::ServerLog;
 use super::results::ResultStore;
 use crate::config::Options;
 use crate::os::exit::end_at_once;
-use crate::replication::Links;
+use crate::replication::{Links, PeerPort};
 use crate::results::SpillThread;
 
 /// The parts of a run that exist only while its log is open.
@@ -32,8 +31,8 @@ pub(crate) struct Backend {
     pub(super) links: Links,
     /// The files that full copies still need.
     pub(super) pins: Pins,
-    /// The Raft thread of a cluster node. It outlives the run.
-    pub(super) consensus: Option<Consensus>,
+    /// The peer port and the Raft thread of a cluster node. They outlive the run.
+    pub(super) peers: Option<PeerPort>,
     pub(super) events: UnboundedSender<Event>,
     /// The log directory may have changed since it was measured.
     pub(super) is_size_outdated: bool,
@@ -51,7 +50,7 @@ impl Backend {
         storage: DiskStorage,
         opened: Opened<DiskStorage>,
         results: ResultWriter<DiskStorage>,
-        consensus: Option<Consensus>,
+        peers: Option<PeerPort>,
         options: &Options,
         events: &UnboundedSender<Event>,
     ) -> io::Result<(Backend, ServerLog)> {
@@ -74,8 +73,12 @@ impl Backend {
             for_wal(Event::Wal(event))
         });
         let wal = WalThread::spawn(opened.writer, policy, report, |reason| end_at_once(&reason))?;
-        if let Some(consensus) = &consensus {
-            consensus.subscribe(Box::new(move |event| for_raft(Event::Raft(event))));
+        if let Some(peers) = &peers {
+            let for_peers = send.clone();
+            peers.subscribe(move |event| for_peers(Event::Peer(event)));
+            peers
+                .consensus
+                .subscribe(Box::new(move |event| for_raft(Event::Raft(event))));
         }
         let log = ServerLog::open(opened.batch, &storage);
         let backend = Backend {
@@ -85,7 +88,7 @@ impl Backend {
             storage,
             pins,
             links: Links::new(move |link, report| send(Event::Link(link, report))),
-            consensus,
+            peers,
             events: events.clone(),
             is_size_outdated: true,
             #[cfg(feature = "sabotage")]

@@ -30,17 +30,14 @@ pub(super) fn announce(state: &mut State, announcement: &Announcement) {
     }
 }
 
-/// Publishes one message per service name, because some clients ignore the events of other services.
 fn publish(state: &mut State, channel: &str, message: impl Fn(&str) -> String) {
     let options = state.config.options();
+    let event = Publication::event(channel, &message(options.cluster_name()));
     let receivers = state.pubsub.event_receivers(channel.as_bytes());
-    for name in state.service_names.with(&options.sentinel_names) {
-        let event = Publication::event(channel, &message(&name));
-        let receivers = receivers.iter().map(|(pattern, ids)| (*pattern, ids.as_slice()));
-        state
-            .clients
-            .publish(&event, receivers, Lsn::ZERO, options.client_output_buffer_limit);
-    }
+    let receivers = receivers.iter().map(|(pattern, ids)| (*pattern, ids.as_slice()));
+    state
+        .clients
+        .publish(&event, receivers, Lsn::ZERO, options.client_output_buffer_limit);
     while state.clients.wake_subscribers() {}
 }
 

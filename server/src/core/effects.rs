@@ -21,7 +21,7 @@ use crate::clients::{ClientLine, DropReason, Wait};
 use crate::os::clock::{boot_time, wall_time};
 use crate::os::entropy::random;
 use crate::os::exit::end_at_once;
-use crate::replication::{announced_address, copy_params};
+use crate::replication::{PeerEvent, PeerPort, announced_address, copy_params};
 
 impl Serving<'_> {
     /// Passes `event` to the state machine, and performs all effects.
@@ -202,11 +202,10 @@ impl Serving<'_> {
     fn connect(&mut self, link: LinkId, primary: &Address, terms: Terms) -> Option<RoleEvent> {
         let config = &self.state.config;
         let mut params = copy_params(primary, config.dialer(), config.options());
-        params.cluster_node = self
-            .state
-            .role
-            .is_cluster_node()
-            .then(|| self.state.role.node_id());
+        if let Terms::ClusterNode { peer_port, .. } = terms {
+            params.dialer = params.dialer.to_peer_port(peer_port, &self.peers().auth);
+            params.cluster_node = Some(self.state.role.node_id());
+        }
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
         let mut follower = terms.follower(self.hello());
         #[cfg(feature = "sabotage")]
@@ -256,11 +255,15 @@ impl Serving<'_> {
         )
     }
 
-    fn consensus(&self) -> &Consensus {
+    fn peers(&self) -> &PeerPort {
         self.backend
-            .consensus
+            .peers
             .as_ref()
-            .expect("a cluster node has a Raft thread")
+            .expect("a cluster node has a peer port")
+    }
+
+    fn consensus(&self) -> &Consensus {
+        &self.peers().consensus
     }
 
     fn change_voters(&self, number: u64, change: VoterChange) {
@@ -274,23 +277,29 @@ impl Serving<'_> {
     }
 
     /// Takes a connection after `IDEMREPL`. `input` holds the bytes after that command.
-    ///
-    /// A cluster node has already read the `peer`'s hello into `input`, because the hello decides how it serves the link.
-    pub(crate) fn accept_link(&mut self, stream: Stream, input: Vec<u8>, peer: Option<&Hello>, user: &str) {
+    pub(crate) fn accept_link(&mut self, stream: Stream, input: Vec<u8>, user: &str) {
         // The user may have changed since `IDEMREPL`.
-        if !self.state.acl.users.may_link(user) {
-            return;
+        if self.state.acl.users.may_link(user) {
+            let link = self.state.role.new_link();
+            self.backend.links.hold(link, stream, input, Some(user));
+            self.drive(RoleEvent::Incoming { link, peer: None });
         }
-        if peer.is_some_and(|peer| peer.kind == LinkKind::Voter) {
-            self.state.acl.note_voter(user);
-            return self.consensus().accept(stream, input);
+    }
+
+    pub(super) fn peer_event(&mut self, event: PeerEvent) {
+        match event {
+            PeerEvent::Link(link) => {
+                let (stream, input, hello) = *link;
+                let (link, peer) = (self.state.role.new_link(), Some(hello.node));
+                self.backend.links.hold(link, stream, input, None);
+                self.drive(RoleEvent::Incoming { link, peer });
+            }
+            PeerEvent::SecretRemoved => {
+                for link in self.backend.links.without_user() {
+                    self.drive(ended(link, LinkError::Stopped));
+                }
+            }
         }
-        let link = self.state.role.new_link();
-        let peer = peer
-            .filter(|peer| peer.kind == LinkKind::Replica)
-            .map(|peer| peer.node);
-        self.backend.links.hold(link, stream, input, user);
-        self.drive(RoleEvent::Incoming { link, peer });
     }
 
     /// Closes the links of the `killed` user, and of the users that were deleted or have lost `+idemrepl`.
@@ -298,10 +307,6 @@ impl Serving<'_> {
         let acl = &self.state.acl;
         for link in self.backend.links.opened_by(|user| acl.is_revoked(user, killed)) {
             self.drive(ended(link, LinkError::Stopped));
-        }
-        // The Raft thread does not know users. Voters that still have the permission reconnect.
-        if self.state.acl.take_revoked_voters(killed) {
-            self.consensus().close_accepted();
         }
     }
 }

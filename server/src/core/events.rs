@@ -23,7 +23,7 @@ use super::state::State;
 use super::timers::Timers;
 use crate::clients::{BackgroundResult, ClientLine, Wait};
 use crate::config::Options;
-use crate::replication::Report;
+use crate::replication::{PeerEvent, Report};
 use crate::results::SpillReport;
 
 /// A replica takes a snapshot only after its log has grown. An idle primary appends a Clock record at this interval, so
@@ -41,6 +41,8 @@ pub(crate) enum Event {
     Spilled(SpillReport),
     /// The thread of a replication link has a report.
     Link(LinkId, Report),
+    /// The peer port has a new link, or has lost a secret.
+    Peer(PeerEvent),
     /// The Raft thread has a new register, or the status of another node.
     Raft(RaftEvent),
     /// The Raft thread has finished the NODES command with this number.
@@ -73,6 +75,7 @@ impl Serving<'_> {
             Event::Task(event) => self.task_event(event, now),
             Event::Spilled(report) => self.spilled(report, now),
             Event::Link(link, report) => self.link_event(link, report),
+            Event::Peer(event) => self.peer_event(event),
             Event::Raft(RaftEvent::Topology(topology)) => self.drive(RoleEvent::Topology(topology)),
             Event::Raft(RaftEvent::Status(node, status)) => self.drive(RoleEvent::Status(node, status)),
             Event::Raft(RaftEvent::Refused(reason)) => {

@@ -12,7 +12,7 @@ use crate::clients::{ClientLog, Clients, Pause, Permits, client_bounds};
 use crate::config::Configuration;
 use crate::os::clock::{Clock, boot_time, wall_time};
 use crate::os::logging::Levels;
-use crate::pubsub::{PubSub, Publication, ServiceNames};
+use crate::pubsub::{PubSub, Publication};
 use crate::replication::ControlStore;
 use crate::snapshot::Snapshots;
 use crate::stats::{Identity, Monitoring, Stats};
@@ -58,8 +58,6 @@ pub struct State {
     pub client_log: ClientLog,
     /// All subscriptions.
     pub pubsub: PubSub,
-    /// The service names that Sentinel clients have used.
-    pub service_names: ServiceNames,
     /// The role and the links.
     pub role: RoleMachine,
     /// The stored role.
@@ -107,7 +105,6 @@ impl State {
             permits: Rc::new(Permits::new(client_bounds(options))),
             client_log: ClientLog::default(),
             pubsub: PubSub::default(),
-            service_names: ServiceNames::default(),
             role: RoleMachine::default(),
             control: ControlStore::default(),
             pause: Pause::default(),

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::thread::JoinHandle;
 
-use idem_cluster::Consensus;
 use idem_cluster::role::ClusterSettings;
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::Lsn;
@@ -22,16 +21,18 @@ use super::catch_up::{CatchUp, adopt_files};
 use super::error::StartError;
 use super::recover::Rebuild;
 use super::settings::Settings;
-use super::voter::{self, Start, Voter};
+use super::voter::{self, Links, Start, Voter};
 use super::{copy, directory, recover};
 use crate::config::Options;
 use crate::core::{Backend, Core, State};
 use crate::os::clock::{AHEAD_MS_MAX, Clock, boot_time, wall_time};
 use crate::os::entropy::{open_params, random};
+use crate::replication::PeerPort;
 
 /// The owner of the data directory. It moves to the loading thread for each step.
 pub(super) struct Loader {
-    lock: DirLock,
+    /// Other threads may write to the directory until the process exits, so nothing releases the lock earlier.
+    lock: &'static DirLock,
     /// The data directory existed before this process.
     existed: bool,
     options: Options,
@@ -112,7 +113,7 @@ impl Loaded {
 impl Loader {
     pub(super) fn new(lock: DirLock, existed: bool, state: &State, settings: Settings) -> Loader {
         Loader {
-            lock,
+            lock: Box::leak(Box::new(lock)),
             existed,
             options: Options::clone(state.config.options()),
             settings,
@@ -130,8 +131,8 @@ impl Loader {
         Control::from_copies(read_copies(&file).into_iter().flatten()).ok()
     }
 
-    /// The Raft thread and the settings of a cluster node.
-    pub(super) fn voter(&self) -> Option<(Consensus, ClusterSettings)> {
+    /// The peer port and the settings of a cluster node.
+    pub(super) fn voter(&self) -> Option<(PeerPort, ClusterSettings)> {
         let voter = self.voter.as_ref()?;
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
         let mut settings = voter.settings.clone();
@@ -139,7 +140,7 @@ impl Loader {
         {
             settings.fault = self.settings.sabotage.cluster;
         }
-        Some((voter.consensus.clone(), settings))
+        Some((voter.peers.clone(), settings))
     }
 
     /// Takes the remains of a run. The next [`Loader::recover`] frees them, which can take seconds.
@@ -206,10 +207,18 @@ impl Loader {
         let (storage, options) = (self.storage()?, &self.options);
         let path = storage.current_path();
         copy::install_committed(&path)?;
+        let links = Links {
+            options,
+            tls: self.tls.as_ref(),
+            dialer: &self.dialer,
+        };
+        if self.voter.is_none() {
+            self.voter = voter::resume(&path, self.stored_control().as_ref(), links)?;
+        }
         copy::finish_rewind(&storage, &path)?;
         let (rebuild, report) = recover::recover(&storage, options, node_config(options, &self.settings))?;
         if self.voter.is_none() {
-            match voter::start(&storage, &report, options, self.tls.as_ref(), &self.dialer)? {
+            match voter::start(&storage, &report, links)? {
                 Start::NoCluster => {}
                 Start::Started(voter) => self.voter = Some(voter),
                 Start::StartedEmpty(voter) => {

@@ -82,8 +82,7 @@ impl Process {
             let (Some(next), Some(Ending::Restart { truncate_at }), false) =
                 (next, ending.clone(), must_exit)
             else {
-                // Other threads may still write to the directory, so the lock must last until the process exits. Freeing
-                // millions of entries would only delay the exit.
+                // Freeing millions of entries would only delay the exit.
                 std::mem::forget((loader, shared));
                 return match ending {
                     Some(Ending::Refused(reason)) => Err(StartError::usage(reason)),
@@ -145,7 +144,7 @@ impl Process {
         let core = &mut *core_loop.shared().core.borrow_mut();
         let options = Rc::clone(core.state.config.options());
         let (control, dir) = (opened.control.read(), options.dir.display());
-        let (consensus, cluster) = loader.voter().unzip();
+        let (peers, cluster) = loader.voter().unzip();
         let role_name = match &cluster {
             Some(settings) if settings.is_witness => "witness",
             None if control.role != control::Role::Replica => "primary",
@@ -176,7 +175,7 @@ impl Process {
         state.stats.set_cluster(control.cluster);
         #[cfg_attr(not(feature = "sabotage"), allow(unused_mut))]
         let (mut backend, log) =
-            Backend::start(storage, opened, results, consensus, &options, core_loop.sender()).map_err(
+            Backend::start(storage, opened, results, peers, &options, core_loop.sender()).map_err(
                 |error| StartError::failure(format!("cannot start the threads of the log: {error}")),
             )?;
         #[cfg(feature = "sabotage")]

@@ -22,7 +22,8 @@ pub(super) fn load_tls(options: &Options) -> Result<Option<Tls>, StartError> {
     let tls = Tls::load(options.tls_files.clone(), options.tls_auth_clients)
         .map_err(|error| StartError::usage(format!("cannot load the TLS certificates: {error}")))?;
     check_certificate(&tls, options, None);
-    reload::register_certificates(tls.clone());
+    let shared = tls.clone();
+    reload::register("the TLS certificates", move || shared.reload());
     Ok(Some(tls))
 }
 
@@ -35,7 +36,8 @@ pub(super) fn check_certificate(tls: &Tls, options: &Options, cluster_host: Opti
     tls.set_uses(Uses {
         is_server: options.tls_port.is_some() || options.tls_metrics,
         // The other nodes are assumed to have the same options.
-        is_client: options.tls_replication && options.tls_auth_clients != ClientAuth::Off,
+        is_client: options.tls_replication
+            && (options.tls_auth_clients != ClientAuth::Off || cluster_host.is_some()),
         host: cluster_host
             .filter(|_| options.tls_replication)
             .map(str::to_owned),
@@ -120,8 +122,12 @@ impl Sockets {
     }
 }
 
-fn bind_tcp(address: SocketAddr, option: &str) -> Result<(Bound, SocketAddr), StartError> {
+pub(super) fn bind_tcp(address: SocketAddr, option: &str) -> Result<(Bound, SocketAddr), StartError> {
     let bound = tcp::bind(address).map_err(|error| match error.kind() {
+        ErrorKind::AddrInUse if option == "peer-port" => cannot_listen(
+            format!("the peer port {address}"),
+            format!("{error}; name another one in --cluster-nodes, as HOST:PORT@PEERPORT"),
+        ),
         ErrorKind::AddrInUse => cannot_listen(
             address,
             format!("{error}; choose another with --{option}, or any free port with --{option} 0"),

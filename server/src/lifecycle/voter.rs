@@ -1,4 +1,4 @@
-//! Decides whether the server is a cluster node, and starts its Raft thread.
+//! Decides whether the server is a cluster node, and starts its Raft thread and its peer port.
 //!
 //! A node id stands for a log and a Raft file together. A node that has lost either one gets a new id (rule 9).
 //!
@@ -11,7 +11,7 @@
 //! | none, or without client records | any other, or none | starts empty if `cluster-nodes` is given |
 //! | of a single server or replica | any other, or none | can found a cluster if `cluster-nodes` is given |
 
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::{fs, io};
 
@@ -19,23 +19,127 @@ use idem_cluster::role::ClusterSettings;
 use idem_cluster::{Config, Consensus, FILE_NAME, Identity};
 use idem_protocol::control::{Control, Role};
 use idem_protocol::{Epoch, Lsn, UnixMs};
-use idem_replica::{Address, install};
-use idem_transport::{Dialer, Tls};
+use idem_replica::install;
+use idem_transport::{Address, Dialer, NodeAddress, PeerAuth, Secrets, Tls};
 use idem_wal::control::CONTROL_NAME;
 use idem_wal::recovery::{LogReport, create_cluster_log, epoch_start_bytes};
 use idem_wal::storage::DiskStorage;
 
 use super::directory;
 use super::error::StartError;
-use super::sockets::check_certificate;
-use crate::config::{Options, check_cluster_node};
+use super::sockets::{bind_tcp, check_certificate};
+use crate::config::{Options, check_cluster_node, is_loopback};
 use crate::os::entropy::open_params;
 use crate::os::exit::end_at_once;
+use crate::os::reload;
+use crate::os::tcp::Bound;
+use crate::replication::PeerPort;
 
 /// The part of a cluster node that outlives a restart inside the process.
 pub(super) struct Voter {
-    pub(super) consensus: Consensus,
+    pub(super) peers: PeerPort,
     pub(super) settings: ClusterSettings,
+}
+
+/// The process's settings for links.
+#[derive(Clone, Copy)]
+pub(super) struct Links<'a> {
+    pub(super) options: &'a Options,
+    pub(super) tls: Option<&'a Tls>,
+    pub(super) dialer: &'a Dialer,
+}
+
+/// A cluster node whose configuration has passed every check. It has changed no file.
+struct Prepared<'a> {
+    links: Links<'a>,
+    address: NodeAddress,
+    is_witness: bool,
+    secrets: Secrets,
+    socket: Bound,
+}
+
+impl Prepared<'_> {
+    fn new<'a>(stored: Option<&Identity>, links: Links<'a>) -> Result<Prepared<'a>, StartError> {
+        let options = links.options;
+        check_cluster_node(options)?;
+        let (address, is_witness) = address_and_kind(stored, options)?;
+        options.check_cluster_name(&address)?;
+        let secrets = options
+            .cluster_secret_file
+            .as_deref()
+            .map(Secrets::read)
+            .transpose();
+        let secrets = secrets.map_err(|error| StartError::usage(format!("cluster-secret-file: {error}")))?;
+        let port = options.peer_listen_port(&address)?;
+        let (socket, _) = bind_tcp(SocketAddr::new(options.bind, port), "peer-port")?;
+        warn_about_reach(&address.client, options);
+        if let Some(tls) = links.tls {
+            check_certificate(tls, options, Some(&address.client.host));
+        }
+        Ok(Prepared {
+            links,
+            address,
+            is_witness,
+            secrets: secrets.unwrap_or_default(),
+            socket,
+        })
+    }
+
+    fn start(self, dir: &Path, control: &Control, has_data: bool) -> Result<Voter, StartError> {
+        let Links { options, tls, dialer } = self.links;
+        let auth = PeerAuth::new(self.address.client.clone(), self.secrets);
+        let config = Config {
+            dir: dir.to_owned(),
+            node: control.node,
+            log_cluster: control.cluster,
+            address: self.address.clone(),
+            nodes: options.cluster_nodes.clone(),
+            is_witness: self.is_witness,
+            has_data,
+            must_join: knows_of_cluster(control),
+            dialer: dialer.clone(),
+            auth: auth.clone(),
+            on_fatal: end_at_once,
+        };
+        let consensus = Consensus::start(config).map_err(|error| raft_error(&options.dir, &error))?;
+        let tls = tls.filter(|_| options.tls_replication).cloned();
+        let peers = PeerPort::open(self.socket, tls, auth, consensus)
+            .map_err(|error| StartError::failure(format!("cannot open the peer port: {error}")))?;
+        if let Some(path) = options.cluster_secret_file.clone() {
+            let peers = peers.clone();
+            reload::register("the cluster secret", move || {
+                Secrets::read(&path).map(|new| peers.set_secrets(new))
+            });
+        }
+        let settings = ClusterSettings {
+            address: self.address.client,
+            is_witness: self.is_witness,
+            can_truncate: true,
+            fault: None,
+        };
+        Ok(Voter { peers, settings })
+    }
+}
+
+/// Starts a node that belongs to a cluster before it reads its log, which can take minutes. The node votes meanwhile.
+pub(super) fn resume(
+    dir: &Path,
+    control: Option<&Control>,
+    links: Links<'_>,
+) -> Result<Option<Voter>, StartError> {
+    // `start` reports an unusable file.
+    match (idem_cluster::read_identity(dir), control) {
+        (Ok(Some(identity)), Some(control))
+            if identity.cluster.is_some()
+                && identity.node == control.node
+                && control.role == Role::ClusterNode =>
+        {
+            Prepared::new(Some(&identity), links)?
+                .start(dir, control, false)
+                .map(Some)
+        }
+        _ => Ok(None),
+    }
 }
 
 /// The result of [`start`].
@@ -102,11 +206,9 @@ impl RaftFile {
 pub(super) fn start(
     storage: &DiskStorage,
     report: &LogReport,
-    options: &Options,
-    tls: Option<&Tls>,
-    dialer: &Dialer,
+    links: Links<'_>,
 ) -> Result<Start, StartError> {
-    let (dir, control) = (storage.current_path(), report.control.as_ref());
+    let (dir, control, options) = (storage.current_path(), report.control.as_ref(), links.options);
     let raft = RaftFile::read(&dir, report)?;
     let loss = raft.loss(control);
     let has_role = control.is_some_and(|control| control.role == Role::ClusterNode);
@@ -120,18 +222,13 @@ pub(super) fn start(
     if !cfg!(feature = "cluster") {
         return Err(raft_error(&dir, &idem_cluster::Error::Unsupported));
     }
-    check_cluster_node(options)?;
-    let (address, is_witness) = address_and_kind(stored, options)?;
+    let prepared = Prepared::new(stored, links)?;
     let has_data = loss.is_none() && has_client_records(report);
-    if is_witness && has_data {
+    if prepared.is_witness && has_data {
         return Err(StartError::usage(format!(
             "witness: the log in {} has client records, but a witness holds no data; use an empty directory",
             options.dir.display()
         )));
-    }
-    warn_if_unreachable(&address, options);
-    if let Some(tls) = tls {
-        check_certificate(tls, options, Some(&address.host));
     }
     let kept = control.filter(|_| stored.is_some() || has_data);
     let control = match kept {
@@ -141,26 +238,7 @@ pub(super) fn start(
     if let RaftFile::Damaged(_) = raft {
         fs::remove_file(dir.join(FILE_NAME)).map_err(|error| raft_error(&dir, &error.into()))?;
     }
-    let config = Config {
-        dir,
-        node: control.node,
-        log_cluster: control.cluster,
-        address: address.to_string(),
-        nodes: options.cluster_nodes.iter().map(Address::to_string).collect(),
-        is_witness,
-        has_data,
-        must_join: knows_of_cluster(&control),
-        dialer: dialer.clone(),
-        on_fatal: end_at_once,
-    };
-    let consensus = Consensus::start(config).map_err(|error| raft_error(&options.dir, &error))?;
-    let settings = ClusterSettings {
-        address,
-        is_witness,
-        can_truncate: true,
-        fault: None,
-    };
-    let node = Voter { consensus, settings };
+    let node = prepared.start(&dir, &control, has_data)?;
     Ok(if kept.is_some() {
         Start::Started(node)
     } else {
@@ -249,18 +327,16 @@ fn start_empty(
 }
 
 /// The node's address, and whether it is a witness. The options can change both until the node belongs to a cluster.
-fn address_and_kind(stored: Option<&Identity>, options: &Options) -> Result<(Address, bool), StartError> {
-    let (given, has_list) = (options.cluster_address(), !options.cluster_nodes.is_empty());
+fn address_and_kind(stored: Option<&Identity>, options: &Options) -> Result<(NodeAddress, bool), StartError> {
+    let has_list = !options.cluster_nodes.is_empty();
     let Some(stored) = stored.filter(|stored| stored.cluster.is_some() || !has_list) else {
-        return Ok((given, options.witness));
+        return Ok((options.cluster_address()?, options.witness));
     };
-    let address: Address = stored.address.parse().map_err(|error| {
-        StartError::usage(format!(
-            "cannot use the address that is stored in {}: {error}",
-            options.dir.display()
-        ))
-    })?;
-    if given != address && (has_list || options.announce.is_some()) {
+    let address = stored.address.clone();
+    if let Ok(given) = options.cluster_address()
+        && given != address
+        && (has_list || options.announce.is_some())
+    {
         tracing::warn!(
             "announce is {given}, but the stored address wins: {address}. Another address needs an empty directory"
         );
@@ -274,15 +350,18 @@ fn address_and_kind(stored: Option<&Identity>, options: &Options) -> Result<(Add
     Ok((address, stored.is_witness))
 }
 
-/// This is not an error, because a proxy may forward the announced address.
-fn warn_if_unreachable(address: &Address, options: &Options) {
-    let is_loopback = address.host.eq_ignore_ascii_case("localhost")
-        || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    if options.bind.is_loopback() && !is_loopback {
+/// These are not errors: a proxy may forward the announced address, and a firewall may protect the port.
+fn warn_about_reach(address: &Address, options: &Options) {
+    if options.bind.is_loopback() && !is_loopback(address) {
         tracing::warn!(
             "this node announces {address} but listens only on {}, so other machines cannot reach it. \
              On a trusted network, add --bind 0.0.0.0 --protected-mode no",
             options.bind
+        );
+    }
+    if !options.bind.is_loopback() && options.cluster_secret_file.is_none() {
+        tracing::warn!(
+            "the peer port has no secret, so a client that reaches it can act as a node; set cluster-secret-file"
         );
     }
 }

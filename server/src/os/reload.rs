@@ -3,18 +3,22 @@
 //! A separate thread handles the signal, because reading the files can block.
 
 use std::io;
-use std::sync::OnceLock;
+use std::sync::{Mutex, PoisonError};
 
-use idem_transport::Tls;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// A global, like the signal. The thread starts before the options are read.
-static CERTIFICATES: OnceLock<Tls> = OnceLock::new();
+type Reload = Box<dyn Fn() -> io::Result<()> + Send>;
 
-/// Makes SIGHUP reload `tls`. Only the first call has an effect.
-pub(crate) fn register_certificates(tls: Tls) {
-    CERTIFICATES.get_or_init(|| tls);
+/// A global, like the signal. The thread starts before the options are read.
+static FILES: Mutex<Vec<(&str, Reload)>> = Mutex::new(Vec::new());
+
+/// Makes SIGHUP call `reload`, which must change nothing if it fails. `name` is for the log.
+pub(crate) fn register(name: &'static str, reload: impl Fn() -> io::Result<()> + Send + 'static) {
+    FILES
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .push((name, Box::new(reload)));
 }
 
 /// Handles SIGHUP from now until the process exits.
@@ -35,11 +39,16 @@ pub fn on_sighup() -> io::Result<()> {
 
 /// All work that SIGHUP triggers belongs here. It may block on files without delaying a client.
 fn reload() {
-    match CERTIFICATES.get().map(Tls::reload) {
-        None => tracing::info!("received SIGHUP; the server has nothing to reload and keeps running"),
-        Some(Ok(())) => tracing::info!("received SIGHUP; reloaded the TLS certificates"),
-        Some(Err(error)) => tracing::error!(
-            "received SIGHUP; cannot reload the TLS certificates: {error}. The old ones stay in use"
-        ),
+    let files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    if files.is_empty() {
+        tracing::info!("received SIGHUP; the server has nothing to reload and keeps running");
+    }
+    for (name, reload) in &*files {
+        match reload() {
+            Ok(()) => tracing::info!("received SIGHUP; reloaded {name}"),
+            Err(error) => {
+                tracing::error!("received SIGHUP; cannot reload {name}: {error}. Nothing was changed")
+            }
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::io;
 use std::thread::JoinHandle;
 
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::JoinSet;
 
 #[derive(Default)]
 pub(crate) struct Tasks {
@@ -14,11 +14,11 @@ pub(crate) struct Tasks {
 
 impl Tasks {
     /// Starts a task on this thread.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) -> AbortHandle {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         let mut local = self.local.borrow_mut();
         // A finished task keeps its memory until it is joined.
         while local.try_join_next().is_some() {}
-        local.spawn_local(task)
+        local.spawn_local(task);
     }
 
     /// Starts a thread for blocking work. The work must end by itself once the tasks have ended.

@@ -20,10 +20,8 @@ use idem_protocol::resp::Protocol;
 use idem_protocol::resp::encode::{Reply, encode};
 use smallvec::SmallVec;
 
-pub use self::service_names::ServiceNames;
 pub use self::subscriber::{SUBSCRIPTIONS_BYTES_MAX, Subscriber, Topic, subscription_bytes};
 
-mod service_names;
 mod subscriber;
 
 /// Maximum distinct patterns over all clients. Every PUBLISH matches its channel against all of them. The limit exceeds

@@ -29,7 +29,7 @@ struct Outgoing {
 pub(crate) struct Links {
     report: Reporter,
     threads: BTreeMap<LinkId, LinkHandle>,
-    /// The user that opened each incoming link.
+    /// The user that opened each link on a client port.
     users: BTreeMap<LinkId, String>,
     /// Incoming links that the state machine has not answered, with the bytes after `IDEMREPL`.
     unanswered: BTreeMap<LinkId, (Stream, Vec<u8>)>,
@@ -51,9 +51,9 @@ impl Links {
     }
 
     /// Keeps an incoming connection until [`Links::serve`] or [`Links::close`].
-    pub(crate) fn hold(&mut self, link: LinkId, stream: Stream, input: Vec<u8>, user: &str) {
+    pub(crate) fn hold(&mut self, link: LinkId, stream: Stream, input: Vec<u8>, user: Option<&str>) {
         self.unanswered.insert(link, (stream, input));
-        self.users.insert(link, user.to_owned());
+        self.users.extend(user.map(|user| (link, user.to_owned())));
     }
 
     /// Starts the thread of a held link.
@@ -167,9 +167,19 @@ impl Links {
         selected.map(|(link, _)| *link).collect()
     }
 
+    /// The links that no user has opened. On a cluster node, these are the links between peer ports.
+    pub(crate) fn without_user(&self) -> Vec<LinkId> {
+        Vec::from_iter(
+            self.threads
+                .keys()
+                .copied()
+                .filter(|link| !self.users.contains_key(link)),
+        )
+    }
+
     /// Blocks until no stopped thread writes to the data directory.
     ///
-    /// This does not join the threads. One may wait seconds for a name or a connection, and it holds no data of the run.
+    /// This does not join the threads. One may wait seconds for a TLS handshake, and it holds no data of the run.
     pub(crate) fn join(self) {
         self.threads.values().for_each(LinkHandle::stop);
         drop(self.copy_lock.lock());

@@ -8,9 +8,11 @@
 mod address;
 mod control;
 mod links;
+mod peer_port;
 mod receiver;
 
 pub(crate) use address::{announced_address, is_own_address};
 pub use control::ControlStore;
 pub(crate) use links::Links;
+pub(crate) use peer_port::{PeerEvent, PeerPort};
 pub(crate) use receiver::{Report, copy_params};

@@ -9,7 +9,7 @@ use idem_replica::first_copy::{self, Copied, CopyParams};
 use idem_replica::follower::{Follower, Step};
 use idem_replica::install::{self, Keep};
 use idem_replica::receiver::Receiver;
-use idem_replica::{Address, LinkError, LinkEvent, LinkHandle};
+use idem_replica::{Address, LinkError, LinkEvent, LinkHandle, NodeList};
 use idem_transport::Dialer;
 use idem_wal::storage::DiskStorage;
 
@@ -57,6 +57,10 @@ pub(super) fn receive(
                 if let Ok(_writing) = copy_lock.try_lock() {
                     let _ = install::discard_incomplete(&storage.current_path(), Keep::Nothing);
                 }
+                // A failover of the followed cluster must not wait for a name.
+                NodeList::of(receiver.primary())
+                    .iter()
+                    .for_each(|node| params.dialer.prepare(node));
                 Report::Event(LinkEvent::following(receiver.primary()))
             }
             Step::Records(records) => Report::Records(records),

@@ -40,19 +40,25 @@ impl Cluster {
 
     /// Adds the cluster's flags to the nodes. Starts none of them.
     pub fn of(nodes: [Node; 3]) -> Cluster {
-        let addresses = nodes.each_ref().map(|node| node.address);
+        let addresses = nodes.each_ref().map(Node::cluster_address);
         Cluster::announcing(nodes, &addresses)
     }
 
     /// Like [`Cluster::of`], but each node announces the address of a proxy. [`Node::address`] bypasses the proxy.
-    pub fn behind_proxies(nodes: [Node; 3]) -> (Cluster, Network) {
-        let network = Network::to(&nodes.each_ref().map(|node| node.address));
-        (Cluster::announcing(nodes, network.addresses()), network)
+    pub fn behind_proxies(mut nodes: [Node; 3]) -> (Cluster, Network) {
+        let network = Network::to(&nodes);
+        for node in &mut nodes {
+            node.options = node
+                .options
+                .clone()
+                .option("peer-port", node.peer_port.to_string());
+        }
+        (Cluster::announcing(nodes, &network.cluster_addresses()), network)
     }
 
-    fn announcing(mut nodes: [Node; 3], addresses: &[SocketAddr]) -> Cluster {
-        let addresses: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
-        for (node, address) in nodes.iter_mut().zip(&addresses) {
+    /// Like [`Cluster::of`], with these entries of `cluster-nodes`.
+    pub fn announcing(mut nodes: [Node; 3], addresses: &[String]) -> Cluster {
+        for (node, address) in nodes.iter_mut().zip(addresses) {
             node.options = node
                 .options
                 .clone()

@@ -41,6 +41,7 @@ impl Lan {
                 .clone()
                 .option("bind", ip.to_string())
                 .option("protected-mode", "no")
+                .option("cluster-name", "idem")
                 .through(machine.enter());
             machines.push((machine, ip));
         }

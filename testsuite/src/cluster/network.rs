@@ -1,4 +1,4 @@
-//! Partitions without privileges: a TCP proxy at the announced address of each node.
+//! Partitions without privileges: TCP proxies at the two announced ports of each node.
 //!
 //! The hello of a link names its sender and its kind. A cut holds back the bytes and the close of the matching links, as
 //! packet loss does. After [`Network::heal`], the old bytes arrive late. Client connections are never cut.
@@ -8,6 +8,9 @@ use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use idem_protocol::repl::{self, Hello, LinkKind, Message};
+use idem_transport::PEER_MAGIC;
+
+use crate::nodes::Node;
 
 /// A connection without a hello in this many bytes belongs to a client.
 const PREFIX_BYTES_MAX: usize = 32 << 10;
@@ -29,6 +32,7 @@ pub struct Network {
 }
 
 struct Shared {
+    /// The client ports, and then the peer ports.
     addresses: Vec<SocketAddr>,
     state: Mutex<State>,
     changed: Condvar,
@@ -48,7 +52,9 @@ impl Shared {
 }
 
 impl Network {
-    pub(super) fn to(nodes: &[SocketAddr]) -> Network {
+    pub(super) fn to(nodes: &[Node]) -> Network {
+        let (count, peer_ports) = (nodes.len(), nodes.iter().map(Node::peer_address));
+        let nodes = Vec::from_iter(nodes.iter().map(|node| node.address).chain(peer_ports));
         let bind = |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
         let listeners: Vec<_> = nodes.iter().map(bind).collect();
         let shared = Arc::new(Shared {
@@ -68,16 +74,22 @@ impl Network {
                     .take_while(|_| !shared.lock().is_dropped)
                 {
                     // While the node is down, the caller sees a closed connection.
-                    let _ = Link::spawn(caller, index, address, &shared);
+                    let _ = Link::spawn(caller, index % count, address, &shared);
                 }
             });
         }
         Network { shared }
     }
 
-    /// The announced addresses.
+    /// The announced client addresses.
     pub fn addresses(&self) -> &[SocketAddr] {
-        &self.shared.addresses
+        &self.shared.addresses[..self.shared.addresses.len() / 2]
+    }
+
+    pub(super) fn cluster_addresses(&self) -> Vec<String> {
+        let peers = &self.shared.addresses[self.addresses().len()..];
+        let entry = |(client, peer): (_, &SocketAddr)| format!("{client}@{}", peer.port());
+        self.addresses().iter().zip(peers).map(entry).collect()
     }
 
     /// Holds back `traffic` in one direction, whichever node has opened the link.
@@ -123,7 +135,7 @@ impl Drop for Network {
         self.shared.lock().is_dropped = true;
         self.heal();
         // Wakes the accepting threads.
-        for address in self.addresses() {
+        for address in &self.shared.addresses {
             let _ = TcpStream::connect(address);
         }
     }
@@ -194,7 +206,7 @@ impl Link {
             .shared
             .addresses
             .iter()
-            .position(|address| address.to_string() == hello.address)
+            .position(|address| hello.address.split('@').next() == Some(&address.to_string()))
         {
             self.identity.get_or_init(|| (index, traffic));
         }
@@ -220,10 +232,12 @@ impl Link {
 
 /// The hello in the first bytes of a connection, if it is complete.
 fn find_hello(prefix: &[u8]) -> Option<Hello> {
-    let greetings: [&[u8]; 2] = [b"IDEMREPL 1\r\n", b"*2\r\n$8\r\nIDEMREPL\r\n$1\r\n1\r\n"];
-    let rest = greetings
-        .iter()
-        .find_map(|greeting| prefix.strip_prefix(*greeting))?;
+    // The version and the nonce precede the length of the address. Two proofs follow the address.
+    let (length, rest) = prefix
+        .strip_prefix(PEER_MAGIC)?
+        .get(1 + 32..)?
+        .split_first_chunk()?;
+    let rest = rest.get(usize::from(u16::from_le_bytes(*length)) + 2 * 32..)?;
     match repl::decode(rest) {
         Ok(Some((Message::Hello(hello), _))) => Some(hello),
         _ => None,

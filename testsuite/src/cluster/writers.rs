@@ -16,8 +16,8 @@ use idem_protocol::resp::value::Value;
 
 use super::deployment::Cluster;
 use super::history::{Action, Call, History, Outcome};
-use crate::nodes::text;
-use crate::process::{Client, ClientError};
+use crate::nodes::{Node, text};
+use crate::process::{Client, ClientError, IdemdOptions};
 use crate::rng::Rng;
 use crate::wait::wait_until;
 
@@ -52,16 +52,17 @@ impl Writers {
     #[track_caller]
     pub fn start(cluster: &Cluster) -> Writers {
         let (shared, rng) = (Arc::<Shared>::default(), Rng::new(cluster[0].dir.seed()));
-        let spawn = |(index, node)| {
+        let spawn = |(index, node): (u64, &Node)| {
             let writer = Writer {
-                node,
+                node: node.address,
+                options: node.options.clone(),
                 rng: rng.part(index),
                 only_writes: index < 3,
                 shared: Arc::clone(&shared),
             };
             std::thread::spawn(move || writer.run())
         };
-        let threads = (0..).zip(cluster.addresses().repeat(3)).map(spawn).collect();
+        let threads = (0..9).zip(cluster.nodes.iter().cycle()).map(spawn).collect();
         let writers = Writers { shared, threads };
         writers.advance();
         writers
@@ -116,6 +117,7 @@ impl Drop for Writers {
 
 struct Writer {
     node: SocketAddr,
+    options: IdemdOptions,
     rng: Rng,
     only_writes: bool,
     shared: Arc<Shared>,
@@ -125,7 +127,7 @@ impl Writer {
     fn run(mut self) {
         let mut connection = None;
         while !self.shared.is_stopped.load(Relaxed) {
-            connection = connection.or_else(|| Client::connect(self.node).ok());
+            connection = connection.or_else(|| self.options.connect(self.node).ok());
             let is_served = self.attempt(&mut connection).is_some();
             sleep(if is_served { PAUSE } else { RETRY_DELAY });
         }

@@ -16,6 +16,7 @@ mod command;
 pub mod corpus;
 mod glob;
 mod mutate;
+mod peer_port;
 mod resp_command;
 mod resp_value;
 mod wal_records;
@@ -23,6 +24,7 @@ mod wal_records;
 pub use command::command;
 pub use glob::glob;
 pub use mutate::mutate;
+pub use peer_port::peer_port;
 pub use resp_command::resp_command;
 pub use resp_value::resp_value;
 pub use wal_records::wal_records;
@@ -39,7 +41,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 5] = [
+pub const TARGETS: [Target; 6] = [
     Target {
         name: "resp_command",
         run: resp_command,
@@ -64,5 +66,10 @@ pub const TARGETS: [Target; 5] = [
         name: "glob",
         run: glob,
         bytes_max: 256,
+    },
+    Target {
+        name: "peer_port",
+        run: peer_port,
+        bytes_max: 512,
     },
 ];

@@ -28,7 +28,8 @@ impl<'a> World<'a> {
         let machines: Vec<Machine> = (0..MACHINES).map(|index| Machine::new(&mut env, index)).collect();
         let voter = |index: usize| Voter {
             id: machines[index].id,
-            address: address(index).to_string(),
+            address: address(index),
+            peer_port: 0,
             is_witness: index >= env.mix.data_nodes(),
         };
         let voters: Vec<Voter> = (0..MACHINES).map(voter).collect();

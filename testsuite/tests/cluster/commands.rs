@@ -1,8 +1,6 @@
 //! NODES, FAILOVER, SENTINEL and the roles, as clients and operators see them.
 
-use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::SocketAddr;
 
 use idem_protocol::resp::value::Value;
 use idem_testsuite::cluster::{Cluster, Timeouts, Traffic, WITNESS};
@@ -86,7 +84,7 @@ fn assert_replica_of(node: &Node, primary: &str) {
     assert_eq!(node.ask("REPLICAS"), "[]");
     assert_contains(
         &node.ask(&format!("{AS_REDIS_RS}; ROLE")),
-        "OK; [sentinel [mymaster",
+        &format!("OK; [sentinel [{}]]", node.info("cluster_name")),
     );
 }
 
@@ -118,7 +116,7 @@ fn a_forming_node_is_a_replica_without_a_primary() {
 
 #[test]
 fn every_node_describes_the_cluster_and_announces_a_switchover() {
-    let cluster = Cluster::with_witness(&options().option("sentinel-names", "mymaster"));
+    let cluster = Cluster::with_witness(&options().option("cluster-name", "shop"));
     let index = cluster.settle();
     let (old, new, witness) = (&cluster[index], &cluster[1 - index], &cluster[WITNESS]);
     let (from, to) = (spaced(old.address), spaced(new.address));
@@ -139,8 +137,15 @@ fn every_node_describes_the_cluster_and_announces_a_switchover() {
         );
         assert_eq!(
             table(node, "SENTINEL MASTERS", "name ip port flags num-other-sentinels"),
-            ["mymaster", "shop"].map(|name| format!("{name} {from} master 2"))
+            [format!("shop {from} master 2")]
         );
+        assert_eq!(node.ask("SENTINEL GET-MASTER-ADDR-BY-NAME idem"), "nil");
+        for command in ["MASTER", "REPLICAS", "SLAVES", "SENTINELS"] {
+            assert_eq!(
+                node.ask(&format!("SENTINEL {command} idem")),
+                "-ERR No such master with that name"
+            );
+        }
         for command in ["SENTINEL REPLICAS shop", "SENTINEL SLAVES shop"] {
             assert_eq!(table(node, command, "ip port flags"), [format!("{to} slave")]);
         }
@@ -177,17 +182,13 @@ fn every_node_describes_the_cluster_and_announces_a_switchover() {
     assert_eq!(new.ask("INCR k"), ":2");
     assert_closed(&mut ioredis);
     for mut subscriber in subscribers {
-        for name in ["mymaster", "shop"] {
-            assert_eq!(
-                receive(&mut subscriber, 1),
-                format!("[message +switch-master {name} {from} {to}]")
-            );
-        }
+        assert_eq!(
+            receive(&mut subscriber, 1),
+            format!("[message +switch-master shop {from} {to}]")
+        );
     }
-    for name in ["mymaster", "shop"] {
-        assert_contains(&receive(&mut greedy, 1), &format!("+sw* +switch-master {name}"));
-        assert_contains(&receive(&mut modest, 1), &format!("+swi* +switch-master {name}"));
-    }
+    assert_contains(&receive(&mut greedy, 1), "+sw* +switch-master shop");
+    assert_contains(&receive(&mut modest, 1), "+swi* +switch-master shop");
     assert_replica_of(old, &to);
 }
 
@@ -204,7 +205,7 @@ fn an_isolated_node_sends_clients_away() {
     // The switchover times out. On a slow machine, it already finds no target.
     let reply = primary.ask("CONFIG SET member-timeout-ms 1000 failover-timeout-ms 1100; FAILOVER");
     assert_contains(&reply, "OK; -ERR the ");
-    assert_contains(&receive(&mut subscriber, 1), "+sdown master mymaster");
+    assert_contains(&receive(&mut subscriber, 1), "+sdown master idem");
     assert_closed(&mut redis_py);
     Timeouts::QUICK.set_on(member);
     for (node, state) in [(primary, "noreplicas"), (member, "electing")] {
@@ -222,17 +223,20 @@ fn changes_reply_when_they_are_done_or_when_the_node_stops() {
     let index = cluster.settle();
     let (member, list) = (
         &cluster[cluster.others(index)[0]],
-        cluster.addresses().map(|address| address.to_string()).join(","),
+        cluster.nodes.each_ref().map(Node::cluster_address).join(","),
     );
     let mut fourth = Node::new("fourth", Timeouts::PATIENT.add_to(options()));
     fourth.options = fourth
         .options
         .clone()
-        .option("cluster-nodes", format!("{list},{}", fourth.address));
+        .option("cluster-nodes", format!("{list},{}", fourth.cluster_address()));
     fourth.start();
     let id = fourth.info("cluster_node_id");
     assert_contains(&member.ask(&format!("NODES REMOVE {id}")), "-ERR");
-    assert_eq!(member.ask(&format!("NODES ADD {}", fourth.address)), "OK");
+    assert_eq!(
+        member.ask(&format!("NODES ADD {}", fourth.cluster_address())),
+        "OK"
+    );
     assert_contains(&member.ask("NODES"), &id);
     fourth.wait_for("cluster_state", "ok");
     assert_eq!(member.ask(&format!("NODES REMOVE {id}")), "OK");
@@ -251,51 +255,4 @@ fn changes_reply_when_they_are_done_or_when_the_node_stops() {
     assert_waits(&mut operator);
     cluster[index].server().sigterm();
     assert_contains(&receive(&mut operator, 1), "-ERR this node is stopping");
-}
-
-#[test]
-fn a_member_reconnects_to_a_full_primary_during_a_connection_storm() {
-    let mut cluster = Cluster::three(&options());
-    let index = cluster.settle();
-    let (address, member) = (cluster[index].address, cluster.others(index)[0]);
-    let mut clients =
-        [index, cluster.others(index)[1]].map(|node| connect_with(&cluster[node], "CONFIG SET maxclients 1"));
-    let refusal = "-ERR max number of clients reached";
-    assert_eq!(cluster[index].ask("PING"), refusal);
-    assert_eq!(receive(&mut cluster[index].client(), 1), refusal);
-
-    // Silent connections hold every permit for refusals. A slow machine can make one request late.
-    assert!((0..3).any(|_| {
-        let _silent: Vec<_> = (0..64).map(|_| TcpStream::connect(address)).collect();
-        cluster[index].try_ask("IDEMREPL 1").as_deref() == Some("OK")
-    }));
-
-    let is_over = Arc::new(AtomicBool::new(false));
-    let flag = Arc::clone(&is_over);
-    let storm = std::thread::spawn(move || {
-        let mut sockets = std::collections::VecDeque::new();
-        while !flag.load(Ordering::Relaxed)
-            && let Ok(socket) = TcpStream::connect(address)
-        {
-            sockets.push_front(socket);
-            sockets.truncate(100);
-            std::thread::sleep(std::time::Duration::from_millis(1));
-        }
-    });
-    cluster[member].options = Timeouts::PATIENT.add_to(cluster[member].options.clone());
-    cluster[member].kill_and_start();
-    // The reply needs the member's link for records. A recent status needs its link for votes.
-    assert_eq!(text(&clients[0].ask("SET k v")), "OK");
-    let (id, lsn) = (
-        cluster[member].info("cluster_node_id"),
-        clients[0].info("wal_lsn"),
-    );
-    wait_until("the third node has the member's status", || {
-        let nodes = text(&clients[1].ask("NODES"));
-        nodes
-            .split('[')
-            .any(|row| row.contains(&id) && row.contains(&format!("durable_lsn :{lsn} ")))
-    });
-    is_over.store(true, Ordering::Relaxed);
-    storm.join().unwrap();
 }

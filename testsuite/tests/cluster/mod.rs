@@ -11,6 +11,7 @@ mod harness;
 mod libraries;
 mod operations;
 mod partitions;
+mod peers;
 mod random;
 mod rejoining;
 mod restarts;

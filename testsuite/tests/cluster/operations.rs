@@ -61,7 +61,7 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
     cluster[lost].kill();
     // The old node keeps its port reserved, because writers still connect to it.
     let _old = std::mem::replace(&mut cluster[lost], Node::new("replacement", quick()));
-    let addresses = cluster.addresses().map(|address| address.to_string());
+    let addresses = cluster.nodes.each_ref().map(Node::cluster_address);
     cluster[lost].options = cluster[lost]
         .options
         .clone()
@@ -76,7 +76,7 @@ fn a_lost_primary_is_replaced_at_another_address_under_load() {
     };
     wait_until("the new node is a voter", || {
         cluster[survivor].try_ask(&format!("NODES ADD {}", addresses[lost]));
-        lists(&addresses[lost]) == Some(true)
+        lists(&cluster[lost].address.to_string()) == Some(true)
     });
     writers.advance();
     wait_until("the lost node is removed", || {

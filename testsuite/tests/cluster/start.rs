@@ -3,10 +3,12 @@
 use std::fs;
 
 use idem_testsuite::cluster::{Cluster, Timeouts, WITNESS};
-use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::nodes::{Node, options, reserve_port};
 use idem_testsuite::process::{Idemd, IdemdOptions};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use idem_testsuite::{files, walctl};
+
+use crate::cluster::support::wait_for_log;
 
 fn without_cluster_flags(node: &Node) -> IdemdOptions {
     options().port(node.address.port())
@@ -32,13 +34,6 @@ fn assert_refused(node: &Node, options: &IdemdOptions, code: i32, words: &str) {
         files::tree(&node.data) == before,
         "the refusal changed the directory"
     );
-}
-
-#[track_caller]
-fn wait_for_log(node: &Node, words: &str) {
-    wait_until(&format!("the log says `{words}`"), || {
-        node.server().stderr().contains(words)
-    });
 }
 
 #[test]
@@ -195,8 +190,6 @@ fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
         );
     }
     cluster.stop_and_compare();
-    files::flip(&files::segments(&cluster[0].data)[0], 4096 + 50);
-    assert_refused(&cluster[0], &cluster[0].options, 3, "with an empty directory");
 }
 
 #[test]
@@ -249,7 +242,10 @@ fn an_unproven_tail_is_remembered_until_the_node_has_compared_its_log() {
 
 #[test]
 fn an_announced_address_that_the_bind_address_cannot_serve_is_reported() {
+    let (_reservation, peer) = reserve_port();
     let flags = options()
+        .option("cluster-name", "shop")
+        .option("peer-port", peer.port().to_string())
         .option("cluster-nodes", "192.0.2.1:1,127.0.0.1:1,127.0.0.1:2")
         .option("announce", "192.0.2.1:1");
     wait_for_log(&Node::primary(flags), "add --bind");

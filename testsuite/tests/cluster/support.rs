@@ -58,3 +58,10 @@ pub(crate) fn assert_closed(client: &mut Client) {
     let reply = client.receive();
     assert!(matches!(reply, Err(ClientError::Closed)), "{reply:?}");
 }
+
+#[track_caller]
+pub(crate) fn wait_for_log(node: &Node, words: &str) {
+    wait_until(&format!("the log says `{words}`"), || {
+        node.server().stderr().contains(words)
+    });
+}

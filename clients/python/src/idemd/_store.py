@@ -26,13 +26,16 @@ LOOKUP_TIMEOUT = 1.0
 class Store:
     """A server or a cluster. The methods block, send one command, and raise `StoreError`.
 
-    `url` is a redis-py URL, or a list with the URL of each cluster node. `timeout` limits the wait for a reply.
+    `url` is a redis-py URL, or a list with the URL of each cluster node. `cluster_name` is the nodes' `cluster-name`;
+    the store never uses a node with another name. `timeout` limits the wait for a reply.
     `options` are arguments for redis-py's connections, such as `password` or `ssl_ca_certs`.
 
     Construction opens no connection. Threads and forked processes can share a store.
     """
 
-    def __init__(self, url: str | Sequence[str], *, timeout: validate.Duration = 6, **options: Any) -> None:
+    def __init__(
+        self, url: str | Sequence[str], *, cluster_name: str = "idem", timeout: validate.Duration = 6, **options: Any
+    ) -> None:
         if not isinstance(url, Sequence) or not url:
             raise TypeError("expected a URL or a list of URLs; idemd opens its own connections")
         for name in ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile"):
@@ -40,6 +43,7 @@ class Store:
             if (path := options.get(name)) and not os.access(path, os.R_OK):
                 raise ValueError(f"{name}: cannot read the file {path}")
         self.timeout = validate.seconds("timeout", timeout)
+        self._cluster_name = cluster_name
         self._is_cluster = not isinstance(url, str)
         self._nodes = [_Node(node, self.timeout, options) for node in ([url] if isinstance(url, str) else url)]
         self._idle: deque[Any] = deque()
@@ -119,12 +123,16 @@ class Store:
         return self._connect_to_primary() if self._is_cluster else self._nodes[0].connect()
 
     def _connect_to_primary(self) -> Any:
-        reason = "no node knows a primary"
+        reason = f"no node knows a primary of the cluster {self._cluster_name!r}; check cluster_name"
         nodes = self._nodes
         for index, node in enumerate(nodes):
             try:
-                if address := node.find_primary():
-                    connection = node.connect(host=address[0].decode(), port=int(address[1]))
+                if not (address := node.find_primary(self._cluster_name)):
+                    continue
+                primary = {"host": address[0].decode(), "port": int(address[1])}
+                # A node of another cluster may have taken that address a moment ago.
+                if node.find_primary(self._cluster_name, **primary):
+                    connection = node.connect(**primary)
                     # The next lookup starts here, so that a frozen node delays only one lookup.
                     self._nodes = nodes[index:] + nodes[:index]
                     return connection
@@ -157,10 +165,10 @@ class _Node:
         connection.connect()
         return connection
 
-    def find_primary(self) -> Any:
-        connection = self.connect(db=0, socket_timeout=LOOKUP_TIMEOUT, socket_connect_timeout=LOOKUP_TIMEOUT)
+    def find_primary(self, name: str, **address: Any) -> Any:
+        connection = self.connect(db=0, socket_timeout=LOOKUP_TIMEOUT, socket_connect_timeout=LOOKUP_TIMEOUT, **address)
         try:
-            return _request(connection, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "idem")
+            return _request(connection, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)
         finally:
             connection.disconnect()
 

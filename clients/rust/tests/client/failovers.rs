@@ -18,7 +18,8 @@ use crate::restarts::Load;
 use crate::support::{Server, can_start};
 
 fn store_for(nodes: &[SocketAddr]) -> RedisStore {
-    let store = RedisStore::open_cluster(nodes.iter().map(|node| format!("redis://{node}/1"))).unwrap();
+    let store =
+        RedisStore::open_cluster("idem", nodes.iter().map(|node| format!("redis://{node}/1"))).unwrap();
     store.with_connect_timeout(TIMEOUT).unwrap()
 }
 
@@ -171,7 +172,7 @@ async fn clients_leave_an_isolated_primary() {
     let nodes = cluster
         .addresses()
         .map(|node| redis::Client::open(format!("redis://{node}")).unwrap());
-    let mut connection = LazyConnection::cluster(&nodes).unwrap();
+    let mut connection = LazyConnection::cluster("idem", &nodes).unwrap();
     let mut increment = async || {
         redis::pipe()
             .incr("n", 1)
@@ -198,7 +199,7 @@ async fn clients_leave_an_isolated_primary() {
 async fn wrong_nodes_are_errors_before_any_command() {
     for nodes in [vec![], vec!["nonsense"], vec!["redis://a/0", "redis://b/1"]] {
         assert_eq!(
-            RedisStore::open_cluster(nodes).unwrap_err().kind(),
+            RedisStore::open_cluster("idem", nodes).unwrap_err().kind(),
             ErrorKind::InvalidArgument
         );
     }
@@ -214,4 +215,29 @@ async fn wrong_nodes_are_errors_before_any_command() {
             Err((ErrorKind::InvalidArgument, false))
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_of_another_cluster_is_never_used() {
+    if !can_start("a_node_of_another_cluster_is_never_used") {
+        return;
+    }
+    let [own, other] = ["idem", "other"].map(|name| Cluster::three(&options().option("cluster-name", name)));
+    let (primary, stranger) = (&own[own.settle()], &other[other.settle()]);
+    assert_eq!(
+        primary.ask("SELECT 1; IDEM k BEGIN other owner 600000"),
+        "OK; [acquired]"
+    );
+    let member = own[own.others(own.primary())[0]].address;
+    assert!(matches!(
+        begin(&store_for(&[stranger.address, member]), "k").await,
+        Ok(Ok(Begin::Conflict))
+    ));
+    let lost = store_for(&[stranger.address]).with_connect_timeout(Duration::from_millis(500));
+    let error = begin(&lost.unwrap(), "k").await.unwrap().unwrap_err();
+    assert!(
+        error.to_string().contains("belongs to the cluster `other`"),
+        "{error}"
+    );
+    assert_eq!(stranger.ask("SELECT 1; DBSIZE"), "OK; :0");
 }

@@ -75,7 +75,7 @@ async fn the_store_follows_a_failover_over_tls() {
     };
     // The list omits the primary, so the settings must also apply to the address in a referral.
     let old = cluster.primary();
-    let once = executor(RedisStore::open_cluster(cluster.others(old).map(node)).unwrap());
+    let once = executor(RedisStore::open_cluster("idem", cluster.others(old).map(node)).unwrap());
     let work = || async {
         cluster[old].kill();
         Ok::<_, Infallible>(cluster.allow_failover(old))

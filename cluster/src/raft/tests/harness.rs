@@ -9,6 +9,7 @@ use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
 use idem_protocol::{ClusterId, NodeId};
+use idem_transport::{NodeAddress, PeerAuth, Secrets};
 use tempfile::TempDir;
 
 use super::world::{Seen, World, read_frame, read_notice};
@@ -64,7 +65,7 @@ impl Cluster {
         };
         let list = [(); 3]
             .map(|()| cluster.add_machine())
-            .map(|node| cluster.address(node));
+            .map(|node| cluster.nodes[node].config.address.clone());
         cluster
             .nodes
             .iter_mut()
@@ -85,12 +86,11 @@ impl Cluster {
             tempfile::tempdir().unwrap(),
             u8::try_from(self.nodes.len()).unwrap() + 1,
         );
-        let address = listener.local_addr().unwrap().to_string();
-        let mut nodes: Vec<String> = self
-            .nodes
-            .iter()
-            .map(|node| node.config.address.clone())
-            .collect();
+        // No test uses the client port.
+        let address = format!("127.0.0.1:{number}@{}", listener.local_addr().unwrap().port());
+        let address: NodeAddress = address.parse().unwrap();
+        let auth = PeerAuth::new(address.client.clone(), Secrets::default());
+        let mut nodes = Vec::from_iter(self.nodes.iter().map(|node| node.config.address.clone()));
         nodes.push(address.clone());
         let config = Config {
             dir: dir.path().to_owned(),
@@ -102,6 +102,7 @@ impl Cluster {
             has_data: false,
             must_join: false,
             dialer: idem_transport::Dialer::default(),
+            auth: auth.clone(),
             on_fatal: |text| {
                 let _ = writeln!(io::stderr(), "fatal: {text}");
                 std::process::abort()
@@ -112,7 +113,7 @@ impl Cluster {
             listener
                 .incoming()
                 .flatten()
-                .for_each(|stream| drop(world.clone().serve(stream, address.clone())))
+                .for_each(|stream| drop(world.clone().serve(stream, address.to_string(), &auth)))
         });
         self.nodes.push(Machine {
             config,
@@ -177,7 +178,7 @@ impl Cluster {
     }
 
     pub(super) fn address(&self, node: usize) -> String {
-        self.nodes[node].config.address.clone()
+        self.nodes[node].config.address.to_string()
     }
 
     pub(super) fn id(&self, node: usize) -> NodeId {

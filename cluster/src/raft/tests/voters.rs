@@ -102,7 +102,7 @@ fn check_rejection(kinds: &str, change: Change, expected: &str) {
         nodes.insert(
             Id([number; 16]),
             Endpoint {
-                address: number.to_string(),
+                address: format!("a:{number}"),
                 is_witness: "wW".contains(kind),
             },
         );

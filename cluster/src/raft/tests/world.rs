@@ -8,6 +8,7 @@ use std::thread::spawn;
 
 use idem_protocol::NodeId;
 use idem_protocol::repl::{self, Message};
+use idem_transport::PeerAuth;
 
 use crate::raft::message::Notice;
 use crate::register::{NodeStatus, Register};
@@ -57,12 +58,22 @@ impl World {
         }
     }
 
-    pub(super) fn serve(self: Arc<World>, mut outer: TcpStream, address: String) -> io::Result<()> {
+    pub(super) fn serve(
+        self: Arc<World>,
+        mut outer: TcpStream,
+        address: String,
+        auth: &PeerAuth,
+    ) -> io::Result<()> {
         if !self.running.lock().unwrap().contains_key(&address) {
             return Ok(());
         }
-        outer.read_exact(&mut [0; 25])?;
-        outer.write_all(b"+OK\r\n")?;
+        let mut handshake = auth.handshake(None)?;
+        while handshake.wanted_bytes() > 0 {
+            let mut bytes = vec![0; handshake.wanted_bytes()];
+            outer.read_exact(&mut bytes)?;
+            handshake.receive(&bytes)?;
+            outer.write_all(&handshake.take_output())?;
+        }
         let input = read_frame(&mut outer)?;
         let Ok(Some((Message::Hello(hello), _))) = repl::decode(&input) else {
             panic!("no hello")

@@ -112,7 +112,7 @@ impl ClusterNode {
                 let primary = self
                     .overview(local)
                     .living_primary()
-                    .map(|voter| voter.address.clone());
+                    .map(|voter| voter.address.to_string());
                 self.changes
                     .begin(client, change, &mut self.coordinator, primary, local);
             }
@@ -224,13 +224,17 @@ impl ClusterNode {
         };
         let terms = Terms::ClusterNode {
             fence,
+            peer_port: primary.peer_port,
             can_truncate: self.settings.can_truncate,
         };
         // A new epoch ends this role, and a voter keeps its address, so an existing link has the right primary.
-        if let ClusterRole::Idle = self.role
-            && let Ok(address) = primary.address.parse()
-        {
-            let upstream = Upstream::new(address, NodeList::default(), terms, local.inputs.now);
+        if let ClusterRole::Idle = self.role {
+            let upstream = Upstream::new(
+                primary.address.clone(),
+                NodeList::default(),
+                terms,
+                local.inputs.now,
+            );
             self.role = ClusterRole::Follower(Box::new(upstream));
         }
         let ClusterRole::Follower(upstream) = &mut self.role else {
@@ -278,9 +282,9 @@ impl ClusterNode {
             None => {
                 let role = match self.overview(local).living_primary() {
                     Some(_) if is_primary => SourceRole::Primary,
-                    primary => SourceRole::Replica(primary.and_then(|voter| voter.address.parse().ok())),
+                    primary => SourceRole::Replica(primary.map(|voter| voter.address.clone())),
                 };
-                let voters = NodeList::new(self.topology.voters.iter().map(|voter| voter.address.as_str()));
+                let voters = NodeList::new(self.topology.voters.iter().map(|voter| voter.address.clone()));
                 // A replaced primary cannot confirm a new read index, so it never makes an external replica resync.
                 let read_index = self.require_read_index().unwrap_or(0);
                 // The log of a witness or of an empty node has a provisional cluster id.
@@ -306,6 +310,16 @@ impl ClusterNode {
             if upstream.receive(link, event, local) {
                 self.coordinator.receive_heartbeat();
             }
+        } else if let LinkEvent::Joined { node, address, .. } = &event
+            && self.topology.voter(*node).is_some()
+            && downstream.peer(link) != Some(Peer::DataNode(*node))
+        {
+            // Such a link would replace the node's own link, and pass for that node in REPLICAS.
+            let text = format!(
+                "rejecting the replica {address}: it has the id of a cluster node. Give it an empty directory"
+            );
+            local.emit(Effect::LogLink(Level::Warn, text));
+            downstream.remove(link, local);
         } else if let Some((node, progress)) = downstream.receive(link, event, local) {
             self.coordinator.acknowledge(node, progress);
         }

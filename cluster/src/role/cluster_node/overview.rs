@@ -223,8 +223,8 @@ impl<'a> Overview<'a> {
         if self.topology.register.version == 0 {
             return vec![self.row(self.own_id(), self.own_address().clone(), self.is_witness())];
         }
-        let row = |voter: &Voter| Some(self.row(voter.id, voter.address.parse().ok()?, voter.is_witness));
-        self.topology.voters.iter().filter_map(row).collect()
+        let row = |voter: &Voter| self.row(voter.id, voter.address.clone(), voter.is_witness);
+        self.topology.voters.iter().map(row).collect()
     }
 
     fn row(self, id: NodeId, address: Address, is_witness: bool) -> NodeRow {

@@ -68,6 +68,7 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
     page.field("repl_backlog_active", 0);
     if let Some(overview) = machine.cluster() {
         state.stats.write_elections(page);
+        page.field("cluster_name", state.config.options().cluster_name());
         cluster_node(page, overview);
     }
 }

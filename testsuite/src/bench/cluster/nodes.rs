@@ -19,7 +19,7 @@ pub(super) struct Nodes {
     pub(super) servers: Vec<Server>,
     commands: Vec<(PathBuf, IdemdOptions)>,
     cores: Option<Cores>,
-    ports: [(Socket, SocketAddr); 3],
+    ports: [(Socket, SocketAddr); 6],
 }
 
 impl Nodes {
@@ -29,8 +29,8 @@ impl Nodes {
         options: &Options,
         extra: &[(&str, &str)],
     ) -> Result<Nodes, Failure> {
-        let ports = [(); 3].map(|()| reserve_port());
-        let addresses = ports.each_ref().map(|(_, address)| address.to_string());
+        let ports = [(); 6].map(|()| reserve_port());
+        let addresses = [0, 1, 2].map(|node| format!("{}@{}", ports[node].1, ports[3 + node].1.port()));
         let mut shared = node_options(testbed, options).option("cluster-nodes", addresses.join(","));
         for (name, value) in extra {
             shared = shared.option(name, value);

@@ -4,11 +4,10 @@ use idem_protocol::NodeId;
 use idem_protocol::repl::{self, LinkKind, Message};
 use idem_replica::history::hello;
 use idem_testsuite::cluster::{Cluster, Timeouts};
-use idem_testsuite::nodes::{Node, text};
+use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::process::Client;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::site::Site;
-use idem_testsuite::wait::wait_until;
 
 const BEGIN: &str = "IDEM k BEGIN request owner 3600000";
 
@@ -61,21 +60,20 @@ fn assert_refuses_outsiders(node: &Node) {
 
 #[test]
 fn a_running_cluster_moves_to_passwords_and_then_refuses_outsiders() {
-    let (site, mut cluster) = (Site::create(), Cluster::patient());
+    let site = Site::create();
+    let mut cluster = Cluster::three(
+        &Timeouts::PATIENT
+            .add_to(options())
+            .option("cluster-secret-file", &site.secret_file),
+    );
     assert_eq!(cluster[cluster.primary()].ask(BEGIN), "[acquired]");
-    for node in &cluster.nodes {
-        assert_eq!(
-            node.ask("CONFIG SET primaryuser replica primaryauth CHANGE-replica"),
-            "OK"
-        );
-    }
     for index in [2, 1, 0] {
         if cluster.primary() == index {
             cluster.move_primary();
             cluster.wait_until_whole();
         }
         cluster[index].stop();
-        cluster[index].options = site.with_users(cluster[index].options.clone());
+        cluster[index].options = site.with_users_only(cluster[index].options.clone());
         cluster[index].start();
         assert_eq!(cluster[cluster.wait_until_whole()].ask(BEGIN), "[pending]");
     }
@@ -89,15 +87,4 @@ fn a_running_cluster_moves_to_passwords_and_then_refuses_outsiders() {
         );
         assert_refuses_outsiders(&cluster[primary]);
     }
-
-    let [stale, restarted] = cluster.others(primary);
-    assert_eq!(cluster[stale].ask("CONFIG SET primaryauth outdated"), "OK");
-    cluster[restarted].kill_and_start();
-    let line = format!(
-        "cannot open a link to the node {}: -WRONGPASS",
-        cluster[restarted].address
-    );
-    wait_until("the voter logs the refusal", || {
-        cluster[stale].server().stderr().contains(&line)
-    });
 }

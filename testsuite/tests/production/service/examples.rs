@@ -25,6 +25,7 @@ fn read(path: &str) -> String {
 struct Site {
     processes: Vec<Process>,
     ports: [(Socket, SocketAddr); 4],
+    peer_ports: [(Socket, SocketAddr); 3],
     identity: Identity,
     dir: TestDir,
 }
@@ -35,9 +36,11 @@ impl Site {
         let page = read("docs/security.md");
         let users: Vec<_> = page.lines().filter(|line| line.starts_with("user ")).collect();
         fs::write(dir.path().join("users.acl"), users.join("\n")).expect("the directory is writable");
+        fs::write(dir.path().join("cluster.secret"), [b'7'; 64]).expect("the directory is writable");
         Site {
             processes: Vec::new(),
             ports: [(); 4].map(|()| reserve_port()),
+            peer_ports: [(); 3].map(|()| reserve_port()),
             identity: Authority::new(dir.path(), "ca").issue("node"),
             dir,
         }
@@ -48,6 +51,10 @@ impl Site {
         let mut config = read(&format!("packaging/examples/{example}"));
         if index > 0 {
             config = config.replace("# replicaof", "replicaof");
+        }
+        for (host, (_, peer)) in (1..).zip(&self.peer_ports).filter(|_| example == "cluster.toml") {
+            let entry = format!("10.0.0.{host}:6380");
+            config = config.replace(&entry, &format!("{entry}@{}", peer.port()));
         }
         for (host, (_, address)) in (1..).zip(&self.ports) {
             for separator in [':', ' '] {

@@ -11,7 +11,7 @@ use idem_testsuite::require::skip;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
 use idem_transport::{ClientAuth, Tls, TlsFiles};
 
-use super::support::{Setup, assert_contains, logged, ok, ping, tls_address};
+use super::support::{Setup, assert_contains, logged, ping, tls_address};
 
 /// Sends PING, and returns the reply or the error.
 type Ping = fn(&Idemd, &TlsFiles) -> String;
@@ -220,23 +220,4 @@ fn a_silent_handshake_is_displaced_at_maxclients_or_times_out() {
     assert!(server.wait_exit(TIMEOUT).success());
     // The shutdown did not wait for a second timeout.
     logged(&server, "TLS handshake failed", 1);
-}
-
-#[test]
-fn a_full_cluster_node_admits_a_link_over_tls() {
-    let setup = Setup::new();
-    let server = setup.start(&[
-        ("maxclients", "1"),
-        ("tls-replication", "yes"),
-        ("announce", "127.0.0.1:1"),
-        ("cluster-nodes", "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3"),
-    ]);
-    let _only_client = setup.connect(&server);
-    // A slow machine can make a request late.
-    wait_until("the link is admitted", || {
-        setup.connect(&server).call(&[b"IDEMREPL", b"1"]).ok() == Some(ok())
-    });
-    wait_until("a client is refused", || {
-        ping_with_transport(&server, &setup.client.files()).contains("max number")
-    });
 }

@@ -43,7 +43,7 @@ fn contradictory_or_exposed_options_are_refused() {
             "needs tls-replication",
         ),
         (
-            "TLS CA --tls-replication --cluster-nodes 127.0.0.1:7,b:7,c:7",
+            "TLS CA --tls-replication --cluster-name n --cluster-nodes 127.0.0.1:7,b:7,c:7",
             "valid",
         ),
         ("--unixsocketperm 778", "not an octal mode"),

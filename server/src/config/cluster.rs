@@ -1,0 +1,169 @@
+//! The addresses and the name of a cluster node, and the checks of its options.
+
+use std::fmt;
+use std::net::IpAddr;
+
+use idem_transport::{Address, NodeAddress};
+
+use super::error::ConfigError;
+use super::{FsyncPolicy, Options};
+
+/// The name of a cluster whose nodes are all on loopback.
+const LOOPBACK_NAME: &str = "idem";
+const NAME_BYTES_MAX: usize = 128;
+
+/// The value of `announce`. Without a peer port, the node's entry in `cluster-nodes` has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Announced(Address, Option<u16>);
+
+impl Announced {
+    pub(super) fn parse(text: &str) -> Result<Announced, String> {
+        let (client, peer_port) =
+            NodeAddress::split(text.trim()).map_err(|error| format!("`{text}`: {error}"))?;
+        Ok(Announced(client, peer_port))
+    }
+}
+
+impl fmt::Display for Announced {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(out)?;
+        self.1.map_or(Ok(()), |port| write!(out, "@{port}"))
+    }
+}
+
+pub(super) fn parse_nodes(text: &str) -> Result<Vec<NodeAddress>, String> {
+    let parse = |text: &str| text.trim().parse().map_err(|error| format!("`{text}`: {error}"));
+    text.split_terminator(',').map(parse).collect()
+}
+
+/// Spaces separate the fields of a Sentinel event.
+pub(super) fn parse_name(text: &str) -> Result<String, String> {
+    if text.len() > NAME_BYTES_MAX || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(format!(
+            "expected 1 to {NAME_BYTES_MAX} ASCII characters without spaces"
+        ));
+    }
+    Ok(text.to_owned())
+}
+
+/// Whether only this machine reaches `address`. The check resolves no names.
+pub(crate) fn is_loopback(address: &Address) -> bool {
+    address.host.eq_ignore_ascii_case("localhost")
+        || address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+impl Options {
+    /// The client port that a cluster node listens on and announces.
+    fn cluster_port(&self) -> u16 {
+        let tls_port = self
+            .tls_port
+            .filter(|_| self.tls_replication || self.port.is_none());
+        tls_port.or(self.port).unwrap_or(0)
+    }
+
+    /// The address under which this node forms or joins a cluster.
+    ///
+    /// # Errors
+    /// The node has no peer port.
+    pub fn cluster_address(&self) -> Result<NodeAddress, ConfigError> {
+        let bound = Address {
+            host: self.bind.to_string(),
+            port: self.cluster_port(),
+        };
+        let Announced(client, peer_port) = self.announce.clone().unwrap_or(Announced(bound, self.peer_port));
+        let listed = self.cluster_nodes.iter().find(|node| node.client == client);
+        let peer_port = peer_port.or(listed.map(|node| node.peer_port)).or(self.peer_port);
+        NodeAddress::new(client, peer_port).map_err(|error| ConfigError::new(format!("announce: {error}")))
+    }
+
+    /// The peer port to listen on, for the node that announces `own`. Behind a proxy, that address has other ports.
+    ///
+    /// # Errors
+    /// The option is needed, because the client port is too high for a default.
+    pub fn peer_listen_port(&self, own: &NodeAddress) -> Result<u16, ConfigError> {
+        let port = self.cluster_port();
+        let announced = (own.client.port == port || port == 0).then_some(own.peer_port);
+        let found = self
+            .peer_port
+            .or(announced)
+            .or(NodeAddress::default_peer_port(port));
+        found.ok_or_else(|| {
+            ConfigError::new(format!(
+                "peer-port: the port {port} has no default; set this option"
+            ))
+        })
+    }
+
+    /// The only name that a cluster node answers Sentinel clients for.
+    pub fn cluster_name(&self) -> &str {
+        match self.given_cluster_name.as_str() {
+            "" => LOOPBACK_NAME,
+            name => name,
+        }
+    }
+
+    /// Checks that a node with this address, or a node that lists it, has a name for its cluster.
+    ///
+    /// # Errors
+    /// With a default name, clients could follow another cluster at a reused address.
+    pub fn check_cluster_name(&self, node: &NodeAddress) -> Result<(), ConfigError> {
+        if self.given_cluster_name.is_empty() && !is_loopback(&node.client) {
+            return Err(ConfigError::new(format!(
+                "cluster-name is required, because {} is not a loopback address. Give all nodes and clients one name that \
+                 no other cluster has",
+                node.client
+            )));
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn check_node_list(options: &Options) -> Result<(), ConfigError> {
+    let nodes = &options.cluster_nodes;
+    let is_repeated = |index: &usize| {
+        nodes[..*index]
+            .iter()
+            .any(|node| node.client == nodes[*index].client)
+    };
+    let problem = if !(3..=7).contains(&nodes.len()) {
+        format!(
+            "a cluster needs 3 to 7 addresses, witness included; the list has {}",
+            nodes.len()
+        )
+    } else if let Some(index) = (1..nodes.len()).find(is_repeated) {
+        format!(
+            "{} is listed twice; each node needs its own address",
+            nodes[index].client
+        )
+    } else if let own = options.cluster_address()?
+        && !nodes.contains(&own)
+    {
+        format!("the list lacks this node's address {own}; set announce to this node's entry in the list")
+    } else {
+        check_cluster_node(options)?;
+        return nodes.iter().try_for_each(|node| options.check_cluster_name(node));
+    };
+    Err(ConfigError::new(format!("cluster-nodes: {problem}")))
+}
+
+/// Checks the options of a cluster node. Its data directory can make a server one without `cluster-nodes`.
+///
+/// # Errors
+/// The message names the option that a cluster does not allow.
+pub fn check_cluster_node(options: &Options) -> Result<(), ConfigError> {
+    let problem = if options.appendfsync != FsyncPolicy::Always {
+        "appendfsync must be always on a cluster node, because other values can lose acknowledged writes"
+    } else if options.replicaof.is_some() {
+        "replicaof is not allowed on a cluster node, because the cluster chooses the primary; remove the option"
+    } else if options.port.is_none() && !options.tls_replication {
+        "a cluster node with port off needs tls-replication, or the nodes would exchange the data in clear text"
+    } else if options.tls_port.is_none() && options.tls_replication {
+        "a cluster node with tls-replication needs tls-port, because it announces that port to clients"
+    } else if options.cluster_secret_file.is_none() && (options.has_users() || options.needs_password()) {
+        "a cluster node with requirepass or users-file needs cluster-secret-file, or the peer port would need no password. \
+         Give all nodes the same file, made with `openssl rand -hex 32`"
+    } else {
+        return Ok(());
+    };
+    Err(ConfigError::new(problem.to_owned()))
+}

@@ -1,0 +1,165 @@
+//! The peer port. Its own thread accepts the links of the other cluster nodes, so no load of clients can delay them.
+//!
+//! ```text
+//! accept ─▶ TLS ─▶ the secret ─▶ the hello ─┬─▶ a voter's link: the Raft thread
+//!                                           └─▶ any other link: the open log, if there is one
+//! ```
+
+use std::collections::VecDeque;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use idem_cluster::Consensus;
+use idem_protocol::repl::{self, Hello, LinkKind, Message};
+use idem_transport::{AsyncStream, Handshake, PeerAuth, Secrets, Stream, Tls};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{JoinHandle, yield_now};
+use tokio::time::{sleep, timeout};
+
+use crate::clients::PEER_HANDSHAKES_MAX;
+use crate::os::tcp;
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A hello with the longest history has 25 KB.
+const HELLO_BYTES_MAX: usize = 32 << 10;
+/// The delay after a failed `accept`. The connection stays queued, so the loop would otherwise spin.
+const ERROR_PAUSE: Duration = Duration::from_millis(100);
+
+/// A report for the open log.
+#[derive(Debug)]
+pub(crate) enum PeerEvent {
+    /// A node has proven the secret. The bytes begin with its hello.
+    Link(Box<(Stream, Vec<u8>, Hello)>),
+    /// SIGHUP has removed a secret, so no open link is proven any more.
+    SecretRemoved,
+}
+
+type Subscriber = Box<dyn Fn(PeerEvent) + Send>;
+
+/// The handle to the port and to the Raft thread behind it. Both last until the process exits.
+#[derive(Clone)]
+pub(crate) struct PeerPort {
+    pub(crate) auth: PeerAuth,
+    pub(crate) consensus: Consensus,
+    subscriber: Arc<Mutex<Option<Subscriber>>>,
+}
+
+impl PeerPort {
+    /// Listens on `bound`, and starts the thread.
+    pub(crate) fn open(
+        bound: tcp::Bound,
+        tls: Option<Tls>,
+        auth: PeerAuth,
+        consensus: Consensus,
+    ) -> io::Result<PeerPort> {
+        let port = PeerPort {
+            auth,
+            consensus,
+            subscriber: Arc::default(),
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let accepting = port
+            .clone()
+            .accept(runtime.block_on(async { bound.listen() })?, tls);
+        let thread = std::thread::Builder::new().name("idem-peer-port".to_owned());
+        thread.spawn(move || runtime.block_on(accepting))?;
+        Ok(port)
+    }
+
+    /// Replaces the receiver of the links that need the log.
+    pub(crate) fn subscribe(&self, subscriber: impl Fn(PeerEvent) + Send + 'static) {
+        *self.subscriber.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(subscriber));
+    }
+
+    /// Takes the secrets after SIGHUP. A thief of a removed secret must lose the links that it has opened.
+    pub(crate) fn set_secrets(&self, secrets: Secrets) {
+        if self.auth.set_secrets(secrets) {
+            self.consensus.close_links();
+            self.report(PeerEvent::SecretRemoved);
+        }
+    }
+
+    fn report(&self, event: PeerEvent) {
+        if let Some(subscriber) = &*self.subscriber.lock().unwrap_or_else(PoisonError::into_inner) {
+            subscriber(event);
+        }
+    }
+
+    async fn accept(self, listener: TcpListener, tls: Option<Tls>) {
+        let mut handshakes = VecDeque::<JoinHandle<()>>::new();
+        loop {
+            let Ok((socket, source)) = listener.accept().await else {
+                sleep(ERROR_PAUSE).await;
+                continue;
+            };
+            handshakes.retain(|task| !task.is_finished());
+            // The oldest handshake makes room, so that silent strangers lock no node out.
+            if handshakes.len() >= PEER_HANDSHAKES_MAX {
+                handshakes.pop_front().inspect(JoinHandle::abort);
+            }
+            handshakes.push_back(tokio::spawn(self.clone().admit(socket, source, tls.clone())));
+            // The aborted task closes its socket meanwhile.
+            yield_now().await;
+        }
+    }
+
+    async fn admit(self, socket: TcpStream, source: SocketAddr, tls: Option<Tls>) {
+        let Ok(mut handshake) = self.auth.handshake(None) else {
+            return;
+        };
+        match timeout(HANDSHAKE_TIMEOUT, greet(socket, tls.as_ref(), &mut handshake)).await {
+            Ok(Ok((stream, input, hello))) if hello.kind == LinkKind::Voter => {
+                self.consensus.accept(stream, input)
+            }
+            Ok(Ok(link)) => self.report(PeerEvent::Link(Box::new(link))),
+            Ok(Err(error)) => self.log_rejection(&handshake, source.ip(), &error),
+            Err(_) => {}
+        }
+    }
+
+    fn log_rejection(&self, handshake: &Handshake, source: IpAddr, error: &io::Error) {
+        let peer = handshake.peer().map_or(source.to_string(), ToString::to_string);
+        // Port scans and health checks connect and close. That gives other kinds, and is not worth a line.
+        if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidData)
+            && self.auth.note_rejection(&peer, &error.to_string())
+        {
+            tracing::warn!(%source, "rejecting a link from {peer} on the peer port: {error}");
+        }
+    }
+}
+
+async fn greet(
+    socket: TcpStream,
+    tls: Option<&Tls>,
+    handshake: &mut Handshake,
+) -> io::Result<(Stream, Vec<u8>, Hello)> {
+    socket.set_nodelay(true)?;
+    let mut stream = AsyncStream::accept_peer(socket, tls)?;
+    stream.handshake().await?;
+    while handshake.wanted_bytes() > 0 {
+        let mut buffer = vec![0; handshake.wanted_bytes()];
+        let count = some_bytes(stream.read(&mut buffer).await?)?;
+        let received = handshake.receive(&buffer[..count]);
+        let sent = stream.write_all(&handshake.take_output()).await;
+        received.and(sent)?;
+    }
+    let mut input = Vec::new();
+    loop {
+        match repl::decode(&input) {
+            Ok(Some((Message::Hello(hello), _))) => return Ok((stream.into_std()?, input, hello)),
+            Ok(None) if input.len() <= HELLO_BYTES_MAX => some_bytes(stream.read_buf(&mut input).await?)?,
+            _ => return Err(io::Error::new(ErrorKind::InvalidData, "it sent no valid hello")),
+        };
+    }
+}
+
+fn some_bytes(count: usize) -> io::Result<usize> {
+    (count > 0)
+        .then_some(count)
+        .ok_or_else(|| ErrorKind::UnexpectedEof.into())
+}
