@@ -101,6 +101,10 @@ pub enum Event {
     ///
     /// These events begin when a peer has reached this process at the node's address. A copy at another address gets none.
     Status(NodeId, NodeStatus),
+    /// The process of another voter has ended: its link has closed, and its port refuses a connection or has a new process.
+    Gone(NodeId),
+    /// Another voter's register contradicts this node's register, as the text describes. The thread has left Raft.
+    Conflict(String),
     /// The node cannot form or join the cluster with this configuration or data. The server must exit.
     Refused(String),
 }

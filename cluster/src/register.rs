@@ -1,5 +1,6 @@
 //! The values that the nodes of a cluster share. `docs/cluster.md` has the rules.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use idem_protocol::{ClusterId, Lsn, NodeId};
@@ -41,13 +42,45 @@ impl Register {
         }
     }
 
-    /// Rule 1: takes `proposal` only if it replaces the current version. Returns whether it did.
+    /// Rule 1: takes `proposal` only if it replaces the current version, and keeps the invariants. Returns whether it did.
     pub fn compare_and_set(&mut self, proposal: &Register) -> bool {
-        let is_next = proposal.version.checked_sub(1) == Some(self.version);
-        if is_next {
+        let is_accepted = self.accepts(proposal);
+        if is_accepted {
             self.clone_from(proposal);
         }
-        is_next
+        is_accepted
+    }
+
+    /// No correct node makes a proposal that only the last checks reject. They keep one faulty node from losing data.
+    pub fn accepts(&self, proposal: &Register) -> bool {
+        let keeps_history = if proposal.epoch == self.epoch {
+            proposal.primary == self.primary
+        } else {
+            // Only a member is known to have every committed record, and only its primary can tell that of another node.
+            proposal.epoch > self.epoch && proposal.members.is_subset(&self.members)
+        };
+        proposal.version.checked_sub(1) == Some(self.version)
+            && keeps_history
+            && proposal.members.contains(&proposal.primary)
+            && (1..=2).contains(&proposal.minimum)
+    }
+
+    /// Whether no sequence of accepted changes leads from one register to the other. Only voters that have started from
+    /// old copies of their directories commit such a pair.
+    pub fn contradicts(&self, other: &Register) -> bool {
+        match self.version.cmp(&other.version) {
+            Ordering::Equal => self != other,
+            Ordering::Greater => other.contradicts(self),
+            Ordering::Less => {
+                other.epoch < self.epoch || (other.epoch == self.epoch && other.primary != self.primary)
+            }
+        }
+    }
+
+    /// Whether an empty node may take the place of the voter `old`. Its directory may only be unmounted, so a member keeps
+    /// its place while the cluster could still need its log. The voters therefore always contain a member.
+    pub fn can_replace(&self, old: NodeId, is_primary_acting: bool) -> bool {
+        !self.members.contains(&old) || (is_primary_acting && old != self.primary)
     }
 }
 
@@ -76,6 +109,40 @@ pub fn minimum_members(voters: &[Voter]) -> usize {
     }
 }
 
+/// A reason why a node should not be the primary, the most severe one first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "raft", derive(serde::Serialize, serde::Deserialize))]
+pub enum Problem {
+    /// The disk has not finished a write for `member-timeout-ms`.
+    Stalled,
+    /// The disk is full or rejects writes.
+    Unwritable,
+    /// The node is shutting down.
+    Leaving,
+    /// The node is using up its remaining space.
+    LacksSpace,
+    /// The node cannot read a part of its log, so it may be unable to serve a replica.
+    Damaged,
+}
+
+impl Problem {
+    /// The name in INFO and in the log.
+    pub fn name(self) -> &'static str {
+        match self {
+            Problem::Stalled => "stalled",
+            Problem::Unwritable => "unwritable",
+            Problem::Leaving => "stopping",
+            Problem::LacksSpace => "full",
+            Problem::Damaged => "damaged",
+        }
+    }
+
+    /// Whether the node can still sync and acknowledge records.
+    pub fn allows_writes(self) -> bool {
+        matches!(self, Problem::LacksSpace | Problem::Damaged)
+    }
+}
+
 /// A node's report about itself. Every node sends it to all other nodes every 100 ms, outside Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeStatus {
@@ -83,7 +150,9 @@ pub struct NodeStatus {
     pub version: u64,
     /// The node acts as the primary.
     pub is_primary: bool,
-    /// Its disk is neither stalled nor full.
+    /// Its most severe problem.
+    pub problem: Option<Problem>,
+    /// It has had no problem for ten seconds.
     pub is_healthy: bool,
     /// It cannot allocate a spare, so it is using up its remaining log space.
     pub lacks_space: bool,
@@ -93,6 +162,23 @@ pub struct NodeStatus {
     pub log_epoch: u64,
     /// The end of its synced log.
     pub durable: Lsn,
+    /// It receives no records and has synced all others, so `durable` stays as it is.
+    pub is_log_final: bool,
+    /// On the primary: the end of the committed records.
+    pub committed: Lsn,
+}
+
+impl NodeStatus {
+    /// The node's health in NODES and INFO.
+    pub fn health(&self) -> &'static str {
+        self.problem
+            .map_or(if self.is_healthy { "ok" } else { "recovering" }, Problem::name)
+    }
+
+    /// Whether the node can sync and acknowledge records.
+    pub fn can_write(&self) -> bool {
+        self.problem.is_none_or(Problem::allows_writes)
+    }
 }
 
 /// The committed state as this node knows it. It may be outdated, but it never goes back within a process.

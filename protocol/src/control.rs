@@ -17,6 +17,7 @@
 //! | … | epoch history, as in a snapshot trailer |
 //! | 8, 8, 8 | start lsn of the newest snapshot, first lsn of the newest segment, clean mark; 2^64 − 1 = none |
 //! | 1, string | pending change (0 = none) and its details |
+//! | 8 | committed floor of a cluster node; absent if it is 0 |
 //! | 4 | CRC-32 of all preceding bytes of the copy |
 
 use crate::cursor::{Cursor, put_string, u32_at};
@@ -31,8 +32,6 @@ pub const SLOT_BYTES: usize = 64 << 10;
 /// Bytes before the body: magic, format, length.
 const PREFIX_BYTES: usize = 16;
 
-/// The pending change of a cluster node whose start truncated an unproven tail. It must compare its log before it leads.
-pub const PENDING_UNPROVEN: u8 = 3;
 /// The pending change of a cluster node that is truncating a diverged tail. The next start completes the truncation.
 pub const PENDING_REWIND: u8 = 4;
 
@@ -75,6 +74,8 @@ pub struct Control {
     pub pending_change: u8,
     /// Details of the pending change.
     pub pending_detail: String,
+    /// A cluster node knows that its log is committed up to here.
+    pub committed: Lsn,
 }
 
 /// One of the two copies in the file.
@@ -143,6 +144,9 @@ impl ControlCopy {
         put_lsn(&mut body, control.clean_end);
         body.push(control.pending_change);
         put_string(&mut body, control.pending_detail.as_bytes());
+        if control.committed > Lsn::ZERO {
+            body.extend_from_slice(&control.committed.get().to_le_bytes());
+        }
 
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
@@ -196,6 +200,7 @@ impl ControlCopy {
             clean_end: read_lsn(&mut cursor)?,
             pending_change: cursor.u8()?,
             pending_detail: read_text(&mut cursor)?,
+            committed: read_floor(&mut cursor)?,
         };
         if cursor.is_at_end() {
             Ok(ControlCopy { sequence, control })
@@ -212,6 +217,15 @@ fn put_lsn(out: &mut Vec<u8>, lsn: Option<Lsn>) {
 fn read_lsn(cursor: &mut Cursor<'_>) -> Result<Option<Lsn>, BodyError> {
     let lsn = cursor.lsn()?;
     Ok((lsn != Lsn::MAX).then_some(lsn))
+}
+
+fn read_floor(cursor: &mut Cursor<'_>) -> Result<Lsn, BodyError> {
+    if cursor.is_at_end() {
+        return Ok(Lsn::ZERO);
+    }
+    Some(cursor.lsn()?)
+        .filter(|lsn| *lsn > Lsn::ZERO)
+        .ok_or(BodyError::TrailingBytes)
 }
 
 fn read_text(cursor: &mut Cursor<'_>) -> Result<String, BodyError> {

@@ -58,6 +58,17 @@ pub enum LinkError {
     /// A cluster node must truncate its log before it can follow.
     #[error("the replica's log differs from the primary's log after lsn {0}")]
     Diverged(Lsn),
+    /// The primary has started from an old copy of a directory.
+    #[error(
+        "the primary lacks the committed records from lsn {shared} to {committed}, so it has started from an old copy of \
+         a directory. This node keeps its data and stops serving; see \"A node reports conflict\" in runbook.md"
+    )]
+    Conflict {
+        /// The end of the records that both logs have.
+        shared: Lsn,
+        /// The replica's committed floor.
+        committed: Lsn,
+    },
     /// Retention has removed the records that the replica needs next.
     #[error(
         "the primary no longer keeps its log at lsn {0}, so the replica needs a full resync. \

@@ -73,6 +73,7 @@ pub struct Follower {
     may_resync: bool,
     fence: Option<Fence>,
     can_truncate: bool,
+    committed: Lsn,
     checks_epochs: bool,
     phase: Phase,
     /// The end and the time of the last whole record.
@@ -92,6 +93,7 @@ impl Follower {
             may_resync,
             fence: None,
             can_truncate: false,
+            committed: Lsn::ZERO,
             checks_epochs: true,
             phase: Phase::Hello,
             end: Lsn::ZERO,
@@ -102,11 +104,12 @@ impl Follower {
     }
 
     /// The follower of a cluster node. It accepts only the primary that `fence` names. A diverged log ends the link with
-    /// [`LinkError::Diverged`] if the node `can_truncate`, and resyncs otherwise.
-    pub fn in_cluster(local: Hello, fence: Fence, can_truncate: bool) -> Follower {
+    /// [`LinkError::Diverged`] if the node `can_truncate`, and resyncs otherwise. The records below `committed` must stay.
+    pub fn in_cluster(local: Hello, fence: Fence, can_truncate: bool, committed: Lsn) -> Follower {
         Follower {
             fence: Some(fence),
             can_truncate,
+            committed,
             ..Follower::new(local, true)
         }
     }
@@ -195,6 +198,7 @@ impl Follower {
             }
             (Phase::Choice, Message::FullResync { reason }) => {
                 self.check_resync()?;
+                self.check_committed()?;
                 // Only an acting primary sends this message. A hello can also come from one that has restarted.
                 if let Some(shared) = common_prefix(&self.local, &self.primary)
                     && shared < self.local.durable
@@ -287,6 +291,23 @@ impl Follower {
             Relation::UnknownEpoch if self.checks_epochs && !self.may_resync && !self.is_cluster_ahead() => {
                 Err(LinkError::UnknownEpoch(newest_epoch(&self.local)))
             }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_committed(&self) -> Result<(), LinkError> {
+        // Histories are bounded. Without a common epoch, only two whole histories prove that the logs differ.
+        let is_whole = |log: &Hello| {
+            log.history
+                .first()
+                .is_some_and(|oldest| oldest.first_lsn == Lsn::ZERO)
+        };
+        let unrelated = (is_whole(&self.local) && is_whole(&self.primary)).then_some(Lsn::ZERO);
+        match (
+            common_prefix(&self.local, &self.primary).or(unrelated),
+            self.committed,
+        ) {
+            (Some(shared), committed) if shared < committed => Err(LinkError::Conflict { shared, committed }),
             _ => Ok(()),
         }
     }

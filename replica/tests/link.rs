@@ -226,7 +226,11 @@ fn cluster_error(
     then: &[Message<'_>],
 ) -> Option<LinkError> {
     let wire = [encode(&[Message::Hello(log(other).0)]), encode(then)].concat();
-    feed(&mut Follower::in_cluster(log(own).0, fence, can_truncate), &wire).1
+    feed(
+        &mut Follower::in_cluster(log(own).0, fence, can_truncate, Lsn::ZERO),
+        &wire,
+    )
+    .1
 }
 
 #[test]
@@ -311,4 +315,29 @@ fn an_external_replica_trusts_only_a_later_epoch_and_only_its_own_cluster() {
             LinkError::OtherCluster { .. }
         ]
     ));
+}
+
+#[test]
+fn a_cluster_node_gives_up_no_committed_record() {
+    let fence = Fence {
+        epoch: 3,
+        primary: NodeId::default(),
+    };
+    let reason = String::new();
+    let wire = encode(&[Message::Hello(log("awbc").0), Message::FullResync { reason }]);
+    for (own, shared) in [("aww", "aw"), ("adw", "a"), ("awbw", "awb"), ("dw", "")] {
+        for (can_truncate, excess) in [(true, 0), (true, 1), (false, 0), (false, 1)] {
+            let committed = log(shared).0.durable.plus(excess);
+            let error = feed(
+                &mut Follower::in_cluster(log(own).0, fence, can_truncate, committed),
+                &wire,
+            )
+            .1;
+            assert_eq!(
+                matches!(error, Some(LinkError::Conflict { .. })),
+                excess > 0,
+                "{own}: {error:?}"
+            );
+        }
+    }
 }

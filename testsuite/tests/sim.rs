@@ -29,6 +29,8 @@ fn no_seed_breaks_an_invariant() {
         coverage.truncations,
         coverage.copies,
         coverage.wipes,
+        coverage.old_copies,
+        coverage.remounts,
         coverage.copies_with_results,
         coverage.snapshot_starts,
         coverage.result_reads,
@@ -37,7 +39,7 @@ fn no_seed_breaks_an_invariant() {
     ];
     assert!(coverage.replies > 100 * seeds && coverage.epochs > 2 * seeds);
     assert!(rare.iter().all(|count| *count > seeds / 20));
-    assert!(coverage.restores_needed <= seeds / 50);
+    assert!(coverage.forced_failovers <= seeds / 10);
 }
 
 #[test]

@@ -67,6 +67,8 @@ pub enum Task {
     RemoveResults(BTreeSet<FileId>),
     /// Remove these result files although snapshots list them. The synced log must end all references to them.
     DiscardResults(BTreeSet<FileId>),
+    /// Raise the committed floor in the control file.
+    StoreCommitted(Lsn),
     /// Change `wal-keep-bytes`.
     SetKeepBytes {
         /// The amount of log to keep, counted back from its end.
@@ -301,6 +303,11 @@ impl<S: Storage> Housekeeper<S> {
                 events(TaskEvent::ResultsRemoved(
                     dead.into_iter().filter(is_gone).collect(),
                 ));
+            }
+            // After a failed write, the old floor is still true.
+            Task::StoreCommitted(lsn) => {
+                let stored = self.control.try_update(|control| control.committed = lsn);
+                stored.err().map(into_retryable).transpose()?;
             }
             Task::SetKeepBytes { bytes } => self.keep_bytes = bytes,
             Task::Stop => {}

@@ -7,7 +7,9 @@ use idem_protocol::{Lsn, NodeId};
 use idem_replica::Progress;
 
 use super::election::Election;
+use super::health::Health;
 use super::inputs::{LogState, Timeouts};
+use super::peers::Peers;
 use super::rules::Rules;
 use super::supervisor::{Service, Supervisor, SwitchoverError};
 use crate::register::{NodeStatus, Register, Voter, minimum_members};
@@ -34,6 +36,8 @@ pub struct Coordinator {
     rules: Rules,
     timeouts: Timeouts,
     election: Election,
+    health: Health,
+    peers: Peers,
     /// Present from the primary's EpochStart on.
     supervisor: Option<Supervisor>,
     data_nodes: BTreeSet<NodeId>,
@@ -42,34 +46,34 @@ pub struct Coordinator {
     may_lead: bool,
     /// See [`NodeStatus::has_caught_up`].
     has_caught_up: bool,
+    /// The link to the primary is up.
+    is_receiving: bool,
     log: LogState,
     /// The caller's time at the last tick.
     ticked_at: Duration,
     /// The time without long gaps. All fields below use it.
     now: Duration,
-    disk_progress_at: Duration,
     propose_at: Duration,
 }
 
 impl Coordinator {
-    /// The state after a start, at time zero. `has_unproven_tail` is the mark in the control file.
-    pub fn new(rules: Rules, timeouts: Timeouts, has_unproven_tail: bool) -> Coordinator {
+    /// The state after a start, at time zero.
+    pub fn new(rules: Rules, timeouts: Timeouts) -> Coordinator {
         Coordinator {
             rules,
             timeouts,
-            election: Election {
-                has_unproven_tail,
-                ..Election::default()
-            },
+            election: Election::default(),
+            health: Health::default(),
+            peers: Peers::default(),
             supervisor: None,
             data_nodes: BTreeSet::new(),
             minimum: minimum_members(&[]),
             may_lead: false,
             has_caught_up: false,
+            is_receiving: false,
             log: LogState::default(),
             ticked_at: Duration::ZERO,
             now: Duration::ZERO,
-            disk_progress_at: Duration::ZERO,
             propose_at: Duration::ZERO,
         }
     }
@@ -93,9 +97,9 @@ impl Coordinator {
             .map(|voter| voter.id)
             .collect();
         self.minimum = minimum_members(voters);
-        self.election
-            .reports
-            .retain(|node, _| voters.iter().any(|voter| voter.id == *node));
+        let is_voter = |node: &NodeId| voters.iter().any(|voter| voter.id == *node);
+        self.peers.reports.retain(|node, _| is_voter(node));
+        self.peers.gone.retain(|node, _| is_voter(node));
         self.propose_at = self.now;
         // The primary can add a node before that node has counted a heartbeat. Earlier silence says nothing about it.
         if !self.rules.register().members.contains(&self.rules.id()) {
@@ -103,8 +107,8 @@ impl Coordinator {
         }
         let is_new_epoch = self.rules.learn(register, self.may_lead);
         if is_new_epoch {
-            (self.supervisor, self.election.heard_at) = (None, self.now);
-            self.election.yielding_since = None;
+            self.supervisor = None;
+            self.election.enter_epoch(self.now);
         }
         is_new_epoch
     }
@@ -117,15 +121,36 @@ impl Coordinator {
     /// Takes the status report of another node.
     pub fn receive_status(&mut self, node: NodeId, status: NodeStatus) {
         // A node opens no link before its first report, so it could not have heard the primary.
-        if self.election.reports.is_empty() {
+        if self.peers.reports.is_empty() {
             self.election.heard_at = self.now;
         }
-        self.election.reports.insert(node, (status, self.now));
+        self.peers.reports.insert(node, (status, self.now));
+        self.peers.gone.remove(&node);
+    }
+
+    /// The process of another node has ended.
+    pub fn note_gone(&mut self, node: NodeId) {
+        self.peers.gone.insert(node, self.now);
+    }
+
+    /// Whether the process of `node` has ended, and no other one has reported since.
+    pub fn is_gone(&self, node: NodeId) -> bool {
+        self.peers.gone.contains_key(&node)
+    }
+
+    /// The end of the records that the primary of this epoch is known to have committed.
+    pub fn known_committed(&self) -> Lsn {
+        let report = self
+            .rules
+            .fence()
+            .and_then(|fence| self.peers.reports.get(&fence.primary));
+        let report = report.filter(|(status, _)| status.log_epoch == self.rules.epoch());
+        report.map_or(self.rules.committed().lsn, |(status, _)| status.committed)
     }
 
     /// The last report of another node, and its age.
     pub fn status_of(&self, node: NodeId) -> Option<(NodeStatus, Duration)> {
-        self.election
+        self.peers
             .reports
             .get(&node)
             .map(|(status, at)| (*status, self.now - *at))
@@ -136,11 +161,16 @@ impl Coordinator {
         NodeStatus {
             version: self.rules.register().version,
             is_primary: self.rules.is_primary(),
-            is_healthy: !self.log.is_full && self.now - self.disk_progress_at < self.timeouts.member,
+            problem: self.health.problem,
+            is_healthy: self.health.is_healthy(self.now),
             lacks_space: self.log.lacks_space,
             has_caught_up: self.has_caught_up,
             log_epoch: self.log.epoch,
             durable: self.log.synced,
+            is_log_final: !self.is_receiving
+                && !self.rules.is_primary()
+                && self.log.synced == self.log.appended,
+            committed: self.rules.committed().lsn,
         }
     }
 
@@ -151,13 +181,29 @@ impl Coordinator {
 
     /// The replica has synced the log up to the end that the primary's hello named.
     pub fn caught_up(&mut self) {
-        (self.may_lead, self.election.has_unproven_tail) = (true, false);
-        self.has_caught_up = true;
+        (self.may_lead, self.has_caught_up) = (true, true);
     }
 
-    /// Whether the log may still lack acknowledged records. When this turns false, the owner clears the stored mark.
-    pub fn has_unproven_tail(&self) -> bool {
-        self.election.has_unproven_tail
+    /// Whether the replica's link to the primary is up.
+    pub fn set_receiving(&mut self, is_receiving: bool) {
+        self.is_receiving = is_receiving;
+    }
+
+    /// Whether this restarted member waits for another member's log before it asks for the next epoch (rule 7).
+    pub fn lacks_proof(&self) -> bool {
+        self.election.lacks_proof
+    }
+
+    /// Makes this member ask for the next epoch without that proof, for `duration`. This can lose writes.
+    pub fn force_election(&mut self, duration: Duration) {
+        self.election.forced_until = self.now + duration;
+    }
+
+    /// The node is about to shut down. A primary begins a switchover, and a member gets itself removed.
+    pub fn leave(&mut self) {
+        self.health.is_leaving = true;
+        // Without a suitable successor, the other nodes fail over when the process has ended.
+        let _ = self.begin_switchover(None);
     }
 
     /// The primary has appended its EpochStart, which ends at `end`.
@@ -165,7 +211,6 @@ impl Coordinator {
         self.rules.begin_epoch(end);
         self.has_caught_up = true;
         self.supervisor = Some(Supervisor::new(self.timeouts, self.now));
-        self.election.has_unproven_tail = false;
     }
 
     /// Takes an ack from a link of the current epoch. The ack of a replica that makes a whole copy must not be passed.
@@ -226,7 +271,7 @@ impl Coordinator {
         self.supervisor
             .as_mut()
             .ok_or(SwitchoverError::NotPrimary)?
-            .begin_switchover(&self.rules, target)
+            .begin_switchover(&self.rules, &self.peers, target)
     }
 
     /// Advances to `time`, the monotonic time since the start. Returns a proposal for the register, which may get lost.
@@ -234,10 +279,8 @@ impl Coordinator {
     pub fn tick(&mut self, time: Duration, log: LogState) -> Option<Register> {
         self.now += time.saturating_sub(self.ticked_at).min(GAP_MAX);
         self.ticked_at = self.ticked_at.max(time);
-        if log.synced > self.log.synced || self.log.synced == self.log.appended {
-            self.disk_progress_at = self.now;
-        }
-        self.log = log;
+        let old = std::mem::replace(&mut self.log, log);
+        self.health.tick(old, log, self.now, self.timeouts.member);
         if let Some(supervisor) = &mut self.supervisor {
             supervisor.timeouts = self.timeouts;
             supervisor.tick(
@@ -245,9 +288,11 @@ impl Coordinator {
                 &self.data_nodes,
                 log,
                 self.now,
-                self.now - self.disk_progress_at,
+                self.health.disk_delay,
             );
+            supervisor.react(&self.rules, &self.peers, self.health.problem, log);
         }
+        self.election.has_committed |= self.known_committed() > Lsn::ZERO;
         if self.now < self.propose_at || !self.is_data_node(self.rules.id()) {
             return None;
         }
@@ -262,9 +307,11 @@ impl Coordinator {
                 supervisor.proposal(&mut self.rules, &self.data_nodes, &lacking, log, self.minimum)?
             }
             None if self.rules.is_primary() => return None,
-            None => self
-                .election
-                .proposal(&self.rules, self.status(), self.now, self.timeouts.failover)?,
+            None => {
+                let own = self.status();
+                self.election
+                    .proposal(&self.rules, own, &self.peers, self.now, self.timeouts.failover)?
+            }
         };
         (self.may_lead, self.propose_at) = (true, self.now + REPEAT_EVERY);
         Some(proposal)

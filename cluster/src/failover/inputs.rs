@@ -38,4 +38,6 @@ pub struct LogState {
     pub is_full: bool,
     /// The disk has no room for another spare. This comes before `is_full`.
     pub lacks_space: bool,
+    /// A replica could need records that are damaged on this disk.
+    pub is_damaged: bool,
 }

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! register, acks, peer status, time ─▶ Coordinator ─▶ proposals, the committed position, read indexes
+//!                                       ├─ health       whether this node is fit to be the primary
 //!                                       ├─ election     when a member asks for the next epoch
-//!                                       ├─ supervisor   when the primary adds or removes a member
+//!                                       ├─ supervisor   when the primary adds or removes a member, or gives up its role
 //!                                       └─ Rules        what is safe, at any time
 //! ```
 //!
@@ -11,7 +12,9 @@
 
 mod coordinator;
 mod election;
+mod health;
 mod inputs;
+mod peers;
 mod rules;
 mod supervisor;
 

@@ -1,4 +1,4 @@
-//! The timed decisions of a primary: read indexes, late and new members, and the planned switchover.
+//! The timed decisions of a primary: read indexes, late and new members, and switchovers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,11 +8,15 @@ use idem_replica::Progress;
 use idem_replica::feeder::HEARTBEAT_EVERY;
 
 use super::inputs::{LogState, Timeouts};
+use super::peers::Peers;
 use super::rules::Rules;
-use crate::register::Register;
+use crate::register::{Problem, Register};
 
 /// The primary abandons a switchover after this time, so that commands pause for less than a second.
 const SWITCHOVER_MAX: Duration = Duration::from_millis(900);
+
+/// An unhealthy primary whose handover has failed serves for this long before the next one.
+const HANDOVER_REST: Duration = Duration::from_secs(5);
 
 /// The primary's treatment of commands that read or write data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +53,17 @@ struct Probe {
     /// The duration of the previous measurement.
     last_delay: Duration,
     is_disconnected: bool,
+    /// The node is known not to acknowledge.
+    has_failed: bool,
+}
+
+/// A move of the primary. Commands pause meanwhile, and the register changes once the members have every record.
+#[derive(Clone, Copy, Debug)]
+struct Switchover {
+    target: NodeId,
+    /// The register changes at this time anyway. That is safe, but clients lose the replies that still wait.
+    forced_at: Option<Duration>,
+    abandoned_at: Duration,
 }
 
 #[derive(Debug)]
@@ -65,8 +80,11 @@ pub(super) struct Supervisor {
     heartbeat_at: Duration,
     /// The newest read index that a reply waits for.
     required_read_index: u64,
-    /// The target and the deadline.
-    switchover: Option<(NodeId, Duration)>,
+    switchover: Option<Switchover>,
+    /// The earliest time for the next switchover that a problem causes.
+    handover_at: Duration,
+    /// This node is about to stop acknowledging, so a switchover also removes it.
+    is_failing: bool,
 }
 
 impl Supervisor {
@@ -81,6 +99,8 @@ impl Supervisor {
             heartbeat_at: now,
             required_read_index: 0,
             switchover: None,
+            handover_at: now,
+            is_failing: false,
         }
     }
 
@@ -109,7 +129,8 @@ impl Supervisor {
         if disk_delay >= self.timeouts.failover && rules.register().members.len() > 1 {
             self.resigned_until = now + 2 * self.timeouts.failover;
         }
-        self.switchover.take_if(|(_, deadline)| now >= *deadline);
+        self.switchover
+            .take_if(|switchover| now >= switchover.abandoned_at);
         // One read index is in flight at a time, so that all waiting replies share the next one.
         let is_wanted =
             self.required_read_index > self.read_index && rules.committed().read_index >= self.read_index;
@@ -135,6 +156,7 @@ impl Supervisor {
                 began: now,
                 last_delay: Duration::MAX,
                 is_disconnected: false,
+                has_failed: false,
             });
         }
         let mut own = Progress {
@@ -149,11 +171,59 @@ impl Supervisor {
             // Under steady load, a slightly slower node never has all committed records. Replies therefore wait for a
             // node that is close, which lets it join.
             let is_close = probe.last_delay.max(now - probe.began) < self.timeouts.member / 4;
-            if is_close && !probe.is_disconnected && !rules.register().members.contains(node) {
+            if is_close
+                && !probe.is_disconnected
+                && !probe.has_failed
+                && !rules.register().members.contains(node)
+            {
                 own.lsn = own.lsn.min(acknowledged.lsn);
             }
         }
         rules.acknowledge(rules.id(), own);
+    }
+
+    /// Acts on known failures, which need no timeout: those of the other nodes, and this node's own `problem`.
+    pub(super) fn react(&mut self, rules: &Rules, peers: &Peers, problem: Option<Problem>, log: LogState) {
+        let now = self.now;
+        for (node, probe) in &mut self.probes {
+            // The primary's own link must be closed too. A firewall can reject only the other one.
+            let is_alive = peers.gone.contains_key(node) && rules.acknowledged(*node).read_index > 0;
+            probe.has_failed = peers.has_failed(*node, now) && !is_alive;
+        }
+        self.is_failing = problem.is_some_and(|problem| !problem.allows_writes());
+        let Some(problem) = problem.filter(|_| self.switchover.is_none() && now >= self.handover_at) else {
+            return;
+        };
+        let is_fit = |node: &NodeId| match problem {
+            // The members may share the slow disk. One that has synced the last records does not.
+            Problem::Stalled => self.is_in_reach(*node) && rules.acknowledged(*node).lsn >= log.written,
+            // The damage may be what keeps the member from following.
+            Problem::Damaged => true,
+            _ => self.is_in_reach(*node),
+        };
+        let healthy = |node: NodeId| {
+            let status = peers
+                .current(node, now)
+                .filter(|status| status.is_healthy && status.has_caught_up)?;
+            Some((status.durable.max(rules.acknowledged(node).lsn), node))
+        };
+        let members = rules.register().members.iter().copied();
+        if let Some((_, target)) = members.filter(is_fit).filter_map(healthy).max() {
+            // A stalled primary cannot finish the commands that wait.
+            let forced_at = now
+                + if problem == Problem::Stalled {
+                    Duration::ZERO
+                } else {
+                    SWITCHOVER_MAX
+                };
+            let abandoned_at = forced_at + SWITCHOVER_MAX;
+            self.handover_at = abandoned_at + HANDOVER_REST;
+            self.switchover = Some(Switchover {
+                target,
+                forced_at: Some(forced_at),
+                abandoned_at,
+            });
+        }
     }
 
     fn is_stalled(&self) -> bool {
@@ -169,7 +239,10 @@ impl Supervisor {
 
     fn is_in_reach(&self, node: NodeId) -> bool {
         self.delay(node) < self.timeouts.member
-            && self.probes.get(&node).is_none_or(|probe| !probe.is_disconnected)
+            && self
+                .probes
+                .get(&node)
+                .is_none_or(|probe| !probe.is_disconnected && !probe.has_failed)
     }
 
     pub(super) fn members_in_reach(&self, rules: &Rules) -> impl Iterator<Item = NodeId> {
@@ -202,6 +275,7 @@ impl Supervisor {
     pub(super) fn begin_switchover(
         &mut self,
         rules: &Rules,
+        peers: &Peers,
         wanted: Option<NodeId>,
     ) -> Result<NodeId, SwitchoverError> {
         if self.switchover.is_some() {
@@ -210,9 +284,18 @@ impl Supervisor {
         let target = self
             .members_in_reach(rules)
             .filter(|node| *node != rules.id() && wanted.is_none_or(|wanted| wanted == *node))
-            .max_by_key(|node| rules.acknowledged(*node).lsn)
+            .max_by_key(|node| {
+                let is_healthy = peers
+                    .current(*node, self.now)
+                    .is_none_or(|status| status.is_healthy);
+                (is_healthy, rules.acknowledged(*node).lsn)
+            })
             .ok_or(SwitchoverError::NoTarget)?;
-        self.switchover = Some((target, self.now + SWITCHOVER_MAX));
+        self.switchover = Some(Switchover {
+            target,
+            forced_at: None,
+            abandoned_at: self.now + SWITCHOVER_MAX,
+        });
         Ok(target)
     }
 
@@ -226,17 +309,21 @@ impl Supervisor {
         log: LogState,
         minimum: usize,
     ) -> Option<Register> {
+        if let Some(Switchover {
+            target, forced_at, ..
+        }) = self.switchover
+        {
+            let end = Progress {
+                lsn: log.appended,
+                read_index: self.required_read_index,
+            };
+            if rules.committed().covers(end) || forced_at.is_some_and(|at| self.now >= at) {
+                return rules.propose_primary(target, self.is_failing);
+            }
+        }
         // A stalled primary must not remove the member that will replace it.
         if self.is_stalled() {
             return None;
-        }
-        if let Some((target, _)) = self.switchover
-            && rules.committed().covers(Progress {
-                lsn: log.appended,
-                read_index: self.required_read_index,
-            })
-        {
-            return rules.propose_primary(target, false);
         }
         let joining = rules.joining().next();
         if let Some(node) = joining {
@@ -251,7 +338,11 @@ impl Supervisor {
         let has_space = |node: &NodeId| is_prompt(node) && !lacking.contains(node);
         let can_spare = self.members_in_reach(rules).filter(has_space).count() >= rules.removal_floor();
         // A node that is no longer a voter will never acknowledge again.
-        let is_lost = |node| self.delay(node) >= self.timeouts.member || !data_nodes.contains(&node);
+        let is_lost = |node| {
+            self.probes[&node].has_failed
+                || self.delay(node) >= self.timeouts.member
+                || !data_nodes.contains(&node)
+        };
         let change = self
             .probes
             .keys()

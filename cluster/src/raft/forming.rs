@@ -154,6 +154,14 @@ fn meet(own: Applicant<'_>, state: &State) -> Decision {
         ))
     } else if is_voter {
         Decision::Enter(state.clone())
+    } else if state
+        .voter_at(address)
+        .is_some_and(|old| state.register.members.contains(&old))
+    {
+        Decision::Wait(format!(
+            "this directory is empty, but the node at {address} is a member of cluster {cluster}. Check that its volume is \
+             mounted. This node replaces the member once another member is the primary"
+        ))
     } else if state.voter_at(address).is_some() {
         Decision::Wait(format!(
             "waiting to replace the node at {address} in cluster {cluster}; this needs a majority of its voters. \

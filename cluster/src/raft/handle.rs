@@ -14,7 +14,7 @@ use super::file::{self, RaftFile};
 use super::image::Image;
 use super::inbound::LINKS_MAX;
 use super::mailbox::Mailbox;
-use super::message::Change;
+use super::message::{Change, Status};
 use super::node::Node;
 use super::state::Id;
 use super::store::{Store, WriteImage};
@@ -101,7 +101,7 @@ impl Consensus {
     /// Sets this node's status. The thread stops sending a status that was not set again within 300 ms.
     pub fn publish(&self, status: NodeStatus) {
         let old = self.0.mailbox.status().replace((status, Instant::now()));
-        if old.is_none_or(|(old, _)| (old.version, old.is_primary) != (status.version, status.is_primary)) {
+        if old.is_none_or(|(old, _)| Status::from(old).urgent_part() != Status::from(status).urgent_part()) {
             self.0.mailbox.wake.notify_one();
         }
     }

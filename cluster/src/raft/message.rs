@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::log::{Entry, LeaderId, LogId, Vote};
 use super::state::{Endpoint, Id, Incarnation, State, StoredRegister};
-use crate::register::NodeStatus;
+use crate::register::{NodeStatus, Problem};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Call {
@@ -190,14 +190,21 @@ impl Gossip {
 pub(super) struct Status {
     pub version: u64,
     pub is_primary: bool,
+    pub problem: Option<Problem>,
     is_healthy: bool,
-    /// Older nodes do not send this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     lacks_space: bool,
-    #[serde(rename = "is_established")]
     has_caught_up: bool,
     log_epoch: u64,
     durable: u64,
+    is_log_final: bool,
+    committed: u64,
+}
+
+impl Status {
+    /// The fields whose change the other nodes must learn at once.
+    pub(super) fn urgent_part(self) -> impl PartialEq {
+        (self.version, self.is_primary, self.problem, self.is_log_final)
+    }
 }
 
 impl From<NodeStatus> for Status {
@@ -205,11 +212,14 @@ impl From<NodeStatus> for Status {
         Status {
             version: status.version,
             is_primary: status.is_primary,
+            problem: status.problem,
             is_healthy: status.is_healthy,
             lacks_space: status.lacks_space,
             has_caught_up: status.has_caught_up,
             log_epoch: status.log_epoch,
             durable: status.durable.get(),
+            is_log_final: status.is_log_final,
+            committed: status.committed.get(),
         }
     }
 }
@@ -219,11 +229,14 @@ impl From<Status> for NodeStatus {
         NodeStatus {
             version: status.version,
             is_primary: status.is_primary,
+            problem: status.problem,
             is_healthy: status.is_healthy,
             lacks_space: status.lacks_space,
             has_caught_up: status.has_caught_up,
             log_epoch: status.log_epoch,
             durable: Lsn::new(status.durable),
+            is_log_final: status.is_log_final,
+            committed: Lsn::new(status.committed),
         }
     }
 }

@@ -21,11 +21,12 @@ use super::forming::{self, Applicant, Decision};
 use super::inbound::Inbound;
 use super::mailbox::{Mailbox, Orders};
 use super::message::{Forming, Gossip, Phase, Request, Status};
-use super::peers::{Contacts, Peers, Pending};
+use super::peers::{Contacts, News, Peers, Pending};
 use super::report::{Operation, Reporter};
 use super::running::Running;
 use super::state::{Endpoint, Id};
 use super::store::Store;
+use crate::register::Problem;
 use crate::{Config, Event};
 
 const TICK_EVERY: Duration = Duration::from_millis(50);
@@ -47,7 +48,7 @@ pub(super) struct Node {
     store: Store,
     peers: Peers,
     inbound: Inbound,
-    received: mpsc::Receiver<Rc<Gossip>>,
+    received: mpsc::Receiver<News>,
     requests: mpsc::Receiver<Pending>,
     reporter: Reporter,
     forming: Forming,
@@ -102,7 +103,10 @@ impl Node {
                     must_stop = orders.must_stop;
                     self.take_orders(orders);
                 }
-                Some(gossip) = self.received.recv() => self.take_gossip(&gossip),
+                Some(news) = self.received.recv() => match news {
+                    News::Gossip(gossip) => self.take_gossip(&gossip),
+                    News::Gone(id) => self.reporter.send(Event::Gone(NodeId(id.0))),
+                },
                 Some(pending) = self.requests.recv() => self.take_request(pending),
                 Some(changed) = async { Some(self.running.as_mut()?.changed().await) } => changed?,
                 _ = tick.tick() => {}
@@ -157,6 +161,16 @@ impl Node {
         let (Some(_), Phase::Formed(state, _)) = (&self.running, &gossip.phase) else {
             return;
         };
+        let conflict = self.store.raft().known.conflict_with(state);
+        if let Some(text) = conflict {
+            self.reporter.set_conflict(format!(
+                "this node and {} {text}",
+                gossip.endpoint.node_address().client
+            ));
+        }
+        if self.reporter.has_conflict() {
+            return;
+        }
         self.store.learn(state);
         self.report_topology();
         let known = &self.store.raft().known;
@@ -173,7 +187,11 @@ impl Node {
     }
 
     fn take_request(&mut self, (envelope, reply): Pending) {
-        if envelope.to != self.id || !envelope.is_valid() || self.refusal.is_some() {
+        if envelope.to != self.id
+            || !envelope.is_valid()
+            || self.refusal.is_some()
+            || self.reporter.has_conflict()
+        {
             return;
         }
         if let Some(running) = &mut self.running {
@@ -198,6 +216,11 @@ impl Node {
 
     async fn step(&mut self) -> Result<(), String> {
         let (now, contacts) = (Instant::now(), self.peers.contacts());
+        let status = self
+            .mailbox
+            .status()
+            .filter(|(_, at)| now <= *at + STATUS_AGE_MAX);
+        let status = status.map(|(status, _)| Status::from(status));
         if self.running.is_none() && self.store.is_durable() {
             if self.store.image().raft.is_some() {
                 self.running =
@@ -217,7 +240,17 @@ impl Node {
             {
                 operation.finish(outcome);
             }
-            running.step(&contacts, now).await;
+            // A conflict also ends this node's leadership, because its entries would replace those of the other side.
+            let can_work = !self.reporter.has_conflict()
+                && status.is_none_or(|status| status.problem != Some(Problem::Stalled));
+            running
+                .step(
+                    &contacts,
+                    can_work,
+                    status.is_some_and(|status| status.is_primary),
+                    now,
+                )
+                .await;
             self.peers.connect_to(running.addresses());
             let condition = if self.is_reachable
                 || contacts.values().all(Result::is_err)
@@ -233,7 +266,7 @@ impl Node {
             };
             self.reporter.set_condition(condition, now);
         }
-        self.send_gossip(&contacts, now);
+        self.send_gossip(&contacts, status, now);
         Ok(())
     }
 
@@ -264,11 +297,7 @@ impl Node {
         }
     }
 
-    fn send_gossip(&mut self, contacts: &Contacts, now: Instant) {
-        let status = self
-            .mailbox
-            .status()
-            .filter(|(_, at)| now <= *at + STATUS_AGE_MAX);
+    fn send_gossip(&mut self, contacts: &Contacts, status: Option<Status>, now: Instant) {
         let gossip = Gossip {
             id: self.id,
             process: self.process,
@@ -282,9 +311,9 @@ impl Node {
                 Some(running) => Phase::Formed(self.store.raft().known.clone(), running.status),
                 None => Phase::Forming(self.forming.clone()),
             },
-            status: status.map(|(status, _)| Status::from(status)),
+            status,
         };
-        let role = |gossip: &Gossip| gossip.status.map(|status| (status.version, status.is_primary));
+        let role = |gossip: &Gossip| gossip.status.map(Status::urgent_part);
         let is_due = self.sent.as_ref().is_none_or(|(old, at)| {
             now >= *at + GOSSIP_AFTER
                 || role(old) != role(&gossip)

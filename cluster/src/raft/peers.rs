@@ -25,6 +25,9 @@ use crate::Config;
 const GOSSIP_AGE_MAX: Duration = Duration::from_millis(500);
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 const RECONNECT_AFTER: Duration = Duration::from_millis(100);
+/// The delay of the first attempts after a link has closed. A dying process closes its port just after its links.
+const PROBE_AFTER: Duration = Duration::from_millis(10);
+const PROBES_MAX: u32 = 5;
 const PING_EVERY: Duration = Duration::from_secs(1);
 const QUEUED_MAX: usize = 32;
 
@@ -33,6 +36,13 @@ pub(super) type Pending = (Box<Envelope>, oneshot::Sender<Reply>);
 
 /// The current gossip from each address, or the reason why it is missing.
 pub(super) type Contacts = BTreeMap<String, Result<Rc<Gossip>, String>>;
+
+/// A report from an outgoing link.
+pub(super) enum News {
+    Gossip(Rc<Gossip>),
+    /// The process of this node has ended.
+    Gone(Id),
+}
 
 struct Connected {
     gossip: Rc<Gossip>,
@@ -48,11 +58,11 @@ pub(super) struct Peers {
     dialer: Dialer,
     auth: PeerAuth,
     store: Store,
-    received: mpsc::Sender<Rc<Gossip>>,
+    received: mpsc::Sender<News>,
 }
 
 impl Peers {
-    pub(super) fn new(config: &Config, store: Store, received: mpsc::Sender<Rc<Gossip>>) -> Peers {
+    pub(super) fn new(config: &Config, store: Store, received: mpsc::Sender<News>) -> Peers {
         Peers {
             links: Rc::default(),
             dialer: config.dialer.clone(),
@@ -73,6 +83,7 @@ impl Peers {
                 dialer: self.dialer.clone(),
                 auth: self.auth.clone(),
                 address: address.clone(),
+                last: None,
                 connection: connection.clone(),
                 store: self.store.clone(),
                 received: self.received.clone(),
@@ -124,17 +135,27 @@ struct Outbound {
     dialer: Dialer,
     auth: PeerAuth,
     address: String,
+    /// The last gossip of a process that is not known to have ended.
+    last: Option<Rc<Gossip>>,
     connection: Connection,
     store: Store,
-    received: mpsc::Sender<Rc<Gossip>>,
+    received: mpsc::Sender<News>,
 }
 
 impl Outbound {
     async fn run(mut self) {
+        let mut probes = 0..0;
         loop {
             let Err(error) = self.exchange().await;
-            *self.connection.borrow_mut() = Err(error.to_string());
-            sleep(RECONNECT_AFTER).await;
+            if self.connection.replace(Err(error.to_string())).is_ok() {
+                probes = 0..PROBES_MAX;
+            }
+            if error.kind() == ErrorKind::ConnectionRefused
+                && let Some(last) = self.last.take()
+            {
+                let _ = self.received.send(News::Gone(last.id)).await;
+            }
+            sleep(probes.next().map_or(RECONNECT_AFTER, |_| PROBE_AFTER)).await;
         }
     }
 
@@ -194,7 +215,7 @@ impl Outbound {
         }
     }
 
-    async fn take_gossip(&self, gossip: Rc<Gossip>, requests: mpsc::Sender<Pending>) -> io::Result<()> {
+    async fn take_gossip(&mut self, gossip: Rc<Gossip>, requests: mpsc::Sender<Pending>) -> io::Result<()> {
         if gossip.endpoint.address != self.address {
             return Err(io::Error::other(format!(
                 "it announces itself as {:?}",
@@ -206,8 +227,15 @@ impl Outbound {
             heard_at: Instant::now(),
             requests,
         });
+        if let Some(last) = self
+            .last
+            .replace(gossip.clone())
+            .filter(|last| last.process != gossip.process)
+        {
+            let _ = self.received.send(News::Gone(last.id)).await;
+        }
         self.received
-            .send(gossip)
+            .send(News::Gossip(gossip))
             .await
             .map_err(|_| ErrorKind::BrokenPipe.into())
     }

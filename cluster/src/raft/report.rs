@@ -22,13 +22,18 @@ pub(super) struct Reporter {
     subscriber: Option<Box<dyn Fn(Event) + Send>>,
     /// The topology or the refusal that a new subscriber gets first.
     current: Option<Event>,
+    conflict: Option<Event>,
     condition: Option<(String, Instant)>,
     logged: String,
 }
 
 impl Reporter {
     pub(super) fn subscribe(&mut self, subscriber: Box<dyn Fn(Event) + Send>) {
-        self.current.iter().cloned().for_each(&subscriber);
+        self.current
+            .iter()
+            .chain(&self.conflict)
+            .cloned()
+            .for_each(&subscriber);
         self.subscriber = Some(subscriber);
     }
 
@@ -46,6 +51,18 @@ impl Reporter {
         }
     }
 
+    /// Only the end of the process ends a conflict.
+    pub(super) fn set_conflict(&mut self, text: String) {
+        if !self.has_conflict() {
+            self.conflict = Some(Event::Conflict(text.clone()));
+            self.send(Event::Conflict(text));
+        }
+    }
+
+    pub(super) fn has_conflict(&self) -> bool {
+        self.conflict.is_some()
+    }
+
     pub(super) fn set_topology(&mut self, topology: Topology) {
         if !matches!(&self.current, Some(Event::Topology(old)) if old.voters == topology.voters) {
             let voters: Vec<String> = topology
@@ -57,16 +74,6 @@ impl Reporter {
             if topology.voters.len() < 3 {
                 tracing::warn!(
                     "the cluster has only two voters and survives no failure; add a node with NODES ADD"
-                );
-            }
-            if !topology
-                .voters
-                .iter()
-                .any(|voter| topology.register.members.contains(&voter.id))
-            {
-                tracing::error!(
-                    "every member was replaced by an empty node, so no node can become the primary. Make a new cluster \
-                     with `walctl restore`, or with empty directories if this cluster never had data"
                 );
             }
         }

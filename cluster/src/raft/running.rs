@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,13 +11,14 @@ use tokio::sync::{oneshot, watch};
 
 use super::convert::Raft;
 use super::election::ElectionTimer;
-use super::message::{Change, RaftStatus, Reply, Request};
+use super::message::{Change, Gossip, RaftStatus, Reply, Request};
 use super::network::{Network, answer};
 use super::peers::{Contacts, Peers};
 use super::runtime::Task;
 use super::state::{Endpoint, Id, StoredRegister, has_majority};
 use super::store::Store;
 use super::voters::{Planner, Step, is_complete};
+use crate::register::Register;
 
 /// One relay is enough for one cut link. The limit ends a loop between nodes with outdated gossip.
 const HOPS_MAX: u8 = 2;
@@ -63,6 +65,8 @@ pub(super) struct Running {
     pub status: RaftStatus,
     /// This node and the nodes that have links to it in both directions.
     reachable: BTreeSet<Id>,
+    /// The register's primary reports that it acts.
+    is_primary_acting: bool,
     /// The leader, or a peer of the leader.
     next_hop: Option<Id>,
     // Only a leader uses the remaining fields.
@@ -94,6 +98,7 @@ impl Running {
             answers: Vec::new(),
             status: RaftStatus::default(),
             reachable: BTreeSet::new(),
+            is_primary_acting: false,
             next_hop: None,
             proposal: None,
             requested: None,
@@ -126,9 +131,10 @@ impl Running {
         self.status.leader_hops == Some(0)
     }
 
+    /// A node that an empty directory has replaced at its address is not removed. Its volume may have been unmounted.
     fn is_removed(&self) -> bool {
-        let stored = self.store.raft();
-        stored.was_voter && !stored.known.is_voter(self.id)
+        let (stored, address) = (self.store.raft(), &self.store.image().endpoint.address);
+        stored.was_voter && stored.known.voter_at(address).is_none()
     }
 
     /// The addresses that this node needs links to.
@@ -220,6 +226,7 @@ impl Running {
             state,
             contacts,
             reachable: &self.reachable,
+            is_primary_acting: self.is_primary_acting,
         }
         .step_of(&change)
         .err();
@@ -239,8 +246,16 @@ impl Running {
         }
     }
 
-    pub(super) async fn step(&mut self, contacts: &Contacts, now: Instant) {
-        let peers = self.observe(contacts);
+    /// Without `can_work`, the node leaves the leadership to another one. `is_primary` is from this node's status.
+    pub(super) async fn step(&mut self, contacts: &Contacts, can_work: bool, is_primary: bool, now: Instant) {
+        let peers = self.observe(contacts, can_work);
+        // The other voters reject every candidate while they get heartbeats.
+        self.raft.runtime_config().heartbeat(can_work);
+        let primary = self.store.raft().known.register.primary;
+        let is_acting =
+            |peer: &Rc<Gossip>| peer.id == primary && peer.status.is_some_and(|status| status.is_primary);
+        self.is_primary_acting =
+            (is_primary && primary == self.id) || contacts.values().flatten().any(is_acting);
         let is_voter = self
             .metrics
             .borrow()
@@ -269,7 +284,7 @@ impl Running {
     }
 
     /// Updates the status and the route. Returns the reachable peers.
-    fn observe(&mut self, contacts: &Contacts) -> Vec<(Id, RaftStatus)> {
+    fn observe(&mut self, contacts: &Contacts, can_work: bool) -> Vec<(Id, RaftStatus)> {
         let (stored, metrics) = (self.store.raft(), self.metrics.borrow());
         let linked = contacts
             .values()
@@ -290,6 +305,7 @@ impl Running {
             .iter()
             .all(|voters| has_majority(voters, &self.reachable))
             && stored.last_log() >= stored.known.applied
+            && can_work
             && !self.store.is_stalled()
             && !self.is_removed();
         let leader_hops = match route {
@@ -325,7 +341,7 @@ impl Running {
             .map_or(known.is_voter(proposal.primary), |next| {
                 next.contains(&proposal.primary)
             });
-        let is_valid = proposal.version == known.register.version + 1
+        let is_valid = Register::from(&known.register).accepts(&Register::from(&proposal))
             && (stays || proposal.primary == known.register.primary);
         let raft = self.raft.clone();
         is_valid.then(|| Task::spawn(async move { drop(raft.client_write(proposal).await) }))
@@ -341,6 +357,7 @@ impl Running {
             state,
             contacts,
             reachable: &self.reachable,
+            is_primary_acting: self.is_primary_acting,
         };
         match planner.next_step(self.requested.as_ref().map(|requested| &requested.change)) {
             Step::Wait => None,

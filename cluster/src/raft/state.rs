@@ -132,6 +132,19 @@ impl State {
         }
     }
 
+    /// Describes why `other` cannot be an earlier or a later committed state of the same Raft log.
+    pub(super) fn conflict_with(&self, other: &State) -> Option<String> {
+        let (own, theirs) = (Register::from(&self.register), Register::from(&other.register));
+        let is_misordered = own.version != theirs.version
+            && self.applied.index.cmp(&other.applied.index) != own.version.cmp(&theirs.version);
+        (self.incarnation == other.incarnation && (is_misordered || own.contradicts(&theirs))).then(|| {
+            format!(
+                "have contradicting registers: version {} with epoch {}, and version {} with epoch {}",
+                own.version, own.epoch, theirs.version, theirs.epoch
+            )
+        })
+    }
+
     /// The voters and the learners.
     pub(super) fn endpoints(&self) -> &BTreeMap<Id, Endpoint> {
         &self.nodes.membership.nodes

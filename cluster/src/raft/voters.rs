@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use idem_protocol::NodeId;
 use openraft::ChangeMembers;
 
 use super::forming::{Applicant, check_invitation};
@@ -14,7 +15,7 @@ use super::message::{Change, Gossip, Phase};
 use super::peers::Contacts;
 use super::state::{Endpoint, Id, State, has_majority, voter};
 use crate::VOTERS_MAX;
-use crate::register::{Voter, minimum_members};
+use crate::register::{Register, Voter, minimum_members};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -37,6 +38,7 @@ pub(super) struct Planner<'a> {
     pub contacts: &'a Contacts,
     /// The leader and the nodes that have links to it in both directions.
     pub reachable: &'a BTreeSet<Id>,
+    pub is_primary_acting: bool,
 }
 
 impl Planner<'_> {
@@ -95,6 +97,11 @@ impl Planner<'_> {
     }
 
     fn admit(&self, peer: &Gossip) -> Result<Step, String> {
+        if let Some(old) = self.state.voter_at(&peer.endpoint.address)
+            && !Register::from(&self.state.register).can_replace(NodeId(old.0), self.is_primary_acting)
+        {
+            return Ok(Step::Wait);
+        }
         let mut voters = self.state.voters();
         voters.retain(|voter| voter.address != peer.endpoint.node_address().client);
         voters.push(voter(peer.id, &peer.endpoint));
@@ -113,7 +120,8 @@ impl Planner<'_> {
         let raft = peer
             .raft_in(self.state.incarnation)
             .ok_or("it belongs to another cluster. Start it with an empty directory")?;
-        if raft.was_voter {
+        // A replaced directory that returns to its address has kept its votes, like a node that was down.
+        if raft.was_voter && self.state.voter_at(&peer.endpoint.address).is_none() {
             return Err("it was removed from this cluster. Start it with an empty directory".to_owned());
         }
         if !self.state.endpoints().contains_key(&peer.id) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use idem_protocol::NodeId;
 
-use super::effect::Effect;
+use super::effect::{Effect, Level};
 use super::event::Change;
 use super::local::Local;
 use crate::failover::{Coordinator, SwitchoverError};
@@ -57,6 +57,21 @@ impl PendingChanges {
                 local.emit(Effect::ChangeVoters(self.last_number, change));
                 Ok((VOTERS_TIMEOUT, None))
             }
+            Change::Force => match primary {
+                Some(primary) => Err(format!(
+                    "{primary} is a working primary; FAILOVER FORCE is not needed"
+                )),
+                None if !coordinator.lacks_proof() => Err(
+                    "FAILOVER FORCE works only on a member whose INFO has cluster_waits_for_member:1"
+                        .to_owned(),
+                ),
+                None => {
+                    let timeout = SWITCHOVER_PAUSE + local.inputs.timeouts.failover;
+                    coordinator.force_election(timeout);
+                    local.log(Level::Warn, "FAILOVER FORCE: this node asks for the next epoch. Writes that only another member has are lost");
+                    Ok((timeout, Some((local.id, coordinator.rules().register().epoch))))
+                }
+            },
             Change::Switchover(target) => match (coordinator.begin_switchover(target), primary) {
                 (Ok(target), _) => Ok((
                     SWITCHOVER_PAUSE + local.inputs.timeouts.failover,

@@ -1,6 +1,6 @@
 //! The outputs of the state machine.
 
-use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
+use idem_protocol::control::{Control, Role};
 use idem_protocol::repl::Hello;
 use idem_protocol::{ClusterId, Epoch, Lsn, UnixMs};
 use idem_replica::follower::Follower;
@@ -18,6 +18,8 @@ pub enum Effect {
     Store(ControlChange),
     /// Update and sync the control file, then send [`Event::Stored`](super::Event::Stored).
     TryStore(ControlChange),
+    /// Store this committed floor in the background. A failure does not matter.
+    StoreCommitted(Lsn),
     /// Set the server's clock.
     SetClock(UnixMs),
     /// Append EpochStart and accept writes, then send [`Event::EpochStarted`](super::Event::EpochStarted). Do nothing
@@ -145,6 +147,8 @@ pub enum Terms {
         peer_port: u16,
         /// A diverged log is truncated instead of copied.
         can_truncate: bool,
+        /// The primary must have the local log up to here.
+        committed: Lsn,
     },
 }
 
@@ -154,8 +158,11 @@ impl Terms {
         match self {
             Terms::Replica { may_resync } => Follower::new(local, may_resync),
             Terms::ClusterNode {
-                fence, can_truncate, ..
-            } => Follower::in_cluster(local, fence, can_truncate),
+                fence,
+                can_truncate,
+                committed,
+                ..
+            } => Follower::in_cluster(local, fence, can_truncate, committed),
         }
     }
 }
@@ -180,8 +187,8 @@ pub enum ControlChange {
     },
     /// The server's clock minus the wall clock.
     ClockOffset(i64),
-    /// The log has every acknowledged record, although a start truncated an unproven tail.
-    Proven,
+    /// The committed floor.
+    Committed(Lsn),
 }
 
 impl ControlChange {
@@ -207,12 +214,10 @@ impl ControlChange {
             } => {
                 control.newest_epoch = control.newest_epoch.max(*epoch);
                 control.clock_offset_ms = *clock_offset_ms;
-                if control.pending_change != PENDING_UNPROVEN {
-                    (control.pending_change, control.pending_detail) = (0, String::new());
-                }
+                (control.pending_change, control.pending_detail) = (0, String::new());
             }
             ControlChange::ClockOffset(ms) => control.clock_offset_ms = *ms,
-            ControlChange::Proven => control.pending_change = 0,
+            ControlChange::Committed(lsn) => control.committed = *lsn,
         }
     }
 }

@@ -23,6 +23,10 @@ pub enum Event {
     Topology(Topology),
     /// Another voter has reported its status.
     Status(NodeId, NodeStatus),
+    /// The process of another voter has ended.
+    Gone(NodeId),
+    /// Another voter has a register that contradicts this node's register, as the text describes.
+    Conflict(String),
     /// A replica or an observer has connected.
     Incoming {
         /// From [`RoleMachine::new_link`](super::RoleMachine::new_link).
@@ -51,7 +55,7 @@ pub enum Event {
     EpochStarted,
     /// [`Effect::CommitCopy`](super::Effect::CommitCopy) has succeeded. The copy ends at this lsn.
     CopyCommitted(Lsn),
-    /// The server is about to shut down. A cluster's primary begins a switchover.
+    /// The server is about to shut down. A cluster's primary begins a switchover, and a member asks for its removal.
     Leave,
     /// The run is ending. The role does not change any more, but the replicas still receive the last records.
     Stop,
@@ -64,6 +68,8 @@ pub enum Event {
 pub enum Change {
     /// Move the primary to this node, or to the most current member.
     Switchover(Option<NodeId>),
+    /// Make this restarted member the primary, although no other member has shown that its log is complete.
+    Force,
     /// Add or remove a voter.
     Voters(VoterChange),
 }

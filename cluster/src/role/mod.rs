@@ -134,6 +134,8 @@ impl RoleMachine {
             }
             Event::Topology(_)
             | Event::Status(..)
+            | Event::Gone(_)
+            | Event::Conflict(_)
             | Event::Change { .. }
             | Event::VotersChanged(..)
             | Event::Leave => {

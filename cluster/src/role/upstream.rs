@@ -17,6 +17,9 @@ const CLOCK_JITTER_MS: u64 = 250;
 /// A cluster node reconnects without a back-off, because replies may wait for it.
 const CLUSTER_RECONNECT_DELAY: Duration = Duration::from_millis(40);
 
+/// A conflict ends only with an operator or a new epoch.
+const CONFLICT_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// The state of a replica's link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkState {
@@ -43,6 +46,8 @@ pub struct Upstream {
     last_contact: Duration,
     error: String,
     has_diverged: bool,
+    /// The primary lacks committed records of the local log.
+    has_conflict: bool,
     /// The first failure since the link last worked. The back-off grows from this time.
     failing_since: Option<Duration>,
     retry_at: Duration,
@@ -104,12 +109,17 @@ impl Upstream {
             last_contact: now,
             error: String::new(),
             has_diverged: false,
+            has_conflict: false,
             failing_since: None,
             retry_at: now,
             joining: None,
             primary_end: Lsn::ZERO,
             lag: Lag::default(),
         }
+    }
+
+    pub(super) fn has_conflict(&self) -> bool {
+        self.has_conflict
     }
 
     pub(super) fn owns(&self, link: LinkId) -> bool {
@@ -304,18 +314,23 @@ impl Upstream {
         let now = local.inputs.now;
         let is_searching = !self.nodes.is_empty() && self.failing_since.is_some();
         let is_cluster_node = self.is_cluster_node();
+        self.has_conflict |= matches!(error, LinkError::Conflict { .. });
         let mut down_for = || local.since(*self.failing_since.get_or_insert(now));
         self.retry_at = now
             + match self.state {
                 // A failed copy is expensive to repeat, so it keeps the back-off.
                 LinkState::Copying => reconnect_delay(down_for()),
+                _ if self.has_conflict => CONFLICT_RETRY_DELAY,
                 _ if is_cluster_node => CLUSTER_RECONNECT_DELAY,
                 _ => self.nodes.retry_delay(down_for()),
             };
         self.close(local);
         let next = self.nodes.next_after(&self.address, error);
         let failed = std::mem::replace(&mut self.address, next);
-        let needs_operator = matches!(error, LinkError::OtherCluster { .. } | LinkError::UnknownEpoch(_));
+        let needs_operator = matches!(
+            error,
+            LinkError::OtherCluster { .. } | LinkError::UnknownEpoch(_) | LinkError::Conflict { .. }
+        );
         self.has_diverged |= needs_operator;
         let text = error.to_string().replace(char::is_control, " ");
         // The steps of a search must neither flood the log nor hide the cause in INFO.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idem_cluster::failover::{Coordinator, LogState, Rules, Service, SwitchoverError, Timeouts};
-use idem_cluster::register::{NodeStatus, Register, Voter};
+use idem_cluster::register::{NodeStatus, Problem, Register, Voter};
 use idem_protocol::{Lsn, NodeId};
 use idem_replica::Progress;
 
@@ -36,13 +36,13 @@ fn voter(id: NodeId) -> Voter {
 }
 
 impl Node {
-    fn new(primary: NodeId, members: &[NodeId], has_unproven_tail: bool) -> Node {
+    fn new(primary: NodeId, members: &[NodeId], has_restarted: bool) -> Node {
         let timeouts = Timeouts {
             member: Duration::from_millis(MEMBER_MS),
             failover: Duration::from_millis(FAILOVER_MS),
         };
-        let mut coordinator = Coordinator::new(Rules::new(A, 0), timeouts, has_unproven_tail);
-        if !has_unproven_tail {
+        let mut coordinator = Coordinator::new(Rules::new(A, 0), timeouts);
+        if !has_restarted {
             coordinator.caught_up();
         }
         let register = Register {
@@ -122,15 +122,19 @@ impl Node {
 
     /// `node` reports that it is a healthy replica whose log ends at `end`.
     fn report(&mut self, node: NodeId, end: u64) {
-        let status = NodeStatus {
+        self.report_with(node, |status| status.durable = Lsn::new(end));
+    }
+
+    fn report_with(&mut self, node: NodeId, change: impl FnOnce(&mut NodeStatus)) {
+        let mut status = NodeStatus {
             version: self.coordinator.status().version,
-            is_primary: false,
             is_healthy: true,
-            lacks_space: false,
             has_caught_up: self.coordinator.status().has_caught_up,
             log_epoch: 1,
-            durable: Lsn::new(end),
+            durable: Lsn::new(END),
+            ..NodeStatus::default()
         };
+        change(&mut status);
         self.coordinator.receive_status(node, status);
     }
 }
@@ -244,7 +248,7 @@ fn a_member_waits_two_more_timeouts_for_a_longer_log() {
 }
 
 #[test]
-fn an_unproven_tail_needs_another_member_whose_log_is_not_longer() {
+fn a_restarted_member_needs_another_member_whose_log_is_not_longer() {
     let mut node = Node::new(B, &[A, B], true);
     assert_eq!(node.run(9000, |node| node.report(C, END)), None);
     assert_eq!(node.run(9000, |node| node.report(B, END + 1)), None);
@@ -342,4 +346,177 @@ fn a_switchover_waits_for_all_records_and_ends_after_900_ms() {
         node.run(9000, |node| node.acks(&[B, C])),
         Some((1, B, vec![A, B, C]))
     );
+}
+
+#[test]
+fn force_ends_the_wait_of_a_restarted_member_for_a_limited_time() {
+    let mut node = Node::new(B, &[A, B], true);
+    node.coordinator.force_election(Duration::from_millis(100));
+    assert_eq!(node.run(100, |_| ()), None, "an isolated node asks nothing");
+    assert_eq!(node.run(9000, |node| node.report(C, 0)), None);
+    assert!(node.coordinator.lacks_proof());
+    node.coordinator.force_election(Duration::from_millis(100));
+    assert_eq!(node.run(9000, |node| node.report(C, 0)), Some((1, A, vec![A, B])));
+}
+
+#[test]
+fn a_dead_primary_is_replaced_once_the_logs_are_final() {
+    for (is_receiving, is_other_final, delay_ms) in
+        [(false, true, 1), (false, false, 300), (true, true, FAILOVER_MS)]
+    {
+        let mut node = Node::replica();
+        node.coordinator.note_gone(B);
+        node.coordinator.set_receiving(is_receiving);
+        let proposal = node.run(9000, |node| {
+            node.report_with(C, |status| status.is_log_final = is_other_final)
+        });
+        assert_eq!(proposal, Some((delay_ms, A, vec![A, C])));
+    }
+}
+
+#[test]
+fn a_member_that_cannot_acknowledge_is_removed_at_once_and_a_damaged_one_stays() {
+    use Problem::{Damaged, Leaving, Stalled, Unwritable};
+    for problem in [Stalled, Unwritable, Leaving, Damaged] {
+        let script = |node: &mut Node| {
+            node.acks(&[B, C]);
+            node.report_with(C, |status| status.problem = Some(problem));
+        };
+        let removal = (problem != Damaged).then(|| (1, A, vec![A, B]));
+        assert_eq!(
+            Node::primary(&[A, B, C]).run(3000, script),
+            removal,
+            "{problem:?}"
+        );
+        assert_eq!(
+            Node::primary(&[A, B]).run(3000, script).is_some(),
+            problem == Damaged
+        );
+    }
+    let mut node = Node::primary(&[A, B, C]);
+    node.coordinator.note_gone(C);
+    assert_eq!(
+        node.run(3000, |node| node.acks(&[B, C])),
+        None,
+        "its link still works"
+    );
+    node.coordinator.disconnect(C);
+    assert_eq!(node.run(3000, |node| node.acks(&[B])), Some((1, A, vec![A, B])));
+}
+
+#[test]
+fn an_unhealthy_primary_hands_over_only_to_a_healthy_member() {
+    type Fault = fn(&mut Node);
+    let faults: [(Fault, u64, &[NodeId]); 4] = [
+        (|node| node.log.lacks_space = true, 1, &[A, B, C]),
+        (|node| node.log.is_damaged = true, 1, &[A, B, C]),
+        (|node| node.log.is_full = true, 1, &[B, C]),
+        (|node| node.append(1), MEMBER_MS + 1, &[B, C]),
+    ];
+    for (fault, delay_ms, members) in faults {
+        for is_any_healthy in [true, false] {
+            let mut node = Node::primary(&[A, B, C]);
+            fault(&mut node);
+            let proposal = node.run(9000, |node| {
+                node.acks(&[B, C]);
+                node.report_with(B, |status| status.is_healthy = is_any_healthy);
+                node.report_with(C, |status| status.is_healthy = false);
+            });
+            assert_eq!(proposal, is_any_healthy.then(|| (delay_ms, B, members.to_vec())));
+        }
+    }
+}
+
+#[test]
+fn a_stalled_primary_keeps_its_role_if_the_members_stall_too() {
+    let mut node = Node::primary(&[A, B, C]);
+    node.append(1);
+    assert_eq!(
+        node.run(9000, |node| [B, C]
+            .into_iter()
+            .for_each(|other| node.report(other, END))),
+        None
+    );
+}
+
+#[test]
+fn a_damaged_primary_hands_over_although_no_member_can_follow_it() {
+    let mut node = Node::new(A, &[A, B, C], false);
+    node.coordinator.begin_epoch(Lsn::new(END));
+    node.log.is_damaged = true;
+    assert_eq!(
+        node.run(9000, |node| node.report(C, END)),
+        Some((901, C, vec![A, B, C]))
+    );
+}
+
+#[test]
+fn an_unhealthy_member_asks_last_and_is_healthy_after_ten_seconds() {
+    for (is_other_healthy, delay_ms) in [(true, 3 * FAILOVER_MS), (false, FAILOVER_MS)] {
+        let mut node = Node::replica();
+        node.log.is_damaged = true;
+        let proposal = node.run(9000, |node| {
+            node.report_with(C, |status| status.is_healthy = is_other_healthy)
+        });
+        assert_eq!(proposal, Some((delay_ms, A, vec![A, C])));
+        node.log.is_damaged = false;
+        for (duration_ms, health) in [(9999, "recovering"), (1, "ok")] {
+            (0..duration_ms).for_each(|_| drop(node.run(1, |_| ())));
+            assert_eq!(node.coordinator.status().health(), health);
+        }
+    }
+}
+
+#[test]
+fn a_member_waits_longer_after_each_epoch_that_committed_nothing() {
+    let mut node = Node::replica();
+    for (has_committed, timeouts) in [(false, 2), (false, 4), (true, 1), (false, 1), (false, 2)] {
+        let register = node.coordinator.rules().propose_primary(B, false).unwrap();
+        assert!(node.coordinator.learn(&register, &[A, B, C].map(voter)));
+        if has_committed {
+            node.report_with(B, |status| {
+                (status.is_primary, status.log_epoch, status.committed) =
+                    (true, register.epoch, Lsn::new(END));
+            });
+        }
+        let proposal = node.run(20_000, |node| node.report(C, END));
+        assert_eq!(proposal, Some((timeouts * FAILOVER_MS, A, vec![A, C])));
+    }
+}
+
+#[test]
+fn the_register_accepts_exactly_the_changes_that_keep_a_complete_log() {
+    let current = Node::new(B, &[A, B], false)
+        .coordinator
+        .rules()
+        .register()
+        .clone();
+    let sets = (0..8).map(|bits| {
+        (0..3)
+            .filter(|bit| bits >> bit & 1 == 1)
+            .map(|bit| [A, B, C][bit])
+            .collect()
+    });
+    for members in sets {
+        for (primary, epoch) in [A, B, C]
+            .into_iter()
+            .flat_map(|node| [0, 1, 2].map(|epoch| (node, epoch)))
+        {
+            let next = Register {
+                epoch,
+                primary,
+                members: Clone::clone(&members),
+                ..current.successor()
+            };
+            let is_change_of_members = (primary, epoch) == (B, 1);
+            let is_failover = epoch == 2 && !next.members.contains(&C);
+            let is_valid = next.members.contains(&primary) && (is_change_of_members || is_failover);
+            assert_eq!(current.clone().compare_and_set(&next), is_valid, "{next:?}");
+            assert!(!(is_valid && (current.contradicts(&next) || next.contradicts(&current))));
+        }
+    }
+    assert!(!current.accepts(&Register {
+        minimum: 0,
+        ..current.successor()
+    }));
 }

@@ -34,11 +34,12 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &mut Context<'_>) -> Co
     Ok(defer(Change::Voters(change), context))
 }
 
-/// `FAILOVER [TO host port]`.
+/// `FAILOVER [TO host port | FORCE]`.
 pub(super) fn failover<'a>(request: Request<'a>, context: &mut Context<'_>) -> CommandResult<'a> {
     let overview = context.cluster()?;
     let target = match request.args.len() {
         1 => None,
+        2 if is(request.arg(1), "FORCE") => return Ok(defer(Change::Force, context)),
         4 if is(request.arg(1), "TO") => {
             let [host, port] = [2, 3].map(|index| str::from_utf8(request.arg(index)).unwrap_or_default());
             let address = Address::new(host, port).map_err(|error| format!("ERR {error}"))?;
@@ -49,7 +50,7 @@ pub(super) fn failover<'a>(request: Request<'a>, context: &mut Context<'_>) -> C
                 || format!("ERR {address} is not a node of this cluster; NODES lists the addresses");
             Some(row.ok_or_else(unknown)?.id)
         }
-        _ => return Err("ERR syntax error; use FAILOVER [TO host port]".into()),
+        _ => return Err("ERR syntax error; use FAILOVER [TO host port | FORCE]".into()),
     };
     Ok(defer(Change::Switchover(target), context))
 }
@@ -80,5 +81,9 @@ fn entry<'a>(row: &NodeRow, register: &Register) -> Reply<'a> {
         (text("member"), int(register.members.contains(&row.id).into())),
         (text("epoch"), int(register.epoch)),
         (text("version"), int(register.version)),
+        (
+            text("health"),
+            text(row.status.map_or("unknown", |status| status.health())),
+        ),
     ])
 }

@@ -11,6 +11,7 @@ use idem_protocol::{ClusterId, Epoch};
 use idem_replica::sender::{Source, SourceRole};
 use idem_replica::{Address, Inbox, LinkError, LinkEvent, NodeList, Progress, history};
 use idem_transport::Stream;
+use idem_wal::housekeeping::Task;
 use idem_wal::recovery::epoch_start_bytes;
 use idem_wal::thread::Policy;
 
@@ -67,6 +68,7 @@ impl Serving<'_> {
                 synced: node.synced(),
                 is_full,
                 lacks_space: self.log.lacks_space() || node.spiller().is_paused(),
+                is_damaged: false,
             },
             epoch: node.epoch(),
             log_time: node.log_time(),
@@ -108,6 +110,7 @@ impl Serving<'_> {
                 let result = state.control.store(&change).map_err(|error| error.to_string());
                 return Some(RoleEvent::Stored(change, result));
             }
+            Effect::StoreCommitted(lsn) => self.backend.housekeeping.send(Task::StoreCommitted(lsn)),
             Effect::SetClock(time) => state.clock.set(time, wall_time(), boot_time()),
             Effect::AppendEpochStart {
                 number,

@@ -78,6 +78,8 @@ impl Serving<'_> {
             Event::Peer(event) => self.peer_event(event),
             Event::Raft(RaftEvent::Topology(topology)) => self.drive(RoleEvent::Topology(topology)),
             Event::Raft(RaftEvent::Status(node, status)) => self.drive(RoleEvent::Status(node, status)),
+            Event::Raft(RaftEvent::Gone(node)) => self.drive(RoleEvent::Gone(node)),
+            Event::Raft(RaftEvent::Conflict(text)) => self.drive(RoleEvent::Conflict(text)),
             Event::Raft(RaftEvent::Refused(reason)) => {
                 // After a restart, Raft reports the refusal to the next run again.
                 self.ending.get_or_insert(Ending::Refused(reason));

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use idem_cluster::role::ClusterSettings;
 use idem_engine::{Node, NodeConfig};
 use idem_protocol::Lsn;
-use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
+use idem_protocol::control::{Control, Role};
 use idem_protocol::results::FileId;
 use idem_replica::Address;
 use idem_transport::{Dialer, Tls};
@@ -281,12 +281,6 @@ impl Loader {
         })?;
         for note in &opened.notes {
             tracing::info!("{note}");
-        }
-        if self.voter.is_some() && opened.control.read().pending_change == PENDING_UNPROVEN {
-            tracing::warn!(
-                "a start truncated an unproven tail, so this node may lack acknowledged records. It cannot become the \
-                 primary until it has compared its log with another member's, unless it is the only member"
-            );
         }
         let incomplete_files = adopt_files(&storage, &mut node, &listed.unwrap_or_default());
         Ok(Loaded {

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use idem_cluster::role::{Event as RoleEvent, Overview};
+use idem_cluster::role::Event as RoleEvent;
 
 use crate::clients::DropReason;
 use crate::core::{Core, CoreLoop};
@@ -15,7 +15,7 @@ use crate::os::systemd;
 /// The time that clients get to read their last replies.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// The time that the primary of a cluster waits for its successor.
+/// The time that a cluster node waits for its successor or its removal.
 const SWITCH_OVER_WITHIN: Duration = Duration::from_secs(1);
 
 /// The time that dropped connections get to close.
@@ -55,20 +55,22 @@ async fn turn_until(
     Waited::Done
 }
 
-/// Moves the primary of a cluster to another member. Writes would otherwise stop for the shutdown and a failover timeout.
+/// Moves the primary of a cluster to another member, or gets a member removed. Writes would otherwise wait for this node.
 pub(super) async fn leave(core_loop: &mut CoreLoop) {
     systemd::stopping();
-    {
+    let was_primary = {
         let core = &mut *core_loop.shared().core.borrow_mut();
-        if core.state.shutdown.waits_for_nodes() {
-            core.serving().drive(RoleEvent::Leave);
-            core.serving().tick_role();
-        }
-        if !core.state.role.is_paused() || !core.state.shutdown.waits_for_nodes() {
+        if !core.state.shutdown.waits_for_nodes() {
             return;
         }
-    }
-    let has_left = |core: &mut Core| !core.state.role.cluster().is_some_and(Overview::is_switching_over);
+        core.serving().drive(RoleEvent::Leave);
+        core.serving().tick_role();
+        core.state.role.is_paused()
+    };
+    let has_left = |core: &mut Core| {
+        let cluster = core.state.role.cluster();
+        !cluster.is_some_and(|cluster| cluster.is_still_needed(was_primary))
+    };
     turn_until(core_loop, SWITCH_OVER_WITHIN, true, has_left).await;
 }
 

@@ -36,12 +36,14 @@ pub struct Coverage {
     pub removed_segments: u64,
     /// Result files that were removed.
     pub removed_result_files: u64,
-    /// Starts with an unproven tail.
-    pub unproven_starts: u64,
+    /// Starts from an old copy of the disk.
+    pub old_copies: u64,
+    /// Disks that returned after a start without them.
+    pub remounts: u64,
     /// Lost disks.
     pub wipes: u64,
-    /// Runs that ended early, because the only surviving member had an unproven tail.
-    pub restores_needed: u64,
+    /// Runs that needed FAILOVER FORCE, because the only surviving member had restarted.
+    pub forced_failovers: u64,
 }
 
 /// An actor checks its own deadlines, so an extra wake-up is harmless.
@@ -137,7 +139,7 @@ impl<'a> Env<'a> {
     pub(super) fn send(&mut self, from: usize, to: usize, packet: Packet) {
         let plane = match packet {
             Packet::Open(..) | Packet::Bytes(..) | Packet::Close(_) => Plane::Data,
-            Packet::Topology(_) | Packet::Status { .. } => Plane::Control,
+            Packet::Topology(_) | Packet::Gone(_) | Packet::Status { .. } => Plane::Control,
         };
         let channel = self.network.channel(plane, from, to);
         if plane == Plane::Control && self.now < channel.cut_until {

@@ -1,6 +1,9 @@
 //! The faults. They overlap freely, with one exception: the cluster loses only one disk at a time.
 
+use idem_cluster::role::Change;
+
 use super::env::{Actor, Env};
+use super::invariants::liveness;
 use super::machine::Machine;
 use super::mix::{HEALED_AT, MACHINES, name};
 use super::network::{Packet, Plane};
@@ -15,6 +18,11 @@ pub(super) enum Fault {
     /// The machine stops between two disk operations, for example inside a rewind or a recovery.
     CrashInDiskWork,
     Wipe,
+    /// The node starts with an empty directory, and later with its real one again.
+    Unmount,
+    /// The node starts from an old copy of its directory, while another node restarts.
+    OldCopy,
+    FullDisk,
     Pause,
     /// Like `Pause`, but Raft returns seconds after the process does.
     PauseWithLateViews,
@@ -38,7 +46,8 @@ pub(super) enum Fault {
 }
 
 /// Faults that the cluster must tolerate for ever, one at a time.
-const LASTING: [Fault; 12] = [
+const LASTING: [Fault; 13] = [
+    Fault::FullDisk,
     Fault::Kill,
     Fault::PowerLoss,
     Fault::Pause,
@@ -53,7 +62,9 @@ const LASTING: [Fault; 12] = [
     Fault::RestartDeaf,
 ];
 
-const TEMPORARY: [Fault; 10] = [
+const TEMPORARY: [Fault; 12] = [
+    Fault::Unmount,
+    Fault::OldCopy,
     Fault::Restart,
     Fault::PauseWithLateViews,
     Fault::PowerLossOfAll,
@@ -67,8 +78,8 @@ const TEMPORARY: [Fault; 10] = [
 ];
 
 /// Faults that are dangerous together: a replaced primary that continues, a lost disk among few members, members that
-/// leave and return, epochs that change during a copy, and torn writes.
-const THEMES: [&[Fault]; 5] = [
+/// leave and return, epochs that change during a copy, torn writes, and directories that are not the newest ones.
+const THEMES: [&[Fault]; 7] = [
     &[
         Fault::IsolateWithLateViews,
         Fault::PauseWithLateViews,
@@ -84,6 +95,8 @@ const THEMES: [&[Fault]; 5] = [
         Fault::ResetLink,
     ],
     &[Fault::CrashInDiskWork, Fault::PowerLoss, Fault::Switchover],
+    &[Fault::OldCopy],
+    &[Fault::Unmount, Fault::Kill],
 ];
 
 pub(super) struct Faults {
@@ -120,6 +133,9 @@ impl Faults {
     pub(super) fn topology_changed(&mut self, env: &mut Env<'_>, machines: &[Machine]) {
         let members = &env.topology().register.members;
         self.is_repaired |= members.len() == env.mix.data_nodes()
+            && machines
+                .iter()
+                .all(|machine| !machine.is_rolled_back && !machine.is_unmounted())
             && machines[..members.len()]
                 .iter()
                 .all(|machine| members.contains(&machine.id));
@@ -151,7 +167,19 @@ impl Faults {
         if deposes && !(0..MACHINES).all(|other| env.network.connects(target, other, env.now)) {
             return;
         }
-        if fault == Fault::Wipe {
+        let is_damaged = machines
+            .iter()
+            .any(|machine| machine.is_rolled_back || machine.is_unmounted());
+        // The register cannot give up the primary's place, so its directory is sure to return.
+        let is_irreplaceable =
+            !is_changing && env.topology().register.members == [machines[target].id].into();
+        match fault {
+            Fault::Wipe | Fault::Unmount | Fault::OldCopy if is_damaged => return,
+            // An old copy has forgotten its newest epoch too. A replaced primary could use that, so none may exist.
+            Fault::OldCopy if is_changing || !liveness::is_complete(env.topology(), machines) => return,
+            _ => {}
+        }
+        if fault == Fault::Wipe || (fault == Fault::Unmount && !is_irreplaceable) {
             // With a witness, the minimum is 1. That cluster does not promise to survive the loss of its only member.
             let topology = env.topology();
             let may_be_alone = env.mix.has_witness && (is_changing || topology.register.members.len() < 2);
@@ -212,6 +240,14 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
         }
         Fault::CrashInDiskWork => machine.disk.crash_after(env.rng.below(80)),
         Fault::Wipe => machine.wipe(env, until),
+        Fault::Unmount => machine.unmount(env, until),
+        Fault::OldCopy => {
+            machine.copy_or_roll_back(env);
+            if machine.is_rolled_back {
+                machines[peer].kill(env, until);
+            }
+        }
+        Fault::FullDisk => machine.full_until = until,
         Fault::Pause => machine.paused_until = until,
         Fault::PauseWithLateViews => {
             machine.paused_until = until;
@@ -258,7 +294,7 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
         Fault::Switchover => {
             for process in machines.iter_mut().filter_map(|machine| machine.process.as_mut()) {
                 // A replica refuses, and so does a primary without a target.
-                process.wants_switchover = true;
+                process.change = Some(Change::Switchover(None));
             }
         }
     }

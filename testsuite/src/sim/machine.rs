@@ -2,13 +2,22 @@
 
 use idem_protocol::NodeId;
 use idem_wal::recovery::rewind;
-use idem_wal::storage::sim::SimDisk;
+use idem_wal::storage::sim::{Image, SimDisk};
 
 use super::env::{Actor, Env};
+use super::mix::MACHINES;
 use super::network::Packet;
 use super::node::log::{DiskResult, empty_disk};
 use super::node::{Process, Restart, TICK_MS};
 use super::rule::Rule;
+
+/// A data directory apart from its machine.
+struct Saved {
+    id: NodeId,
+    image: Image,
+    log: Vec<u8>,
+    topology_index: usize,
+}
 
 pub(super) struct Machine {
     index: usize,
@@ -20,6 +29,13 @@ pub(super) struct Machine {
     pub(super) down_until: u64,
     pub(super) paused_until: u64,
     pub(super) stalled_until: u64,
+    pub(super) full_until: u64,
+    /// The node has started from an old copy, and has not caught up since.
+    pub(super) is_rolled_back: bool,
+    wipes: u8,
+    backup: Option<Saved>,
+    /// The real directory while the node runs without it, and the time of its return.
+    unmounted: Option<(u64, Saved)>,
     tick_at: u64,
     /// The server restarts inside a running process.
     is_restarting: bool,
@@ -42,6 +58,11 @@ impl Machine {
             down_until: 0,
             paused_until: 0,
             stalled_until: 0,
+            full_until: 0,
+            is_rolled_back: false,
+            wipes: 0,
+            backup: None,
+            unmounted: None,
             tick_at: env.wake_in(Actor::Machine(index), 0, TICK_MS),
             is_restarting: false,
             can_truncate: true,
@@ -77,6 +98,14 @@ impl Machine {
             return Ok(());
         }
         let has_disk = env.now >= self.stalled_until;
+        // After a replacement, the disk counts as lost.
+        if let Some((_, saved)) = self.unmounted.take_if(|(until, _)| env.now >= *until)
+            && env.topology().voter(saved.id).is_some()
+        {
+            self.kill(env, 0);
+            self.restore(saved);
+            env.coverage.remounts += 1;
+        }
         let Some(process) = &mut self.process else {
             self.refuse_packets(env);
             if has_disk && env.now >= self.down_until {
@@ -98,7 +127,9 @@ impl Machine {
             self.kill(env, 0);
             return Ok(());
         }
+        process.lacks_space = env.now < self.full_until;
         let result = process.step(env, has_disk);
+        self.is_rolled_back &= !process.overview().status().has_caught_up;
         self.topology_index = process.topology_index;
         result
     }
@@ -141,6 +172,9 @@ impl Machine {
         if let Some(process) = &mut self.process {
             process.close_links(env);
         }
+        for other in (0..MACHINES).filter(|other| *other != self.index) {
+            env.send(self.index, other, Packet::Gone(self.id));
+        }
         self.disk.kill();
         self.stop(env, until);
     }
@@ -153,9 +187,49 @@ impl Machine {
 
     pub(super) fn wipe(&mut self, env: &mut Env<'_>, until: u64) {
         self.stop(env, until);
-        self.id.0[2] += u8::from(!env.lacks(Rule::NewId));
+        self.wipes += u8::from(!env.lacks(Rule::NewId));
+        self.id.0[2] = self.wipes;
         (self.disk, self.left_on_disk, self.topology_index) = (empty_disk(env, self.id, 0), Vec::new(), 0);
         env.coverage.wipes += 1;
+    }
+
+    /// The next process gets an empty directory. The real one returns at `until`.
+    pub(super) fn unmount(&mut self, env: &mut Env<'_>, until: u64) {
+        self.kill(env, 0);
+        let saved = self.save();
+        self.wipe(env, 0);
+        self.unmounted = Some((until, saved));
+    }
+
+    pub(super) fn is_unmounted(&self) -> bool {
+        self.unmounted.is_some()
+    }
+
+    /// The first call copies the directory. The second one starts the node from that copy.
+    pub(super) fn copy_or_roll_back(&mut self, env: &mut Env<'_>) {
+        self.kill(env, 0);
+        match self.backup.take().filter(|backup| backup.id == self.id) {
+            None => self.backup = Some(self.save()),
+            Some(backup) => {
+                self.restore(backup);
+                self.is_rolled_back = true;
+                env.coverage.old_copies += 1;
+            }
+        }
+    }
+
+    fn save(&self) -> Saved {
+        Saved {
+            id: self.id,
+            image: self.disk.image(),
+            log: self.left_on_disk.clone(),
+            topology_index: self.topology_index,
+        }
+    }
+
+    fn restore(&mut self, saved: Saved) {
+        (self.id, self.disk) = (saved.id, SimDisk::from_image(&saved.image));
+        (self.left_on_disk, self.topology_index) = (saved.log, saved.topology_index);
     }
 
     fn stop(&mut self, env: &mut Env<'_>, until: u64) {

@@ -13,7 +13,7 @@
 //!
 //! # Real code
 //!
-//! The server's decisions: `RoleMachine` with the failover rules, and `Register::compare_and_set`. The engine's `Node`
+//! The server's decisions: `RoleMachine` with the failover rules, and the checks of `Register`. The engine's `Node`
 //! and the server's `Clock`. The log's batch, writer, reader, control file, recovery and rewind on a simulated disk.
 //! Spilling, result files, snapshots and retention. The replication codec, `Feeder`, `Follower` and `Inbox`.
 //!
@@ -21,7 +21,7 @@
 //!
 //! * openraft. The register is a linearizable model that needs a majority.
 //! * Threads, sockets and RESP connections. `node` performs the effects of the state machine without them.
-//! * Full disks and corruption, and a start that spills during its replay.
+//! * The bytes of a full disk; it only reports that it lacks space. A start that spills during its replay.
 //! * The pace of a whole copy. The sender reads all files at once and needs no pin. The copy is installed atomically.
 //!
 //! The process tests and the tests of `idem-wal` cover these parts.

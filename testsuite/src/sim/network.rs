@@ -24,6 +24,8 @@ pub(super) enum Packet {
     Close(u64),
     /// An index into the committed topologies.
     Topology(usize),
+    /// The Raft link to this node has closed, and its port refuses connections or has a new process.
+    Gone(NodeId),
     Status {
         node: NodeId,
         topology_index: usize,

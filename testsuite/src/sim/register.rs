@@ -71,7 +71,17 @@ impl Raft {
         let now = env.now;
         for (_, proposal) in self.proposals.extract_if(.., |(at, _)| *at <= now) {
             let mut topology = env.topology().clone();
-            if topology.register.compare_and_set(&sabotaged(env, proposal)) {
+            let proposal = sabotaged(env, proposal);
+            if proposal.version != topology.register.version + 1 {
+                continue;
+            }
+            // The register's checks would hide a missing rule. With all rules, they must never reject a proposal.
+            assert!(
+                env.without.is_some() || topology.register.accepts(&proposal),
+                "{proposal:?} is invalid"
+            );
+            if topology.voter(proposal.primary).is_some() {
+                topology.register = proposal;
                 commit(env, topology);
             }
         }
@@ -79,7 +89,14 @@ impl Raft {
             if !machine.is_awake(now) || !env.network.connects(leader, index, now) {
                 continue;
             }
-            if env.topology().voters[index].id != machine.id {
+            let (old, register) = (env.topology().voters[index].id, &env.topology().register);
+            let is_acting = |node: &Machine| {
+                node.id == register.primary && node.is_awake(now) && node.primary().is_some()
+            };
+            if old != machine.id {
+                if !register.can_replace(old, machines.iter().any(is_acting)) {
+                    continue;
+                }
                 let mut topology = env.topology().clone();
                 topology.voters[index].id = machine.id;
                 commit(env, topology);

@@ -1,6 +1,7 @@
 //! The event loop and the phases of a run.
 
 use idem_cluster::register::{Register, Topology, Voter};
+use idem_cluster::role::Change;
 use idem_protocol::ClusterId;
 
 use super::clients::Clients;
@@ -58,15 +59,20 @@ impl<'a> World<'a> {
         self.machines
             .iter()
             .for_each(|machine| machine.disk.crash_after(u64::MAX));
-        let has_recovered = self.run_until(HEALED_AT + liveness::RECOVERY_MS, |world| {
+        let is_recovered = |world: &Self| {
             world.clients.acquired_sent_at > HEALED_AT + liveness::SETTLE_MS
                 && world.raft.has_leader()
                 && !world.raft.is_changing(&world.env)
                 && liveness::is_complete(world.env.topology(), &world.machines)
-        })?;
-        if !has_recovered && liveness::needs_restore(self.env.topology(), &self.machines) {
-            self.env.coverage.restores_needed += 1;
-            return Ok(());
+        };
+        let mut has_recovered = self.run_until(HEALED_AT + liveness::RECOVERY_MS, is_recovered)?;
+        if !has_recovered
+            && let Some(index) = liveness::needs_force(self.env.topology(), &self.machines)
+            && let Some(process) = &mut self.machines[index].process
+        {
+            self.env.coverage.forced_failovers += 1;
+            process.change = Some(Change::Force);
+            has_recovered = self.run_until(self.env.now + liveness::RECOVERY_MS, is_recovered)?;
         }
         liveness::require(
             has_recovered,
@@ -79,6 +85,17 @@ impl<'a> World<'a> {
         }
 
         self.only_writes = true;
+        // A node counts as unhealthy for ten seconds after a fault of its disk.
+        let is_healthy = |machine: &Machine| {
+            machine
+                .process
+                .as_ref()
+                .is_some_and(|process| process.overview().status().is_healthy)
+        };
+        self.run_until(self.env.now + 11_000, |world| {
+            world.machines.iter().all(is_healthy)
+        })?;
+        self.run_until(self.env.now + liveness::SETTLE_MS, |_| false)?;
         let (fault, began) = (inject_lasting(&mut self.env, &mut self.machines), self.env.now);
         let limit_ms = liveness::outage_limit_ms(fault);
         let has_written = self.run_until(began + limit_ms, |world| world.clients.acquired_sent_at > began)?;
@@ -188,7 +205,7 @@ impl<'a> World<'a> {
             if let Some(process) = machine
                 .process
                 .as_mut()
-                .filter(|process| !process.engine.is_replica())
+                .filter(|process| !process.engine.is_replica() && !process.is_full())
             {
                 let command = self.clients.next_command(&mut env.rng, self.only_writes);
                 process.requests.push_back(self.checker.request(command, env.now));

@@ -168,6 +168,8 @@ fn a_node_with_a_full_disk_waits_for_space_to_truncate_its_tail() {
     let (cluster, network) = Cluster::behind_proxies(nodes);
     let mut cluster = cluster.start();
     switch_to(&cluster, 0);
+    // Without the voters, the primary cannot hand its role over.
+    network.isolate(0, Traffic::Votes);
     assert_eq!(
         cluster[0].ask("IDEM a BEGIN f o 600000; IDEM tail BEGIN f o 600000"),
         "[acquired]; [acquired]"

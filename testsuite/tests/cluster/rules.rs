@@ -160,8 +160,8 @@ fn sabotage_member_added_late_is_caught() {
 }
 
 #[test]
-fn sabotage_non_member_promoted_is_caught() {
-    assert!(promotes_an_outdated_node(&Build::broken("non-member-promoted")));
+fn sabotage_non_member_promoted_is_rejected_by_the_register() {
+    assert!(!promotes_an_outdated_node(&Build::broken("non-member-promoted")));
 }
 
 #[test]

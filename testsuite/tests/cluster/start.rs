@@ -225,22 +225,6 @@ fn without_any_raft_file_only_a_restore_forms_a_cluster() {
 }
 
 #[test]
-fn an_unproven_tail_is_remembered_until_the_node_has_compared_its_log() {
-    let mut cluster = Cluster::three(&options());
-    let primary = cluster.settle();
-    cluster.nodes.iter().for_each(Node::kill);
-    files::overwrite(&files::segments(&cluster[primary].data)[0], 500_000, b"junk");
-    cluster[primary].start();
-    cluster[primary].stop();
-    let mut cluster = cluster.start();
-    wait_for_log(&cluster[primary], "until it has compared its log");
-    cluster.stop_and_compare();
-    cluster[primary].start();
-    cluster[primary].stop();
-    assert!(!cluster[primary].server().stderr().contains("unproven"));
-}
-
-#[test]
 fn an_announced_address_that_the_bind_address_cannot_serve_is_reported() {
     let (_reservation, peer) = reserve_port();
     let flags = options()

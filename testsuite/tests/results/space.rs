@@ -112,6 +112,8 @@ fn leave_no_room_for_a_snapshot(node: &Node, disk: &SmallDisk) {
         while filler.write_all(&[0; 4096]).is_ok() {}
         node.ask("SAVE").contains("No space")
     });
+    // An automatic snapshot may have held some space during the last round.
+    while filler.write_all(&[0; 4096]).is_ok() {}
 }
 
 #[test]
@@ -248,8 +250,11 @@ fn a_full_disk_keeps_the_files_that_an_uncommitted_deletion_has_emptied() {
     let Some(disk) = shrink_disk(&mut nodes[0]) else {
         return;
     };
-    let cluster = Cluster::of(nodes).start();
+    let (cluster, network) = Cluster::behind_proxies(nodes);
+    let cluster = cluster.start();
     crate::cluster::switch_to(&cluster, 0);
+    // Without the voters, the primary cannot hand its role over.
+    network.isolate(0, idem_testsuite::cluster::Traffic::Votes);
     assert_eq!(cluster[0].ask("IDEM running BEGIN f o 60000"), "[acquired]");
     fill_disk(&mut cluster[0].client());
     leave_no_room_for_a_snapshot(&cluster[0], &disk);

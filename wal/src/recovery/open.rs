@@ -13,7 +13,7 @@
 //!
 //! The server serves only after the last step, so a second crash cannot take back data that a reply revealed.
 
-use idem_protocol::control::{Control, PENDING_REWIND, PENDING_UNPROVEN, Role};
+use idem_protocol::control::{Control, PENDING_REWIND, Role};
 use idem_protocol::wal::{EpochReason, SegmentHeader, padded, parse_segment_name};
 use idem_protocol::{ClusterId, Epoch, Lsn, NodeId, UnixMs};
 
@@ -236,16 +236,7 @@ fn recover_log<S: Storage>(
     }
     cut::prune(storage, notes)?;
 
-    let is_unproven = control.role == Role::ClusterNode && (report.row == Row::E || report.is_truncated());
     let control = ControlFile::adopt(storage.clone(), control);
-    // Once the tail is erased, only this mark shows that the node may lack records that it acknowledged.
-    if is_unproven {
-        control
-            .try_update(|control| {
-                (control.pending_change, control.pending_detail) = (PENDING_UNPROVEN, String::new())
-            })
-            .map_err(OpenError::control)?;
-    }
     // Row A proves that the last sync of the previous process succeeded.
     if report.row != Row::A {
         prepare::rewrite_tail(storage, end, tail)?;

@@ -14,7 +14,7 @@ mod excerpt;
 use std::io;
 
 use idem_protocol::Lsn;
-use idem_protocol::control::{Control, PENDING_REWIND, PENDING_UNPROVEN};
+use idem_protocol::control::{Control, PENDING_REWIND};
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record, SegmentHeader, parse_segment_name, segment_name, snapshot_name};
 
@@ -36,9 +36,6 @@ use crate::storage::{Dir, Storage};
 /// The free space in the replaced segment. Zeroing a whole segment would delay the node's return.
 const FREE_BYTES_MAX: u64 = 4 << 20;
 
-/// Ends the pending detail if the note has displaced [`PENDING_UNPROVEN`].
-const UNPROVEN_SUFFIX: &str = " unproven";
-
 /// A rewind that is noted in a control file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rewind {
@@ -51,7 +48,7 @@ pub struct Rewind {
 impl Rewind {
     /// Returns `None` unless `control` holds a valid note.
     pub fn pending(control: &Control) -> Option<Rewind> {
-        let name = control.pending_detail.trim_end_matches(UNPROVEN_SUFFIX);
+        let name = control.pending_detail.as_str();
         let (epoch, lsn) = name.trim_end_matches('+').split_once('-')?;
         let lsn = Lsn::new(epoch.parse::<u64>().and(lsn.parse()).ok()?);
         (control.pending_change == PENDING_REWIND).then(|| Rewind {
@@ -96,10 +93,7 @@ pub fn begin<S: Storage>(storage: &S, lsn: Lsn) -> Result<bool, OpenError> {
     save_tail(storage, segments, &control, &rewind)
         .map_err(|error| OpenError::io("saving the diverged tail", error))?;
 
-    control.pending_detail = rewind.name;
-    if std::mem::replace(&mut control.pending_change, PENDING_REWIND) == PENDING_UNPROVEN {
-        control.pending_detail += UNPROVEN_SUFFIX;
-    }
+    (control.pending_change, control.pending_detail) = (PENDING_REWIND, rewind.name);
     ControlFile::create(storage.clone(), control).map_err(OpenError::control)?;
     Ok(true)
 }
@@ -132,8 +126,7 @@ pub fn finish<S: Storage>(storage: &S) -> Result<Option<Rewind>, OpenError> {
         .map_err(|error| OpenError::io(format!("replacing wal/{name}"), error))?;
     sync_directory(storage, Dir::Wal)?;
     let clear = |control: &mut Control| {
-        let is_unproven = std::mem::take(&mut control.pending_detail).ends_with(UNPROVEN_SUFFIX);
-        control.pending_change = if is_unproven { PENDING_UNPROVEN } else { 0 };
+        (control.pending_change, control.pending_detail) = (0, String::new());
         control.clean_end = Some(rewind.lsn);
     };
     control.try_update(clear).map_err(OpenError::control)?;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use idem_protocol::Lsn;
-use idem_protocol::control::{Control, PENDING_UNPROVEN, Role};
+use idem_protocol::control::{Control, Role};
 use idem_protocol::wal::{RawRecord, scan, segment_name};
 use idem_wal::reader::{HeaderPage, SegmentReader, Step};
 use idem_wal::recovery::{LogReport, OpenError, Verdict, rewind};
@@ -43,9 +43,7 @@ impl Original {
             }
             node.shut_down(&mut model).unwrap();
         }
-        set_control(&disk, |control| {
-            (control.role, control.pending_change) = (Role::ClusterNode, PENDING_UNPROVEN)
-        });
+        set_control(&disk, |control| control.role = Role::ClusterNode);
         assert!(segments(&disk).len() >= 3 && snapshots(&disk).len() == 1);
         Original {
             image: disk.image(),

@@ -12,7 +12,7 @@ use crate::raft::link::frame;
 use crate::raft::log::{LeaderId, Vote};
 use crate::raft::message::{AppendRequest, Call, Envelope, Notice, RaftStatus, Request};
 use crate::raft::state::{Id, Incarnation};
-use crate::register::NodeStatus;
+use crate::register::{NodeStatus, Register};
 
 #[test]
 fn a_stopped_isolated_or_stalled_leader_is_replaced() {
@@ -296,5 +296,70 @@ fn random_failures_never_wedge_the_register() {
             .for_each(|node| node.write_ms.store(0, Relaxed));
         cluster.await_voters(&[0, 1, 2]);
         cluster.change_register(2);
+    }
+}
+
+#[test]
+fn the_register_rejects_a_primary_that_was_no_member() {
+    let cluster = Cluster::formed();
+    let (valid, stale) = (cluster.proposal(1), cluster.id(2));
+    for _ in 0..5 {
+        let forged = Register {
+            primary: stale,
+            members: [stale].into(),
+            ..cluster.proposal(2)
+        };
+        cluster.roles();
+        (0..3).for_each(|node| cluster.handle(node).propose(forged.clone()));
+        // This round trip passes the proposal through the leader.
+        cluster.roles();
+        cluster.change_register(1);
+    }
+    assert_eq!(cluster.topology(1).register.members, valid.members);
+}
+
+#[test]
+fn a_new_process_shows_that_the_old_one_is_gone_and_a_cut_does_not() {
+    let mut cluster = Cluster::formed();
+    cluster.roles();
+    cluster.cut(0, &[1]);
+    until(|| cluster.gossip(0).hears.len() == 1);
+    cluster.stop(2);
+    cluster.start(&[2]);
+    until(|| cluster.seen(0).gone == [cluster.id(2)]);
+}
+
+#[test]
+fn a_majority_that_starts_from_old_copies_causes_a_conflict() {
+    for (lost, new) in [(1, 1), (1, 4), (4, 1)] {
+        let mut cluster = Cluster::formed();
+        cluster.world.allows_forks.store(true, Relaxed);
+        let paths = [1, 2].map(|node| cluster.nodes[node].config.dir.join(FILE_NAME));
+        let backups = paths.each_ref().map(|path| std::fs::read(path).unwrap());
+        let change = |cluster: &Cluster, node: usize| {
+            // The epochs of the two histories differ, and the longer one has the lower ones.
+            let mut next = cluster.topology(node).register.successor();
+            next.epoch += if (node == 0) == (lost < new) {
+                100
+            } else {
+                1 + node as u64
+            };
+            until(|| {
+                cluster.handle(node).propose(next.clone());
+                cluster.topology(node).register == next
+            });
+        };
+        (0..lost).for_each(|_| change(&cluster, 0));
+        (0..3).for_each(|node| cluster.stop(node));
+        paths
+            .iter()
+            .zip(backups)
+            .for_each(|(path, bytes)| std::fs::write(path, bytes).unwrap());
+        cluster.start(&[1, 2]);
+        (0..new).for_each(|_| change(&cluster, 1));
+        let before = cluster.image(0).raft.unwrap().known.register;
+        cluster.start(&[0]);
+        until(|| (0..3).all(|node| cluster.seen(node).has_conflict));
+        assert_eq!(cluster.image(0).raft.unwrap().known.register, before);
     }
 }

@@ -53,7 +53,7 @@ pub(super) struct Machine {
 
 pub(super) struct Cluster {
     pub nodes: Vec<Machine>,
-    world: Arc<World>,
+    pub world: Arc<World>,
 }
 
 impl Cluster {
@@ -244,10 +244,28 @@ impl Cluster {
 
     /// The next register. Its epoch identifies the proposer.
     pub(super) fn proposal(&self, node: usize) -> Register {
+        let next = self.topology(node).register.successor();
         Register {
-            epoch: node as u64,
-            ..self.topology(node).register.successor()
+            epoch: next.epoch + 1 + node as u64,
+            ..next
         }
+    }
+
+    /// Makes `node` the primary and the only member, in the steps that the register allows.
+    #[track_caller]
+    pub(super) fn make_primary(&self, node: usize) {
+        let id = self.id(node);
+        until(|| {
+            let mut next = self.topology(node).register.successor();
+            let is_done = next.primary == id;
+            if !next.members.insert(id) {
+                (next.epoch, next.primary, next.members) = (next.epoch + 1, id, [id].into());
+            }
+            if !is_done {
+                self.handle(node).propose(next);
+            }
+            is_done
+        });
     }
 
     /// Proposes until the node sees a version that no node had seen before.

@@ -14,6 +14,7 @@ use crate::raft::voters::Planner;
 fn every_node_can_be_replaced_in_turn() {
     let mut cluster = Cluster::formed();
     for node in cluster.roles() {
+        cluster.make_primary((node + 1) % 3);
         cluster.wipe(node);
         cluster.nodes[node].config.must_join = true;
         // The replaced file still has the addresses.
@@ -28,7 +29,8 @@ fn every_node_can_be_replaced_in_turn() {
 fn a_replacement_survives_a_second_wipe_and_a_new_leader() {
     let mut cluster = Cluster::formed();
     for is_promoted in [false, true] {
-        let [leader, _, node] = cluster.roles();
+        let [leader, other, node] = cluster.roles();
+        cluster.make_primary(other);
         cluster.nodes[leader].write_ms.store(100, Relaxed);
         cluster.wipe(node);
         cluster.start(&[node]);
@@ -47,7 +49,7 @@ fn a_replacement_survives_a_second_wipe_and_a_new_leader() {
 }
 
 #[test]
-fn a_replaced_node_that_returns_learns_of_its_removal() {
+fn a_replaced_directory_that_returns_gets_its_place_back() {
     let mut cluster = Cluster::formed();
     cluster.stop(2);
     let (old, path) = (cluster.id(2), cluster.nodes[2].config.dir.join(FILE_NAME));
@@ -55,26 +57,20 @@ fn a_replaced_node_that_returns_learns_of_its_removal() {
     cluster.wipe(2);
     cluster.start(&[2]);
     cluster.await_voters(&[0, 1, 2]);
-    let voters = cluster.topology(0).voters;
     cluster.stop(2);
     std::fs::write(&path, old_file).unwrap();
     cluster.nodes[2].config.node = old;
     cluster.start(&[2]);
-    until(|| cluster.topology(2).voters == voters && cluster.gossip(0).hears.contains_key(&Id(old.0)));
-    (0..5).for_each(|_| cluster.change_register(0));
-    assert_eq!(cluster.topology(0).voters, voters);
+    cluster.await_voters(&[0, 1, 2]);
+    cluster.stop(1);
+    cluster.change_register(2);
 }
 
 #[test]
 fn a_follower_adds_a_node_and_the_leader_removes_itself() {
     let mut cluster = Cluster::formed();
     let [leader, a, b] = cluster.roles();
-    let mut proposal = cluster.proposal(a);
-    proposal.primary = cluster.id(a);
-    until(|| {
-        cluster.handle(a).propose(proposal.clone());
-        cluster.topology(a).register == proposal
-    });
+    cluster.make_primary(a);
     let new = cluster.add_machine();
     cluster.start(&[new]);
     until(|| cluster.gossip(new).hears.len() == 3);
@@ -119,6 +115,7 @@ fn check_rejection(kinds: &str, change: Change, expected: &str) {
         },
         contacts: &BTreeMap::new(),
         reachable: &reachable,
+        is_primary_acting: true,
     };
     let reason = planner.step_of(&change).err().unwrap_or("accepted".to_owned());
     assert!(reason.contains(expected), "{reason}");

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::thread::spawn;
 
@@ -18,6 +19,8 @@ use crate::{Consensus, Event, Topology};
 pub(super) struct Seen {
     pub topology: Option<Topology>,
     pub refusal: Option<String>,
+    pub gone: Vec<NodeId>,
+    pub has_conflict: bool,
     pub statuses: BTreeMap<NodeId, NodeStatus>,
 }
 
@@ -28,6 +31,8 @@ pub(super) struct World {
     pub cuts: Mutex<BTreeSet<(String, String)>>,
     /// Every register that any node has reported.
     pub history: Mutex<BTreeMap<u64, Register>>,
+    /// The test starts a majority from old copies.
+    pub allows_forks: AtomicBool,
     pub violations: Mutex<Vec<String>>,
 }
 
@@ -41,12 +46,19 @@ impl World {
             Event::Topology(topology) => {
                 let register = &seen.topology.insert(topology).register;
                 let mut history = self.history.lock().unwrap();
-                register.version >= version
-                    && history.entry(register.version).or_insert(register.clone()) == register
+                let is_unique = history.entry(register.version).or_insert(register.clone()) == register;
+                register.version >= version && (is_unique || self.allows_forks.load(Relaxed))
             }
             Event::Status(node, status) => {
                 seen.statuses.insert(node, status);
                 status.version <= version
+            }
+            Event::Gone(node) => {
+                seen.gone.push(node);
+                true
+            }
+            Event::Conflict(_) => {
+                !std::mem::replace(&mut seen.has_conflict, true) && self.allows_forks.load(Relaxed)
             }
             Event::Refused(reason) => seen.refusal.replace(reason).is_none(),
         };

@@ -8,6 +8,7 @@ use crate::failover::Service;
 // idem-client resends a command after NOREPLICAS only if the text says "not executed".
 const TOO_FEW_MEMBERS: &str = "NOREPLICAS Too few members of the cluster are in reach; the command was not executed. NODES shows their state.";
 const UNCONFIRMED: &str = "NOREPLICAS This node was a primary and has not caught up with the cluster; the command was not executed.";
+const CONFLICT: &str = "NOREPLICAS This node is in conflict with the cluster's history; the command was not executed. Its log has the details.";
 const NO_COPY: &str =
     "LOADING This node has no copy of the cluster's data yet. NODES shows the state of the cluster.";
 const WITNESS: &str = "ERR This node is a witness and holds no data. NODES shows the primary.";
@@ -42,6 +43,9 @@ impl Overview<'_> {
             (Some(Service::Open), _) => Admission::Run,
             (Some(Service::Paused), _) => Admission::Pause,
             (Some(Service::Refusing | Service::TimedOut), _) => Admission::Refuse(TOO_FEW_MEMBERS),
+            (None, Access::Read | Access::Write | Access::Transaction) if self.has_conflict => {
+                Admission::Refuse(CONFLICT)
+            }
             (None, Access::Read) if self.is_witness() => Admission::Refuse(WITNESS),
             (None, Access::Read) if appended == Lsn::ZERO => Admission::Refuse(NO_COPY),
             (None, Access::Read | Access::Transaction) if self.may_be_outdated => {

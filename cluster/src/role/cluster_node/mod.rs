@@ -1,17 +1,19 @@
 //! The roles of a cluster node. The [`Coordinator`] knows the rules, and this module acts on them.
 
 mod admission;
+mod floor;
 mod overview;
 mod primary;
 
 use std::time::Duration;
 
-use idem_protocol::control::{self, Control, PENDING_UNPROVEN};
-use idem_protocol::{Epoch, NodeId};
+use idem_protocol::control::{self, Control};
+use idem_protocol::{Epoch, Lsn, NodeId};
 use idem_replica::sender::SourceRole;
 use idem_replica::{Address, LinkEvent, NodeList};
 
 pub use self::admission::{Access, Admission};
+use self::floor::Floor;
 pub use self::overview::{ClusterState, NodeRow, NodeState, Overview};
 use super::announcer::Announcer;
 use super::changes::PendingChanges;
@@ -21,7 +23,7 @@ use super::event::{Event, LinkId};
 use super::local::Local;
 use super::upstream::{LinkState, Upstream};
 use crate::failover::{Coordinator, Fault, Rules, Service, Timeouts};
-use crate::register::Topology;
+use crate::register::{Problem, Topology};
 
 /// The facts about a cluster node that its control file lacks.
 #[derive(Clone, Debug)]
@@ -46,6 +48,8 @@ enum ClusterRole {
     Elected,
     /// The node has begun its epoch. It may have been replaced without knowing it.
     Primary(Service),
+    /// The node has seen two registers that contradict each other. It does nothing until an operator restarts it.
+    Conflict,
 }
 
 #[derive(Debug)]
@@ -68,19 +72,20 @@ pub(super) struct ClusterNode {
     limits_writes: bool,
     changes: PendingChanges,
     announcer: Announcer,
-    /// Copies of control file fields.
+    floor: Floor,
+    /// The last logged state of this node.
+    logged: (Option<Problem>, bool),
+    /// The control file says that the node belongs to a cluster.
     is_role_stored: bool,
-    is_unproven_stored: bool,
 }
 
 impl ClusterNode {
     pub(super) fn new(settings: ClusterSettings, control: &Control, now: Duration) -> ClusterNode {
         let rules = Rules::new(control.node, control.newest_epoch.number).with_fault(settings.fault);
-        let is_unproven = control.pending_change == PENDING_UNPROVEN;
         ClusterNode {
             role: ClusterRole::Idle,
             settings,
-            coordinator: Coordinator::new(rules, Timeouts::default(), is_unproven),
+            coordinator: Coordinator::new(rules, Timeouts::default()),
             topology: Topology::default(),
             started: now,
             is_reachable: false,
@@ -94,19 +99,33 @@ impl ClusterNode {
             limits_writes: false,
             changes: PendingChanges::default(),
             announcer: Announcer::default(),
+            floor: Floor::new(control.committed),
+            logged: (None, false),
             is_role_stored: control.role == control::Role::ClusterNode,
-            is_unproven_stored: is_unproven,
         }
     }
 
     pub(super) fn handle(&mut self, event: Event, downstream: &mut Downstream, local: &mut Local) {
         match event {
             // Acting on an older register is always safe. The next start gets the newest one.
-            Event::Topology(_) | Event::Status(..) if local.is_closing => {}
+            Event::Topology(_) | Event::Status(..)
+                if local.is_closing || matches!(self.role, ClusterRole::Conflict) => {}
             Event::Topology(topology) => self.learn(topology, downstream, local),
             Event::Status(node, status) => {
                 self.coordinator.receive_status(node, status);
                 self.is_reachable = true;
+            }
+            Event::Gone(node) => self.coordinator.note_gone(node),
+            Event::Conflict(text) => {
+                local.log(
+                    Level::Error,
+                    format!(
+                        "{text}, so some nodes have started from old copies of their directories. \
+                    This node keeps its data and stops serving; see \"A node reports conflict\" in runbook.md"
+                    ),
+                );
+                self.end_role("the registers are in conflict", downstream, local);
+                self.role = ClusterRole::Conflict;
             }
             Event::Change { client, change } => {
                 let primary = self
@@ -117,8 +136,7 @@ impl ClusterNode {
                     .begin(client, change, &mut self.coordinator, primary, local);
             }
             Event::VotersChanged(number, result) => self.changes.finish(number, result, local),
-            // Without a suitable successor, the other nodes fail over after their timeout.
-            Event::Leave => drop(self.coordinator.begin_switchover(None)),
+            Event::Leave => self.coordinator.leave(),
             _ => unreachable!("the event is not specific to a cluster"),
         }
     }
@@ -157,33 +175,56 @@ impl ClusterNode {
         });
     }
 
-    /// Rule 3. No link of an older epoch survives, so every later record and ack belongs to the new one.
-    fn enter_epoch(&mut self, downstream: &mut Downstream, local: &mut Local) {
+    fn end_role(&mut self, reason: &str, downstream: &mut Downstream, local: &mut Local) {
         match std::mem::replace(&mut self.role, ClusterRole::Idle) {
             ClusterRole::Primary(service) => self.step_down(service, local),
             ClusterRole::Follower(mut upstream) => upstream.close(local),
-            ClusterRole::Idle | ClusterRole::Elected => {}
+            ClusterRole::Idle | ClusterRole::Elected | ClusterRole::Conflict => {}
         }
-        downstream.close("a new epoch has begun", local, |_| true);
+        downstream.close(reason, local, |_| true);
+    }
+
+    /// Rule 3. No link of an older epoch survives, so every later record and ack belongs to the new one.
+    fn enter_epoch(&mut self, downstream: &mut Downstream, local: &mut Local) {
+        self.end_role("a new epoch has begun", downstream, local);
         self.read_index_base = self.confirmed_read_index;
-        // The nonce is not known before the EpochStart.
-        local.newest_epoch = Epoch {
-            number: self.coordinator.rules().epoch(),
-            nonce: 0,
-        };
-        // A node that cannot store its epoch must not act in it. The other nodes continue without this one.
-        local.emit(Effect::Store(ControlChange::Epoch(local.newest_epoch)));
         if self.coordinator.rules().is_primary() {
             self.role = ClusterRole::Elected;
         }
     }
 
+    /// Rule 3: returns true once the epoch is on disk. The node must not act in it before.
+    ///
+    /// The store blocks all clients, so it waits while the disk is busy. The clients of a primary that was replaced for
+    /// its frozen disk would otherwise hang, instead of finding the new one.
+    fn store_epoch(&self, local: &mut Local) -> bool {
+        let (number, log) = (self.coordinator.rules().epoch(), local.inputs.log);
+        if local.newest_epoch.number < number && log.synced == log.appended && !local.is_closing {
+            // The nonce is not known before the EpochStart.
+            local.newest_epoch = Epoch { number, nonce: 0 };
+            local.emit(Effect::Store(ControlChange::Epoch(local.newest_epoch)));
+        }
+        local.newest_epoch.number >= number
+    }
+
     pub(super) fn tick(&mut self, downstream: &mut Downstream, local: &mut Local) {
+        if let ClusterRole::Conflict = self.role {
+            self.changes.check(&self.topology, None, local);
+            return self.announcer.check(&self.topology, false, local);
+        }
         self.coordinator.set_timeouts(local.inputs.timeouts);
-        match self.role {
-            _ if local.is_closing => {}
-            ClusterRole::Idle | ClusterRole::Follower(_) => self.follow(local),
-            ClusterRole::Elected | ClusterRole::Primary(_) => {}
+        let can_act = self.store_epoch(local) && !local.is_closing;
+        let is_receiving = self.upstream().is_some_and(|link| link.state() == LinkState::Up);
+        self.coordinator.set_receiving(is_receiving);
+        let is_prefix = is_receiving || self.service().is_some();
+        let committed = if is_prefix {
+            self.coordinator.known_committed()
+        } else {
+            Lsn::ZERO
+        };
+        self.floor.tick(committed, local);
+        if can_act && matches!(self.role, ClusterRole::Idle | ClusterRole::Follower(_)) {
+            self.follow(local);
         }
         let proposal = self.coordinator.tick(local.since(self.started), local.inputs.log);
         if !local.is_closing {
@@ -191,13 +232,11 @@ impl ClusterNode {
             if let Some(proposal) = proposal {
                 local.emit(Effect::Propose(proposal));
             }
-            if !self.coordinator.has_unproven_tail() && std::mem::take(&mut self.is_unproven_stored) {
-                local.emit(Effect::Store(ControlChange::Proven));
-            }
+            self.log_condition(local);
         }
         match self.role {
             ClusterRole::Primary(service) => self.lead(service, downstream, local),
-            ClusterRole::Elected if !local.is_closing => local.emit(Effect::AppendEpochStart {
+            ClusterRole::Elected if can_act => local.emit(Effect::AppendEpochStart {
                 number: self.coordinator.rules().epoch(),
                 awaits_members: true,
             }),
@@ -207,6 +246,37 @@ impl ClusterNode {
         let primary = self.overview(local).living_primary().map(|voter| voter.id);
         self.changes.check(&self.topology, primary, local);
         self.announcer.check(&self.topology, primary.is_some(), local);
+    }
+
+    fn log_condition(&mut self, local: &mut Local) {
+        let (problem, lacks_proof) = (self.coordinator.status().problem, self.coordinator.lacks_proof());
+        let old = std::mem::replace(&mut self.logged, (problem, lacks_proof));
+        match problem {
+            Some(Problem::Leaving) => {}
+            _ if problem == old.0 => {}
+            Some(problem) => local.emit(Effect::LogLink(
+                Level::Warn,
+                format!("this node is unhealthy: its disk is {}", problem.name()),
+            )),
+            None => local.emit(Effect::LogLink(
+                Level::Info,
+                "the disk of this node works again".to_owned(),
+            )),
+        }
+        if lacks_proof && !old.1 {
+            let others = self
+                .topology
+                .register
+                .members
+                .iter()
+                .filter(|node| **node != local.id);
+            let names = Vec::from_iter(others.map(|node| self.topology.name(*node))).join(" or ");
+            let text = format!(
+                "this member has restarted, so its log may lack acknowledged writes. It waits for {names} before it becomes \
+                 the primary. If no other member can return, FAILOVER FORCE ends the wait and can lose writes"
+            );
+            local.emit(Effect::LogLink(Level::Warn, text));
+        }
     }
 
     /// Keeps a link to the register's primary, and tells the coordinator whether that primary is alive.
@@ -225,7 +295,9 @@ impl ClusterNode {
         let terms = Terms::ClusterNode {
             fence,
             peer_port: primary.peer_port,
-            can_truncate: self.settings.can_truncate,
+            // The start after a truncation would refuse a damaged log.
+            can_truncate: self.settings.can_truncate && !local.inputs.log.is_damaged,
+            committed: self.floor.lsn(),
         };
         // A new epoch ends this role, and a voter keeps its address, so an existing link has the right primary.
         if let ClusterRole::Idle = self.role {
@@ -244,10 +316,8 @@ impl ClusterNode {
         upstream.tick(local);
         let is_silent = upstream.silent_for(local.inputs.now) >= local.inputs.timeouts.failover;
         match upstream.state() {
-            // A copy can take longer than the failover timeout. Its link has a timeout of its own.
-            LinkState::Copying => self.coordinator.receive_heartbeat(),
             // After a partition, a new connection is faster than the back-off of TCP.
-            LinkState::Up if is_silent && self.coordinator.status().is_healthy => {
+            LinkState::Up if is_silent && self.coordinator.status().can_write() => {
                 upstream.time_out("the primary sent no heartbeat within failover-timeout-ms", local);
             }
             _ if upstream.has_caught_up(local) => {
@@ -330,6 +400,7 @@ impl ClusterNode {
     }
 
     pub(super) fn require_read_index(&mut self) -> Option<u64> {
+        self.service()?;
         Some(self.read_index_base + self.coordinator.require_read_index()?)
     }
 
@@ -377,6 +448,8 @@ impl ClusterNode {
             topology: &self.topology,
             service: self.service(),
             is_following: self.upstream().is_some_and(is_following),
+            has_conflict: matches!(self.role, ClusterRole::Conflict)
+                || self.upstream().is_some_and(Upstream::has_conflict),
             was_voter: self.was_voter,
             may_be_outdated: self.may_be_outdated,
             down_after,

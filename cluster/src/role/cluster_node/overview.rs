@@ -57,11 +57,13 @@ pub enum ClusterState {
     Electing,
     /// The node has not caught up with the primary.
     Syncing,
+    /// The node has met a history that lacks committed records. It keeps its data and serves none.
+    Conflict,
 }
 
 impl ClusterState {
     /// Every state.
-    pub const ALL: [ClusterState; 7] = [
+    pub const ALL: [ClusterState; 8] = [
         ClusterState::Ok,
         ClusterState::Paused,
         ClusterState::NoReplicas,
@@ -69,6 +71,7 @@ impl ClusterState {
         ClusterState::Removed,
         ClusterState::Electing,
         ClusterState::Syncing,
+        ClusterState::Conflict,
     ];
 
     /// The name in NODES, INFO and the metrics.
@@ -81,6 +84,7 @@ impl ClusterState {
             ClusterState::Removed => "removed",
             ClusterState::Electing => "electing",
             ClusterState::Syncing => "syncing",
+            ClusterState::Conflict => "conflict",
         }
     }
 }
@@ -96,6 +100,8 @@ pub struct NodeRow {
     pub is_witness: bool,
     /// Its state, as this node sees it.
     pub state: NodeState,
+    /// Its last report.
+    pub status: Option<NodeStatus>,
     /// The end of its synced log.
     pub durable: Lsn,
     /// `None` if the node has not reported since this node's start.
@@ -111,6 +117,7 @@ pub struct Overview<'a> {
     pub(super) service: Option<Service>,
     /// The link to the primary is up, and has recently had a heartbeat.
     pub(super) is_following: bool,
+    pub(super) has_conflict: bool,
     pub(super) was_voter: bool,
     pub(super) may_be_outdated: bool,
     /// A node counts as down after this much silence.
@@ -149,14 +156,19 @@ impl<'a> Overview<'a> {
         self.topology().register.members.contains(&self.own_id())
     }
 
-    /// On the primary: the lsn that every member has synced.
+    /// The lsn that every member is known to have synced.
     pub fn committed(self) -> Lsn {
-        self.coordinator.rules().committed().lsn
+        self.coordinator.known_committed()
     }
 
-    /// Whether the log may lack acknowledged records, because a start truncated an unproven tail.
-    pub fn has_unproven_tail(self) -> bool {
-        self.coordinator.has_unproven_tail()
+    /// This node's report.
+    pub fn status(self) -> NodeStatus {
+        self.coordinator.status()
+    }
+
+    /// Whether this restarted member waits for another member before it becomes the primary.
+    pub fn waits_for_member(self) -> bool {
+        self.coordinator.lacks_proof()
     }
 
     /// Whether this former primary refuses reads until it has caught up.
@@ -164,11 +176,15 @@ impl<'a> Overview<'a> {
         self.service.is_none() && self.may_be_outdated
     }
 
-    /// Whether a switchover still needs this node. The successor may depend on it to learn the new register.
-    pub fn is_switching_over(self) -> bool {
-        self.service.map_or(self.living_primary().is_none(), |service| {
-            service == Service::Paused
-        })
+    /// Whether a node that shuts down should stay a moment longer, so that no reply waits for it. After a switchover,
+    /// the successor may depend on a node that `was_primary` to learn the new register.
+    pub fn is_still_needed(self, was_primary: bool) -> bool {
+        let register = &self.topology.register;
+        match (self.service, self.living_primary()) {
+            (Some(service), _) => service == Service::Paused,
+            (None, Some(_)) => self.is_member() && register.members.len() > register.minimum,
+            (None, None) => was_primary,
+        }
     }
 
     /// The last status of `node`, and its age.
@@ -185,14 +201,16 @@ impl<'a> Overview<'a> {
         let is_acting = |(status, age): (NodeStatus, Duration)| {
             status.is_primary && status.log_epoch == register.epoch && age < self.down_after
         };
-        self.report(register.primary).is_some_and(is_acting) || self.is_following
+        let is_gone = self.coordinator.is_gone(register.primary);
+        (self.report(register.primary).is_some_and(is_acting) && !is_gone) || self.is_following
     }
 
     /// The primary that clients should use. A primary without its members may have been replaced, so it names none.
     /// Neither does a removed node, which receives no further registers.
     pub fn living_primary(self) -> Option<&'a Voter> {
         let is_cut_off = matches!(self.service, Some(Service::Refusing | Service::TimedOut))
-            || self.topology.voter(self.own_id()).is_none();
+            || self.topology.voter(self.own_id()).is_none()
+            || self.has_conflict;
         self.topology
             .voter(self.topology.register.primary)
             .filter(|_| !is_cut_off && self.is_primary_acting())
@@ -205,6 +223,7 @@ impl<'a> Overview<'a> {
         // A joining node is not a voter either, but it has no log.
         let has_joined = self.was_voter || self.coordinator.status().log_epoch > 0;
         match self.service {
+            _ if self.has_conflict => ClusterState::Conflict,
             Some(Service::Open) => ClusterState::Ok,
             Some(Service::Paused) => ClusterState::Paused,
             Some(Service::Refusing | Service::TimedOut) => ClusterState::NoReplicas,
@@ -234,7 +253,7 @@ impl<'a> Overview<'a> {
             NodeState::Forming
         } else if id == register.primary && self.is_primary_acting() {
             NodeState::Primary
-        } else if silent_for.is_none_or(|age| age >= self.down_after) {
+        } else if silent_for.is_none_or(|age| age >= self.down_after) || self.coordinator.is_gone(id) {
             NodeState::Down
         } else if is_witness {
             NodeState::Witness
@@ -250,6 +269,7 @@ impl<'a> Overview<'a> {
             address,
             is_witness,
             state,
+            status,
             durable: status.unwrap_or_default().durable.max(acknowledged),
             silent_for,
         }

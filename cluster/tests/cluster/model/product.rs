@@ -258,7 +258,11 @@ impl Product {
             return next;
         }
         let mut register = self.register(current).clone();
-        register.compare_and_set(self.register(proposal));
+        let proposed = self.register(proposal);
+        if proposed.version == register.version + 1 {
+            // Only the version counts here. The register's other checks would hide a missing rule.
+            register.clone_from(proposed);
+        }
         let next = self.intern_register(register);
         self.changes.put(current.into(), proposal.into(), next)
     }

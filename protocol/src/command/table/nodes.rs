@@ -15,7 +15,7 @@ pub(super) const FAILOVER: CommandSpec = CommandSpec {
     flags: BLOCKING_ADMIN,
     summary: "Makes another member the primary of the cluster.",
     since: "6.2.0",
-    syntax: "[TO host port]",
+    syntax: "[TO host port | FORCE]",
     ..ADMIN_BASE
 };
 

@@ -151,7 +151,7 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
         names,
         epochs,
         (position(), position(), position()),
-        (any::<u8>(), "\\PC{0,20}"),
+        (any::<u8>(), "\\PC{0,20}", position()),
     )
         .prop_map(|(names, epochs, positions, pending)| Control {
             node: names.0,
@@ -166,6 +166,7 @@ pub(crate) fn control() -> impl Strategy<Value = Control> {
             clean_end: positions.2,
             pending_change: pending.0,
             pending_detail: pending.1,
+            committed: pending.2.unwrap_or_default(),
         })
 }
 

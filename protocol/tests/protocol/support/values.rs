@@ -206,6 +206,7 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
         clean_end: Some(Lsn::new(7000)),
         pending_change: 2,
         pending_detail: "zurück".to_owned(),
+        committed: Lsn::ZERO,
     };
     let cluster_node = Control {
         role: Role::ClusterNode,

@@ -181,6 +181,12 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
     page.field("cluster_voters_down", down)
         .gauge("idem_cluster_voters_down", "Voters that this node does not hear.");
     page.field("cluster_committed_lsn", overview.committed());
+    page.field("cluster_health", overview.status().health());
+    page.value(overview.status().is_healthy).gauge(
+        "idem_cluster_healthy",
+        "1 if this node's disk has had no fault for ten seconds.",
+    );
+    page.field("cluster_waits_for_member", u8::from(overview.waits_for_member()));
 }
 
 pub(super) fn redis_cluster(page: &mut Page, _: &State, _: &Node) {

@@ -1,7 +1,8 @@
 //! Every member has every revealed record on disk, at all times and after every recovery.
 //!
 //! The other checks see a loss only if the faults then promote the member that lacks the record. The rules allow that
-//! promotion at any time, so this check does not wait for it.
+//! promotion at any time, so this check does not wait for it. An old copy is the exception: rule 7 must keep it from
+//! the promotion.
 
 use idem_cluster::register::Register;
 
@@ -14,14 +15,17 @@ pub(super) fn check(revealed: &[u8], register: &Register, machines: &[Machine]) 
     });
     if let Some(member) = machines
         .iter()
-        .find(|machine| register.members.contains(&machine.id) && lacks(machine))
+        .find(|machine| register.members.contains(&machine.id) && !machine.is_rolled_back && lacks(machine))
     {
         return Err(format!(
             "the disk of member {} lacks revealed records below lsn {end}",
             name(member.id)
         ));
     }
-    if machines.iter().all(lacks) {
+    if machines
+        .iter()
+        .all(|machine| lacks(machine) && !machine.is_unmounted())
+    {
         return Err(format!("no disk has the revealed records below lsn {end}"));
     }
     Ok(())

@@ -17,8 +17,10 @@ pub(in crate::sim) const SETTLE_MS: u64 = 300;
 /// The limit for the next successful write after `fault` has hit a complete cluster.
 pub(in crate::sim) fn outage_limit_ms(fault: Fault) -> u64 {
     match fault {
-        // The primary notices the stall after the member timeout, and only then stops its heartbeats.
-        Fault::StallDisk => 4000,
+        // Known failures need no timeout, but the model of Raft takes up to a second for an election.
+        Fault::Kill => 1700,
+        Fault::FullDisk => 1000,
+        Fault::StallDisk => 1700,
         // A primary without acks closes its links after the failover timeout.
         Fault::Deaf => 5000,
         // A member may first wait for another one that has a longer log but does not ask.
@@ -38,22 +40,22 @@ pub(in crate::sim) fn is_complete(topology: &Topology, machines: &[Machine]) -> 
             };
             let is_current = (machine.primary().is_some() || process.followed_epoch().is_some())
                 && process.engine.epoch().number == register.epoch
-                && !process.overview().has_unproven_tail();
+                && process.overview().status().has_caught_up;
             machine.id == voter.id
                 && process.overview().topology().register == *register
                 && (voter.is_witness || is_current)
         })
 }
 
-/// Rule 7 leaves one state to the operator: a member has an unproven tail, and the only other member has lost its disk.
-pub(in crate::sim) fn needs_restore(topology: &Topology, machines: &[Machine]) -> bool {
+/// Rule 7 leaves one state to the operator: a member has restarted, and the only other member has lost its disk. Returns
+/// the machine that needs FAILOVER FORCE.
+pub(in crate::sim) fn needs_force(topology: &Topology, machines: &[Machine]) -> Option<usize> {
     let members = &topology.register.members;
-    let survivors: Vec<&Machine> = machines
-        .iter()
-        .filter(|machine| members.contains(&machine.id))
-        .collect();
-    members.len() > 1
-        && matches!(survivors[..], [Machine { process: Some(process), .. }] if process.overview().has_unproven_tail())
+    let survivors =
+        Vec::from_iter((0..machines.len()).filter(|index| members.contains(&machines[*index].id)));
+    let [survivor] = survivors[..] else { return None };
+    let process = machines[survivor].process.as_ref()?;
+    process.overview().waits_for_member().then_some(survivor)
 }
 
 pub(in crate::sim) fn require(holds: bool, detail: &str) -> Result<(), Violation> {

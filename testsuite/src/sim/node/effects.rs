@@ -1,7 +1,7 @@
 //! Performs the effects of the role state machine on the simulated disk and network.
 
 use idem_cluster::failover::LogState;
-use idem_cluster::role::{Effect, Event, Inputs, LinkId};
+use idem_cluster::role::{ControlChange, Effect, Event, Inputs, LinkId};
 use idem_protocol::Epoch;
 use idem_replica::Progress;
 
@@ -33,7 +33,8 @@ impl Process {
                 written: engine.written(),
                 synced: engine.synced(),
                 is_full: false,
-                lacks_space: false,
+                lacks_space: self.lacks_space,
+                is_damaged: false,
             },
             epoch: engine.epoch(),
             log_time: engine.log_time(),
@@ -63,6 +64,8 @@ impl Process {
                 self.log.store(&change)?;
                 return Ok(Some(Event::Stored(change, Ok(()))));
             }
+            Effect::StoreCommitted(lsn) => self.log.store(&ControlChange::Committed(lsn))?,
+            Effect::LimitWrites(is_limited) => self.limits_writes = is_limited,
             Effect::SetClock(time) => self.clock.set(time, env.wall_time(self.machine), env.boot_time()),
             Effect::AppendEpochStart {
                 number,
@@ -105,9 +108,7 @@ impl Process {
             | Effect::DropStrandedClients { .. }
             | Effect::Announce(_)
             | Effect::Answer { .. } => {}
-            Effect::LimitWrites(_) | Effect::ChangeVoters(..) => {
-                unreachable!("no simulated disk is full, and no operator changes the voters")
-            }
+            Effect::ChangeVoters(..) => unreachable!("no operator changes the voters"),
         }
         Ok(None)
     }

@@ -17,7 +17,6 @@ use idem_cluster::failover::{TICK_EVERY, Timeouts};
 use idem_cluster::register::{NodeStatus, Register};
 use idem_cluster::role::{Change, ClusterSettings, Event, LinkId, Overview, RoleMachine};
 use idem_engine::Node;
-use idem_protocol::control::PENDING_UNPROVEN;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::{ClusterId, Lsn, NodeId, UnixMs};
 use idem_replica::history;
@@ -55,7 +54,8 @@ pub(super) enum Restart {
 #[derive(Clone, Copy)]
 pub(super) enum Shutdown {
     Signalled,
-    Leaving(u64),
+    /// The flag says that a switchover has begun.
+    Leaving(u64, bool),
     Stopping(u64),
 }
 
@@ -64,9 +64,13 @@ pub(super) struct Process {
     pub(super) log: SimLog,
     pub(super) topology_index: usize,
     pub(super) requests: VecDeque<Request>,
-    /// An operator has sent FAILOVER.
-    pub(super) wants_switchover: bool,
+    /// An operator has sent this FAILOVER.
+    pub(super) change: Option<Change>,
+    /// The disk has room only for completions and for the records of a primary.
+    pub(super) lacks_space: bool,
     pub(super) shutdown: Option<Shutdown>,
+    /// A member that the primary needs lacks space.
+    limits_writes: bool,
     /// The outputs of a step.
     pub(super) released: VecDeque<Reply>,
     pub(super) proposal: Option<Register>,
@@ -109,8 +113,6 @@ impl Process {
         if env.lacks(Rule::StoreEpoch) {
             control.newest_epoch.number = 0;
         }
-        let is_unproven = control.pending_change == PENDING_UNPROVEN;
-        env.coverage.unproven_starts += u64::from(is_unproven);
         let settings = ClusterSettings {
             address: address(machine),
             is_witness: machine >= env.mix.data_nodes(),
@@ -124,8 +126,10 @@ impl Process {
             log,
             topology_index,
             requests: VecDeque::new(),
-            wants_switchover: false,
+            change: None,
+            lacks_space: false,
             shutdown: None,
+            limits_writes: false,
             released: VecDeque::new(),
             proposal: None,
             restart: None,
@@ -145,10 +149,7 @@ impl Process {
             disk_at: None,
         };
         let (epoch, end) = (control.newest_epoch.number, process.engine.appended());
-        process.note(
-            env,
-            format_args!("starts in epoch {epoch} at lsn {end}, unproven: {is_unproven}"),
-        );
+        process.note(env, format_args!("starts in epoch {epoch} at lsn {end}"));
         process.learn(env, topology_index)?;
         process.work(env)?;
         Ok(process)
@@ -156,8 +157,7 @@ impl Process {
 
     /// Handles the due events. After a pause they are many, and their order is random.
     pub(super) fn step(&mut self, env: &mut Env<'_>, has_disk: bool) -> DiskResult {
-        if std::mem::take(&mut self.wants_switchover) {
-            let change = Change::Switchover(None);
+        if let Some(change) = self.change.take() {
             self.drive(env, Event::Change { client: 0, change })?;
             self.work(env)?;
         }
@@ -198,8 +198,13 @@ impl Process {
     /// Advances a shutdown. Returns true when the log must close.
     pub(super) fn has_stopped(&mut self, env: &mut Env<'_>) -> DiskResult<bool> {
         let (event, next) = match self.shutdown {
-            Some(Shutdown::Signalled) => (Event::Leave, Shutdown::Leaving(env.now + 1000)),
-            Some(Shutdown::Leaving(until)) if env.now >= until || !self.overview().is_switching_over() => {
+            Some(Shutdown::Signalled) => (
+                Event::Leave,
+                Shutdown::Leaving(env.now + 1000, !self.engine.is_replica()),
+            ),
+            Some(Shutdown::Leaving(until, was_primary))
+                if env.now >= until || !self.overview().is_still_needed(was_primary) =>
+            {
                 (Event::Stop, Shutdown::Stopping(env.now + env.rng.below(300)))
             }
             Some(Shutdown::Stopping(until)) if env.now >= until => {
@@ -228,6 +233,7 @@ impl Process {
                 self.drive(env, Event::Status(node, status))
             }
             Packet::Topology(_) | Packet::Status { .. } => Ok(()),
+            Packet::Gone(node) => self.drive(env, Event::Gone(node)),
             Packet::Open(connection, hello) => self.accept(env, from, connection, &hello),
             Packet::Bytes(connection, bytes) if upstream == Some(connection) => {
                 self.receive_stream(env, &bytes)
@@ -317,6 +323,11 @@ impl Process {
         {
             self.close(env, link);
         }
+    }
+
+    /// Whether BEGIN would get MISCONF.
+    pub(super) fn is_full(&self) -> bool {
+        self.lacks_space || self.limits_writes
     }
 
     pub(super) fn has_snapshot(&self) -> bool {

@@ -198,6 +198,8 @@ fn a_silent_handshake_is_displaced_at_maxclients_or_times_out() {
     let setup = Setup::new();
     let server = setup.start(&[("maxclients", "2")]);
     let (mut operator, address) = (setup.connect(&server), tls_address(&server));
+    // Only a reply proves that the server has finished its half of the handshake.
+    operator.ask("PING");
     let mut silent = TcpStream::connect(address).unwrap();
     let mut second = setup.connect(&server);
     second.ask("PING");

@@ -156,6 +156,7 @@ impl Store {
             newest_segment: self.contents.segments()?.pop(),
             newest_snapshot: self.contents.snapshots()?.pop(),
             clean_end: None,
+            committed: source.committed.min(end),
             ..source.clone()
         };
         control.history.retain(|epoch| epoch.first_lsn < end);

@@ -1,0 +1,47 @@
+//! Decides whether a node is fit to be the primary.
+
+use std::time::Duration;
+
+use super::inputs::LogState;
+use crate::register::Problem;
+
+/// A node is healthy again after this long without a problem. A flapping disk must not win the role back.
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    pub(super) is_leaving: bool,
+    /// The most severe problem at the last tick.
+    pub(super) problem: Option<Problem>,
+    /// The time for which the log has waited for the disk.
+    pub(super) disk_delay: Duration,
+    disk_progress_at: Duration,
+    healthy_at: Duration,
+}
+
+impl Health {
+    /// `old` is the log at the previous tick. A disk without progress for `timeout` counts as stalled.
+    pub(super) fn tick(&mut self, old: LogState, log: LogState, now: Duration, timeout: Duration) {
+        if log.synced > old.synced || old.synced == old.appended {
+            self.disk_progress_at = now;
+        }
+        self.disk_delay = now - self.disk_progress_at;
+        let problems = [
+            (self.disk_delay >= timeout, Problem::Stalled),
+            (log.is_full, Problem::Unwritable),
+            (self.is_leaving, Problem::Leaving),
+            (log.lacks_space, Problem::LacksSpace),
+            (log.is_damaged, Problem::Damaged),
+        ];
+        self.problem = problems
+            .into_iter()
+            .find_map(|(holds, problem)| holds.then_some(problem));
+        if self.problem.is_some() {
+            self.healthy_at = now + RECOVERY_TIME;
+        }
+    }
+
+    pub(super) fn is_healthy(&self, now: Duration) -> bool {
+        now >= self.healthy_at
+    }
+}

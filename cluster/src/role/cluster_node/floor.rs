@@ -1,0 +1,50 @@
+//! The committed floor: the part of the local log that this node knows to be committed.
+//!
+//! Every correct primary has these records. One that lacks them has started from an old copy of a directory, so the node
+//! must not follow it.
+
+use std::time::Duration;
+
+use idem_protocol::Lsn;
+
+use crate::role::effect::{ControlChange, Effect};
+use crate::role::local::Local;
+
+/// Each store costs two syncs.
+const STORE_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct Floor {
+    lsn: Lsn,
+    stored: Lsn,
+    store_at: Duration,
+}
+
+impl Floor {
+    pub(super) fn new(stored: Lsn) -> Floor {
+        Floor {
+            lsn: stored,
+            stored,
+            store_at: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn lsn(&self) -> Lsn {
+        self.lsn
+    }
+
+    /// `committed` refers to a history of which the local log is a prefix.
+    pub(super) fn tick(&mut self, committed: Lsn, local: &mut Local) {
+        let (log, now) = (local.inputs.log, local.inputs.now);
+        if self.lsn > log.appended {
+            // The start has cut damaged records. Other records will get their lsns, and must not count as committed.
+            (self.lsn, self.stored) = (log.appended, log.appended);
+            local.emit(Effect::Store(ControlChange::Committed(self.lsn)));
+        }
+        self.lsn = self.lsn.max(committed.min(log.synced));
+        if self.lsn > self.stored && (now >= self.store_at || local.is_closing) {
+            (self.stored, self.store_at) = (self.lsn, now + STORE_EVERY);
+            local.emit(Effect::StoreCommitted(self.lsn));
+        }
+    }
+}
