@@ -113,6 +113,8 @@ pub fn minimum_members(voters: &[Voter]) -> usize {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "raft", derive(serde::Serialize, serde::Deserialize))]
 pub enum Problem {
+    /// The log is too damaged for a start, so the node waits for a copy.
+    Unreadable,
     /// The disk has not finished a write for `member-timeout-ms`.
     Stalled,
     /// The disk is full or rejects writes.
@@ -129,6 +131,7 @@ impl Problem {
     /// The name in INFO and in the log.
     pub fn name(self) -> &'static str {
         match self {
+            Problem::Unreadable => "unreadable",
             Problem::Stalled => "stalled",
             Problem::Unwritable => "unwritable",
             Problem::Leaving => "stopping",
@@ -156,6 +159,8 @@ pub struct NodeStatus {
     pub is_healthy: bool,
     /// It cannot allocate a spare, so it is using up its remaining log space.
     pub lacks_space: bool,
+    /// It replaces a damaged file, and its log must grow for that.
+    pub needs_record: bool,
     /// The node has led or caught up since its start, so its clock and its log come from the cluster.
     pub has_caught_up: bool,
     /// The number of the last epoch in its log.

@@ -58,6 +58,9 @@ pub enum LinkError {
     /// A cluster node must truncate its log before it can follow.
     #[error("the replica's log differs from the primary's log after lsn {0}")]
     Diverged(Lsn),
+    /// The primary has found damage at this offset of a result file. It repairs the file before it sends a copy.
+    #[error("the primary must first repair results/{0}, which is damaged at offset {1}")]
+    DamagedResults(idem_protocol::results::FileId, u64),
     /// The primary has started from an old copy of a directory.
     #[error(
         "the primary lacks the committed records from lsn {shared} to {committed}, so it has started from an old copy of \

@@ -1,5 +1,6 @@
 //! Serves one link on the primary: the handshake, the snapshot and its result files if needed, and then the log from disk.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::time::{Duration, Instant};
@@ -51,6 +52,9 @@ pub struct Source {
     pub snapshot: Option<Lsn>,
     /// The pins that its retention respects.
     pub pins: Pins,
+    /// The result files whose lost records this node has not yet asked its peers for. If one is damaged, a replica with a
+    /// log gets no copy, because that could replace the last intact copy of a record.
+    pub unrepaired: BTreeSet<FileId>,
     /// The node's role on this link.
     pub role: SourceRole,
     /// The server's clock.
@@ -102,9 +106,9 @@ pub fn serve(
     };
     if let Some(reason) = full_resync {
         sender.link.queue(&Message::FullResync { reason });
-        source
-            .snapshot
-            .map_or(Ok(()), |start| sender.send_snapshot(start))?;
+        source.snapshot.map_or(Ok(()), |start| {
+            sender.send_snapshot(start, !replica.history.is_empty())
+        })?;
     }
     sender.send_log(tail)
 }
@@ -147,7 +151,7 @@ fn exchange_hellos(link: &mut Link, source: &Source) -> Result<Hello, LinkError>
         };
     };
     let mut primary_address = String::new();
-    let (code, text) = if replica.kind == LinkKind::Voter {
+    let (code, text) = if matches!(replica.kind, LinkKind::Voter | LinkKind::Repair) {
         (
             Refusal::Other,
             "a link on the client port only reads; cluster nodes use the peer port".to_owned(),
@@ -244,7 +248,7 @@ struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    fn send_snapshot(&mut self, start: Lsn) -> Result<(), LinkError> {
+    fn send_snapshot(&mut self, start: Lsn, replica_has_log: bool) -> Result<(), LinkError> {
         let name = snapshot_name(start);
         let opened = self
             .source
@@ -252,10 +256,12 @@ impl Sender<'_> {
             .open(Dir::Snap, &name)
             .and_then(|file| Ok((file.len()?, file)));
         let context = |error: io::Error| {
-            io::Error::new(
-                error.kind(),
-                format!("snap/{name}: {error}; send BGSAVE to the primary"),
-            )
+            let advice = if error.kind() == io::ErrorKind::NotFound {
+                "; send BGSAVE to the primary"
+            } else {
+                ""
+            };
+            io::Error::new(error.kind(), format!("snap/{name}: {error}{advice}"))
         };
         let (size, file) =
             opened.map_err(|error| cannot_start(&mut self.link, self.source, &context(error)))?;
@@ -275,6 +281,14 @@ impl Sender<'_> {
         while let Some(id) = self.next_request()? {
             let wanted = listed.iter().find(|listed| listed.id == id);
             let wanted = *wanted.ok_or_else(LinkError::unexpected_message)?;
+            if replica_has_log
+                && self.source.unrepaired.contains(&id)
+                && let Some(offset) = results::first_fault(&self.source.storage, wanted)
+            {
+                let error = LinkError::DamagedResults(id, offset);
+                self.link.refuse(Refusal::Other, error.to_string(), String::new());
+                return Err(error);
+            }
             let opened = match self.source.storage.open(Dir::Results, &id.name()) {
                 Ok(opened) => Some(opened),
                 // A file is lost only if its snapshot is still kept. Otherwise retention has removed both.

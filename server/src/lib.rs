@@ -39,5 +39,6 @@ pub mod os;
 pub mod pubsub;
 pub mod replication;
 mod results;
-pub mod snapshot;
+pub mod scrub;
+mod snapshot;
 pub mod stats;

@@ -63,7 +63,7 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
     const LOSS: &str = "acked_is_durable";
     match rule {
         Rule::AckAfterSync => (0, LOSS),
-        Rule::Fence => (120, LOSS),
+        Rule::Fence => (1347, LOSS),
         Rule::StoreEpoch => (1256, LOSS),
         Rule::FreshEpoch => (10, LOSS),
         Rule::WaitUntilRemoved => (1, LOSS),

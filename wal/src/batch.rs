@@ -54,6 +54,8 @@ pub struct Batch {
     segment_bytes: u64,
     offset: u64,
     holds_record: bool,
+    /// The next group should begin a new segment.
+    is_segment_ending: bool,
     spares: Pool,
 
     // The open group.
@@ -125,6 +127,7 @@ impl Batch {
             segment_bytes: position.segment_bytes,
             offset: position.offset,
             holds_record: position.holds_record,
+            is_segment_ending: false,
             spares: Pool::new(SEGMENT_BYTES_DEFAULT),
             buffer: Vec::new(),
             first: position.lsn,
@@ -297,6 +300,7 @@ impl Batch {
             Placement::Spare(spare) => {
                 assert!(self.holds_record, "a segment without records has no successor");
                 self.spares.remove(spare);
+                self.is_segment_ending = false;
                 self.segment_first = self.first;
                 self.segment_bytes = spare.bytes;
                 self.offset = SEGMENT_HEADER;
@@ -435,11 +439,19 @@ impl Batch {
         self.segment_first
     }
 
+    /// Makes a group begin a new segment early. That waits until all spares are ready, so a full disk loses no room.
+    pub fn end_segment(&mut self) {
+        self.is_segment_ending = true;
+    }
+
     fn placement(&self, record_bytes: u64) -> Option<Placement> {
-        if !self.holds_record || self.offset + needed_bytes(record_bytes) <= self.segment_bytes {
+        let fits = self.offset + needed_bytes(record_bytes) <= self.segment_bytes;
+        let ends = self.is_segment_ending && self.wants_spare().or(self.wants_completion_spare()).is_none();
+        if !self.holds_record || (fits && !ends) {
             return Some(Placement::Here);
         }
-        self.best_spare(record_bytes).map(Placement::Spare)
+        let spare = self.best_spare(record_bytes).map(Placement::Spare);
+        spare.or(fits.then_some(Placement::Here))
     }
 
     fn best_spare(&self, record_bytes: u64) -> Option<Spare> {

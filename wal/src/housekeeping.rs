@@ -35,6 +35,7 @@ use crate::error::WriteError;
 use crate::reader::snapshot;
 use crate::results;
 use crate::retention::{self, Pins};
+use crate::scrub::DataFile;
 use crate::segment::{make_spare, spare_name};
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
@@ -67,6 +68,8 @@ pub enum Task {
     RemoveResults(BTreeSet<FileId>),
     /// Remove these result files although snapshots list them. The synced log must end all references to them.
     DiscardResults(BTreeSet<FileId>),
+    /// Stop relying on this segment or snapshot, and move it aside once two snapshots replace it.
+    NoteDamage(DataFile),
     /// Raise the committed floor in the control file.
     StoreCommitted(Lsn),
     /// Change `wal-keep-bytes`.
@@ -106,6 +109,8 @@ pub enum TaskEvent {
     },
     /// [`Task::Retain`] has removed segments.
     SegmentsRemoved,
+    /// The file of a [`Task::NoteDamage`] is no longer in place.
+    MovedAside(DataFile),
     /// The answer to [`Task::RemoveResults`] and [`Task::DiscardResults`]: these files are gone.
     ResultsRemoved(Vec<FileId>),
     /// Retention failed and will be retried at its next run. Published snapshots are not affected.
@@ -219,6 +224,7 @@ pub struct Housekeeper<S: Storage> {
     urgent: Arc<AtomicBool>,
     /// Start lsns of snapshots that are known to be valid.
     valid: BTreeSet<Lsn>,
+    damaged: BTreeSet<DataFile>,
 }
 
 impl<S: Storage> Housekeeper<S> {
@@ -237,6 +243,7 @@ impl<S: Storage> Housekeeper<S> {
             pins,
             urgent: Arc::default(),
             valid: BTreeSet::new(),
+            damaged: BTreeSet::new(),
         }
     }
 
@@ -309,8 +316,16 @@ impl<S: Storage> Housekeeper<S> {
                 let stored = self.control.try_update(|control| control.committed = lsn);
                 stored.err().map(into_retryable).transpose()?;
             }
+            Task::NoteDamage(file) => _ = self.damaged.insert(file),
             Task::SetKeepBytes { bytes } => self.keep_bytes = bytes,
             Task::Stop => {}
+        }
+        let is_gone = |file: &DataFile| {
+            let (dir, name) = file.location();
+            self.storage.list(dir).is_ok_and(|names| !names.contains(&name))
+        };
+        for file in self.damaged.extract_if(.., is_gone) {
+            events(TaskEvent::MovedAside(file));
         }
         Ok(())
     }
@@ -364,10 +379,11 @@ impl<S: Storage> Housekeeper<S> {
     /// Returns the number of removed segments.
     fn retain(&mut self, end: Lsn) -> Result<usize, WriteError> {
         let cluster = self.control.read().cluster;
-        let (storage, known) = (&self.storage, &mut self.valid);
+        let (storage, known, damaged) = (&self.storage, &mut self.valid, &self.damaged);
         let mut valid = |start| {
             let read = || snapshot::read(storage, &snapshot_name(start), Some(cluster), &mut |_, _| {});
-            let good = known.contains(&start) || read().is_ok();
+            let good =
+                !damaged.contains(&DataFile::Snapshot(start)) && (known.contains(&start) || read().is_ok());
             if good {
                 known.insert(start);
             }
@@ -377,8 +393,9 @@ impl<S: Storage> Housekeeper<S> {
         let inventory = retention::take_inventory(storage, &mut valid, end, self.keep_bytes);
         let mut inventory = inventory.map_err(WriteError::Retry)?;
         inventory.pins = self.pins.in_force(end, Instant::now());
+        inventory.damaged.clone_from(damaged);
         let removals = retention::plan(&inventory);
-        retention::execute(storage, &removals)?;
+        retention::execute(storage, &removals, damaged)?;
         known.retain(|start| !removals.snapshots.contains(start));
         Ok(removals.segments.len())
     }

@@ -56,6 +56,7 @@ pub mod reader;
 pub mod recovery;
 pub mod results;
 pub mod retention;
+pub mod scrub;
 pub mod segment;
 pub mod snapshot;
 pub mod storage;

@@ -10,20 +10,28 @@
 //! * A damaged snapshot does not count as one of the two. It is removed once it is older than both.
 //! * A segment is removed only if two valid snapshots exist. It must be wholly below the older one's start, below end −
 //!   `wal-keep-bytes`, and below every pin. The newest segment is never removed.
+//! * `wal-keep-bytes` keeps neither a damaged segment nor an older one. A file that scrubbing has found damaged moves to
+//!   `diverged/` instead of being removed.
 //! * Files are removed oldest first, with a directory sync after each, so a crash leaves no gap.
 //!
 //! Retention uses lsns and never time, so a clock jump cannot delete a log.
 
 mod pins;
 
+use std::collections::BTreeSet;
+
 use idem_protocol::Lsn;
 use idem_protocol::snapshot::SNAPSHOTS_KEPT;
-use idem_protocol::wal::{parse_segment_name, parse_snapshot_name, segment_name, snapshot_name};
+use idem_protocol::wal::{parse_segment_name, parse_snapshot_name};
 
 pub use self::pins::{Pin, Pins};
 use crate::error::WriteError;
+use crate::scrub::DataFile;
 use crate::storage::durable::sync_directory;
 use crate::storage::{Dir, Storage};
+
+/// `diverged/` keeps this many damaged segments, and as many damaged snapshots. A failing disk must not fill itself.
+const DAMAGED_KEPT: usize = 2;
 
 /// The existing files and the limits of retention.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,6 +46,8 @@ pub struct Inventory {
     pub keep_bytes: u64,
     /// The lsns that readers still need.
     pub pins: Vec<Lsn>,
+    /// The files that scrubbing has found damaged.
+    pub damaged: BTreeSet<DataFile>,
 }
 
 /// The files to remove, oldest first.
@@ -74,9 +84,13 @@ pub fn plan(inventory: &Inventory) -> Removals {
 
     let behind_end = Lsn::new(inventory.end.get().saturating_sub(inventory.keep_bytes));
     let pinned = inventory.pins.iter().copied().min().unwrap_or(Lsn::MAX);
-    let needed_from = older.min(behind_end).min(pinned);
     let mut segments = inventory.segments.clone();
     segments.sort_unstable();
+    let damaged = segments
+        .windows(2)
+        .filter(|pair| inventory.damaged.contains(&DataFile::Segment(pair[0])));
+    let kept_from = damaged.map(|pair| pair[1]).fold(behind_end, Lsn::max);
+    let needed_from = older.min(kept_from).min(pinned);
     let unneeded = segments
         .windows(2)
         .take_while(|pair| pair[1] <= needed_from)
@@ -108,25 +122,44 @@ pub fn take_inventory<S: Storage>(
         segments,
         end,
         keep_bytes,
-        pins: Vec::new(),
+        ..Inventory::default()
     })
 }
 
 /// Removes the planned files. After an error, the next plan includes the remaining ones.
-pub fn execute<S: Storage>(storage: &S, removals: &Removals) -> Result<(), WriteError> {
-    let snapshots = removals
-        .snapshots
-        .iter()
-        .map(|start| (Dir::Snap, snapshot_name(*start)));
-    let segments = removals
-        .segments
-        .iter()
-        .map(|first| (Dir::Wal, segment_name(*first)));
-    for (dir, name) in snapshots.chain(segments) {
-        storage.remove(dir, &name).map_err(WriteError::Retry)?;
+pub fn execute<S: Storage>(
+    storage: &S,
+    removals: &Removals,
+    damaged: &BTreeSet<DataFile>,
+) -> Result<(), WriteError> {
+    let snapshots = removals.snapshots.iter().copied().map(DataFile::Snapshot);
+    for file in snapshots.chain(removals.segments.iter().copied().map(DataFile::Segment)) {
+        let (dir, name) = file.location();
+        // The damaged file only helps a diagnosis. If it cannot move, it is removed.
+        if !damaged.contains(&file) || move_aside(storage, dir, &name).is_err() {
+            storage.remove(dir, &name).map_err(WriteError::Retry)?;
+        }
         sync_directory(storage, dir)?;
     }
     Ok(())
+}
+
+fn move_aside<S: Storage>(storage: &S, dir: Dir, name: &str) -> std::io::Result<()> {
+    let parse = if dir == Dir::Wal {
+        parse_segment_name
+    } else {
+        parse_snapshot_name
+    };
+    let earlier = storage.list(Dir::Diverged)?;
+    for old in earlier
+        .iter()
+        .filter(|old| parse(old).is_some())
+        .rev()
+        .skip(DAMAGED_KEPT - 1)
+    {
+        storage.remove(Dir::Diverged, old)?;
+    }
+    storage.move_to_diverged(dir, name, name)
 }
 
 #[cfg(test)]

@@ -133,6 +133,23 @@ impl Coordinator {
         self.peers.gone.insert(node, self.now);
     }
 
+    /// Whether another node waits for a new record.
+    pub fn peer_needs_record(&self) -> bool {
+        let needs_record = |node: &NodeId| {
+            self.peers
+                .current(*node, self.now)
+                .is_some_and(|status| status.needs_record)
+        };
+        self.peers.reports.keys().any(needs_record)
+    }
+
+    /// On the primary: the time that the slowest member takes to acknowledge.
+    pub fn ack_delay(&self) -> Duration {
+        self.supervisor
+            .as_ref()
+            .map_or(Duration::ZERO, |supervisor| supervisor.ack_delay(&self.rules))
+    }
+
     /// Whether the process of `node` has ended, and no other one has reported since.
     pub fn is_gone(&self, node: NodeId) -> bool {
         self.peers.gone.contains_key(&node)
@@ -164,6 +181,7 @@ impl Coordinator {
             problem: self.health.problem,
             is_healthy: self.health.is_healthy(self.now),
             lacks_space: self.log.lacks_space,
+            needs_record: self.log.needs_record,
             has_caught_up: self.has_caught_up,
             log_epoch: self.log.epoch,
             durable: self.log.synced,

@@ -38,6 +38,8 @@ pub struct LogState {
     pub is_full: bool,
     /// The disk has no room for another spare. This comes before `is_full`.
     pub lacks_space: bool,
+    /// The node replaces a damaged file, and the log must grow for that.
+    pub needs_record: bool,
     /// A replica could need records that are damaged on this disk.
     pub is_damaged: bool,
 }

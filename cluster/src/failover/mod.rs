@@ -15,10 +15,12 @@ mod election;
 mod health;
 mod inputs;
 mod peers;
+mod recopy;
 mod rules;
 mod supervisor;
 
 pub use coordinator::{Coordinator, TICK_EVERY};
 pub use inputs::{LogState, Timeouts};
+pub use recopy::Recopy;
 pub use rules::{Fault, Rules};
 pub use supervisor::{Service, SwitchoverError};

@@ -237,6 +237,19 @@ impl Supervisor {
             .map_or(Duration::ZERO, |probe| self.now - probe.began)
     }
 
+    pub(super) fn ack_delay(&self, rules: &Rules) -> Duration {
+        let probes = rules
+            .register()
+            .members
+            .iter()
+            .filter_map(|node| self.probes.get(node));
+        let delays = probes.flat_map(|probe| [probe.last_delay, self.now - probe.began]);
+        delays
+            .filter(|delay| *delay < Duration::MAX)
+            .max()
+            .unwrap_or_default()
+    }
+
     fn is_in_reach(&self, node: NodeId) -> bool {
         self.delay(node) < self.timeouts.member
             && self

@@ -184,9 +184,7 @@ impl Downstream {
         let (level, text) = match (replica, error) {
             (_, LinkError::Disk(_)) => (
                 Level::Error,
-                format!(
-                    "cannot serve a replica: {error}; run `walctl verify`. BGSAVE lets new copies skip older segments"
-                ),
+                format!("cannot serve a replica: {error}; scrubbing the log now"),
             ),
             // The replica closes the link when its copy is complete, so the error says nothing.
             (Some(replica), LinkError::Network(_)) if replica.is_copying => (

@@ -29,7 +29,7 @@ type Proposal = Option<(u64, NodeId, Vec<NodeId>)>;
 fn voter(id: NodeId) -> Voter {
     Voter {
         id,
-        address: format!("{id}:1").parse().unwrap(),
+        address: format!("{id}:1").parse().expect("the address is valid"),
         peer_port: 2,
         is_witness: false,
     }

@@ -1,8 +1,8 @@
 //! The node's part in spilling: it plans a command's loads, and lends its keyspace to the [`Spiller`].
 
-use idem_protocol::UnixMs;
 use idem_protocol::command::{self, CommandId};
 use idem_protocol::results::Spill;
+use idem_protocol::{Deadline, UnixMs};
 
 use super::Node;
 use crate::decide::call::Call;
@@ -12,7 +12,7 @@ use crate::decision::Scratch;
 use crate::keyspace::Keyspace;
 use crate::log::Log;
 use crate::request::Request;
-use crate::results::{Load, Spiller};
+use crate::results::{Load, Location, Spiller};
 use crate::session::{Session, SessionChange};
 
 impl Node {
@@ -56,6 +56,22 @@ impl Node {
     pub fn is_current(&self, load: &Load) -> bool {
         let entry = self.keyspace.get(load.db, &load.key);
         entry.is_some_and(|entry| entry.reference() == Some(load.reference))
+    }
+
+    /// The completed record of `key`, if it has this deadline and this length. Another node has lost such a record.
+    pub fn locate(&self, db: u8, key: &[u8], deadline: Deadline, value_bytes: u32) -> Option<Location> {
+        let entry = self
+            .keyspace
+            .get(db, key)
+            .filter(|entry| entry.deadline() == deadline)?;
+        let Some(reference) = entry.reference() else {
+            let value = entry
+                .resident()
+                .filter(|value| value.len() == value_bytes as usize)?;
+            return Some(Location::Memory(value.to_vec()));
+        };
+        let key = key.into();
+        (reference.value_bytes == value_bytes).then_some(Location::Disk(Load { db, key, reference }))
     }
 
     /// Plans the loads of `request`, or without one, of the session's transaction. Returns whether any is missing.

@@ -23,6 +23,9 @@ pub(super) const GRACE_MS: u64 = 1000;
 /// The shortest interval between two searches for the stragglers of one file.
 const SEARCH_AGAIN_MS_MIN: u64 = 60_000;
 
+/// The same for a damaged file. Another node may soon be able to supply its lost records.
+const REPAIR_AGAIN_MS_MIN: u64 = 1000;
+
 /// The deadline of a record that has none.
 pub(super) const NEVER: u64 = u64::MAX;
 
@@ -48,6 +51,11 @@ struct File {
     has_moved_records: bool,
     /// Snapshots list this file, but the disk lacks it.
     is_missing: bool,
+    /// All records of a damaged file count as stragglers.
+    is_damaged: bool,
+    is_hurried: bool,
+    /// The time of the first search since the file is damaged or hurried.
+    repair_began_ms: Option<u64>,
 }
 
 impl File {
@@ -59,6 +67,9 @@ impl File {
             search_at_ms: 0,
             has_moved_records: false,
             is_missing: false,
+            is_damaged: false,
+            is_hurried: false,
+            repair_began_ms: None,
         }
     }
 
@@ -114,6 +125,48 @@ impl Files {
         self.all.is_empty()
     }
 
+    /// The files that entries may refer to, with their lengths.
+    pub fn used(&self) -> Vec<(FileId, u64)> {
+        let used = self
+            .all
+            .iter()
+            .filter(|(_, file)| !file.is_unused() && file.last_deadline_ms > 0);
+        used.map(|(id, file)| (*id, file.bytes)).collect()
+    }
+
+    /// Searches a damaged file again at once, because a node that may have its lost records is waiting for a copy.
+    pub fn hurry_repair(&mut self, id: FileId) {
+        if let Some(file) = self.all.get_mut(&id).filter(|file| !file.is_hurried) {
+            (file.is_hurried, file.search_at_ms, file.repair_began_ms) = (true, 0, None);
+        }
+    }
+
+    /// Whether a search has begun since [`Files::hurry_repair`].
+    pub(super) fn is_repair_begun(&self, id: FileId) -> bool {
+        self.all
+            .get(&id)
+            .is_some_and(|file| file.is_hurried && file.repair_began_ms.is_some())
+    }
+
+    /// The number of damaged files that are still on disk or still needed.
+    pub fn damaged(&self) -> usize {
+        self.all.values().filter(|file| file.is_damaged).count()
+    }
+
+    /// Makes all records leave a damaged file. Returns false if that has begun, or if no entry needs the file.
+    pub fn note_damage(&mut self, id: FileId) -> bool {
+        let Some(file) = self
+            .all
+            .get_mut(&id)
+            .filter(|file| !file.is_damaged && !file.is_unused())
+        else {
+            return false;
+        };
+        (file.is_damaged, file.search_at_ms) = (true, 0);
+        self.close(|open| open == id);
+        true
+    }
+
     /// The length of the unused files that new snapshots would release.
     pub fn held_bytes(&self) -> u64 {
         let is_held =
@@ -121,7 +174,7 @@ impl Files {
         self.all.values().filter(is_held).map(|file| file.bytes).sum()
     }
 
-    /// Whether a kept snapshot lists a file as lost that is back, or lists a missing file that no entry needs. A snapshot is then due.
+    /// Whether a kept snapshot lists a file as lost that is back, or lists a missing or damaged file that no entry needs. A snapshot is then due.
     pub fn is_list_outdated(&self) -> bool {
         self.outdated_lists > 0
     }
@@ -163,6 +216,8 @@ impl Files {
         for listed in listed {
             let mut file = File::new(State::Closed, bytes(listed.id), deadline_ms(listed.last_deadline));
             file.is_missing = !found.contains_key(&listed.id);
+            // Scrubbing checks only the found length.
+            file.is_damaged = file.bytes < listed.bytes && keyspace.refers_to(listed.id);
             self.all.insert(listed.id, file);
         }
     }
@@ -220,6 +275,10 @@ impl Files {
         for (id, file) in &mut self.all {
             if file.state == State::Closed && !keyspace.refers_to(*id) {
                 (file.state, self.may_remove) = (State::Unused { snapshots: 0 }, true);
+                if file.is_damaged {
+                    // Until both snapshots are new, a start would look for the moved records here.
+                    self.outdated_lists = SNAPSHOTS_KEPT;
+                }
             }
         }
     }
@@ -311,15 +370,23 @@ impl Files {
         }
     }
 
-    /// The files that still have references although their last deadline is before `time_ms`, with that deadline.
+    /// The files that still have references although their last deadline is before `time_ms`, with that deadline. A
+    /// damaged file has the deadline 0.
     ///
     /// A file whose stragglers were unreadable is returned again, at intervals that double.
     pub(super) fn take_overdue(&mut self, keyspace: &Keyspace, time_ms: u64) -> BTreeMap<FileId, u64> {
         let overdue = self.all.iter_mut().filter(|(id, file)| {
-            file.last_deadline_ms < time_ms && file.search_at_ms <= time_ms && keyspace.refers_to(**id)
+            (file.is_damaged || file.last_deadline_ms < time_ms)
+                && file.search_at_ms <= time_ms
+                && keyspace.refers_to(**id)
         });
         overdue
             .map(|(id, file)| {
+                if file.is_damaged {
+                    let began_ms = *file.repair_began_ms.get_or_insert(time_ms);
+                    file.search_at_ms = time_ms + time_ms.saturating_sub(began_ms).max(REPAIR_AGAIN_MS_MIN);
+                    return (*id, 0);
+                }
                 file.search_at_ms = time_ms + (time_ms - file.last_deadline_ms).max(SEARCH_AGAIN_MS_MIN);
                 (*id, file.last_deadline_ms)
             })

@@ -32,6 +32,15 @@ pub struct Load {
     pub reference: Reference,
 }
 
+/// The place of a completed record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Location {
+    /// A copy of the resident record.
+    Memory(Vec<u8>),
+    /// The read that returns the spilled record.
+    Disk(Load),
+}
+
 /// The loads of a session. They last until its next reply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Loads(Option<Box<Planned>>);

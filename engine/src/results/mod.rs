@@ -18,5 +18,5 @@ mod stragglers;
 
 pub use self::files::Files;
 pub(crate) use self::loads::needs_load;
-pub use self::loads::{Load, Loads};
+pub use self::loads::{Load, Loads, Location};
 pub use self::spiller::Spiller;

@@ -198,6 +198,11 @@ impl Spiller {
         self.stragglers.step(keyspace)
     }
 
+    /// Whether [`Spiller::next_stragglers`] has returned every record of a file since [`Files::hurry_repair`].
+    pub fn has_tried_repair(&self, id: FileId) -> bool {
+        self.files.is_repair_begun(id) && !self.stragglers.includes(id)
+    }
+
     /// Records that the straggler at `reference` is back in memory.
     pub(crate) fn note_moved_record(&mut self, reference: Reference) {
         self.files.note_moved_record(reference.file);

@@ -1,4 +1,5 @@
-//! Finds the records that outlive their result file's last deadline, after PERSIST or EXPIRE.
+//! Finds the records that outlive their result file's last deadline, after PERSIST or EXPIRE, and the records of a
+//! damaged file.
 //!
 //! One such record would keep a whole file. The caller brings it back into memory, and it later spills into a new file.
 
@@ -33,6 +34,10 @@ impl Search {
             (self.db, self.position) = (0, 0);
             self.files = files.take_overdue(keyspace, now.get().saturating_sub(GRACE_MS));
         }
+    }
+
+    pub(super) fn includes(&self, id: FileId) -> bool {
+        self.files.contains_key(&id)
     }
 
     pub(super) fn step(&mut self, keyspace: &Keyspace) -> Vec<Load> {

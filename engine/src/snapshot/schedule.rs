@@ -1,7 +1,8 @@
 //! Decides when a snapshot is due.
 //!
 //! The log between two snapshots is at least as long as the first of them. Snapshots therefore write about one byte per
-//! byte of log, at any size. Further snapshots run only to free disk space, or after a backlog has spilled.
+//! byte of log, at any size. Further snapshots run only to free disk space, to replace a damaged file, or
+//! after a backlog has spilled.
 
 use idem_protocol::Lsn;
 use idem_protocol::snapshot::SNAPSHOTS_KEPT;
@@ -19,6 +20,8 @@ pub struct Conditions {
     pub spilled_since_snapshot: u64,
     /// A kept snapshot's list of result files does not match the disk.
     pub is_list_outdated: bool,
+    /// A snapshot must replace a damaged segment or snapshot.
+    pub is_repairing: bool,
     /// While the disk lacks space: the expected size of the next snapshot.
     pub shortage: Option<u64>,
 }
@@ -77,7 +80,11 @@ impl Schedule {
         // Spilled bytes beyond the log's growth were stored in the snapshot. Each start would load and spill them again.
         let is_bloated =
             now.spilled_since_snapshot.saturating_sub(grown) >= now.every_bytes.max(bytes / 2).max(1);
-        let is_wanted = self.owed > 0 || now.held_bytes >= held_max || now.is_list_outdated || is_bloated;
+        let is_wanted = self.owed > 0
+            || now.held_bytes >= held_max
+            || now.is_list_outdated
+            || now.is_repairing
+            || is_bloated;
         match grown {
             0 if is_wanted => Due::AfterAppend,
             _ if is_wanted || grown >= interval => Due::Now,

@@ -117,6 +117,7 @@ fn put_hello(out: &mut Vec<u8>, hello: &Hello) {
         LinkKind::Replica => 0,
         LinkKind::Observer => 1,
         LinkKind::Voter => 2,
+        LinkKind::Repair => 3,
     });
     out.extend_from_slice(&hello.format.to_le_bytes());
     let count = u32::try_from(hello.history.len()).expect("a history has fewer than 2^32 epochs");
@@ -244,6 +245,7 @@ fn read_hello(cursor: &mut Cursor<'_>) -> Result<Hello, Malformed> {
             0 => LinkKind::Replica,
             1 => LinkKind::Observer,
             2 => LinkKind::Voter,
+            3 => LinkKind::Repair,
             _ => return Err(Malformed),
         },
         format: cursor.u32()?,

@@ -12,6 +12,8 @@ pub enum LinkKind {
     Observer,
     /// A cluster node exchanges [`Message::Cluster`] with another one.
     Voter,
+    /// A cluster node asks another one for results that it has lost.
+    Repair,
 }
 
 /// One entry of the epoch history in a [`Hello`].

@@ -231,6 +231,10 @@ options! {
     "snapshot-wal-bytes" "SIZE", default "256mb", MUTABLE
         => snapshot_wal_bytes: u64 as Size(4 * KB, 1 << 50);
 
+    /// Read and check all segments, snapshots and result files once in this time; 0 turns it off
+    "scrub-interval-seconds" "SECONDS", default "86400", MUTABLE
+        => scrub_interval_seconds: u64 as Number(0, 366 * 86_400);
+
     /// HTTP port for /metrics, /healthz and /readyz; 0 picks a free port and prints it in the ready line
     "metrics-port" "PORT", default "", IMMUTABLE
         => metrics_port: Option<u16> as Or("", Number(0, u16::MAX));

@@ -68,7 +68,8 @@ impl Serving<'_> {
                 synced: node.synced(),
                 is_full,
                 lacks_space: self.log.lacks_space() || node.spiller().is_paused(),
-                is_damaged: false,
+                is_damaged: self.state.scrubber.repair.is_log_damaged(),
+                needs_record: self.needs_record(),
             },
             epoch: node.epoch(),
             log_time: node.log_time(),
@@ -237,6 +238,7 @@ impl Serving<'_> {
             hello,
             snapshot: self.state.snapshots.last_start(),
             pins: self.backend.pins.clone(),
+            unrepaired: self.unrepaired_files(&role),
             role,
             clock: Box::new(move || clock.now()),
         };
@@ -244,7 +246,7 @@ impl Serving<'_> {
         started.err().map(|error| ended(link, error.into()))
     }
 
-    fn hello(&self) -> Hello {
+    pub(super) fn hello(&self) -> Hello {
         let (role, identity) = (&self.state.role, self.state.stats.identity());
         let address = match role.cluster() {
             Some(overview) => overview.own_address().to_string(),
@@ -297,6 +299,7 @@ impl Serving<'_> {
                 self.backend.links.hold(link, stream, input, None);
                 self.drive(RoleEvent::Incoming { link, peer });
             }
+            PeerEvent::Lookup(lookup) => self.look_up(lookup),
             PeerEvent::SecretRemoved => {
                 for link in self.backend.links.without_user() {
                     self.drive(ended(link, LinkError::Stopped));

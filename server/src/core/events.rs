@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use idem_cluster::Event as RaftEvent;
-use idem_cluster::role::{Event as RoleEvent, LinkId};
+use idem_cluster::role::{Event as RoleEvent, LinkId, Overview};
 use idem_engine::Node;
 use idem_engine::snapshot::{Conditions, Due};
 use idem_protocol::lsn::Lsn;
@@ -25,10 +25,13 @@ use crate::clients::{BackgroundResult, ClientLine, Wait};
 use crate::config::Options;
 use crate::replication::{PeerEvent, Report};
 use crate::results::SpillReport;
+use crate::scrub::ScrubReport;
 
 /// A replica takes a snapshot only after its log has grown. An idle primary appends a Clock record at this interval, so
 /// that the replica can free its disk.
 const IDLE_CLOCK_MS: u64 = 60_000;
+/// The same while a node needs a new segment and new snapshots to replace a damaged file.
+const REPAIR_CLOCK_MS: u64 = 500;
 
 /// Every event that can wake the core.
 #[derive(Debug)]
@@ -39,6 +42,8 @@ pub(crate) enum Event {
     Task(TaskEvent),
     /// The spill thread has finished a step.
     Spilled(SpillReport),
+    /// A scrub pass has found something, or has ended.
+    Scrubbed(ScrubReport),
     /// The thread of a replication link has a report.
     Link(LinkId, Report),
     /// The peer port has a new link, or has lost a secret.
@@ -74,6 +79,7 @@ impl Serving<'_> {
             Event::Wal(event) => self.wal_event(event, now),
             Event::Task(event) => self.task_event(event, now),
             Event::Spilled(report) => self.spilled(report, now),
+            Event::Scrubbed(report) => self.scrubbed(report, now),
             Event::Link(link, report) => self.link_event(link, report),
             Event::Peer(event) => self.peer_event(event),
             Event::Raft(RaftEvent::Topology(topology)) => self.drive(RoleEvent::Topology(topology)),
@@ -180,10 +186,15 @@ impl Serving<'_> {
                     tracing::info!(start = start.get(), removed_segments, "snapshot published");
                 });
                 state.snapshots.published(start, Ok(()));
+                state.scrubber.repair.published(start);
                 backend.is_size_outdated = true;
             }
             TaskEvent::SnapshotFailed { start, reason } => state.snapshots.published(start, Err(reason)),
             TaskEvent::SegmentsRemoved => backend.is_size_outdated = true,
+            TaskEvent::MovedAside(file) => {
+                tracing::info!("the damaged file {file} is replaced");
+                state.scrubber.repair.moved_aside(file);
+            }
             TaskEvent::ResultsRemoved(ids) => self.results_removed(&ids, now),
             TaskEvent::Failed { what } => state
                 .client_log
@@ -198,6 +209,9 @@ impl Serving<'_> {
             } = event
             {
                 self.state.stats.count_replica(is_copying, had_log);
+            }
+            if self.backend.links.is_incoming(link) {
+                self.check_sent_files(&event);
             }
             self.drive(RoleEvent::Link(link, event));
         }
@@ -219,12 +233,16 @@ impl Serving<'_> {
                 }
                 self.node.set_has_replicas(role.has_incoming_links());
                 has_more = self.node.tick(time, self.log).more;
-                let is_idle = time.get() >= self.node.log_time().get() + IDLE_CLOCK_MS;
-                if role.has_incoming_links() && is_idle && !self.log.is_disk_full() {
+                let idle_ms = time.get().saturating_sub(self.node.log_time().get());
+                let is_due = (idle_ms >= IDLE_CLOCK_MS && role.has_incoming_links())
+                    || (idle_ms >= REPAIR_CLOCK_MS
+                        && (self.needs_record() || role.cluster().is_some_and(Overview::peer_needs_record)));
+                if is_due && !self.log.is_disk_full() {
                     self.node.append_clock(time, self.log);
                 }
             }
             self.tick_results(now);
+            self.tick_scrubber(now);
             self.timers.ticked(now, has_more);
             self.state.stats.sample(now, self.node.counters().commands);
         }
@@ -263,6 +281,7 @@ impl Serving<'_> {
             held_bytes: backend.results.held_bytes(),
             spilled_since_snapshot: self.node.spiller().files().spilled_since_snapshot(),
             is_list_outdated: self.node.spiller().files().is_list_outdated(),
+            is_repairing: state.scrubber.repair.advance(&mut log.batch),
             shortage: backend.results.shortage(),
         };
         if self.timers.is_ticking()

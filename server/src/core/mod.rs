@@ -20,6 +20,7 @@ mod backend;
 mod commit;
 mod configure;
 mod core_loop;
+mod damage;
 mod discovery;
 mod effects;
 mod events;

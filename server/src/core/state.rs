@@ -14,6 +14,7 @@ use crate::os::clock::{Clock, boot_time, wall_time};
 use crate::os::logging::Levels;
 use crate::pubsub::{PubSub, Publication};
 use crate::replication::ControlStore;
+use crate::scrub::Scrubber;
 use crate::snapshot::Snapshots;
 use crate::stats::{Identity, Monitoring, Stats};
 
@@ -22,7 +23,7 @@ use crate::stats::{Identity, Monitoring, Stats};
 pub enum Phase {
     /// The first run is recovering its log.
     Loading,
-    /// A new replica is making its first copy.
+    /// A new replica is making its first copy, or a cluster node is replacing a damaged log.
     Copying,
     /// The log is open.
     Serving,
@@ -72,6 +73,8 @@ pub struct State {
     pub stats: Stats,
     /// The snapshot schedule.
     pub snapshots: Snapshots,
+    /// The scrub schedule and the damaged files.
+    pub(crate) scrubber: Scrubber,
     /// The server's clock.
     pub clock: Clock,
     /// The last command's actions, in order. The caller of the command must take and perform them.
@@ -112,6 +115,7 @@ impl State {
             monitoring,
             stats: Stats::new(identity),
             snapshots: Snapshots::new(None),
+            scrubber: Scrubber::new(std::time::Instant::now()),
             clock: Clock::start(wall_time(), UnixMs::ZERO, boot_time()),
             actions: Vec::new(),
             exec_usage: None,
@@ -126,6 +130,7 @@ impl State {
             clients: self.clients.successor(),
             permits: Rc::clone(&self.permits),
             levels: self.levels.clone(),
+            scrubber: self.scrubber.successor(),
             ..State::new(Phase::Restarting, self.config.clone(), self.acl.clone(), identity)
         }
     }

@@ -19,6 +19,7 @@ use idem_wal::storage::{Dir, DiskStorage, Storage};
 
 use super::catch_up::{CatchUp, adopt_files};
 use super::error::StartError;
+use super::recopy::{self, DamagedLog};
 use super::recover::Rebuild;
 use super::settings::Settings;
 use super::voter::{self, Links, Start, Voter};
@@ -57,8 +58,15 @@ struct PreviousRun {
 /// The result of [`Loader::recover`].
 pub(super) enum Recovery {
     Done(Box<Recovered>),
-    /// The directory has no log, and must first copy this primary.
-    NeedsCopy(Address),
+    /// The directory must first get a copy.
+    NeedsCopy(Source),
+}
+
+pub(super) enum Source {
+    /// The directory has no log, and copies this primary.
+    Primary(Address),
+    /// A cluster node replaces its log with that of its primary.
+    Cluster(Box<DamagedLog>),
 }
 
 pub(super) struct Recovered {
@@ -216,7 +224,23 @@ impl Loader {
             self.voter = voter::resume(&path, self.stored_control().as_ref(), links)?;
         }
         copy::finish_rewind(&storage, &path)?;
-        let (rebuild, report) = recover::recover(&storage, options, node_config(options, &self.settings))?;
+        let (rebuild, report) = recover::recover(&storage, options, node_config(options, &self.settings));
+        if let Err(refusal) = recover::check(&rebuild, &report, options) {
+            let can_copy = matches!(report.verdict, Verdict::Rot | Verdict::Hole)
+                && self
+                    .voter
+                    .as_ref()
+                    .is_some_and(|voter| !voter.settings.is_witness);
+            let Some(control) = report.control.filter(|_| can_copy) else {
+                return Err(refusal);
+            };
+            let end = report.end_lsn;
+            return Ok(Recovery::NeedsCopy(Source::Cluster(Box::new(DamagedLog {
+                control,
+                end,
+                refusal,
+            }))));
+        }
         if self.voter.is_none() {
             match voter::start(&storage, &report, links)? {
                 Start::NoCluster => {}
@@ -230,7 +254,7 @@ impl Loader {
         }
         if report.verdict == Verdict::New {
             if let Some(primary) = &options.replicaof {
-                return Ok(Recovery::NeedsCopy(primary.clone()));
+                return Ok(Recovery::NeedsCopy(Source::Primary(primary.clone())));
             } else if self.existed {
                 directory::warn_empty_log(&options.dir);
             }
@@ -249,10 +273,22 @@ impl Loader {
         })))
     }
 
-    /// Copies `primary` into the directory. Retries until the primary answers.
-    pub(super) fn make_first_copy(&self, primary: &Address) -> Result<(), StartError> {
+    /// Copies `source` into the directory. Retries until a primary answers.
+    pub(super) fn make_copy(&self, source: Source) -> Result<(), StartError> {
         let dir = self.storage()?.current_path();
-        copy::make_first(&dir, primary, &self.dialer, &self.options, self.port)
+        match source {
+            Source::Primary(primary) => {
+                copy::make_first(&dir, &primary, &self.dialer, &self.options, self.port)
+            }
+            Source::Cluster(log) => {
+                let links = Links {
+                    options: &self.options,
+                    tls: self.tls.as_ref(),
+                    dialer: &self.dialer,
+                };
+                recopy::run(&dir, *log, self.voter.as_ref().expect("the node votes"), links)
+            }
+        }
     }
 
     /// Truncates a torn tail, and on a primary begins a new epoch.

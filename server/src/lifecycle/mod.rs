@@ -20,6 +20,7 @@ mod item_batch;
 mod load;
 mod process;
 mod ready;
+mod recopy;
 mod recover;
 mod settings;
 mod shutdown;

@@ -98,11 +98,8 @@ impl Sink for Rebuild {
     }
 }
 
-pub(super) fn recover(
-    storage: &DiskStorage,
-    options: &Options,
-    config: NodeConfig,
-) -> Result<(Rebuild, LogReport), StartError> {
+/// The caller passes the report to [`check`] before it uses the node.
+pub(super) fn recover(storage: &DiskStorage, options: &Options, config: NodeConfig) -> (Rebuild, LogReport) {
     let mut rebuild = Rebuild {
         node: Node::new(config),
         stopped_at: None,
@@ -120,7 +117,12 @@ pub(super) fn recover(
     tracing::info!("reading the log in {}", options.dir.display());
     let report = recovery::verify_log(storage, &verify_options, &mut rebuild);
     rebuild.items.flush(&mut rebuild.node);
-    check_verdict(&report, options)?;
+    (rebuild, report)
+}
+
+/// Fails if the log does not allow a start with these options.
+pub(super) fn check(rebuild: &Rebuild, report: &LogReport, options: &Options) -> Result<(), StartError> {
+    check_verdict(report, options)?;
     // A replica or cluster node holds all databases of its primary, even those that its own clients cannot select.
     let is_replica = report
         .control
@@ -134,7 +136,7 @@ pub(super) fn recover(
             rebuild.databases_needed,
         )));
     }
-    Ok((rebuild, report))
+    Ok(())
 }
 
 /// Logs the findings. Fails if the verdict does not allow a start.

@@ -138,6 +138,15 @@ impl Links {
         None
     }
 
+    /// Whether another node has opened `link`.
+    pub(crate) fn is_incoming(&self, link: LinkId) -> bool {
+        self.threads.contains_key(&link)
+            && self
+                .outgoing
+                .as_ref()
+                .is_none_or(|outgoing| outgoing.link != link)
+    }
+
     /// The received records that wait for log space.
     pub(crate) fn inbox(&self) -> Option<&Inbox> {
         self.outgoing.as_ref().map(|outgoing| &outgoing.inbox)

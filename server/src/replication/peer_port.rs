@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! accept ─▶ TLS ─▶ the secret ─▶ the hello ─┬─▶ a voter's link: the Raft thread
+//!                                           ├─▶ requests for lost results: a task on this thread
 //!                                           └─▶ any other link: the open log, if there is one
 //! ```
 
@@ -21,6 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::clients::PEER_HANDSHAKES_MAX;
 use crate::os::tcp;
+use crate::results::peers::{self, Lookup};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A hello with the longest history has 25 KB.
@@ -33,6 +35,8 @@ const ERROR_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) enum PeerEvent {
     /// A node has proven the secret. The bytes begin with its hello.
     Link(Box<(Stream, Vec<u8>, Hello)>),
+    /// A node has lost a result.
+    Lookup(Lookup),
     /// SIGHUP has removed a secret, so no open link is proven any more.
     SecretRemoved,
 }
@@ -113,10 +117,17 @@ impl PeerPort {
             return;
         };
         match timeout(HANDSHAKE_TIMEOUT, greet(socket, tls.as_ref(), &mut handshake)).await {
-            Ok(Ok((stream, input, hello))) if hello.kind == LinkKind::Voter => {
-                self.consensus.accept(stream, input)
+            Ok(Ok((stream, input, hello, hello_bytes))) if hello.kind == LinkKind::Repair => {
+                let look_up = move |lookup| self.report(PeerEvent::Lookup(lookup));
+                tokio::spawn(
+                    async move { peers::serve(stream, &input[hello_bytes..], hello, look_up).await },
+                );
             }
-            Ok(Ok(link)) => self.report(PeerEvent::Link(Box::new(link))),
+            Ok(Ok((stream, input, hello, _))) => match stream.into_std() {
+                Ok(stream) if hello.kind == LinkKind::Voter => self.consensus.accept(stream, input),
+                Ok(stream) => self.report(PeerEvent::Link(Box::new((stream, input, hello)))),
+                Err(_) => {}
+            },
             Ok(Err(error)) => self.log_rejection(&handshake, source.ip(), &error),
             Err(_) => {}
         }
@@ -133,11 +144,12 @@ impl PeerPort {
     }
 }
 
+/// Returns the stream, the bytes from the hello on, the hello and its length.
 async fn greet(
     socket: TcpStream,
     tls: Option<&Tls>,
     handshake: &mut Handshake,
-) -> io::Result<(Stream, Vec<u8>, Hello)> {
+) -> io::Result<(AsyncStream, Vec<u8>, Hello, usize)> {
     socket.set_nodelay(true)?;
     let mut stream = AsyncStream::accept_peer(socket, tls)?;
     stream.handshake().await?;
@@ -151,7 +163,7 @@ async fn greet(
     let mut input = Vec::new();
     loop {
         match repl::decode(&input) {
-            Ok(Some((Message::Hello(hello), _))) => return Ok((stream.into_std()?, input, hello)),
+            Ok(Some((Message::Hello(hello), bytes))) => return Ok((stream, input, hello, bytes)),
             Ok(None) if input.len() <= HELLO_BYTES_MAX => some_bytes(stream.read_buf(&mut input).await?)?,
             _ => return Err(io::Error::new(ErrorKind::InvalidData, "it sent no valid hello")),
         };

@@ -1,5 +1,6 @@
 //! The threads that write and read result files. The engine's `Spiller` decides what they do.
 
+pub(crate) mod peers;
 mod readers;
 mod writer;
 

@@ -40,7 +40,12 @@ pub(crate) async fn read(storage: DiskStorage, loads: Vec<Load>) -> Vec<(Load, R
         let value = reader.read(load.db, &load.key, load.reference);
         (load, value)
     };
-    let read = POOL.spawn_blocking(|| loads.into_iter().map(read_one).collect());
-    read.await
+    run(|| loads.into_iter().map(read_one).collect()).await
+}
+
+/// Runs a blocking `job` on a reader's thread.
+pub(super) async fn run<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
+    POOL.spawn_blocking(job)
+        .await
         .expect("the pool never shuts down, and a panic ends the process")
 }

@@ -12,6 +12,7 @@ const READ_USEC_MAX: u64 = 60_000_000;
 pub(crate) struct ResultReads {
     reads: u64,
     errors: u64,
+    repairs: u64,
     usec: Histogram<u64>,
 }
 
@@ -20,6 +21,7 @@ impl ResultReads {
         ResultReads {
             reads: 0,
             errors: 0,
+            repairs: 0,
             usec: Histogram::new_with_bounds(1, READ_USEC_MAX, 2)
                 .expect("the bounds and the precision are valid"),
         }
@@ -35,6 +37,10 @@ impl ResultReads {
 
     pub(crate) fn count_error(&mut self) {
         self.errors += 1;
+    }
+
+    pub(crate) fn count_repair(&mut self) {
+        self.repairs += 1;
     }
 
     pub(crate) fn write(&self, page: &mut Page) {
@@ -54,6 +60,10 @@ impl ResultReads {
         page.field("result_read_errors", self.errors).counter(
             "idem_result_read_errors_total",
             "Reads of results on disk that have failed with IOERR.",
+        );
+        page.field("results_repaired", self.repairs).counter(
+            "idem_results_repaired_total",
+            "Lost results that another node has supplied.",
         );
     }
 }

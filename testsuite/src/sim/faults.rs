@@ -23,6 +23,8 @@ pub(super) enum Fault {
     /// The node starts from an old copy of its directory, while another node restarts.
     OldCopy,
     FullDisk,
+    /// The node cannot read its log for a new link. It notices that only then.
+    Damage,
     Pause,
     /// Like `Pause`, but Raft returns seconds after the process does.
     PauseWithLateViews,
@@ -46,7 +48,8 @@ pub(super) enum Fault {
 }
 
 /// Faults that the cluster must tolerate for ever, one at a time.
-const LASTING: [Fault; 13] = [
+const LASTING: [Fault; 14] = [
+    Fault::Damage,
     Fault::FullDisk,
     Fault::Kill,
     Fault::PowerLoss,
@@ -78,8 +81,9 @@ const TEMPORARY: [Fault; 12] = [
 ];
 
 /// Faults that are dangerous together: a replaced primary that continues, a lost disk among few members, members that
-/// leave and return, epochs that change during a copy, torn writes, and directories that are not the newest ones.
-const THEMES: [&[Fault]; 7] = [
+/// leave and return, epochs that change during a copy, torn writes, directories that are not the newest ones, and a new
+/// primary that cannot serve its members.
+const THEMES: [&[Fault]; 8] = [
     &[
         Fault::IsolateWithLateViews,
         Fault::PauseWithLateViews,
@@ -96,8 +100,24 @@ const THEMES: [&[Fault]; 7] = [
     ],
     &[Fault::CrashInDiskWork, Fault::PowerLoss, Fault::Switchover],
     &[Fault::OldCopy],
+    &[Fault::Damage, Fault::Switchover, Fault::Restart],
     &[Fault::Unmount, Fault::Kill],
 ];
+
+/// The limit for the next successful write after `fault` has hit a complete cluster.
+pub(super) fn outage_limit_ms(fault: Fault) -> u64 {
+    match fault {
+        // Known failures need no timeout, but the model of Raft takes up to a second for an election.
+        Fault::Kill => 1700,
+        Fault::FullDisk => 1000,
+        Fault::StallDisk => 1700,
+        // A primary without acks closes its links after the failover timeout.
+        Fault::Deaf => 5000,
+        // A member may first wait for another one that has a longer log but does not ask.
+        Fault::CutRaftAndOneLink | Fault::RestartDeaf => 7000,
+        _ => 3000,
+    }
+}
 
 pub(super) struct Faults {
     kinds: Vec<Fault>,
@@ -247,6 +267,7 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
                 machines[peer].kill(env, until);
             }
         }
+        Fault::Damage => machine.damaged_until = until,
         Fault::FullDisk => machine.full_until = until,
         Fault::Pause => machine.paused_until = until,
         Fault::PauseWithLateViews => {

@@ -30,6 +30,7 @@ pub(super) struct Machine {
     pub(super) paused_until: u64,
     pub(super) stalled_until: u64,
     pub(super) full_until: u64,
+    pub(super) damaged_until: u64,
     /// The node has started from an old copy, and has not caught up since.
     pub(super) is_rolled_back: bool,
     wipes: u8,
@@ -59,6 +60,7 @@ impl Machine {
             paused_until: 0,
             stalled_until: 0,
             full_until: 0,
+            damaged_until: 0,
             is_rolled_back: false,
             wipes: 0,
             backup: None,
@@ -128,6 +130,7 @@ impl Machine {
             return Ok(());
         }
         process.lacks_space = env.now < self.full_until;
+        process.is_unreadable = env.now < self.damaged_until;
         let result = process.step(env, has_disk);
         self.is_rolled_back &= !process.overview().status().has_caught_up;
         self.topology_index = process.topology_index;

@@ -97,7 +97,7 @@ impl<'a> World<'a> {
         })?;
         self.run_until(self.env.now + liveness::SETTLE_MS, |_| false)?;
         let (fault, began) = (inject_lasting(&mut self.env, &mut self.machines), self.env.now);
-        let limit_ms = liveness::outage_limit_ms(fault);
+        let limit_ms = super::faults::outage_limit_ms(fault);
         let has_written = self.run_until(began + limit_ms, |world| world.clients.acquired_sent_at > began)?;
         liveness::require(
             has_written,

@@ -89,6 +89,6 @@ fn damaged_or_missing_files_cause_an_error() {
         damage(&primary);
         let (_process, _replica, proxy) = start_copy(&primary, 1);
         proxy.resume();
-        wait_for_line(&primary, "ERROR", "walctl verify");
+        wait_for_line(&primary, "ERROR", "cannot serve a replica");
     }
 }

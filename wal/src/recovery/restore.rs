@@ -52,7 +52,10 @@ pub fn refusal_advice(report: &LogReport, dir: &Path) -> String {
         .control
         .as_ref()
         .is_some_and(|control| control.role == Role::ClusterNode);
-    let rejoin = if is_cluster_node {
+    let rejoin = if is_cluster_node && matches!(report.verdict, Verdict::Rot | Verdict::Hole) {
+        "let the node run. It copies the log of a primary, and keeps these files in diverged/. If it exits, start it \
+         with an empty directory and --cluster-nodes.\nOnly if the cluster is lost: "
+    } else if is_cluster_node {
         "keep this directory, and start the node with an empty directory and --cluster-nodes. It copies the \
          cluster's data.\nOnly if the cluster is lost: "
     } else {

@@ -34,6 +34,16 @@ pub struct ReadError {
     pub problem: ReadProblem,
 }
 
+impl ReadError {
+    /// Whether the item is destroyed. Other errors, such as a lack of descriptors, can pass.
+    pub fn is_damage(&self) -> bool {
+        match &self.problem {
+            ReadProblem::Io(error) => is_lost(error),
+            ReadProblem::Damaged(_) => true,
+        }
+    }
+}
+
 /// The cause of a [`ReadError`].
 #[derive(Debug, thiserror::Error)]
 pub enum ReadProblem {

@@ -1,3 +1,5 @@
+use idem_protocol::wal::{segment_name, snapshot_name};
+
 use super::*;
 use crate::storage::sim::SimDisk;
 
@@ -33,6 +35,7 @@ fn check(case: Case, snapshots: &[u64], segments: &[u64]) {
         end: Lsn::new(case.end),
         keep_bytes: case.keep,
         pins: lsns(case.pins),
+        ..Inventory::default()
     };
     let removals = Removals {
         snapshots: lsns(snapshots),
@@ -188,7 +191,7 @@ fn a_power_loss_during_removal_leaves_no_gap() {
     for crash_after in 0.. {
         disk.restore(&image);
         disk.crash_after(crash_after);
-        let done = execute(&disk.storage(), &removals).is_ok();
+        let done = execute(&disk.storage(), &removals, &BTreeSet::new()).is_ok();
         for seed in 0..16 {
             let after = SimDisk::from_image(&disk.image());
             after.power_loss_seeded(seed);

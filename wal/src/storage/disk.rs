@@ -218,6 +218,13 @@ impl Storage for DiskStorage {
         self.open_with(dir, name, OFlags::RDONLY)
     }
 
+    fn open_uncached(&self, dir: Dir, name: &str) -> io::Result<DiskFile> {
+        match self.open_with(dir, name, OFlags::RDONLY | OFlags::DIRECT) {
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => self.open(dir, name),
+            opened => opened,
+        }
+    }
+
     fn open_write(&self, dir: Dir, name: &str) -> io::Result<DiskFile> {
         self.open_with(dir, name, OFlags::RDWR)
     }

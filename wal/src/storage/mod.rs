@@ -8,7 +8,7 @@
 //! * All file I/O of this crate goes through these traits, so the simulated disk sees every operation.
 //! * Implementations return every error and never retry. A retried sync could succeed without writing the data.
 //!
-//! There is no buffering, direct I/O or memory mapping. [`durable`] has the helpers that combine several calls.
+//! There is no buffering or memory mapping, and only scrubbing uses direct I/O. [`durable`] has the helpers that combine several calls.
 
 use std::io;
 
@@ -27,7 +27,7 @@ pub enum Dir {
     Wal,
     /// Snapshots.
     Snap,
-    /// Log that was abandoned after a failover.
+    /// Log that was abandoned after a failover, and damaged files.
     Diverged,
     /// Result files. The first spill creates it.
     Results,
@@ -66,6 +66,10 @@ pub trait Storage: Clone + Send + Sync + 'static {
     fn list(&self, dir: Dir) -> io::Result<Vec<String>>;
     /// Opens an existing file for reading.
     fn open(&self, dir: Dir, name: &str) -> io::Result<Self::File>;
+    /// Like [`Storage::open`], but reads bypass the page cache if the file system allows it. They must be aligned to 4 KiB.
+    fn open_uncached(&self, dir: Dir, name: &str) -> io::Result<Self::File> {
+        self.open(dir, name)
+    }
     /// Opens an existing file for reading and writing.
     fn open_write(&self, dir: Dir, name: &str) -> io::Result<Self::File>;
     /// Creates an empty file for reading and writing. First unlinks any file, symlink or empty directory of that name.

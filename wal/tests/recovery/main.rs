@@ -12,6 +12,7 @@ mod logs;
 mod node;
 mod refused;
 mod rewind;
+mod scrub;
 mod space;
 mod started;
 mod temporary_names;

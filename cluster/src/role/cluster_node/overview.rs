@@ -166,6 +166,16 @@ impl<'a> Overview<'a> {
         self.coordinator.status()
     }
 
+    /// Whether another node waits for a new record.
+    pub fn peer_needs_record(self) -> bool {
+        self.coordinator.peer_needs_record()
+    }
+
+    /// On the primary: the time that the slowest member takes to acknowledge.
+    pub fn ack_delay(self) -> Duration {
+        self.coordinator.ack_delay()
+    }
+
     /// Whether this restarted member waits for another member before it becomes the primary.
     pub fn waits_for_member(self) -> bool {
         self.coordinator.lacks_proof()

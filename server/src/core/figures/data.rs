@@ -40,7 +40,7 @@ pub(super) fn memory(page: &mut Page, state: &State, node: &Node) {
     page.field("idem_evictable", u8::from(limit.idem_evictable));
 }
 
-pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
+pub(super) fn persistence(page: &mut Page, state: &State, node: &Node) {
     let (stats, snapshots) = (&state.stats, &state.snapshots);
     let status = |failed| if failed { "err" } else { "ok" };
     let seconds = |time: Option<Duration>| time.map_or(-1, |time| i128::from(time.as_secs()));
@@ -70,6 +70,7 @@ pub(super) fn persistence(page: &mut Page, state: &State, _: &Node) {
     page.field("aof_rewrite_in_progress", 0);
     page.field_as("aof_last_write_status", stats.is_log_stalled(), status)
         .gauge("idem_wal_disk_full", "1 while a log write or allocation fails.");
+    state.scrubber.write(page, node.spiller().files().damaged());
 }
 
 pub(super) fn keyspace(page: &mut Page, state: &State, node: &Node) {

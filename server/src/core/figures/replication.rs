@@ -186,6 +186,13 @@ fn cluster_node(page: &mut Page, overview: Overview<'_>) {
         "idem_cluster_healthy",
         "1 if this node's disk has had no fault for ten seconds.",
     );
+    page.field_as("cluster_ack_delay_ms", overview.ack_delay(), |delay| {
+        delay.as_millis()
+    })
+    .gauge(
+        "idem_cluster_ack_delay_seconds",
+        "On the primary: the time that the slowest member takes to acknowledge.",
+    );
     page.field("cluster_waits_for_member", u8::from(overview.waits_for_member()));
 }
 

@@ -5,7 +5,6 @@
 use idem_cluster::Topology;
 
 use super::Violation;
-use crate::sim::faults::Fault;
 use crate::sim::machine::Machine;
 
 /// The limit for a complete recovery. It allows for a slow copy and several failovers.
@@ -13,21 +12,6 @@ pub(in crate::sim) const RECOVERY_MS: u64 = 10_000;
 
 /// Only a write that is sent this long after the faults counts. An earlier one could precede their last effects.
 pub(in crate::sim) const SETTLE_MS: u64 = 300;
-
-/// The limit for the next successful write after `fault` has hit a complete cluster.
-pub(in crate::sim) fn outage_limit_ms(fault: Fault) -> u64 {
-    match fault {
-        // Known failures need no timeout, but the model of Raft takes up to a second for an election.
-        Fault::Kill => 1700,
-        Fault::FullDisk => 1000,
-        Fault::StallDisk => 1700,
-        // A primary without acks closes its links after the failover timeout.
-        Fault::Deaf => 5000,
-        // A member may first wait for another one that has a longer log but does not ask.
-        Fault::CutRaftAndOneLink | Fault::RestartDeaf => 7000,
-        _ => 3000,
-    }
-}
 
 /// Whether all machines vote and know the register, and exactly the data nodes are members in the current epoch.
 pub(in crate::sim) fn is_complete(topology: &Topology, machines: &[Machine]) -> bool {

@@ -68,6 +68,10 @@ pub(super) struct Process {
     pub(super) change: Option<Change>,
     /// The disk has room only for completions and for the records of a primary.
     pub(super) lacks_space: bool,
+    /// A new link cannot read the log.
+    pub(super) is_unreadable: bool,
+    /// A link has shown that.
+    is_damaged: bool,
     pub(super) shutdown: Option<Shutdown>,
     /// A member that the primary needs lacks space.
     limits_writes: bool,
@@ -128,6 +132,8 @@ impl Process {
             requests: VecDeque::new(),
             change: None,
             lacks_space: false,
+            is_unreadable: false,
+            is_damaged: false,
             shutdown: None,
             limits_writes: false,
             released: VecDeque::new(),

@@ -173,6 +173,11 @@ impl Process {
 
     pub(super) fn run_senders(&mut self, env: &mut Env<'_>) -> DiskResult {
         let time = self.time(env);
+        let is_new = |sender: &Sender| sender.stream.is_none() && !sender.is_refused();
+        self.is_damaged = self.is_unreadable && (self.is_damaged || self.senders.values().any(is_new));
+        if self.is_damaged {
+            self.end_senders(env, "unreadable", is_new)?;
+        }
         for sender in self.senders.values_mut() {
             sender.run(env, self.machine, &self.log.storage, time)?;
         }

@@ -73,7 +73,7 @@ impl Fixture {
             segments: segments.to_vec(),
             ..Removals::default()
         };
-        retention::execute(&self.disk.storage(), &removals).unwrap();
+        retention::execute(&self.disk.storage(), &removals, &[].into()).unwrap();
     }
 
     fn act(&mut self, act: Action) {

@@ -1,0 +1,157 @@
+//! Drives scrubbing, begins the replacement of damaged files, and exchanges lost results with the other nodes.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use idem_cluster::register::Voter;
+use idem_engine::results::Load;
+use idem_protocol::repl::{Hello, LinkKind};
+use idem_protocol::results::FileId;
+use idem_replica::history::{self, Relation};
+use idem_replica::sender::SourceRole;
+use idem_replica::{LinkError, LinkEvent};
+use idem_wal::housekeeping::Task;
+use idem_wal::scrub::{DataFile, Finding, Plan};
+
+use super::events::{Event, Serving};
+use crate::clients::ClientLine;
+use crate::results::peers::{self, Lookup};
+use crate::scrub::{Kind, Pass, ScrubReport};
+
+impl Serving<'_> {
+    /// Starts a pass if one is due.
+    pub(super) fn tick_scrubber(&mut self, now: Instant) {
+        let interval = Duration::from_secs(self.state.config.options().scrub_interval_seconds);
+        let Some(kind) = self.state.scrubber.due(interval, now) else {
+            return;
+        };
+        let mut plan = Plan {
+            synced: self.node.synced(),
+            results: Vec::new(),
+        };
+        if kind == Kind::Regular {
+            plan.results = self.node.spiller().files().used();
+        }
+        let events = self.backend.events.clone();
+        // A send fails only after the run has ended.
+        let report = move |report| drop(events.send(Event::Scrubbed(report)));
+        match Pass::spawn(self.backend.storage.clone(), kind, plan, report) {
+            Ok(pass) => self.state.scrubber.started(kind, pass),
+            Err(error) => self.scrubbed(ScrubReport::Ended(kind, Duration::ZERO, Err(error)), now),
+        }
+    }
+
+    pub(super) fn scrubbed(&mut self, report: ScrubReport, now: Instant) {
+        let problem = match report {
+            ScrubReport::Found(Finding::Damaged(file, reason)) => return self.note_damage(file, &reason),
+            ScrubReport::Found(Finding::Skipped(file, error)) => Some(format!("{file}: {error}")),
+            ScrubReport::Ended(kind, took, result) => {
+                self.state.scrubber.ended(kind, took, result.is_ok(), now);
+                result.err().map(|error| format!("the data directory: {error}"))
+            }
+        };
+        if let Some(problem) = problem {
+            let warn = || tracing::warn!("cannot scrub {problem}");
+            self.state.client_log.write(ClientLine::SnapshotFailed, now, warn);
+        }
+    }
+
+    /// Whether the replacement of a damaged file waits for a longer log: for a new segment, or for a snapshot with a new start.
+    pub(super) fn needs_record(&self) -> bool {
+        let is_replacing =
+            self.state.scrubber.repair.is_running() || self.node.spiller().files().is_list_outdated();
+        is_replacing && !self.state.snapshots.is_running() && !self.state.snapshots.last_failed()
+    }
+
+    /// The value of [`Source::unrepaired`](idem_replica::sender::Source::unrepaired) for a link with this role.
+    pub(super) fn unrepaired_files(&self, role: &SourceRole) -> BTreeSet<FileId> {
+        if *role != SourceRole::ClusterPrimary {
+            return BTreeSet::new();
+        }
+        let (spiller, is_reading) = (self.node.spiller(), self.backend.results.is_relocating);
+        let used = spiller.files().used().into_iter().map(|(id, _)| id);
+        used.filter(|id| is_reading || !spiller.has_tried_repair(*id))
+            .collect()
+    }
+
+    /// Looks for damage that a link of a replica may have met.
+    pub(super) fn check_sent_files(&mut self, event: &LinkEvent) {
+        match event {
+            // A replica that rejects a copy does not say why.
+            LinkEvent::Joined { is_copying: true, .. } | LinkEvent::Ended(LinkError::Disk(_)) => {
+                self.state.scrubber.suspect_log()
+            }
+            LinkEvent::Ended(LinkError::DamagedResults(id, offset)) => {
+                self.note_damage(
+                    DataFile::Results(*id),
+                    &format!("it has no valid item at offset {offset}"),
+                );
+                self.node.spilling().0.files_mut().hurry_repair(*id);
+            }
+            _ => {}
+        }
+    }
+
+    /// Answers a node that has lost a result.
+    pub(super) fn look_up(&self, lookup: Lookup) {
+        // A log that has diverged can hold another result with the same deadline.
+        let own = self.hello();
+        let is_prefix = |short, long| history::compare(short, long) == Relation::Prefix;
+        if (is_prefix(&own, &lookup.hello) || is_prefix(&lookup.hello, &own))
+            && let Some(location) =
+                self.node
+                    .locate(lookup.db, &lookup.key, lookup.deadline, lookup.value_bytes)
+        {
+            let _ = lookup.answer.send((location, self.backend.storage.clone()));
+        }
+    }
+
+    /// Asks the other data nodes for `lost` records. Returns `None` if there is nothing to ask.
+    pub(super) fn fetch(
+        &self,
+        lost: Vec<Load>,
+    ) -> Option<impl Future<Output = Vec<(Load, Vec<u8>)>> + use<>> {
+        let cluster = self.state.role.cluster().filter(|_| !lost.is_empty())?;
+        let (dialer, auth) = (self.state.config.dialer(), &self.backend.peers.as_ref()?.auth);
+        let others = cluster
+            .topology()
+            .voters
+            .iter()
+            .filter(|voter| !voter.is_witness && voter.id != cluster.own_id());
+        let mut others = Vec::from_iter(others);
+        // A node that is down would cost a timeout.
+        others.sort_by_key(|voter| !cluster.topology().register.members.contains(&voter.id));
+        let dial = |voter: &Voter| (voter.address.clone(), dialer.to_peer_port(voter.peer_port, auth));
+        let with_deadline = |load: Load| {
+            let deadline = self.node.keyspace().get(load.db, &load.key)?.deadline();
+            Some((load, deadline))
+        };
+        Some(peers::fetch(
+            others.into_iter().map(dial).collect(),
+            Hello {
+                kind: LinkKind::Repair,
+                ..self.hello()
+            },
+            lost.into_iter().filter_map(with_deadline).collect(),
+        ))
+    }
+
+    /// Begins to replace `file`, unless that has begun or nothing needs the file.
+    pub(super) fn note_damage(&mut self, file: DataFile, reason: &str) {
+        let action = match file {
+            DataFile::Results(id) if self.node.spilling().0.files_mut().note_damage(id) => {
+                "moves its records into other files"
+            }
+            DataFile::Segment(_) | DataFile::Snapshot(_) if self.state.scrubber.repair.found(file) => {
+                self.backend.housekeeping.send(Task::NoteDamage(file));
+                self.state.snapshots.retry_now();
+                "replaces it with two new snapshots. Do not restart it before the first one"
+            }
+            _ => return,
+        };
+        self.state.scrubber.count_damaged_file();
+        tracing::error!(
+            "{file} is damaged: {reason}. The server {action}; see \"A file is damaged\" in runbook.md"
+        );
+    }
+}

@@ -1,0 +1,72 @@
+//! The thread of one scrub pass.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use idem_wal::scrub::{self, Finding, Pace, Plan};
+use idem_wal::storage::DiskStorage;
+
+/// A regular pass pauses for this multiple of its working time. It thus takes 5 % of one core or of the disk.
+const PAUSE_FACTOR: u32 = 19;
+/// One stalled read must not stop the pass for minutes.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// All files, slowly.
+    Regular,
+    /// The segments and the snapshots, at full speed.
+    Urgent,
+}
+
+#[derive(Debug)]
+pub(crate) enum ScrubReport {
+    Found(Finding),
+    Ended(Kind, Duration, io::Result<()>),
+}
+
+/// A running pass. Dropping it ends the thread, which then reports nothing more. The thread only reads, so nothing waits
+/// for it.
+#[derive(Debug)]
+pub(crate) struct Pass {
+    is_dropped: Arc<AtomicBool>,
+}
+
+impl Pass {
+    pub(crate) fn spawn(
+        storage: DiskStorage,
+        kind: Kind,
+        plan: Plan,
+        report: impl Fn(ScrubReport) + Send + 'static,
+    ) -> io::Result<Pass> {
+        let (is_dropped, began) = (Arc::new(AtomicBool::new(false)), Instant::now());
+        let (seen, resumed) = (Arc::clone(&is_dropped), Mutex::new(began));
+        let pace: Pace = Arc::new(move || {
+            if kind == Kind::Regular {
+                let mut resumed = resumed.lock().unwrap_or_else(PoisonError::into_inner);
+                std::thread::sleep((resumed.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX));
+                *resumed = Instant::now();
+            }
+            !seen.load(Relaxed)
+        });
+        std::thread::Builder::new()
+            .name("idem-scrub".to_owned())
+            .spawn(move || {
+                let result = scrub::run(&storage, &plan, &pace, &mut |finding| {
+                    report(ScrubReport::Found(finding))
+                });
+                if pace() {
+                    report(ScrubReport::Ended(kind, began.elapsed(), result));
+                }
+            })?;
+        Ok(Pass { is_dropped })
+    }
+}
+
+impl Drop for Pass {
+    fn drop(&mut self) {
+        self.is_dropped.store(true, Relaxed);
+    }
+}

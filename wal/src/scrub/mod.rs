@@ -1,0 +1,165 @@
+//! Scrubbing: finds damage in the files of a running server, while its memory can still replace them.
+//!
+//! ```text
+//! pass ── Finding ─┬─▶ a segment or a snapshot: Repair ─▶ a new segment, two snapshots ─▶ retention moves the file aside
+//!                  └─▶ a result file: the engine moves its records into other files
+//! ```
+//!
+//! # Invariants
+//!
+//! * A pass only reads. It checks only bytes that were complete when it was planned.
+//! * A file counts as damaged only if two checks in a row fail.
+//! * An error that says nothing about the file, such as a lack of descriptors, is not damage.
+
+mod repair;
+mod uncached;
+
+use std::sync::Arc;
+use std::{fmt, io};
+
+use idem_protocol::Lsn;
+use idem_protocol::results::FileId;
+use idem_protocol::wal::{parse_segment_name, segment_name, snapshot_name};
+
+pub use self::repair::Repair;
+use self::uncached::Uncached;
+use crate::reader::{HeaderPage, SegmentReader, SnapshotProblem, Step, snapshot};
+use crate::results;
+use crate::storage::{Dir, Storage};
+
+/// A file that a pass checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DataFile {
+    /// The segment with this first lsn.
+    Segment(Lsn),
+    /// The snapshot with this start lsn.
+    Snapshot(Lsn),
+    /// A result file.
+    Results(FileId),
+}
+
+impl DataFile {
+    /// The directory and the name.
+    pub fn location(self) -> (Dir, String) {
+        match self {
+            DataFile::Segment(first) => (Dir::Wal, segment_name(first)),
+            DataFile::Snapshot(start) => (Dir::Snap, snapshot_name(start)),
+            DataFile::Results(id) => (Dir::Results, id.name()),
+        }
+    }
+}
+
+impl fmt::Display for DataFile {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (dir, name) = self.location();
+        out.write_str(&dir.join(&name))
+    }
+}
+
+/// The state of the server when a pass begins.
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    /// The end of the synced log.
+    pub synced: Lsn,
+    /// The result files to check, with their lengths in bytes.
+    pub results: Vec<(FileId, u64)>,
+}
+
+/// A file that has failed its check.
+#[derive(Debug)]
+pub enum Finding {
+    /// The file is damaged, for this reason.
+    Damaged(DataFile, String),
+    /// The file could not be checked.
+    Skipped(DataFile, io::Error),
+}
+
+/// Runs before each read of at most 1 MiB. It can sleep to slow the pass down, or return false to end it.
+pub type Pace = Arc<dyn Fn() -> bool + Send + Sync>;
+
+/// Checks the segments and the snapshots, newest first, and then the result files.
+///
+/// # Errors
+/// A directory cannot be listed, or `pace` has ended the pass.
+pub fn run<S: Storage>(
+    storage: &S,
+    plan: &Plan,
+    pace: &Pace,
+    report: &mut dyn FnMut(Finding),
+) -> io::Result<()> {
+    let names = storage.list(Dir::Wal)?;
+    let firsts = names.iter().filter_map(|name| parse_segment_name(name));
+    let (mut files, mut end) = (Vec::new(), plan.synced);
+    for first in firsts.filter(|first| *first < plan.synced).rev() {
+        files.push((DataFile::Segment(first), std::mem::replace(&mut end, first).get()));
+    }
+    let mut starts = snapshot::list(storage)?.0;
+    starts.sort_unstable();
+    files.extend(
+        starts
+            .into_iter()
+            .rev()
+            .map(|start| (DataFile::Snapshot(start), 0)),
+    );
+    files.extend(
+        plan.results
+            .iter()
+            .map(|(id, bytes)| (DataFile::Results(*id), *bytes)),
+    );
+
+    for (file, end) in files {
+        let outcome = check(storage, file, end, pace).or_else(|_| check(storage, file, end, pace));
+        if !pace() {
+            return Err(io::ErrorKind::Interrupted.into());
+        }
+        let Err(error) = outcome else { continue };
+        let is_retired = error.kind() == io::ErrorKind::NotFound && !matches!(file, DataFile::Results(_));
+        if is_retired {
+            // Retention has removed it. A gap in the log shows as damage of the segment before it.
+        } else if error.kind() == io::ErrorKind::InvalidData || results::is_lost(&error) {
+            report(Finding::Damaged(file, error.to_string()));
+        } else {
+            report(Finding::Skipped(file, error));
+        }
+    }
+    Ok(())
+}
+
+/// `end` is the lsn that a segment must reach, or the length of a result file. Wrong bytes give `InvalidData`.
+fn check<S: Storage>(storage: &S, file: DataFile, end: u64, pace: &Pace) -> io::Result<()> {
+    let (dir, name) = file.location();
+    let opened = Uncached::new(storage.open_uncached(dir, &name)?, Arc::clone(pace));
+    match file {
+        DataFile::Segment(first) => {
+            let page = HeaderPage::read(&opened)?;
+            let header = page
+                .header()
+                .ok()
+                .filter(|header| header.first_lsn == first && !page.has_bad_copy());
+            let mut reader =
+                SegmentReader::new(opened, header.ok_or_else(|| damage("its header is invalid"))?)?;
+            while reader.lsn().get() < end {
+                if let Step::Invalid(_) = reader.next_frame()? {
+                    let (offset, lsn) = (reader.offset(), reader.lsn());
+                    return Err(damage(format!(
+                        "it has no valid frame at offset {offset} (lsn {lsn})"
+                    )));
+                }
+            }
+            Ok(())
+        }
+        DataFile::Snapshot(_) => match snapshot::read_file(opened, &name, &mut |_| Ok(()), &mut |_, _| {}) {
+            Ok(_) => Ok(()),
+            Err(SnapshotProblem::Unreadable { error, .. }) => Err(error),
+            Err(problem) => Err(damage(problem)),
+        },
+        DataFile::Results(id) => match results::first_damage(opened.with_length(end), id, &mut || {})? {
+            Some(offset) => Err(damage(format!("it has no valid item at offset {offset}"))),
+            None => Ok(()),
+        },
+    }
+}
+
+fn damage(reason: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.to_string())
+}
