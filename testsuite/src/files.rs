@@ -42,6 +42,13 @@ pub fn snapshots(dir: &Path) -> Vec<PathBuf> {
     with_extension(&dir.join("snap"), "snap")
 }
 
+/// The result files, smallest first.
+pub fn result_files(dir: &Path) -> Vec<PathBuf> {
+    let mut paths = with_extension(&dir.join("results"), "res");
+    paths.sort_by_cached_key(|path| path.metadata().map_or(0, |file| file.len()));
+    paths
+}
+
 /// Overwrites the bytes at `offset`.
 pub fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
     let file = fs::OpenOptions::new()

@@ -29,7 +29,8 @@ impl TestDir {
         }
     }
 
-    fn under(parent: &Path, name: &str, default_seed: u64) -> TestDir {
+    /// Like [`TestDir::new`], but inside `parent`.
+    pub fn under(parent: &Path, name: &str, default_seed: u64) -> TestDir {
         let directory = tempfile::Builder::new()
             .prefix(&format!("idem-{name}-"))
             .tempdir_in(parent)

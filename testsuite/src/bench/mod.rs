@@ -55,10 +55,13 @@ pub fn run(
     options: &Options,
     after_round: impl Fn(&Results) -> Result<(), Failure>,
 ) -> Result<Results, Failure> {
+    let mut results = Results::default();
+    if options.only.names("outages") {
+        results.write_gaps = cluster::gaps::measure(testbed, options);
+    }
     if let Some(cores) = testbed.cores {
         pin::pin_to(cores.generator)?;
     }
-    let mut results = Results::default();
     for round in 0..options.rounds {
         if options.only.part("rates") {
             rates::round(testbed, options, round, &mut results.runs)?;
@@ -82,9 +85,6 @@ pub fn run(
             results
                 .cluster_rates
                 .extend(cluster::rates::round(testbed, options, round)?);
-            results
-                .write_gaps
-                .extend(cluster::gaps::round(testbed, options, round)?);
         }
         if options.only.names("capacity") {
             results.capacities.push(capacity::round(testbed, options, round)?);

@@ -8,7 +8,7 @@ use super::wire::Phase;
 use crate::process::Policy;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 17] = [
+const WORDS: [(&str, Kind); 18] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
@@ -16,6 +16,7 @@ const WORDS: [(&str, Kind); 17] = [
     ("replication", Kind::Part),
     ("cluster", Kind::Part),
     ("capacity", Kind::Part),
+    ("outages", Kind::Part),
     ("always", Kind::Policy),
     ("everysec", Kind::Policy),
     ("c1", Kind::Connections),
@@ -61,7 +62,7 @@ impl Filter {
         self.has(Kind::Part, word)
     }
 
-    /// Whether the filter has this word. The part `capacity` runs only then, because it needs gigabytes of disk.
+    /// Whether the filter has this word. Only then do `capacity` and `outages` run. They need gigabytes of disk, and mounts.
     pub fn names(&self, word: &str) -> bool {
         self.0.contains(&word)
     }

@@ -23,8 +23,10 @@ pub struct Options {
     pub snapshot_time: Duration,
     /// Whether to wait for a server's background work before measuring it.
     pub wait_for_idle: bool,
-    /// How often each fault of the part `cluster` occurs in a round.
+    /// How often each outage occurs, whatever the number of rounds.
     pub fault_repetitions: usize,
+    /// The part `outages` runs this many of the outages at most.
+    pub outages: usize,
     /// The selected parts.
     pub only: Filter,
 }

@@ -44,7 +44,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with_all = ["strict", "write_docs"])]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, capacity; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, capacity, outages; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -142,7 +142,8 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
         },
         phase_operations: if flags.quick { 300 } else { u64::MAX },
         wait_for_idle: !flags.quick,
-        fault_repetitions: if flags.quick { 1 } else { 3 },
+        fault_repetitions: if flags.quick { 1 } else { 9 },
+        outages: if flags.quick { 2 } else { usize::MAX },
         only: flags.only.clone(),
     };
     let arguments: Vec<String> = std::env::args().skip(1).collect();

@@ -16,6 +16,7 @@ mod deployment;
 mod history;
 mod lan;
 mod network;
+pub mod outage;
 mod scripted;
 mod timeouts;
 mod writers;

@@ -20,6 +20,19 @@ impl Cluster {
         self.successor_of(old)
     }
 
+    /// Runs `FAILOVER TO` until `target` is the primary.
+    #[track_caller]
+    pub fn switch_to(&self, target: usize) {
+        let address = self[target].address;
+        wait_until("the switchover succeeds", || {
+            let primary = self.primary();
+            if primary != target {
+                self[primary].try_ask(&format!("FAILOVER TO {} {}", address.ip(), address.port()));
+            }
+            primary == target
+        });
+    }
+
     /// Runs FAILOVER, again if a busy machine makes it time out. Returns the new primary's index.
     #[track_caller]
     pub fn move_primary(&self) -> usize {

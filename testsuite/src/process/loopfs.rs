@@ -9,8 +9,10 @@
 //! Perl sends the ioctl, because this workspace forbids `unsafe`.
 
 use std::ffi::OsString;
+use std::io::Read;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use super::namespace::Namespace;
 
@@ -66,6 +68,22 @@ impl LossyDisk {
             .expect("a mounted ext4 can be shut down");
     }
 
+    /// Blocks all writes until the result is dropped, or until this process exits.
+    pub fn freeze(&self) -> Frozen {
+        let script =
+            "trap '' INT TERM HUP; fsfreeze --freeze \"$1\" && echo && cat; fsfreeze --unfreeze \"$1\"";
+        let mut command = self.command("sh");
+        command
+            .args(["-c", script, "sh"])
+            .arg(&self.mount_point)
+            .process_group(0);
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut child = child.expect("nsenter is installed");
+        let stdout = child.stdout.as_mut().expect("stdout is a pipe");
+        stdout.read_exact(&mut [0]).expect("a mounted ext4 can be frozen");
+        Frozen(child)
+    }
+
     /// Remounts the image. All processes that used the old mount must have exited.
     pub fn restore_power(&self) {
         let mut command = self.command("sh");
@@ -79,6 +97,17 @@ impl LossyDisk {
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]).arg(program);
         command
+    }
+}
+
+/// A process that thaws a disk at the end of its input.
+#[derive(Debug)]
+pub struct Frozen(Child);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        // The wait closes the input first.
+        let _ = self.0.wait();
     }
 }
 

@@ -5,10 +5,12 @@
 
 mod commands;
 mod crashes;
+mod damage;
 mod disks;
 mod external_replicas;
 mod harness;
 mod libraries;
+mod old_copies;
 mod operations;
 mod partitions;
 mod peers;

@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use idem_testsuite::cluster::outage::{DiskFault, FileKind, NameFault, Outage, Stage};
 use idem_testsuite::cluster::{Cluster, Outcome, Writers, is_long};
 use idem_testsuite::nodes::{options, receive, send};
+use idem_testsuite::require::not_permitted;
 
 use crate::cluster::support::{patient, switches_in_time};
 
@@ -29,30 +31,58 @@ fn gap_after(writers: &Writers, fault: impl FnOnce()) -> Duration {
     writers.since(start).longest_gap(start)
 }
 
-#[test]
-fn timing_writes_resume_within_three_seconds_of_a_kill() {
-    let mut cluster = Cluster::three(&options());
-    let writers = Writers::start(&cluster);
-    assert_within("kill -9 of the primary", 3000, || {
-        let old = cluster.wait_until_whole();
-        let gap = gap_after(&writers, || cluster[old].kill());
-        cluster[old].start();
-        gap
+/// Runs the outage with its target from the benchmark.
+#[track_caller]
+fn check(outage: Outage) {
+    let stage = Stage {
+        options: options(),
+        dir: None,
+        flood: if is_long() { 900 } else { 100 },
+        compares_directories: true,
+    };
+    let (_, label, limit_ms) = Outage::ALL
+        .into_iter()
+        .find(|(known, ..)| *known == outage)
+        .unwrap();
+    let mut turns = 0..;
+    // The limit leaves room for a debug build, but not for a timeout that the outage must not need.
+    assert_within(label, u64::from(limit_ms) + 200, || {
+        stage.run(outage, turns.next().unwrap()).unwrap_or_else(|reason| {
+            not_permitted(label, &reason);
+            Duration::ZERO
+        })
     });
-    writers.finish(&cluster);
 }
 
-#[test]
-fn timing_a_stalled_replica_costs_the_member_timeout_and_a_register_change() {
-    let mut cluster = Cluster::three(&options());
-    let writers = Writers::start(&cluster);
-    assert_within("a stalled replica", 1000 + 300, || {
-        let [replica, _] = cluster.others(cluster.wait_until_whole());
-        let gap = gap_after(&writers, || cluster.pause(replica));
-        cluster.resume(replica);
-        gap
-    });
-    writers.finish(&cluster);
+macro_rules! outages {
+    ($($name:ident: $outage:expr,)*) => {$(
+        #[test]
+        fn $name() {
+            check($outage);
+        }
+    )*};
+}
+
+outages! {
+    timing_a_killed_primary: Outage::KilledPrimary,
+    timing_a_paused_primary: Outage::PausedPrimary,
+    timing_an_isolated_primary: Outage::IsolatedPrimary,
+    timing_a_stopped_replica: Outage::StoppedReplica,
+    timing_a_killed_replica: Outage::KilledReplica,
+    timing_a_paused_replica: Outage::PausedReplica,
+    timing_a_bad_segment: Outage::BadBit(FileKind::Segment),
+    timing_a_bad_snapshot: Outage::BadBit(FileKind::Snapshot),
+    timing_a_bad_result_file: Outage::BadBit(FileKind::Results),
+    timing_a_failover_to_a_bad_segment: Outage::BadBitBeforeFailover(FileKind::Segment),
+    timing_a_failover_to_a_bad_snapshot: Outage::BadBitBeforeFailover(FileKind::Snapshot),
+    timing_a_failover_to_a_bad_result_file: Outage::BadBitBeforeFailover(FileKind::Results),
+    timing_a_full_disk: Outage::Disk(DiskFault::Full),
+    timing_a_frozen_disk: Outage::Disk(DiskFault::Frozen),
+    timing_a_failing_disk: Outage::Disk(DiskFault::Failing),
+    timing_failing_lookups: Outage::Names(NameFault::Failing),
+    timing_hanging_lookups: Outage::Names(NameFault::Slow),
+    timing_a_dead_first_address: Outage::Names(NameFault::DeadAddress),
+    timing_a_tls_flood: Outage::TlsFlood,
 }
 
 /// Runs FAILOVER and asserts that the writers saw no error but READONLY and no closed connection.

@@ -7,5 +7,5 @@ mod damage;
 mod lifecycle;
 mod sabotage;
 mod space;
-mod support;
+pub(crate) mod support;
 mod tools;

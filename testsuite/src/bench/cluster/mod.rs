@@ -1,6 +1,6 @@
 //! Measures the price of a cluster ([`rates`]) and its interruptions ([`gaps`]).
 //!
-//! The first primary has the server's core. The other nodes share the generator's core, and all use the same disk.
+//! For the rates, the first primary has the server's core. The other nodes share the generator's core, and all use the same disk.
 
 pub mod gaps;
 mod nodes;

@@ -54,12 +54,6 @@ impl Nodes {
         Ok(nodes)
     }
 
-    pub(super) fn restart(&mut self, node: usize) -> Result<(), Failure> {
-        self.servers.remove(node).kill();
-        self.servers.insert(node, self.spawn(node)?);
-        Ok(())
-    }
-
     fn spawn(&self, node: usize) -> Result<Server, Failure> {
         let (dir, options) = &self.commands[node];
         pin::on_server_core(self.cores.filter(|_| node == 0), || {
@@ -98,7 +92,7 @@ pub(super) fn node_options(testbed: &Testbed, options: &Options) -> IdemdOptions
     }
 }
 
-pub(super) fn poll<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> Result<T, Failure> {
+fn poll<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> Result<T, Failure> {
     let begun = Instant::now();
     while begun.elapsed() < TIMEOUT {
         if let Some(found) = find() {

@@ -24,11 +24,16 @@ const LONG_TIMEOUTS: [(&str, &str); 2] = [("member-timeout-ms", "20000"), ("fail
 /// The completed records that the phase `replay` cycles through.
 const REPLAY_KEYS: u64 = 20_000;
 
+/// The log that a pass has to read at least, so that it lasts for a whole phase.
+const SCRUBBED_MIB: u64 = 128;
+
 /// A kind of redundancy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setup {
     /// idemd alone.
     OneNode,
+    /// idemd alone, during a scrub pass.
+    Scrubbing,
     /// idemd with a replica that replies do not wait for.
     AsyncReplica,
     /// Three idemd members.
@@ -39,8 +44,9 @@ pub enum Setup {
 
 impl Setup {
     /// All set-ups.
-    pub const ALL: [Setup; 4] = [
+    pub const ALL: [Setup; 5] = [
         Setup::OneNode,
+        Setup::Scrubbing,
         Setup::AsyncReplica,
         Setup::Cluster,
         Setup::RedisWait,
@@ -50,6 +56,7 @@ impl Setup {
     pub fn label(self) -> &'static str {
         match self {
             Setup::OneNode => "idemd, one node",
+            Setup::Scrubbing => "idemd, one node, scrubbing",
             Setup::AsyncReplica => "idemd, asynchronous replica",
             Setup::Cluster => "idemd, cluster of three",
             Setup::RedisWait => "Redis, replica and WAIT 1",
@@ -74,6 +81,18 @@ pub struct Rate {
     pub p99_usec: f64,
 }
 
+/// The rate of `setup` divided by that of one node, for each round.
+pub fn ratios(rates: &[Rate], phase: Phase, shape: Shape, setup: Setup) -> impl Iterator<Item = f64> {
+    let rounds = |setup| {
+        rates
+            .iter()
+            .filter(move |rate| (rate.phase, rate.shape, rate.setup) == (phase, shape, setup))
+    };
+    rounds(setup)
+        .zip(rounds(Setup::OneNode))
+        .map(|(rate, alone)| rate.per_second / alone.per_second)
+}
+
 /// Measures one round.
 pub fn round(testbed: &Testbed, options: &Options, round: usize) -> Result<Vec<Rate>, Failure> {
     let mut subjects = Vec::new();
@@ -85,7 +104,9 @@ pub fn round(testbed: &Testbed, options: &Options, round: usize) -> Result<Vec<R
     for shape in SHAPES.into_iter().filter(|shape| options.only.shape(*shape)) {
         for phase in [Phase::Begin, Phase::Replay] {
             for subject in &mut subjects {
-                if phase == Phase::Begin || matches!(subject.setup, Setup::OneNode | Setup::Cluster) {
+                if phase == Phase::Begin
+                    || matches!(subject.setup, Setup::OneNode | Setup::Scrubbing | Setup::Cluster)
+                {
                     let rate = subject.measure(options, shape, phase)?;
                     eprintln!(
                         "round {}: {:>2}×{:<2} {:<6} {:>9.0}/s {}",
@@ -117,6 +138,16 @@ fn start(testbed: &Testbed, options: &Options, setup: Setup) -> Result<Vec<Serve
     let start_primary = || on_server_core(testbed.cores, || Server::start_with(&dir, &node));
     Ok(match setup {
         Setup::OneNode => vec![start_primary()?],
+        Setup::Scrubbing => {
+            let server = start_primary()?;
+            let (mut client, value) = (server.client()?, vec![0; 1 << 20]);
+            for _ in 0..SCRUBBED_MIB.min(options.phase_operations / 100) {
+                client
+                    .call(&[b"SET", b"ballast", &value])
+                    .map_err(|error| Failure::new(error.to_string()))?;
+            }
+            vec![server]
+        }
         Setup::AsyncReplica => {
             let primary = start_primary()?;
             let replica = node.option("replicaof", primary.address().to_string());
@@ -177,12 +208,14 @@ impl Subject {
             },
             _ => Numbers::From(self.begun),
         };
+        self.set_scrub_interval("1")?;
         let measured = self.run(
             shape,
             phase,
             numbers,
             Stop::After(options.phase_time, options.phase_operations),
         )?;
+        self.set_scrub_interval("0")?;
         if phase == Phase::Begin {
             self.begun += measured.operations;
             self.settle(options)?;
@@ -196,6 +229,18 @@ impl Subject {
             p50_usec: usec(0.5),
             p99_usec: usec(0.99),
         })
+    }
+
+    /// A pass outside the server's own phases would slow down the other set-ups.
+    fn set_scrub_interval(&self, seconds: &str) -> Result<(), Failure> {
+        if self.setup == Setup::Scrubbing {
+            let command: [&[u8]; 4] = [b"CONFIG", b"SET", b"scrub-interval-seconds", seconds.as_bytes()];
+            self.servers[0]
+                .client()?
+                .call(&command)
+                .map_err(|error| Failure::new(error.to_string()))?;
+        }
+        Ok(())
     }
 
     fn run(

@@ -1,38 +1,40 @@
-//! The tables of the part `cluster`.
+//! The tables of the parts `cluster` and `outages`.
 
 use super::numbers::{digits, median};
 use super::table::table;
-use crate::bench::cluster::gaps::{Fault, Gap};
-use crate::bench::cluster::rates::{Rate, SHAPES, Setup};
+use crate::bench::cluster::gaps::{Gap, milliseconds};
+use crate::bench::cluster::rates::{Rate, SHAPES, Setup, ratios};
 use crate::bench::wire::Phase;
+use crate::cluster::outage::Outage;
 
 pub(super) fn render(rates: &[Rate], gaps: &[Gap]) -> String {
-    if gaps.is_empty() {
-        return String::new();
+    let mut text = String::new();
+    if !rates.is_empty() {
+        text += "### Cluster\n\n`always`; medians. All nodes share one machine and one disk.\n\n";
+        text += &(rate_table(rates, Phase::Begin) + &rate_table(rates, Phase::Replay));
     }
-    let gaps = Fault::ALL.map(|fault| {
-        let ms = || fault.gaps_ms(gaps);
-        [
-            fault.label().to_owned(),
-            ms().count().to_string(),
-            cell(median(ms()), 0),
-            cell(ms().max_by(f64::total_cmp), 0),
-        ]
-    });
-    format!(
-        "### Cluster\n\n`always`; medians. All nodes share one machine and one disk.\n\n{}{}{}",
-        rate_table(rates, Phase::Begin),
-        rate_table(rates, Phase::Replay),
-        table(
+    if !gaps.is_empty() {
+        let rows = Outage::ALL.map(|(outage, label, _)| {
+            let ms = || milliseconds(gaps, outage);
+            [
+                label.to_owned(),
+                ms().count().to_string(),
+                cell(median(ms()), 0),
+                cell(ms().max_by(f64::total_cmp), 0),
+            ]
+        });
+        text += "### Outages\n\nEach repetition uses a new cluster with writers on every node, and checks every reply.\n\n";
+        text += &table(
             [
                 "longest gap in writes after",
                 "repetitions",
                 "median, ms",
-                "max, ms"
+                "max, ms",
             ],
-            &gaps
-        )
-    )
+            &rows,
+        );
+    }
+    text
 }
 
 fn rate_table(rates: &[Rate], phase: Phase) -> String {
@@ -47,14 +49,11 @@ fn rate_table(rates: &[Rate], phase: Phase) -> String {
             .into_iter()
             .filter(|setup| rounds(*setup).next().is_some())
         {
-            let ratios = rounds(setup)
-                .zip(rounds(Setup::OneNode))
-                .map(|(rate, alone)| rate.per_second / alone.per_second);
             rows.push([
                 setup.label().to_owned(),
                 format!("{} × {}", shape.connections, shape.depth),
                 cell(median(rounds(setup).map(|rate| rate.per_second)), 0),
-                cell(median(ratios), 2),
+                cell(median(ratios(rates, phase, shape, setup)), 2),
                 cell(median(rounds(setup).map(|rate| rate.p50_usec)), 0),
                 cell(median(rounds(setup).map(|rate| rate.p99_usec)), 0),
             ]);

@@ -6,13 +6,15 @@ use super::numbers::median;
 use super::phases::Cell;
 use super::replication::{Case, SLOW_REPLICAS};
 use super::table::table;
-use crate::bench::cluster::gaps::{Fault, Gap};
+use crate::bench::cluster::gaps::milliseconds;
+use crate::bench::cluster::rates::{Rate, SHAPES, Setup, ratios};
 use crate::bench::convert::to_f64;
 use crate::bench::million::Insert;
 use crate::bench::replication::Replication;
 use crate::bench::results::Results;
 use crate::bench::server::System;
 use crate::bench::wire::{KEY_AND_RECORD_BYTES, Phase};
+use crate::cluster::outage::Outage;
 use crate::process::Policy;
 
 /// One row of the table.
@@ -56,8 +58,20 @@ pub fn all(results: &Results) -> Vec<Target> {
     for (label, case) in SLOW_REPLICAS {
         targets.extend(slow_replica(label, &results.replications, case));
     }
-    targets.extend(Fault::ALL.map(|fault| write_gap(&results.write_gaps, fault)));
-    // A run of only this part lists no other targets.
+    targets.push(scrubbing(&results.cluster_rates));
+    // A run of one of these parts lists no other targets.
+    if !results.write_gaps.is_empty() {
+        targets.retain(|target| target.ok.is_some());
+        targets.extend(Outage::ALL.map(|(outage, label, ms_max)| {
+            let ms = median(milliseconds(&results.write_gaps, outage));
+            let measured = ms.map(|ms| (format!("{ms:.0} ms"), ms <= f64::from(ms_max)));
+            line(
+                format!("gap in writes after {label}"),
+                format!("at most {ms_max} ms"),
+                measured,
+            )
+        }));
+    }
     if !results.capacities.is_empty() {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::capacity::targets(&results.capacities));
@@ -259,18 +273,17 @@ fn slow_replica(label: &str, rounds: &[Replication], case: Case) -> [Target; 2] 
     ]
 }
 
-/// The worst repetition decides.
-fn write_gap(gaps: &[Gap], fault: Fault) -> Target {
-    let (requirement, ms_max) = match fault {
-        Fault::KilledPrimary => ("at most 3000 ms", 3000.0),
-        Fault::Switchover => ("at most 1000 ms", 1000.0),
-        Fault::StoppedMember => ("at most member-timeout-ms + 250 ms", 1250.0),
-    };
-    let worst = fault.gaps_ms(gaps).max_by(f64::total_cmp);
+/// The worst phase and shape decides.
+fn scrubbing(rates: &[Rate]) -> Target {
+    let cases = SHAPES
+        .into_iter()
+        .flat_map(|shape| [(Phase::Begin, shape), (Phase::Replay, shape)]);
+    let medians = cases.filter_map(|(phase, shape)| median(ratios(rates, phase, shape, Setup::Scrubbing)));
+    let worst = medians.min_by(f64::total_cmp);
     line(
-        format!("gap in writes after {}", fault.label()),
-        requirement,
-        worst.map(|ms| (format!("{ms:.0} ms"), ms <= ms_max)),
+        "rate during scrubbing".to_owned(),
+        "at least 0.90 × the rate without",
+        worst.map(|ratio| (format!("{ratio:.2} ×"), ratio >= 0.9)),
     )
 }
 

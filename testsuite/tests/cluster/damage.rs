@@ -1,0 +1,258 @@
+//! Bad bits cost no data and need no operator. `timing.rs` measures the gaps.
+
+use std::fs;
+
+use idem_testsuite::cluster::outage::FileKind;
+use idem_testsuite::cluster::{Cluster, WITNESS, Writers};
+use idem_testsuite::nodes::{Node, options, outrun_the_log};
+use idem_testsuite::process::Idemd;
+use idem_testsuite::site::Site;
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::{files, walctl};
+
+use crate::cluster::support::{patient, quick, switch_to, wait_for_log};
+use crate::results::support::{assert_replays, fill, save_twice, unreadable};
+
+const KINDS: [FileKind; 3] = [FileKind::Segment, FileKind::Snapshot, FileKind::Results];
+
+/// Every node has these operations only in its result files.
+fn fill_all(cluster: &Cluster, count: u32) {
+    let primary = &cluster[cluster.primary()];
+    fill(primary, 0..count);
+    for turn in 0..2 {
+        assert_eq!(primary.ask(&format!("SET turn {turn}")), "OK");
+        for node in &cluster.nodes {
+            node.wait_for("results_on_disk", &count.to_string());
+            assert_eq!(node.ask("SAVE"), "OK");
+        }
+    }
+}
+
+#[test]
+fn an_idle_single_server_replaces_a_damaged_segment_and_snapshot() {
+    for kind in [FileKind::Segment, FileKind::Snapshot] {
+        let mut node = Node::primary(options());
+        fill(&node, 0..20);
+        kind.damage(&node);
+        node.scrub_until_repaired();
+        assert_eq!(node.diverged().len(), 1);
+        assert_eq!(node.number("damaged_files_found"), 1);
+        node.kill_and_start();
+        assert_replays(&node, 0..20);
+        node.stop();
+        assert_eq!(walctl::verify(&node.data).letter(), "A");
+    }
+}
+
+#[test]
+fn a_single_server_saves_the_intact_records_of_a_damaged_result_file() {
+    let node = Node::primary(options().option("scrub-interval-seconds", "1"));
+    fill(&node, 0..20);
+    save_twice(&node);
+    let file = files::result_files(&node.data).pop().unwrap();
+    files::flip(&file, 30);
+    node.wait_for("damaged_files", "1");
+    wait_until("the other records are in a new file", || {
+        node.number("result_files") == 2
+    });
+    node.wait_for("results_in_memory_bytes", "0");
+    fs::write(&file, b"").unwrap();
+    assert_eq!(unreadable(&mut node.client(), 0..20), [0].into());
+    assert_eq!(node.ask("DEL op:0"), ":1");
+    node.wait_for("damaged_files", "0");
+}
+
+#[test]
+fn scrubbing_finds_nothing_on_a_busy_server_and_can_be_turned_off() {
+    let flags = options()
+        .option("scrub-interval-seconds", "1")
+        .option("snapshot-wal-bytes", "300kb");
+    let (node, mut next) = (Node::primary(flags.option("wal-keep-bytes", "0")), 0);
+    wait_until("three passes are complete", || {
+        fill(&node, next..next + 50);
+        next += 50;
+        node.number("scrub_passes") >= 3
+    });
+    assert_eq!(node.ask("CONFIG SET scrub-interval-seconds 0"), "OK");
+    assert_eq!(node.number("damaged_files_found"), 0);
+    assert!(!node.server().stderr().contains("scrub "));
+}
+
+#[test]
+fn bad_bits_in_all_files_of_all_nodes_lose_nothing() {
+    let mut cluster = Cluster::three(&options());
+    fill_all(&cluster, 30);
+    let writers = Writers::start(&cluster);
+    for (index, node) in cluster.nodes.iter().enumerate() {
+        FileKind::Segment.damage(node);
+        FileKind::Snapshot.damage(node);
+        // Each node loses another result.
+        files::flip(
+            &files::result_files(&node.data).pop().unwrap(),
+            500 + 5000 * index as u64,
+        );
+    }
+    for node in &cluster.nodes {
+        node.try_ask("CONFIG SET scrub-interval-seconds 1");
+    }
+    for node in &cluster.nodes {
+        wait_until("the node has replaced its files", || {
+            let verdict = walctl::run("verify", &node.data, &[]);
+            verdict.code == 0
+                && node.try_info("damaged_files").as_deref() == Some("0")
+                && node.number("scrub_passes") > 1
+        });
+    }
+    cluster.nodes.iter_mut().for_each(Node::kill_and_start);
+    for index in 0..3 {
+        cluster.wait_until_whole();
+        switch_to(&cluster, index);
+        assert_replays(&cluster[index], 0..30);
+        assert_eq!(cluster[index].number("results_repaired"), 0);
+    }
+    writers.finish(&cluster);
+}
+
+#[test]
+fn a_duplicate_gets_a_lost_result_from_another_node_over_tls() {
+    let site = Site::create();
+    let cluster = Cluster::three(&site.options());
+    let primary = cluster.settle();
+    let (ids, [first, second]) = (cluster[primary].info("cluster_node_id"), cluster.others(primary));
+    fill_all(&cluster, 300);
+    // Each result is intact on only one of the other nodes.
+    let file = |index: usize| files::result_files(&cluster[index].data).pop().unwrap();
+    let half = usize::try_from(file(first).metadata().unwrap().len() / 2).unwrap();
+    files::overwrite(&file(first), 0, &vec![0; half - 2000]);
+    files::overwrite(&file(second), half as u64 + 2000, &vec![0; half - 2000]);
+    fs::remove_file(file(primary)).unwrap();
+    assert_replays(&cluster[primary], 0..300);
+    assert!(cluster[primary].number("results_repaired") >= 300);
+    cluster.nodes.iter().for_each(Node::scrub_until_repaired);
+    assert_eq!(cluster[primary].info("cluster_node_id"), ids);
+    cluster.stop_and_compare();
+}
+
+#[test]
+fn a_result_that_all_nodes_have_lost_gets_ioerr() {
+    let cluster = Cluster::three(&patient());
+    fill_all(&cluster, 3);
+    cluster
+        .nodes
+        .iter()
+        .for_each(|node| FileKind::Results.damage(node));
+    assert_eq!(
+        unreadable(&mut cluster[cluster.primary()].client(), 0..3),
+        [0].into()
+    );
+}
+
+#[test]
+fn a_replica_rejoins_a_primary_whose_log_or_snapshot_is_damaged() {
+    for kind in KINDS {
+        let mut cluster = Cluster::three(&quick());
+        let writers = Writers::start(&cluster);
+        let primary = cluster.primary();
+        let [replica, _] = cluster.others(primary);
+        cluster[replica].kill();
+        kind.damage(&cluster[primary]);
+        if kind != FileKind::Segment {
+            cluster[replica].wipe();
+        }
+        cluster[replica].start();
+        cluster.wait_until_whole();
+        cluster[primary].scrub_until_repaired();
+        writers.stop().check(&cluster[cluster.settle()]);
+    }
+}
+
+#[test]
+fn a_full_copy_does_not_replace_the_last_intact_copy_of_a_result() {
+    let mut cluster = Cluster::three(&options().option("wal-keep-bytes", "0"));
+    fill_all(&cluster, 3);
+    let primary = cluster.primary();
+    let [behind, other] = cluster.others(primary);
+    cluster[behind].kill();
+    outrun_the_log(&cluster[primary]);
+    FileKind::Results.damage(&cluster[primary]);
+    FileKind::Results.damage(&cluster[other]);
+    cluster[behind].start();
+    cluster.settle();
+    assert_eq!(cluster[behind].diverged().len(), 1);
+    assert_replays(&cluster[cluster.primary()], 0..3);
+}
+
+/// Destroys the first record of a stopped node, or removes its log.
+fn rot(node: &Node, is_hole: bool) {
+    match &files::segments(&node.data)[0] {
+        first if is_hole => fs::remove_file(first).unwrap(),
+        _ => FileKind::Segment.damage(node),
+    }
+    assert!(walctl::verify(&node.data).code >= 4);
+}
+
+#[test]
+fn a_node_whose_start_is_refused_copies_the_primary_and_keeps_its_old_files() {
+    let mut cluster = Cluster::three(&quick());
+    let writers = Writers::start(&cluster);
+    for (round, was_primary) in [true, false, true, false].into_iter().enumerate() {
+        let primary = cluster.wait_until_whole();
+        let victim = if was_primary {
+            primary
+        } else {
+            cluster.others(primary)[0]
+        };
+        let kept = cluster[victim].diverged().len();
+        cluster[victim].kill();
+        rot(&cluster[victim], round >= 2);
+        cluster[victim].start();
+        assert!(cluster[victim].diverged().len() > kept);
+        writers.advance();
+    }
+    writers.finish(&cluster);
+}
+
+#[test]
+fn a_refused_node_votes_so_that_the_last_intact_member_can_lead() {
+    let mut cluster = Cluster::three(&quick());
+    let writers = Writers::start(&cluster);
+    let primary = cluster.primary();
+    let [rotten, _] = cluster.others(primary);
+    cluster[primary].pause();
+    cluster[rotten].kill();
+    cluster[primary].kill();
+    rot(&cluster[rotten], false);
+    cluster[rotten].start();
+    writers.advance();
+    cluster[primary].start();
+    writers.finish(&cluster);
+}
+
+#[test]
+fn a_refused_node_without_a_primary_changes_nothing_and_proves_no_log() {
+    let mut cluster = Cluster::with_witness(&quick());
+    let primary = cluster.primary();
+    let other = 1 - primary;
+    assert_eq!(cluster[primary].ask("IDEM k BEGIN f o 600000"), "[acquired]");
+    cluster[WITNESS].pause();
+    cluster[primary].kill();
+    cluster[other].kill();
+    cluster[WITNESS].resume();
+    rot(&cluster[primary], false);
+    let log = |node: &Node| files::tree(&node.data.join("wal"));
+    let before = log(&cluster[primary]);
+    let _process = Idemd::start_without_waiting(&cluster[primary].data, &cluster[primary].options);
+    cluster[other].start();
+    // The restarted member may be an old copy, and the damaged log cannot show otherwise.
+    cluster[other].wait_for("cluster_waits_for_member", "1");
+    assert!(
+        cluster[primary]
+            .try_ask("GET k")
+            .is_none_or(|reply| reply.starts_with("-LOADING"))
+    );
+    assert!(log(&cluster[primary]) == before && cluster[primary].diverged().is_empty());
+    assert_eq!(cluster[other].ask("FAILOVER FORCE"), "OK");
+    cluster[other].wait_for("cluster_members", "2");
+    wait_for_log(&cluster[other], "makes a full copy");
+    assert!(cluster[other].ask("IDEM k BEGIN f p 1000").contains("pending"));
+}

@@ -1,0 +1,152 @@
+//! Empty and outdated directories beside a witness, and the runbook's ways out of `conflict`.
+
+use std::fs;
+
+use idem_testsuite::cluster::{Cluster, WITNESS};
+use idem_testsuite::nodes::Node;
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::{files, walctl};
+
+use crate::cluster::support::{quick, switch_to};
+
+const A: usize = 0;
+const B: usize = 1;
+
+fn begin(node: &Node, key: &str) -> String {
+    node.ask(&format!("IDEM {key} BEGIN f o 600000"))
+}
+
+fn cluster() -> Cluster {
+    let cluster = Cluster::with_witness(&quick());
+    switch_to(&cluster, A);
+    cluster
+}
+
+#[test]
+fn the_only_member_heals_when_its_volume_is_mounted_again() {
+    let mut cluster = cluster();
+    cluster[B].kill();
+    cluster.wait_for_members(1);
+    assert_eq!(begin(&cluster[A], "k"), "[acquired]");
+    cluster[A].kill();
+    let volume = cluster[A].dir.path().join("volume");
+    fs::rename(&cluster[A].data, &volume).unwrap();
+    cluster[A].start();
+    cluster[B].start();
+    // Nothing must happen, so no event ends this wait. A replacement takes half a second.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    assert!(cluster.nodes.iter().all(|node| begin(node, "k").starts_with('-')));
+    cluster[A].kill();
+    cluster[A].wipe();
+    fs::rename(&volume, &cluster[A].data).unwrap();
+    cluster[A].start();
+    assert!(begin(&cluster[cluster.wait_until_whole()], "k").contains("pending"));
+    cluster.stop_and_compare();
+}
+
+#[test]
+fn a_replaced_directory_that_returns_gets_its_place_back() {
+    let mut cluster = cluster();
+    assert_eq!(begin(&cluster[A], "k"), "[acquired]");
+    cluster[B].kill();
+    let volume = cluster[B].dir.path().join("volume");
+    fs::rename(&cluster[B].data, &volume).unwrap();
+    cluster[B].start();
+    cluster.wait_until_whole();
+    cluster[B].kill();
+    cluster[B].wipe();
+    fs::rename(&volume, &cluster[B].data).unwrap();
+    cluster[B].start();
+    assert!(begin(&cluster[cluster.wait_until_whole()], "k").contains("pending"));
+    cluster.stop_and_compare();
+}
+
+/// A has granted the key `lost` and is down. B runs from a copy that lacks it, and waits.
+fn with_an_old_copy() -> Cluster {
+    let mut cluster = cluster();
+    cluster.pause(B);
+    let copy = files::tree(&cluster[B].data);
+    cluster.resume(B);
+    cluster.settle();
+    assert_eq!(begin(&cluster[A], "lost"), "[acquired]");
+    let lsn = cluster[A].number("wal_lsn");
+    wait_until("A has stored its committed floor", || {
+        let control = fs::read(cluster[A].data.join("control")).unwrap();
+        idem_protocol::control::Control::decode(&control).is_ok_and(|control| control.committed.get() >= lsn)
+    });
+    cluster[WITNESS].pause();
+    cluster[A].kill();
+    cluster[B].kill();
+    cluster[WITNESS].resume();
+    files::restore(&cluster[B].data, &copy);
+    cluster[B].start();
+    cluster[B].wait_for("cluster_waits_for_member", "1");
+    assert!(begin(&cluster[B], "lost").starts_with('-'));
+    cluster
+}
+
+#[test]
+fn an_old_copy_waits_for_its_partner() {
+    let mut cluster = with_an_old_copy();
+    cluster[A].start();
+    assert!(begin(&cluster[cluster.wait_until_whole()], "lost").contains("pending"));
+    cluster.stop_and_compare();
+}
+
+/// B has been forced, and has granted the key `new`. Also returns the first lsn at which the logs differ.
+fn in_conflict() -> (Cluster, String) {
+    let mut cluster = with_an_old_copy();
+    assert_eq!(cluster[B].ask("FAILOVER FORCE"), "OK");
+    assert_eq!(begin(&cluster[cluster.primary()], "new"), "[acquired]");
+    cluster[A].start();
+    cluster[A].wait_for("cluster_state", "conflict");
+    assert!(cluster[A].ask("GET k").starts_with('-') && cluster[A].diverged().is_empty());
+    cluster[A].kill_and_start();
+    cluster[A].wait_for("cluster_state", "conflict");
+    let diff = walctl::run("diff", &cluster[A].data, &[cluster[B].data.to_str().unwrap()]);
+    let lsn = diff.last()["first_lsn"]
+        .as_u64()
+        .unwrap_or_else(|| panic!("{diff:?}"));
+    (cluster, lsn.to_string())
+}
+
+fn keys_from(dir: &std::path::Path, lsn: &str) -> Vec<String> {
+    let dump = walctl::dump(dir, &["--from-lsn", lsn]);
+    dump.lines
+        .iter()
+        .filter_map(|line| Some(line["key"].as_str()?.to_owned()))
+        .collect()
+}
+
+#[test]
+fn the_runbook_keeps_the_running_side_of_a_conflict() {
+    let (mut cluster, lsn) = in_conflict();
+    cluster[A].stop();
+    let aside = cluster[A].dir.path().join("other-side");
+    fs::rename(&cluster[A].data, &aside).unwrap();
+    assert_eq!(keys_from(&aside, &lsn), ["lost"]);
+    cluster[A].start();
+    assert!(begin(&cluster[cluster.wait_until_whole()], "new").contains("pending"));
+    cluster.stop_and_compare();
+}
+
+#[test]
+fn the_runbook_keeps_the_side_that_reports_the_conflict() {
+    let (mut cluster, lsn) = in_conflict();
+    cluster.nodes.iter().for_each(Node::stop);
+    let aside = |node: &Node| node.dir.path().join("old");
+    cluster
+        .nodes
+        .iter()
+        .for_each(|node| fs::rename(&node.data, aside(node)).unwrap());
+    assert_eq!(keys_from(&aside(&cluster[B]), &lsn), ["new"]);
+    let restore = walctl::run(
+        "restore",
+        aside(&cluster[A]),
+        &["--yes", "--into", cluster[A].data.to_str().unwrap()],
+    );
+    assert_eq!(restore.code, 0, "{restore:?}");
+    cluster = cluster.start();
+    assert!(begin(&cluster[cluster.primary()], "lost").contains("pending"));
+    cluster.stop_and_compare();
+}
