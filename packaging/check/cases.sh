@@ -127,7 +127,7 @@ cluster() {
     local n
     for n in 1 2 3; do on $n "$(block install)"; done
     on 1 "$(block users)"
-    for n in 2 3; do cp "$work"/1/root/{users.acl,replica.password} "$work/$n/root/"; done
+    for n in 2 3; do cp "$work"/1/root/{users.acl,cluster.secret} "$work/$n/root/"; done
     for n in 1 2 3; do on $n "$(block addresses); SELF=10.0.0.$n; $(block node)"; done
     on 1 "$(block addresses; block connect; block drill)" | tee "$work/drill.log"
     prints $'completed\nreceipt\nOK' cat "$work/drill.log"

@@ -79,6 +79,13 @@ groups:
           summary: "{{ $labels.instance }} cannot read stored results, so their keys get IOERR."
           description: List the keys with `walctl verify`, then follow "A key gets IOERR" in docs/operations.md.
 
+      - alert: IdemDamageFound
+        expr: increase(idem_damaged_files_found_total[1h]) > 0 or idem_damaged_files > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has found a damaged file."
+          description: Begin a new archive, because the old one can have a gap, and check the disk.
+
       - alert: IdemDiskAlmostFull
         expr: idem_disk_available_bytes / idem_disk_size_bytes < 0.15
         for: 5m
@@ -171,6 +178,29 @@ groups:
         annotations:
           summary: "{{ $labels.job }} lacks a voter, so another failure may stop it."
           description: Find the missing node with NODES, and restart or replace it.
+
+      - alert: IdemClusterConflict
+        expr: idem_cluster_state{state="conflict"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has committed records that its cluster lacks."
+          description: Keep its directory, and follow "A node reports conflict" in the runbook.
+
+      - alert: IdemNodeUnhealthy
+        expr: idem_cluster_healthy == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has a problem with its disk."
+          description: Read cluster_health in INFO, and fix the disk.
+
+      - alert: IdemSlowCommits
+        expr: avg_over_time(idem_cluster_ack_delay_seconds[2m]) > 0.2
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} waits more than 200 ms for its members."
+          description: Look for packet loss and slow disks, and send FAILOVER if the primary's link is the cause.
 
       - alert: IdemFrequentElections
         expr: max by (job) (idem_cluster_epoch - min_over_time(idem_cluster_epoch[15m])) > 3
