@@ -132,6 +132,31 @@ impl<'a> Item<'a> {
     }
 }
 
+/// Items on a link of the kind `Repair`.
+///
+/// A request's value is the wanted length in four bytes. An answer's value is the record, or empty.
+pub mod transfer {
+    use super::{FileId, Item};
+    use crate::UnixMs;
+    use crate::wal::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RawRecord};
+
+    /// Appends a request or an answer.
+    pub fn encode(item: Item<'_>, out: &mut Vec<u8>) {
+        item.encode(FileId(0), 0, UnixMs::ZERO, out);
+    }
+
+    /// The number of bytes after a record header, or `None` for an impossible length.
+    pub fn body_bytes(header: &[u8]) -> Option<u64> {
+        let length = RawRecord::declared_len(header).filter(|length| *length <= RECORD_BYTES_MAX)?;
+        length.checked_sub(RECORD_HEADER_BYTES as u64)
+    }
+
+    /// Checks and decodes a request or an answer.
+    pub fn decode(bytes: &[u8]) -> Option<Item<'_>> {
+        Item::parse(bytes, FileId(0), 0).ok()
+    }
+}
+
 /// Encoded items for the end of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {

@@ -287,7 +287,7 @@ def results():
     return [("item", item), ("snapshot", rows + files)]
 
 
-def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, detail):
+def control(sequence, role, address, newest, clock_offset, entries, snapshot_at, segment_at, clean, pending, detail, floor=0):
     """One of the two copies in a control file, without its padding."""
     body = u64(sequence, "sequence number") + raw(NODE_A, "node id") + raw(CLUSTER, "cluster id")
     body += u8(role, "role: " + ["primary", "replica", "cluster node"][role]) + string(address, "primary's address")
@@ -301,6 +301,8 @@ def control(sequence, role, address, newest, clock_offset, entries, snapshot_at,
     ]:
         body += u64(value, what + (" (none)" if value == NONE else ""))
     body += u8(pending, "pending change") + string(detail, "pending change's details")
+    if floor:
+        body += u64(floor, "committed floor")
     rows = raw(b"IDEMCTL2", "magic") + u32(1, "format 1") + u32(len(join(body)), "body length") + body
     return rows + u32(crc(join(rows)), "CRC-32 of all bytes before it")
 
@@ -312,6 +314,7 @@ def controls():
         ("new-primary", control(1, 0, *new)),
         ("replica", control(42, 1, *full)),
         ("cluster-node", control(2, 2, *new)),
+        ("committed-floor", control(3, 2, *new, floor=6000)),
     ]
 
 

@@ -186,9 +186,7 @@ fn verify_snapshot(
         }
     });
     read.map(|snapshot| snapshot.trailer).map_err(|problem| {
-        LinkError::Protocol(format!(
-            "the primary's snapshot {name} is invalid: {problem}; send BGSAVE to the primary"
-        ))
+        LinkError::Protocol(format!("the primary's snapshot {name} is invalid: {problem}"))
     })
 }
 

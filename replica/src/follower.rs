@@ -13,7 +13,7 @@ use idem_protocol::wal::{RawRecord, Record, RecordError};
 use idem_protocol::{Epoch, Lsn, NodeId, UnixMs};
 
 use crate::error::{LinkError, sanitize};
-use crate::history::{Relation, common_prefix, compare, has_client_records, newest_epoch};
+use crate::history::{Relation, check_committed, common_prefix, compare, has_client_records, newest_epoch};
 use crate::link::Refusal;
 use crate::node_list::NodeList;
 
@@ -198,7 +198,7 @@ impl Follower {
             }
             (Phase::Choice, Message::FullResync { reason }) => {
                 self.check_resync()?;
-                self.check_committed()?;
+                check_committed(&self.local, &self.primary, self.committed)?;
                 // Only an acting primary sends this message. A hello can also come from one that has restarted.
                 if let Some(shared) = common_prefix(&self.local, &self.primary)
                     && shared < self.local.durable
@@ -291,23 +291,6 @@ impl Follower {
             Relation::UnknownEpoch if self.checks_epochs && !self.may_resync && !self.is_cluster_ahead() => {
                 Err(LinkError::UnknownEpoch(newest_epoch(&self.local)))
             }
-            _ => Ok(()),
-        }
-    }
-
-    fn check_committed(&self) -> Result<(), LinkError> {
-        // Histories are bounded. Without a common epoch, only two whole histories prove that the logs differ.
-        let is_whole = |log: &Hello| {
-            log.history
-                .first()
-                .is_some_and(|oldest| oldest.first_lsn == Lsn::ZERO)
-        };
-        let unrelated = (is_whole(&self.local) && is_whole(&self.primary)).then_some(Lsn::ZERO);
-        match (
-            common_prefix(&self.local, &self.primary).or(unrelated),
-            self.committed,
-        ) {
-            (Some(shared), committed) if shared < committed => Err(LinkError::Conflict { shared, committed }),
             _ => Ok(()),
         }
     }

@@ -48,6 +48,26 @@ pub fn common_prefix(replica: &Hello, primary: &Hello) -> Option<Lsn> {
         .find_map(|entry| Some(epoch_end(primary, entry)?.min(epoch_end(replica, entry)?)))
 }
 
+/// Whether one log is a prefix of the other.
+pub fn are_in_one_line(one: &Hello, other: &Hello) -> bool {
+    compare(one, other) == Relation::Prefix || compare(other, one) == Relation::Prefix
+}
+
+/// Fails if the primary lacks any of the replica's records below `committed`.
+pub fn check_committed(replica: &Hello, primary: &Hello, committed: Lsn) -> Result<(), crate::LinkError> {
+    // Histories are bounded. Without a common epoch, only two whole histories prove that the logs differ.
+    let is_whole = |log: &Hello| {
+        log.history
+            .first()
+            .is_some_and(|oldest| oldest.first_lsn == Lsn::ZERO)
+    };
+    let unrelated = (is_whole(replica) && is_whole(primary)).then_some(Lsn::ZERO);
+    match common_prefix(replica, primary).or(unrelated) {
+        Some(shared) if shared < committed => Err(crate::LinkError::Conflict { shared, committed }),
+        _ => Ok(()),
+    }
+}
+
 /// The end of an epoch's records in `log`, if its history has that epoch.
 fn epoch_end(log: &Hello, epoch: &HelloEpoch) -> Option<Lsn> {
     let index = log.history.iter().position(|entry| entry == epoch)?;

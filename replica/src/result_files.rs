@@ -26,11 +26,8 @@ pub(crate) fn receive(
     start: Lsn,
     warn: fn(&str),
 ) -> Result<(), LinkError> {
-    let listed = results::listed_by(storage, start).map_err(|problem| {
-        LinkError::Protocol(format!(
-            "the primary's snapshot is invalid: {problem}; send BGSAVE to the primary"
-        ))
-    })?;
+    let listed = results::listed_by(storage, start)
+        .map_err(|problem| LinkError::Protocol(format!("the primary's snapshot is invalid: {problem}")))?;
     // An earlier attempt may have copied the files of an older snapshot.
     results::remove_unlisted(storage, |_| true)?;
     if listed.is_empty() {

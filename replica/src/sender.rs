@@ -255,14 +255,7 @@ impl Sender<'_> {
             .storage
             .open(Dir::Snap, &name)
             .and_then(|file| Ok((file.len()?, file)));
-        let context = |error: io::Error| {
-            let advice = if error.kind() == io::ErrorKind::NotFound {
-                "; send BGSAVE to the primary"
-            } else {
-                ""
-            };
-            io::Error::new(error.kind(), format!("snap/{name}: {error}{advice}"))
-        };
+        let context = |error: io::Error| io::Error::new(error.kind(), format!("snap/{name}: {error}"));
         let (size, file) =
             opened.map_err(|error| cannot_start(&mut self.link, self.source, &context(error)))?;
         let listed = snapshot::read_file_list(&file)

@@ -64,7 +64,7 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
     match rule {
         Rule::AckAfterSync => (0, LOSS),
         Rule::Fence => (1347, LOSS),
-        Rule::StoreEpoch => (1256, LOSS),
+        Rule::StoreEpoch => (5724, "epochs_never_fork_silently"),
         Rule::FreshEpoch => (10, LOSS),
         Rule::WaitUntilRemoved => (1, LOSS),
         Rule::WaitBeforeAdded => (31, LOSS),

@@ -77,3 +77,34 @@ fn first_finished(attempts: &[(Socket, SocketAddr)]) -> io::Result<Option<usize>
         Err(errno) => Err(errno.into()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_address_connects_and_only_the_first_one_proves_a_refusal() {
+        let bind = || {
+            let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+            socket
+                .bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into())
+                .unwrap();
+            (socket.local_addr().unwrap().as_socket().unwrap(), socket)
+        };
+        let [(closed, _kept), (open, listener), (silent, full)] = [(); 3].map(|()| bind());
+        listener.listen(8).and_then(|()| full.listen(0)).unwrap();
+        let timeout = Duration::from_millis(200);
+        let _queue = Vec::from_iter(std::iter::from_fn(|| {
+            TcpStream::connect_timeout(&silent, timeout).ok()
+        }));
+        let connect = |addresses: &[SocketAddr]| {
+            let connected = connect_any(addresses, timeout, &|| false);
+            connected
+                .map(|(_, address)| address)
+                .map_err(|error| error.kind())
+        };
+        assert_eq!(connect(&[silent, closed, open]), Ok(open));
+        assert_eq!(connect(&[closed, silent]), Err(ErrorKind::ConnectionRefused));
+        assert_eq!(connect(&[silent, closed]), Err(ErrorKind::TimedOut));
+    }
+}

@@ -123,8 +123,12 @@ impl Table {
     fn refresh(&self, host: &str) -> bool {
         let found = (host, 0).to_socket_addrs();
         if let Some(entry) = self.lock().get_mut(host) {
-            (entry.is_suspect, entry.error) =
-                (found.is_err(), found.as_ref().err().map(io::Error::to_string));
+            // The name of a removed node may never resolve again.
+            let is_wanted = entry.used_at.elapsed() < REFRESH_EVERY;
+            (entry.is_suspect, entry.error) = (
+                found.is_err() && is_wanted,
+                found.as_ref().err().map(io::Error::to_string),
+            );
             if let Ok(found) = found {
                 let rank = |address: &SocketAddr| entry.addresses.iter().position(|old| old == address);
                 let mut found = Vec::from_iter(found);
@@ -144,5 +148,33 @@ impl Table {
             .unwrap_or_else(PoisonError::into_inner)
             .0
             .contains_key(host)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(last: u8) -> SocketAddr {
+        SocketAddr::from(([192, 0, 2, last], 0))
+    }
+
+    #[test]
+    fn the_last_good_address_comes_first_and_a_bad_one_last() {
+        let names = Names::default();
+        let entry = Entry {
+            addresses: [1, 2, 3].map(address).into(),
+            error: Some("failed".to_owned()),
+            used_at: Instant::now(),
+            is_suspect: false,
+        };
+        names.0.lock().insert("node".to_owned(), entry);
+        let order = || names.get("node", 0, Duration::ZERO).unwrap().unwrap();
+        names.succeeded("node", address(3));
+        assert_eq!(order(), [3, 1, 2].map(address));
+        names.failed("node", None);
+        assert_eq!(order(), [3, 1, 2].map(address));
+        names.failed("node", Some(address(3)));
+        assert_eq!(order(), [1, 2, 3].map(address));
     }
 }

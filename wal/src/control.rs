@@ -1,6 +1,6 @@
 //! The control file of an open log: cached in memory and updated in place.
 //!
-//! The writer (newest segment, clean mark) and the housekeeping thread (newest snapshot) share one [`ControlFile`]. An
+//! The writer (newest segment, clean mark) and the housekeeping thread (newest snapshot, committed floor) share one [`ControlFile`]. An
 //! update becomes visible in memory only after it is durable.
 //!
 //! The file holds two copies of the state in preallocated slots, so an update needs no free disk space. An update writes

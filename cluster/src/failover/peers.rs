@@ -14,7 +14,7 @@ const STATUS_AGE_MAX: Duration = Duration::from_millis(500);
 pub(super) struct Peers {
     /// The last report of each node, and its arrival time.
     pub(super) reports: BTreeMap<NodeId, (NodeStatus, Duration)>,
-    /// The nodes whose process has ended, with the time of that news. Any sign of life removes a node.
+    /// The nodes whose process has ended, with the time of that news. A report removes a node.
     pub(super) gone: BTreeMap<NodeId, Duration>,
 }
 

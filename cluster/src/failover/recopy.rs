@@ -4,9 +4,10 @@
 //! except for those that can no longer commit. The finished copy is thus as good as the lost log.
 
 use idem_protocol::control::Control;
-use idem_protocol::repl::Hello;
+use idem_protocol::repl::{Hello, HelloEpoch};
 use idem_replica::LinkError;
 use idem_replica::follower::Fence;
+use idem_replica::history::check_committed;
 
 use crate::register::{NodeStatus, Problem, Topology, Voter};
 
@@ -37,12 +38,104 @@ impl Recopy<'_> {
         ))
     }
 
-    /// Fails if the primary's log ends below the records that this node knows to be committed.
+    /// Fails if the primary lacks records that this node knows to be committed.
     pub fn check(self, primary: &Hello) -> Result<(), LinkError> {
-        let (shared, committed) = (primary.durable, self.0.committed);
-        if shared < committed {
-            return Err(LinkError::Conflict { shared, committed });
+        let (history, committed) = (self.0.history.iter(), self.0.committed);
+        // The control file lists an epoch before any of its records counts as synced.
+        let known = Hello {
+            history: history
+                .filter(|entry| entry.first_lsn < committed)
+                .map(|entry| HelloEpoch {
+                    epoch: entry.epoch,
+                    first_lsn: entry.first_lsn,
+                })
+                .collect(),
+            durable: committed,
+            ..primary.clone()
+        };
+        check_committed(&known, primary, committed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use idem_protocol::repl::LinkKind;
+    use idem_protocol::{Epoch, HistoryEntry, Lsn, NodeId};
+
+    use super::*;
+
+    const OWN: NodeId = NodeId([1; 16]);
+    const OTHER: NodeId = NodeId([2; 16]);
+
+    fn epoch(number: u64) -> Epoch {
+        Epoch {
+            number,
+            nonce: number,
         }
-        Ok(())
+    }
+
+    fn control() -> Control {
+        let entry = |(number, first)| HistoryEntry {
+            epoch: epoch(number),
+            node: OTHER,
+            first_lsn: Lsn::new(first),
+        };
+        Control {
+            node: OWN,
+            newest_epoch: epoch(3),
+            history: [(1, 0), (2, 100), (3, 300)].map(entry).into(),
+            committed: Lsn::new(200),
+            ..Control::default()
+        }
+    }
+
+    #[test]
+    fn only_another_primary_of_a_current_epoch_is_a_source() {
+        for (number, primary, is_source) in [
+            (3, OTHER, true),
+            (4, OTHER, true),
+            (2, OTHER, false),
+            (3, OWN, false),
+        ] {
+            let voter = |id| Voter {
+                id,
+                address: "a:1".parse().unwrap(),
+                peer_port: 2,
+                is_witness: false,
+            };
+            let mut topology = Topology {
+                voters: [OWN, OTHER].map(voter).into(),
+                ..Topology::default()
+            };
+            (topology.register.epoch, topology.register.primary) = (number, primary);
+            assert_eq!(
+                Recopy(&control()).source(&topology).is_some(),
+                is_source,
+                "{number}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_source_needs_every_record_below_the_floor_however_long_its_log_is() {
+        for (epochs, end, is_accepted) in [
+            (&[(1, 0), (2, 100), (4, 200)][..], 900, true),
+            (&[(2, 100), (3, 300)], 900, true),
+            (&[(1, 0), (2, 100), (4, 199)], 900, false),
+            (&[(1, 0), (4, 100)], 900, false),
+            (&[(1, 0), (2, 100)], 199, false),
+        ] {
+            let entry = |&(number, first)| HelloEpoch {
+                epoch: epoch(number),
+                first_lsn: Lsn::new(first),
+            };
+            let mut primary = idem_replica::history::hello(OTHER, LinkKind::Replica, String::new(), None);
+            (primary.history, primary.durable) = (epochs.iter().map(entry).collect(), Lsn::new(end));
+            assert_eq!(
+                Recopy(&control()).check(&primary).is_ok(),
+                is_accepted,
+                "{epochs:?}"
+            );
+        }
     }
 }

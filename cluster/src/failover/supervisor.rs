@@ -12,7 +12,8 @@ use super::peers::Peers;
 use super::rules::Rules;
 use crate::register::{Problem, Register};
 
-/// The primary abandons a switchover after this time, so that commands pause for less than a second.
+/// The primary abandons a switchover after this time, so that commands pause for less than a second. An unhealthy
+/// primary changes the register then, and waits as long again for that.
 const SWITCHOVER_MAX: Duration = Duration::from_millis(900);
 
 /// An unhealthy primary whose handover has failed serves for this long before the next one.

@@ -184,7 +184,9 @@ impl Downstream {
         let (level, text) = match (replica, error) {
             (_, LinkError::Disk(_)) => (
                 Level::Error,
-                format!("cannot serve a replica: {error}; scrubbing the log now"),
+                format!(
+                    "cannot serve a replica: {error}; the server now scrubs its log, and replaces what is damaged"
+                ),
             ),
             // The replica closes the link when its copy is complete, so the error says nothing.
             (Some(replica), LinkError::Network(_)) if replica.is_copying => (

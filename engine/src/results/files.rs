@@ -384,6 +384,8 @@ impl Files {
             .map(|(id, file)| {
                 if file.is_damaged {
                     let began_ms = *file.repair_began_ms.get_or_insert(time_ms);
+                    // The next node that waits for a copy may be another one.
+                    file.is_hurried &= time_ms < began_ms + SEARCH_AGAIN_MS_MIN;
                     file.search_at_ms = time_ms + time_ms.saturating_sub(began_ms).max(REPAIR_AGAIN_MS_MIN);
                     return (*id, 0);
                 }

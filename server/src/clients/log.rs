@@ -87,10 +87,12 @@ pub enum ClientLine {
     Link,
     /// A result file cannot be read or written, or its disk lacks space.
     ResultFailed,
+    /// A file cannot be scrubbed.
+    ScrubFailed,
 }
 
 impl ClientLine {
-    const ALL: [ClientLine; 12] = [
+    const ALL: [ClientLine; 13] = [
         ClientLine::Refused,
         ClientLine::Handshake,
         ClientLine::ProtocolError,
@@ -103,6 +105,7 @@ impl ClientLine {
         ClientLine::Configured,
         ClientLine::Link,
         ClientLine::ResultFailed,
+        ClientLine::ScrubFailed,
     ];
 
     const fn lines_max(self) -> u32 {
@@ -127,6 +130,7 @@ impl ClientLine {
             ClientLine::UsersChanged => tracing::info!("users changed: … {count} more lines"),
             ClientLine::Link => tracing::info!("replication links: … {count} more lines"),
             ClientLine::ResultFailed => tracing::error!("result files: … {count} more errors"),
+            ClientLine::ScrubFailed => tracing::warn!("cannot scrub … {count} more files"),
             ClientLine::Configured => tracing::info!("CONFIG SET: … {count} more lines"),
         }
     }

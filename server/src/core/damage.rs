@@ -7,7 +7,7 @@ use idem_cluster::register::Voter;
 use idem_engine::results::Load;
 use idem_protocol::repl::{Hello, LinkKind};
 use idem_protocol::results::FileId;
-use idem_replica::history::{self, Relation};
+use idem_replica::history;
 use idem_replica::sender::SourceRole;
 use idem_replica::{LinkError, LinkEvent};
 use idem_wal::housekeeping::Task;
@@ -27,6 +27,7 @@ impl Serving<'_> {
         };
         let mut plan = Plan {
             synced: self.node.synced(),
+            snapshot: self.state.snapshots.last_start(),
             results: Vec::new(),
         };
         if kind == Kind::Regular {
@@ -52,7 +53,7 @@ impl Serving<'_> {
         };
         if let Some(problem) = problem {
             let warn = || tracing::warn!("cannot scrub {problem}");
-            self.state.client_log.write(ClientLine::SnapshotFailed, now, warn);
+            self.state.client_log.write(ClientLine::ScrubFailed, now, warn);
         }
     }
 
@@ -65,7 +66,8 @@ impl Serving<'_> {
 
     /// The value of [`Source::unrepaired`](idem_replica::sender::Source::unrepaired) for a link with this role.
     pub(super) fn unrepaired_files(&self, role: &SourceRole) -> BTreeSet<FileId> {
-        if *role != SourceRole::ClusterPrimary {
+        // A full disk can stop the repair. The cluster may need the waiting node as its second member.
+        if *role != SourceRole::ClusterPrimary || self.node.spiller().is_paused() {
             return BTreeSet::new();
         }
         let (spiller, is_reading) = (self.node.spiller(), self.backend.results.is_relocating);
@@ -95,9 +97,7 @@ impl Serving<'_> {
     /// Answers a node that has lost a result.
     pub(super) fn look_up(&self, lookup: Lookup) {
         // A log that has diverged can hold another result with the same deadline.
-        let own = self.hello();
-        let is_prefix = |short, long| history::compare(short, long) == Relation::Prefix;
-        if (is_prefix(&own, &lookup.hello) || is_prefix(&lookup.hello, &own))
+        if history::are_in_one_line(&self.hello(), &lookup.hello)
             && let Some(location) =
                 self.node
                     .locate(lookup.db, &lookup.key, lookup.deadline, lookup.value_bytes)

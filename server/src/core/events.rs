@@ -192,7 +192,7 @@ impl Serving<'_> {
             TaskEvent::SnapshotFailed { start, reason } => state.snapshots.published(start, Err(reason)),
             TaskEvent::SegmentsRemoved => backend.is_size_outdated = true,
             TaskEvent::MovedAside(file) => {
-                tracing::info!("the damaged file {file} is replaced");
+                tracing::info!("the damaged file {file} is no longer part of the log");
                 state.scrubber.repair.moved_aside(file);
             }
             TaskEvent::ResultsRemoved(ids) => self.results_removed(&ids, now),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::mpsc::channel;
+use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use idem_cluster::Event;
@@ -19,10 +20,11 @@ use super::error::StartError;
 use super::voter::{Links, Voter};
 use crate::replication::copy_params;
 
-/// The interval between two reports, and between two attempts.
-const RETRY_EVERY: Duration = Duration::from_millis(100);
+const REPORT_EVERY: Duration = Duration::from_millis(100);
 /// A failed copy may have cost the primary much work.
-const RETRY_COPY_AFTER: Duration = Duration::from_secs(1);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The copy needs room beside the old log, and each attempt fills the disk again.
+const RETRY_DISK_AFTER: Duration = Duration::from_secs(10);
 
 /// A log whose verdict is ROT or HOLE.
 pub(super) struct DamagedLog {
@@ -44,46 +46,84 @@ pub(super) fn run(dir: &Path, log: DamagedLog, voter: &Voter, links: Links<'_>) 
     consensus.subscribe(Box::new(move |event| drop(sender.send(event))));
     let (recopy, mut topology) = (Recopy(&log.control), Topology::default());
     let (mut retry_at, mut last_problem) = (Instant::now(), String::new());
-    loop {
-        std::thread::sleep(RETRY_EVERY);
-        for event in events.try_iter() {
-            match event {
-                Event::Topology(newer) => topology = newer,
-                Event::Refused(reason) | Event::Conflict(reason) => {
-                    return Err(give_up(log.refusal, &reason));
+    // The node must go on reporting during the copy. Otherwise the last intact member could not replace a failed primary.
+    let failure = std::thread::scope(|scope| {
+        let mut attempt: Option<(Fence, LinkHandle, ScopedJoinHandle<'_, _>)> = None;
+        loop {
+            std::thread::sleep(REPORT_EVERY);
+            let mut failure = None;
+            for event in events.try_iter() {
+                match event {
+                    Event::Topology(newer) => topology = newer,
+                    Event::Refused(reason) | Event::Conflict(reason) => failure = Some(reason),
+                    Event::Status(..) | Event::Gone(_) => {}
                 }
-                Event::Status(..) | Event::Gone(_) => {}
             }
-        }
-        consensus.publish(recopy.status(&topology));
-        let problem = match recopy.source(&topology) {
-            _ if Instant::now() < retry_at => continue,
-            None => "the register names no other primary".to_owned(),
-            Some((primary, fence)) => {
-                let commit = |copy: Copied| copy.commit(log.control.newest_epoch, log.end);
-                match copy(dir, recopy, primary, fence, voter, links).and_then(commit) {
-                    Ok(()) => return Ok(()),
-                    Err(error @ (LinkError::Disk(_) | LinkError::Fatal(_) | LinkError::Conflict { .. })) => {
-                        return Err(give_up(log.refusal, &error.to_string()));
+            consensus.publish(recopy.status(&topology));
+            let source = recopy.source(&topology).filter(|_| failure.is_none());
+            if let Some((fence, handle, _)) = &attempt
+                && source.is_none_or(|(_, current)| current != *fence)
+            {
+                handle.stop();
+            }
+            if failure.is_some() {
+                return failure;
+            }
+            let problem = match (attempt.take_if(|(.., thread)| thread.is_finished()), source) {
+                (Some((.., thread)), _) => match thread.join().expect("a panic ends the process") {
+                    Ok(()) => return None,
+                    Err(error @ (LinkError::Fatal(_) | LinkError::Conflict { .. })) => {
+                        return Some(error.to_string());
                     }
                     Err(error) => {
-                        retry_at = Instant::now() + RETRY_COPY_AFTER;
-                        format!("{}: {error}", primary.address)
+                        let is_disk_error = matches!(error, LinkError::Disk(_));
+                        retry_at = Instant::now()
+                            + if is_disk_error {
+                                RETRY_DISK_AFTER
+                            } else {
+                                RETRY_AFTER
+                            };
+                        error.to_string()
                     }
-                }
+                },
+                _ if attempt.is_some() || Instant::now() < retry_at => continue,
+                (None, None) => "the register names no other primary".to_owned(),
+                (None, Some((primary, fence))) => match LinkHandle::new() {
+                    Ok(handle) => {
+                        let (primary, link, end) = (primary.clone(), handle.clone(), log.end);
+                        let run = move || {
+                            copy(dir, recopy, (&primary, fence, link), voter, links)?
+                                .commit(recopy.0.newest_epoch, end)
+                        };
+                        attempt = Some((fence, handle, scope.spawn(run)));
+                        continue;
+                    }
+                    Err(error) => error.to_string(),
+                },
+            };
+            if std::mem::replace(&mut last_problem, problem) != last_problem {
+                tracing::warn!(
+                    "cannot replace the damaged log yet: {last_problem}; the old files are unchanged"
+                );
             }
-        };
-        if std::mem::replace(&mut last_problem, problem) != last_problem {
-            tracing::warn!("cannot replace the damaged log yet: {last_problem}; nothing was changed");
         }
-    }
+    });
+    failure.map_or(Ok(()), |reason| {
+        let message = format!(
+            "cannot copy the log of a primary: {reason}\n{}",
+            log.refusal.message
+        );
+        Err(StartError {
+            message,
+            ..log.refusal
+        })
+    })
 }
 
 fn copy(
     dir: &Path,
     recopy: Recopy<'_>,
-    primary: &Primary,
-    fence: Fence,
+    (primary, fence, handle): (&Primary, Fence, LinkHandle),
     voter: &Voter,
     links: Links<'_>,
 ) -> Result<Copied, LinkError> {
@@ -95,15 +135,10 @@ fn copy(
     params.cluster_node = Some(node);
     let hello = history::hello(node, LinkKind::Replica, voter.settings.address.to_string(), None);
     let follower = Follower::in_cluster(hello, fence, false, Lsn::ZERO);
-    let mut receiver = Receiver::connect(&primary.address, &dialer, follower, LinkHandle::new()?)?;
+    let mut receiver = Receiver::connect(&primary.address, &dialer, follower, handle)?;
     // Without a log, the follower accepts only a full resync.
     receiver.next_step()?;
     recopy.check(receiver.primary())?;
     tracing::info!("copying the primary {}", primary.address);
     first_copy::receive(&mut receiver, dir, params)
-}
-
-fn give_up(refusal: StartError, reason: &str) -> StartError {
-    let message = format!("cannot copy the log of a primary: {reason}\n{}", refusal.message);
-    StartError { message, ..refusal }
 }

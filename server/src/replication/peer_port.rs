@@ -3,13 +3,13 @@
 //! ```text
 //! accept ─▶ TLS ─▶ the secret ─▶ the hello ─┬─▶ a voter's link: the Raft thread
 //!                                           ├─▶ requests for lost results: a task on this thread
-//!                                           └─▶ any other link: the open log, if there is one
+//!                                           └─▶ a replica's link: the open log, if there is one
 //! ```
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use idem_cluster::Consensus;
@@ -49,6 +49,8 @@ pub(crate) struct PeerPort {
     pub(crate) auth: PeerAuth,
     pub(crate) consensus: Consensus,
     subscriber: Arc<Mutex<Option<Subscriber>>>,
+    /// The number of removed secrets. A link is passed on under this lock, so that no removal overtakes it.
+    removals: Arc<Mutex<u64>>,
 }
 
 impl PeerPort {
@@ -63,6 +65,7 @@ impl PeerPort {
             auth,
             consensus,
             subscriber: Arc::default(),
+            removals: Arc::default(),
         };
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -82,10 +85,16 @@ impl PeerPort {
 
     /// Takes the secrets after SIGHUP. A thief of a removed secret must lose the links that it has opened.
     pub(crate) fn set_secrets(&self, secrets: Secrets) {
+        let mut removals = self.removals();
         if self.auth.set_secrets(secrets) {
+            *removals += 1;
             self.consensus.close_links();
             self.report(PeerEvent::SecretRemoved);
         }
+    }
+
+    fn removals(&self) -> MutexGuard<'_, u64> {
+        self.removals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn report(&self, event: PeerEvent) {
@@ -113,23 +122,42 @@ impl PeerPort {
     }
 
     async fn admit(self, socket: TcpStream, source: SocketAddr, tls: Option<Tls>) {
+        let removals_before = *self.removals();
         let Ok(mut handshake) = self.auth.handshake(None) else {
             return;
         };
-        match timeout(HANDSHAKE_TIMEOUT, greet(socket, tls.as_ref(), &mut handshake)).await {
-            Ok(Ok((stream, input, hello, hello_bytes))) if hello.kind == LinkKind::Repair => {
-                let look_up = move |lookup| self.report(PeerEvent::Lookup(lookup));
+        let (stream, input, hello, hello_bytes) =
+            match timeout(HANDSHAKE_TIMEOUT, greet(socket, tls.as_ref(), &mut handshake)).await {
+                Ok(Ok(greeted)) => greeted,
+                Ok(Err(error)) => return self.log_rejection(&handshake, source.ip(), &error),
+                Err(_) => return,
+            };
+        let removals = self.removals();
+        match hello.kind {
+            // The proof may have used the removed secret.
+            _ if *removals != removals_before => {}
+            LinkKind::Repair => {
+                let port = self.clone();
+                let look_up = move |lookup| {
+                    if *port.removals() == removals_before {
+                        port.report(PeerEvent::Lookup(lookup));
+                    }
+                };
                 tokio::spawn(
                     async move { peers::serve(stream, &input[hello_bytes..], hello, look_up).await },
                 );
             }
-            Ok(Ok((stream, input, hello, _))) => match stream.into_std() {
-                Ok(stream) if hello.kind == LinkKind::Voter => self.consensus.accept(stream, input),
-                Ok(stream) => self.report(PeerEvent::Link(Box::new((stream, input, hello)))),
-                Err(_) => {}
-            },
-            Ok(Err(error)) => self.log_rejection(&handshake, source.ip(), &error),
-            Err(_) => {}
+            LinkKind::Voter => {
+                _ = stream
+                    .into_std()
+                    .map(|stream| self.consensus.accept(stream, input))
+            }
+            LinkKind::Replica => {
+                _ = stream
+                    .into_std()
+                    .map(|stream| self.report(PeerEvent::Link(Box::new((stream, input, hello)))))
+            }
+            LinkKind::Observer => {}
         }
     }
 

@@ -1,18 +1,17 @@
 //! Gets lost results from the other nodes of a cluster, and answers their requests.
 //!
-//! A link on the peer port begins with a hello of the kind `Repair`. Requests and answers then alternate. Both are items,
-//! as in a result file, so each has a checksum. A request's value is the wanted length in four bytes. An answer's value is
-//! the record, or empty.
+//! A link on the peer port begins with a hello of the kind `Repair`. Requests and answers then alternate.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
 use idem_engine::results::{Load, Location};
+use idem_protocol::Deadline;
 use idem_protocol::repl::{self, Hello, Message};
-use idem_protocol::results::{FileId, Item};
-use idem_protocol::wal::{RECORD_BYTES_MAX, RECORD_HEADER_BYTES, RawRecord};
-use idem_protocol::{Deadline, UnixMs};
+use idem_protocol::results::Item;
+use idem_protocol::results::transfer::{body_bytes, decode, encode};
+use idem_protocol::wal::RECORD_HEADER_BYTES;
 use idem_transport::{Address, AsyncStream, Dialer};
 use idem_wal::storage::DiskStorage;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -23,8 +22,9 @@ use super::readers;
 
 /// A client's command may wait for the answer, so a silent node is given up soon.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);
-/// The longest life of an incoming link. It outlives the secret that it has proven by no more than this.
+/// The longest life of an incoming link.
 const LINK_TIME_MAX: Duration = Duration::from_secs(30);
+const INVALID: io::ErrorKind = io::ErrorKind::InvalidData;
 /// Each fetch blocks one of the readers of result files.
 static FETCHES: Semaphore = Semaphore::const_new(2);
 
@@ -92,8 +92,10 @@ fn ask(
         stream.flush()?;
         let mut input = vec![0; RECORD_HEADER_BYTES];
         stream.read_exact(&mut input)?;
-        (&mut stream).take(body_bytes(&input)?).read_to_end(&mut input)?;
-        let answer = decode(&input)?;
+        (&mut stream)
+            .take(body_bytes(&input).ok_or(INVALID)?)
+            .read_to_end(&mut input)?;
+        let answer = decode(&input).ok_or(INVALID)?;
         if answer.value.len() == length as usize
             && (Item {
                 value: request.value,
@@ -114,7 +116,7 @@ pub(crate) async fn serve(stream: AsyncStream, input: &[u8], hello: Hello, look_
     let answer_all = async {
         loop {
             let bytes = read_item(&mut reader).await?;
-            let request = decode(&bytes)?;
+            let request = decode(&bytes).ok_or(INVALID)?;
             let (answer, answered) = oneshot::channel();
             look_up(Lookup {
                 hello: Arc::clone(&hello),
@@ -151,20 +153,9 @@ pub(crate) async fn serve(stream: AsyncStream, input: &[u8], hello: Hello, look_
 async fn read_item(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; RECORD_HEADER_BYTES];
     reader.read_exact(&mut bytes).await?;
-    reader.take(body_bytes(&bytes)?).read_to_end(&mut bytes).await?;
+    reader
+        .take(body_bytes(&bytes).ok_or(INVALID)?)
+        .read_to_end(&mut bytes)
+        .await?;
     Ok(bytes)
-}
-
-fn body_bytes(header: &[u8]) -> io::Result<u64> {
-    let length = RawRecord::declared_len(header).filter(|length| *length <= RECORD_BYTES_MAX);
-    let body = length.and_then(|length| length.checked_sub(RECORD_HEADER_BYTES as u64));
-    body.ok_or_else(|| io::ErrorKind::InvalidData.into())
-}
-
-fn encode(item: Item<'_>, out: &mut Vec<u8>) {
-    item.encode(FileId(0), 0, UnixMs::ZERO, out);
-}
-
-fn decode(bytes: &[u8]) -> io::Result<Item<'_>> {
-    Item::parse(bytes, FileId(0), 0).map_err(io::Error::other)
 }

@@ -110,7 +110,7 @@ impl History {
             &violations[..violations.len().min(5)]
         );
         let count = |filter: fn(&&Call) -> bool| self.calls.iter().filter(filter).count();
-        println!(
+        eprintln!(
             "{} writes acknowledged, {} calls refused, {} unknown: 0 lost, 0 acquired twice",
             count(|call| call.has_written()),
             count(|call| call.was_refused_with("")),

@@ -104,11 +104,10 @@ fn a_user_with_all_rights_can_neither_vote_nor_acknowledge() {
     }
     wait_for_log(primary, "has the id of a cluster node");
     assert!(!primary.server().stderr().contains("it has connected again"));
-    assert_eq!(
-        primary
+    assert!(
+        !primary
             .ask("SET k v; CONFIG GET cluster-secret-file")
-            .contains(FIRST),
-        false
+            .contains(FIRST)
     );
     assert!(
         primary

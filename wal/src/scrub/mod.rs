@@ -61,6 +61,8 @@ impl fmt::Display for DataFile {
 pub struct Plan {
     /// The end of the synced log.
     pub synced: Lsn,
+    /// The start of the newest snapshot.
+    pub snapshot: Option<Lsn>,
     /// The result files to check, with their lengths in bytes.
     pub results: Vec<(FileId, u64)>,
 }
@@ -95,6 +97,23 @@ pub fn run<S: Storage>(
     }
     let mut starts = snapshot::list(storage)?.0;
     starts.sort_unstable();
+    // A newer snapshot allows retention to remove both files. It is published first, and listed last here.
+    if starts.last().copied() <= plan.snapshot {
+        let start = plan.snapshot.unwrap_or_default();
+        let snapshot = plan
+            .snapshot
+            .filter(|start| !starts.contains(start))
+            .map(DataFile::Snapshot);
+        for missing in snapshot
+            .into_iter()
+            .chain((start < end).then_some(DataFile::Segment(start)))
+        {
+            report(Finding::Damaged(
+                missing,
+                "a start needs this part of the log, but it is missing".to_owned(),
+            ));
+        }
+    }
     files.extend(
         starts
             .into_iter()

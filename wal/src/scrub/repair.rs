@@ -14,8 +14,10 @@ use crate::batch::Batch;
 /// The repair of the log, as a state machine without I/O.
 #[derive(Clone, Debug, Default)]
 pub struct Repair {
-    /// The damaged files that are still in place.
+    /// The damaged files that are not replaced yet.
     files: BTreeSet<DataFile>,
+    /// Those that are no longer in place. A missing file is among them from the start.
+    gone: BTreeSet<DataFile>,
     /// Only a snapshot that starts above this lsn counts. It is `None` while the newest segment is damaged.
     bound: Option<Lsn>,
     /// The snapshots that are still needed.
@@ -55,11 +57,19 @@ impl Repair {
         if self.owed > 0 && self.bound.is_some_and(|bound| start > bound) {
             (self.bound, self.owed) = (Some(start), self.owed - 1);
         }
+        self.forget_replaced();
     }
 
     /// Notes that a damaged file is no longer in place.
     pub fn moved_aside(&mut self, file: DataFile) {
-        self.files.remove(&file);
+        self.gone.insert(file);
+        self.forget_replaced();
+    }
+
+    fn forget_replaced(&mut self) {
+        if self.owed == 0 {
+            self.files = &self.files - &std::mem::take(&mut self.gone);
+        }
     }
 
     /// Whether snapshots are still needed. Each needs a longer log.
@@ -72,7 +82,7 @@ impl Repair {
         self.owed == SNAPSHOTS_KEPT
     }
 
-    /// The number of damaged files that are still in place.
+    /// The number of damaged files that are not replaced yet.
     pub fn damaged_files(&self) -> usize {
         self.files.len()
     }

@@ -19,6 +19,7 @@ struct Running {
     node: Node,
     model: Model,
     repair: Repair,
+    newest: Option<idem_protocol::Lsn>,
 }
 
 impl Running {
@@ -31,6 +32,7 @@ impl Running {
             node,
             model: Model::default(),
             repair: Repair::default(),
+            newest: None,
         };
         for number in 0..22 {
             running.append().unwrap();
@@ -47,6 +49,7 @@ impl Running {
 
     fn snapshot(&mut self) -> Result<(), StepError> {
         (0..3).try_for_each(|_| self.node.snapshot_step())?;
+        self.newest = Some(self.node.batch.appended());
         self.repair.published(self.node.batch.appended());
         Ok(())
     }
@@ -67,6 +70,7 @@ impl Running {
         let (plan, pace): (_, Pace) = (
             Plan {
                 synced: self.node.writer.synced(),
+                snapshot: self.newest,
                 results: Vec::new(),
             },
             Arc::new(|| true),
@@ -178,6 +182,25 @@ fn a_pass_finds_short_and_missing_segments() {
         running.disk.remove(*dir, name);
         // Retention could have removed the oldest one.
         assert_eq!(running.scrub().len(), usize::from(index > 0), "{name}");
+    }
+}
+
+#[test]
+fn a_pass_finds_that_the_newest_snapshot_or_the_log_after_it_is_missing() {
+    for dir in [Dir::Snap, Dir::Wal] {
+        let mut running = Running::new();
+        let mut files = running.files();
+        // The writer itself notices the loss of the newest segment.
+        files.retain(|file| file.0 == dir);
+        files.truncate(files.len() - usize::from(dir == Dir::Wal));
+        files
+            .iter()
+            .for_each(|(_, name, _)| _ = running.disk.remove(dir, name));
+        let found = running.scrub();
+        assert_eq!(found.len(), 1, "{dir:?}");
+        running.repair(&found).unwrap();
+        assert_eq!((running.repair.damaged_files(), running.scrub()), (0, Vec::new()));
+        running.assert_starts_without_loss("a missing file");
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use idem_protocol::Lsn;
 
-use crate::role::effect::{ControlChange, Effect};
+use crate::role::effect::{ControlChange, Effect, Level};
 use crate::role::local::Local;
 
 /// Each store costs two syncs.
@@ -38,6 +38,11 @@ impl Floor {
         let (log, now) = (local.inputs.log, local.inputs.now);
         if self.lsn > log.appended {
             // The start has cut damaged records. Other records will get their lsns, and must not count as committed.
+            let text = format!(
+                "the log lacks the committed records from lsn {} to {}; unless another member has them, their operations can run again",
+                log.appended, self.lsn
+            );
+            local.log(Level::Error, text);
             (self.lsn, self.stored) = (log.appended, log.appended);
             local.emit(Effect::Store(ControlChange::Committed(self.lsn)));
         }

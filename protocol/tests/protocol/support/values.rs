@@ -216,7 +216,17 @@ pub(crate) fn controls() -> Vec<(&'static str, ControlCopy)> {
     vec![
         ("new-primary", copy(1, new)),
         ("replica", copy(42, replica)),
-        ("cluster-node", copy(2, cluster_node)),
+        ("cluster-node", copy(2, cluster_node.clone())),
+        (
+            "committed-floor",
+            copy(
+                3,
+                Control {
+                    committed: Lsn::new(6000),
+                    ..cluster_node
+                },
+            ),
+        ),
     ]
 }
 
