@@ -159,6 +159,8 @@ pub struct NodeStatus {
     pub is_healthy: bool,
     /// It cannot allocate a spare, so it is using up its remaining log space.
     pub lacks_space: bool,
+    /// It has met a history without its committed records. This only informs the operator.
+    pub has_conflict: bool,
     /// It replaces a damaged file, and its log must grow for that.
     pub needs_record: bool,
     /// The node has led or caught up since its start, so its clock and its log come from the cluster.
@@ -176,6 +178,9 @@ pub struct NodeStatus {
 impl NodeStatus {
     /// The node's health in NODES and INFO.
     pub fn health(&self) -> &'static str {
+        if self.has_conflict {
+            return "conflict";
+        }
         self.problem
             .map_or(if self.is_healthy { "ok" } else { "recovering" }, Problem::name)
     }

@@ -181,6 +181,7 @@ impl Coordinator {
             problem: self.health.problem,
             is_healthy: self.health.is_healthy(self.now),
             lacks_space: self.log.lacks_space,
+            has_conflict: false,
             needs_record: self.log.needs_record,
             has_caught_up: self.has_caught_up,
             log_epoch: self.log.epoch,

@@ -145,7 +145,7 @@ impl Serving<'_> {
             DataFile::Segment(_) | DataFile::Snapshot(_) if self.state.scrubber.repair.found(file) => {
                 self.backend.housekeeping.send(Task::NoteDamage(file));
                 self.state.snapshots.retry_now();
-                "replaces it with two new snapshots. Do not restart it before the first one"
+                "replaces it with two new snapshots. Do not restart it meanwhile"
             }
             _ => return,
         };

@@ -87,7 +87,7 @@ impl Prepared<'_> {
 
     fn start(self, dir: &Path, control: &Control, has_data: bool) -> Result<Voter, StartError> {
         let Links { options, tls, dialer } = self.links;
-        let auth = PeerAuth::new(self.address.client.clone(), self.secrets);
+        let auth = PeerAuth::new(self.address.client.clone(), options.cluster_name(), self.secrets);
         let config = Config {
             dir: dir.to_owned(),
             node: control.node,
@@ -108,7 +108,10 @@ impl Prepared<'_> {
         if let Some(path) = options.cluster_secret_file.clone() {
             let peers = peers.clone();
             reload::register("the cluster secret", move || {
-                Secrets::read(&path).map(|new| peers.set_secrets(new))
+                let secrets = Secrets::read(&path)?;
+                tracing::info!(secrets = secrets.count(), "read cluster-secret-file");
+                peers.set_secrets(secrets);
+                Ok(())
             });
         }
         let settings = ClusterSettings {

@@ -16,7 +16,7 @@ const INPUT_BYTES_MAX: usize = 43 + 263 + 64;
 pub fn peer_port(mut data: &[u8]) {
     let piece_sizes = plan(&mut data, 8);
     let own: Address = "a:1".parse().expect("the address is valid");
-    let auth = PeerAuth::new(own.clone(), Secrets::default());
+    let auth = PeerAuth::new(own.clone(), "idem", Secrets::default());
     for expected in [None, Some(&own)] {
         let whole = run(&auth, expected, data, &[]);
         assert_eq!(run(&auth, expected, data, piece_sizes), whole);

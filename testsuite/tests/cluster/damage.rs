@@ -6,6 +6,8 @@ use idem_testsuite::cluster::outage::FileKind;
 use idem_testsuite::cluster::{Cluster, WITNESS, Writers};
 use idem_testsuite::nodes::{Node, options, outrun_the_log};
 use idem_testsuite::process::Idemd;
+use idem_testsuite::process::namespace::SmallDisk;
+use idem_testsuite::require::not_permitted;
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
@@ -255,4 +257,29 @@ fn a_refused_node_without_a_primary_changes_nothing_and_proves_no_log() {
     cluster[other].wait_for("cluster_members", "2");
     wait_for_log(&cluster[other], "makes a full copy");
     assert!(cluster[other].ask("IDEM k BEGIN f p 1000").contains("pending"));
+}
+
+#[test]
+fn a_refused_node_waits_for_room_for_its_copy() {
+    let mut nodes = Cluster::nodes(&quick());
+    let disk = match SmallDisk::mount(nodes[2].dir.path(), 32 << 20) {
+        Ok(disk) => disk,
+        Err(reason) => return not_permitted("cluster-full-recopy", &reason),
+    };
+    nodes[2].options = nodes[2].options.clone().through(disk.enter());
+    let cluster = Cluster::of(nodes).start();
+    let writers = Writers::start(&cluster);
+    cluster[2].kill();
+    files::flip(&files::segments(&disk.host_path().join("data"))[0], 4140);
+    let filler = disk.host_path().join("filler");
+    fs::write(&filler, vec![0; 32 << 20]).unwrap_err();
+    let _process = Idemd::start_without_waiting(&cluster[2].data, &cluster[2].options);
+    let primary = &cluster[cluster.successor_of(2)];
+    wait_until("the node reports its problem", || {
+        primary.ask("NODES").contains("unreadable")
+    });
+    writers.advance();
+    fs::remove_file(filler).unwrap();
+    primary.wait_for("cluster_members", "3");
+    writers.stop().check(&cluster[cluster.primary()]);
 }

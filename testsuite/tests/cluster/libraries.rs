@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use idem_testsuite::clients::{Library, Settings};
 use idem_testsuite::cluster::Cluster;
+use idem_testsuite::nodes::options;
 use idem_testsuite::require::skip;
 
 use crate::sentinel_writers::{NAMES, Writers};
@@ -18,6 +19,30 @@ fn libraries_continue_with_recommended_settings() {
     check(
         "libraries_continue_with_recommended_settings",
         Settings::Recommended,
+    );
+}
+
+#[test]
+fn no_library_follows_another_cluster_at_the_address_of_its_primary() {
+    if let Some(reason) = Library::ALL.into_iter().find_map(Library::missing) {
+        return skip("libraries-reused-address", &reason);
+    }
+    let cluster = Cluster::patient();
+    let old = cluster.primary();
+    let mut ports = cluster.addresses().map(|address| address.port());
+    ports.rotate_left(old);
+    let mut writers = Writers::start(&ports, Settings::Default, cluster[0].dir.path());
+    writers.set("start");
+    cluster[old].kill();
+    let mut nodes = Cluster::nodes(&options().option("cluster-name", "other"));
+    (nodes[0].address, nodes[0].options) = (cluster[old].address, nodes[0].options.clone().port(ports[0]));
+    let other = Cluster::of(nodes).start();
+    other.switch_to(0);
+    let new = cluster.allow_failover(old);
+    writers.set("moved");
+    assert_eq!(
+        [&other[0], &cluster[new]].map(|primary| primary.ask("DBSIZE")),
+        [":0", ":8"]
     );
 }
 

@@ -101,6 +101,9 @@ fn in_conflict() -> (Cluster, String) {
     cluster[A].start();
     cluster[A].wait_for("cluster_state", "conflict");
     assert!(cluster[A].ask("GET k").starts_with('-') && cluster[A].diverged().is_empty());
+    wait_until("the primary shows the conflict", || {
+        cluster[B].ask("NODES").contains("conflict")
+    });
     cluster[A].kill_and_start();
     cluster[A].wait_for("cluster_state", "conflict");
     let diff = walctl::run("diff", &cluster[A].data, &[cluster[B].data.to_str().unwrap()]);

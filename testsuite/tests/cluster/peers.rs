@@ -31,7 +31,7 @@ fn address(text: impl ToString) -> Address {
 
 fn auth(own: &str, secrets: &str) -> PeerAuth {
     let secrets = Secrets::parse(secrets.as_bytes());
-    PeerAuth::new(address(own), secrets.unwrap_or_default())
+    PeerAuth::new(address(own), "idem", secrets.unwrap_or_default())
 }
 
 /// The hello of `node`, with an empty log.
@@ -260,6 +260,7 @@ fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
         stream.read_exact(&mut [0]).unwrap();
         stream
     });
+    let mut late = dial_peer_port(&cluster[primary], None, FIRST).unwrap();
     let files = [
         format!("{FIRST}\n{SECOND}\n"),
         "short".to_owned(),
@@ -276,6 +277,14 @@ fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
         }
     }
     wait_for_log(&cluster[primary], "at least 16 characters");
+    // This link has proven the old secret before the rotation.
+    let mut bytes = Vec::new();
+    repl::encode(
+        &Message::Hello(hello(NodeId([7; 16]), LinkKind::Voter, "stranger:1".into(), None)),
+        &mut bytes,
+    );
+    let _ = late.write_all(&bytes);
+    assert!(read_until_closed(&mut late).is_empty());
     for stream in &mut stolen {
         // The node closes a silent link after five seconds anyway.
         let began = std::time::Instant::now();
@@ -288,6 +297,21 @@ fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
     );
     assert_eq!(cluster[primary].info("cluster_epoch"), epoch);
     writers.finish(&cluster);
+}
+
+#[test]
+fn a_node_with_another_cluster_name_is_rejected() {
+    let mut cluster = Cluster::three(&patient());
+    let primary = cluster.primary();
+    let [odd, _] = cluster.others(primary);
+    cluster[odd].options = cluster[odd].options.clone().option("cluster-name", "typo");
+    cluster[odd].kill_and_start();
+    wait_for_log(
+        &cluster[odd],
+        r#"its cluster-name is "idem", and this node's is "typo""#,
+    );
+    wait_for_log(&cluster[primary], r#"its cluster-name is "typo""#);
+    assert_ne!(cluster[odd].info("cluster_state"), "ok");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dialer                                   acceptor
-//!   greeting: magic, version, nonce, address ─▶
+//!   greeting: magic, version, nonce, address, cluster name ─▶
 //!                                          ◀─ greeting
 //!   two proofs, one per secret ────────────▶
 //!                                          ◀─ one proof, or zeros
@@ -30,12 +30,13 @@ const NONCE_BYTES: usize = 32;
 const PROOF_BYTES: usize = 32;
 /// The magic, the version, the nonce and the length of the address.
 const HEADER_BYTES: usize = PEER_MAGIC.len() + 1 + NONCE_BYTES + 2;
-/// A host name in brackets, a colon and a port.
-const ADDRESS_BYTES_MAX: usize = 263;
+/// A host name in brackets, a colon and a port; a space and the cluster's name.
+const ADDRESS_BYTES_MAX: usize = 263 + 1 + 128;
 
 const DIALER: &[u8] = b"dialer";
 const ACCEPTOR: &[u8] = b"acceptor";
-const WRONG_SECRET: &str = "the two nodes do not share a secret; give both the same cluster-secret-file";
+const WRONG_SECRET: &str =
+    "the two nodes do not share a secret; give both the same cluster-secret-file, which one may lack";
 
 /// One side of a handshake. The caller alternates [`Handshake::take_output`] and [`Handshake::receive`].
 #[derive(Debug)]
@@ -43,6 +44,7 @@ pub struct Handshake {
     keys: [Key; 2],
     /// The node that the dialer expects. The acceptor has none.
     expected: Option<Address>,
+    name: String,
     own_greeting: Vec<u8>,
     /// The peer's greeting, and then its proofs.
     input: Vec<u8>,
@@ -53,8 +55,13 @@ pub struct Handshake {
 }
 
 impl Handshake {
-    pub(super) fn new(own: &Address, secrets: &Secrets, expected: Option<&Address>) -> io::Result<Handshake> {
-        let (mut nonce, address) = ([0; NONCE_BYTES], own.to_string());
+    pub(super) fn new(
+        own: &Address,
+        name: &str,
+        secrets: &Secrets,
+        expected: Option<&Address>,
+    ) -> io::Result<Handshake> {
+        let (mut nonce, address) = ([0; NONCE_BYTES], format!("{own} {name}"));
         SystemRandom::new()
             .fill(&mut nonce)
             .map_err(|_| io::Error::other("the system has no random numbers"))?;
@@ -66,6 +73,7 @@ impl Handshake {
             keys: secrets.0.each_ref().map(|secret| Key::new(HMAC_SHA256, secret)),
             expected: expected.cloned(),
             output: expected.map(|_| own_greeting.clone()).unwrap_or_default(),
+            name: name.to_owned(),
             own_greeting,
             input: Vec::new(),
             peer: None,
@@ -121,7 +129,17 @@ impl Handshake {
         if self.expected.is_none() && result != Ok(None) {
             self.output.clone_from(&self.own_greeting);
         }
-        let Some(address) = result? else { return Ok(()) };
+        let Some((address, name)) = result? else {
+            return Ok(());
+        };
+        // Clients would fail only once the node with the wrong name is the primary.
+        if name != self.name {
+            self.peer = Some((address, self.input.len()));
+            return Err(format!(
+                "its cluster-name is {name:?}, and this node's is {:?}",
+                self.name
+            ));
+        }
         if let Some(expected) = &self.expected {
             if address != *expected {
                 return Err(format!("it announces itself as {address}"));
@@ -135,7 +153,7 @@ impl Handshake {
         Ok(())
     }
 
-    fn parse_greeting(&self) -> Result<Option<Address>, String> {
+    fn parse_greeting(&self) -> Result<Option<(Address, String)>, String> {
         let input = &self.input[..];
         if looks_like_tls(input) || input.starts_with(b"-ERR") {
             return Err(
@@ -156,7 +174,8 @@ impl Handshake {
             Some(length) if length > ADDRESS_BYTES_MAX => Err(invalid()),
             Some(length) if input.len() == HEADER_BYTES + length => {
                 let text = str::from_utf8(&input[HEADER_BYTES..]).map_err(|_| invalid())?;
-                text.parse().map(Some).map_err(|_| invalid())
+                let (address, name) = text.split_once(' ').ok_or_else(invalid)?;
+                Ok(Some((address.parse().map_err(|_| invalid())?, name.to_owned())))
             }
             _ => Ok(None),
         }

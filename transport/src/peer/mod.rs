@@ -29,6 +29,11 @@ impl Secrets {
         Secrets::parse(&read_file(path)?).map_err(|problem| file_error(path, problem))
     }
 
+    /// The number of different secrets: 1, or 2 during a rotation.
+    pub fn count(&self) -> usize {
+        1 + usize::from(self.0[0] != self.0[1])
+    }
+
     /// Like [`Secrets::read`], from the file's contents.
     pub fn parse(text: &[u8]) -> Result<Secrets, String> {
         let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
@@ -56,6 +61,7 @@ pub struct PeerAuth(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     address: Address,
+    cluster_name: String,
     secrets: Mutex<Secrets>,
     /// The last reason for each peer whose links fail.
     rejections: Mutex<BTreeMap<String, String>>,
@@ -63,9 +69,10 @@ struct Shared {
 
 impl PeerAuth {
     /// `address` is the client address that the node announces.
-    pub fn new(address: Address, secrets: Secrets) -> PeerAuth {
+    pub fn new(address: Address, cluster_name: &str, secrets: Secrets) -> PeerAuth {
         PeerAuth(Arc::new(Shared {
             address,
+            cluster_name: cluster_name.to_owned(),
             secrets: Mutex::new(secrets),
             rejections: Mutex::default(),
         }))
@@ -82,7 +89,12 @@ impl PeerAuth {
     /// # Errors
     /// The system has no random numbers.
     pub fn handshake(&self, peer: Option<&Address>) -> io::Result<Handshake> {
-        Handshake::new(&self.0.address, &lock(&self.0.secrets), peer)
+        Handshake::new(
+            &self.0.address,
+            &self.0.cluster_name,
+            &lock(&self.0.secrets),
+            peer,
+        )
     }
 
     /// Notes why a link from or to `peer` has failed. Returns true if the caller should log it.

@@ -123,7 +123,7 @@ class Store:
         return self._connect_to_primary() if self._is_cluster else self._nodes[0].connect()
 
     def _connect_to_primary(self) -> Any:
-        reason = f"no node knows a primary of the cluster {self._cluster_name!r}; check cluster_name"
+        reason = f"no node knows a primary of the cluster {self._cluster_name!r}; check Store(urls, cluster_name=...)"
         nodes = self._nodes
         for index, node in enumerate(nodes):
             try:

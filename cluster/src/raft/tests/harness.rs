@@ -89,7 +89,7 @@ impl Cluster {
         // No test uses the client port.
         let address = format!("127.0.0.1:{number}@{}", listener.local_addr().unwrap().port());
         let address: NodeAddress = address.parse().unwrap();
-        let auth = PeerAuth::new(address.client.clone(), Secrets::default());
+        let auth = PeerAuth::new(address.client.clone(), "idem", Secrets::default());
         let mut nodes = Vec::from_iter(self.nodes.iter().map(|node| node.config.address.clone()));
         nodes.push(address.clone());
         let config = Config {

@@ -228,7 +228,7 @@ impl ClusterNode {
         }
         let proposal = self.coordinator.tick(local.since(self.started), local.inputs.log);
         if !local.is_closing {
-            local.emit(Effect::Publish(self.coordinator.status()));
+            local.emit(Effect::Publish(self.overview(local).status()));
             if let Some(proposal) = proposal {
                 local.emit(Effect::Propose(proposal));
             }

@@ -163,7 +163,10 @@ impl<'a> Overview<'a> {
 
     /// This node's report.
     pub fn status(self) -> NodeStatus {
-        self.coordinator.status()
+        NodeStatus {
+            has_conflict: self.has_conflict,
+            ..self.coordinator.status()
+        }
     }
 
     /// Whether another node waits for a new record.
