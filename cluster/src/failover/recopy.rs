@@ -5,6 +5,8 @@
 
 use idem_protocol::control::Control;
 use idem_protocol::repl::{Hello, HelloEpoch};
+use idem_protocol::wal::{EpochReason, Record};
+use idem_protocol::{Epoch, Lsn};
 use idem_replica::LinkError;
 use idem_replica::follower::Fence;
 use idem_replica::history::check_committed;
@@ -18,14 +20,36 @@ pub struct Recopy<'a>(pub &'a Control);
 impl Recopy<'_> {
     /// The node's report. It lets the other members choose a primary.
     pub fn status(self, topology: &Topology) -> NodeStatus {
+        // Without a known end, the lost log may have been the longest. It must then prove no other log (rule 7).
+        let (log_epoch, durable) = self.last_write().unwrap_or((u64::MAX, Lsn::ZERO));
         NodeStatus {
             version: topology.register.version,
             problem: Some(Problem::Unreadable),
-            // The lost log may have been the longest, so it must not prove that of a restarted member (rule 7).
-            log_epoch: u64::MAX,
+            log_epoch,
+            durable,
             is_log_final: true,
             ..NodeStatus::default()
         }
+    }
+
+    /// The epoch and the end of the lost log, if a clean shutdown has recorded them.
+    ///
+    /// Epochs without records do not count. The last node of a cluster that shuts down often begins one.
+    fn last_write(self) -> Option<(u64, Lsn)> {
+        let start = Record::EpochStart {
+            epoch: Epoch::default(),
+            node: self.0.node,
+            previous: Epoch::default(),
+            reason: EpochReason::Start,
+        };
+        let mut end = self.0.clean_end?;
+        for entry in self.0.history.iter().rev() {
+            if end != entry.first_lsn.plus(start.encoded_len()) {
+                return Some((entry.epoch.number, end));
+            }
+            end = entry.first_lsn;
+        }
+        (end == Lsn::ZERO).then_some((0, end))
     }
 
     /// The node to copy, if the register names one.
@@ -60,7 +84,7 @@ impl Recopy<'_> {
 #[cfg(test)]
 mod tests {
     use idem_protocol::repl::LinkKind;
-    use idem_protocol::{Epoch, HistoryEntry, Lsn, NodeId};
+    use idem_protocol::{HistoryEntry, NodeId};
 
     use super::*;
 

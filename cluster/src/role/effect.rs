@@ -187,8 +187,6 @@ pub enum ControlChange {
     },
     /// The server's clock minus the wall clock.
     ClockOffset(i64),
-    /// The committed floor.
-    Committed(Lsn),
 }
 
 impl ControlChange {
@@ -217,7 +215,6 @@ impl ControlChange {
                 (control.pending_change, control.pending_detail) = (0, String::new());
             }
             ControlChange::ClockOffset(ms) => control.clock_offset_ms = *ms,
-            ControlChange::Committed(lsn) => control.committed = *lsn,
         }
     }
 }

@@ -156,9 +156,15 @@ impl Serving<'_> {
                 self.backend.housekeeping.send(Task::Retain { end });
             }
             self.node.spilling().0.files_mut().retry_removal();
-            // A spare that was being allocated may have made the snapshot fail. A shortage should not wait a minute.
+            // A spare that was being allocated may have made the snapshot fail. Neither a shortage nor a repair should wait a minute.
             let fits = |snapshot_bytes| !has_less_space(&self.backend.storage, snapshot_bytes);
-            if self.backend.results.shortage.is_some_and(fits) {
+            let repair = self
+                .state
+                .scrubber
+                .repair
+                .is_running()
+                .then(|| self.node.used_bytes());
+            if self.backend.results.shortage.or(repair).is_some_and(fits) {
                 self.state.snapshots.retry_now();
             }
         }

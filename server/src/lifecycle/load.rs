@@ -225,8 +225,14 @@ impl Loader {
         }
         copy::finish_rewind(&storage, &path)?;
         let (rebuild, report) = recover::recover(&storage, options, node_config(options, &self.settings));
-        if let Err(refusal) = recover::check(&rebuild, &report, options) {
-            let can_copy = matches!(report.verdict, Verdict::Rot | Verdict::Hole)
+        // Without its Raft file, a node gives up its log anyway.
+        let floor_check = self
+            .voter
+            .as_ref()
+            .map_or(Ok(()), |_| recover::check_floor(&report, options));
+        let is_damaged = floor_check.is_err() || matches!(report.verdict, Verdict::Rot | Verdict::Hole);
+        if let Err(refusal) = floor_check.and_then(|()| recover::check(&rebuild, &report, options)) {
+            let can_copy = is_damaged
                 && self
                     .voter
                     .as_ref()

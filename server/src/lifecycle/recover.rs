@@ -8,7 +8,7 @@ use idem_protocol::control::Role;
 use idem_protocol::snapshot::SnapshotItem;
 use idem_protocol::wal::{RawRecord, Record};
 use idem_protocol::{Lsn, UnixMs};
-use idem_wal::recovery::restore::refusal_advice;
+use idem_wal::recovery::restore::{refusal_advice, restore_command};
 use idem_wal::recovery::{
     self, Finding, FindingKind, LogReport, RecordLocation, Sink, Verdict, VerifyOptions,
 };
@@ -139,6 +139,28 @@ pub(super) fn check(rebuild: &Rebuild, report: &LogReport, options: &Options) ->
     Ok(())
 }
 
+/// Fails if a start would cut records that the cluster node knows to be committed. The log alone cannot show that.
+pub(super) fn check_floor(report: &LogReport, options: &Options) -> Result<(), StartError> {
+    let floor = report
+        .control
+        .as_ref()
+        .map_or(Lsn::ZERO, |control| control.committed);
+    if !report.verdict.starts() || report.end_lsn >= floor {
+        return Ok(());
+    }
+    let message = format!(
+        "refused: the log in {} is valid up to lsn {}, but was committed up to lsn {floor}; nothing was changed.\n\
+         Only if the cluster is lost, restore the directory of the node with the longest log:\n  {}",
+        options.dir.display(),
+        report.end_lsn,
+        restore_command(&options.dir)
+    );
+    Err(StartError {
+        exit: Exit::Refused,
+        message,
+    })
+}
+
 /// Logs the findings. Fails if the verdict does not allow a start.
 fn check_verdict(report: &LogReport, options: &Options) -> Result<(), StartError> {
     // A damaged redundant copy deserves a warning under every verdict.
@@ -199,6 +221,9 @@ fn refusal(report: &LogReport, options: &Options, by_option: bool) -> String {
     reasons.dedup_by(|a, b| a.found_crc.is_some() && a.location == b.location);
     for finding in reasons {
         write!(text, "\n  {}", describe(finding)).expect("a string takes every write");
+    }
+    if report.control.is_none() && options.dir.join(idem_cluster::FILE_NAME).exists() {
+        text.push_str("\nthis is a cluster node; while its cluster runs, start it with an empty directory and --cluster-nodes");
     }
     write!(
         text,

@@ -12,7 +12,7 @@ use idem_testsuite::site::Site;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{patient, quick, switch_to, wait_for_log};
+use crate::cluster::support::{patient, quick, switch_to, wait_for_floor, wait_for_log};
 use crate::results::support::{assert_replays, fill, save_twice, unreadable};
 
 const KINDS: [FileKind; 3] = [FileKind::Segment, FileKind::Snapshot, FileKind::Results];
@@ -282,4 +282,64 @@ fn a_refused_node_waits_for_room_for_its_copy() {
     fs::remove_file(filler).unwrap();
     primary.wait_for("cluster_members", "3");
     writers.stop().check(&cluster[cluster.primary()]);
+}
+
+#[test]
+fn a_log_that_ends_below_its_committed_floor_neither_leads_nor_proves() {
+    let mut cluster = Cluster::three(&quick());
+    fill(&cluster[cluster.primary()], 0..20);
+    let lsn = cluster[cluster.primary()].number("wal_lsn");
+    cluster.nodes.iter().for_each(|node| wait_for_floor(node, lsn));
+    cluster.nodes.iter().for_each(Node::pause);
+    cluster.nodes.iter().for_each(Node::kill);
+    let _processes = [0, 1].map(|index| {
+        let segment = fs::File::options()
+            .write(true)
+            .open(&files::segments(&cluster[index].data)[0]);
+        segment.unwrap().set_len(8192).unwrap();
+        assert!(walctl::verify(&cluster[index].data).code < 4);
+        Idemd::start_without_waiting(&cluster[index].data, &cluster[index].options)
+    });
+    cluster[2].start();
+    cluster[2].wait_for("cluster_waits_for_member", "1");
+    assert_eq!(cluster[2].ask("FAILOVER FORCE"), "OK");
+    cluster[2].wait_for("cluster_state", "ok");
+    assert_replays(&cluster[2], 0..20);
+}
+
+#[test]
+fn a_cluster_that_was_shut_down_starts_with_a_bad_bit_on_any_node() {
+    let mut cluster = Cluster::three(&options());
+    fill(&cluster[cluster.primary()], 0..20);
+    for place in 0..3 {
+        let primary = cluster.wait_until_whole();
+        let [second, third] = cluster.others(primary);
+        let order = [primary, second, third];
+        order.iter().for_each(|index| cluster[*index].stop());
+        let victim = order[place];
+        rot(&cluster[victim], false);
+        cluster
+            .others(victim)
+            .into_iter()
+            .for_each(|index| cluster[index].start());
+        cluster[victim].start();
+        assert_replays(&cluster[cluster.wait_until_whole()], 0..20);
+    }
+}
+
+#[test]
+fn a_primary_replaces_a_deleted_snapshot_for_a_new_node() {
+    let mut cluster = Cluster::three(&options());
+    let primary = cluster.primary();
+    fill(&cluster[primary], 0..20);
+    outrun_the_log(&cluster[primary]);
+    let [replica, _] = cluster.others(primary);
+    cluster[replica].kill();
+    cluster[replica].wipe();
+    files::snapshots(&cluster[primary].data)
+        .iter()
+        .for_each(|file| fs::remove_file(file).unwrap());
+    cluster[replica].start();
+    cluster.wait_until_whole();
+    cluster[primary].scrub_until_repaired();
 }

@@ -40,9 +40,12 @@ fn no_library_follows_another_cluster_at_the_address_of_its_primary() {
     other.switch_to(0);
     let new = cluster.allow_failover(old);
     writers.set("moved");
+    // The first writers may have found the new primary before the other cluster began.
+    drop(writers);
+    Writers::start(&ports, Settings::Default, cluster[0].dir.path()).set("restarted");
     assert_eq!(
         [&other[0], &cluster[new]].map(|primary| primary.ask("DBSIZE")),
-        [":0", ":8"]
+        [":0", ":12"]
     );
 }
 

@@ -7,7 +7,7 @@ use idem_testsuite::nodes::Node;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
 
-use crate::cluster::support::{quick, switch_to};
+use crate::cluster::support::{quick, switch_to, wait_for_floor};
 
 const A: usize = 0;
 const B: usize = 1;
@@ -69,11 +69,7 @@ fn with_an_old_copy() -> Cluster {
     cluster.resume(B);
     cluster.settle();
     assert_eq!(begin(&cluster[A], "lost"), "[acquired]");
-    let lsn = cluster[A].number("wal_lsn");
-    wait_until("A has stored its committed floor", || {
-        let control = fs::read(cluster[A].data.join("control")).unwrap();
-        idem_protocol::control::Control::decode(&control).is_ok_and(|control| control.committed.get() >= lsn)
-    });
+    wait_for_floor(&cluster[A], cluster[A].number("wal_lsn"));
     cluster[WITNESS].pause();
     cluster[A].kill();
     cluster[B].kill();

@@ -65,3 +65,11 @@ pub(crate) fn wait_for_log(node: &Node, words: &str) {
         node.server().stderr().contains(words)
     });
 }
+
+#[track_caller]
+pub(crate) fn wait_for_floor(node: &Node, lsn: u64) {
+    wait_until("the node has stored its committed floor", || {
+        let control = std::fs::read(node.data.join("control")).unwrap();
+        idem_protocol::control::Control::decode(&control).is_ok_and(|control| control.committed.get() >= lsn)
+    });
+}

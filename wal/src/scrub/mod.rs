@@ -132,7 +132,8 @@ pub fn run<S: Storage>(
             return Err(io::ErrorKind::Interrupted.into());
         }
         let Err(error) = outcome else { continue };
-        let is_retired = error.kind() == io::ErrorKind::NotFound && !matches!(file, DataFile::Results(_));
+        let (dir, name) = file.location();
+        let is_retired = dir != Dir::Results && !storage.list(dir)?.contains(&name);
         if is_retired {
             // Retention has removed it. A gap in the log shows as damage of the segment before it.
         } else if error.kind() == io::ErrorKind::InvalidData || results::is_lost(&error) {

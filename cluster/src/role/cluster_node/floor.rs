@@ -1,13 +1,13 @@
 //! The committed floor: the part of the local log that this node knows to be committed.
 //!
 //! Every correct primary has these records. One that lacks them has started from an old copy of a directory, so the node
-//! must not follow it.
+//! must not follow it. A node whose own log ends below its floor does not start with that log.
 
 use std::time::Duration;
 
 use idem_protocol::Lsn;
 
-use crate::role::effect::{ControlChange, Effect, Level};
+use crate::role::effect::Effect;
 use crate::role::local::Local;
 
 /// Each store costs two syncs.
@@ -36,16 +36,6 @@ impl Floor {
     /// `committed` refers to a history of which the local log is a prefix.
     pub(super) fn tick(&mut self, committed: Lsn, local: &mut Local) {
         let (log, now) = (local.inputs.log, local.inputs.now);
-        if self.lsn > log.appended {
-            // The start has cut damaged records. Other records will get their lsns, and must not count as committed.
-            let text = format!(
-                "the log lacks the committed records from lsn {} to {}; unless another member has them, their operations can run again",
-                log.appended, self.lsn
-            );
-            local.log(Level::Error, text);
-            (self.lsn, self.stored) = (log.appended, log.appended);
-            local.emit(Effect::Store(ControlChange::Committed(self.lsn)));
-        }
         self.lsn = self.lsn.max(committed.min(log.synced));
         if self.lsn > self.stored && (now >= self.store_at || local.is_closing) {
             (self.stored, self.store_at) = (self.lsn, now + STORE_EVERY);

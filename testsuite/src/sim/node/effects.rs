@@ -1,7 +1,7 @@
 //! Performs the effects of the role state machine on the simulated disk and network.
 
 use idem_cluster::failover::LogState;
-use idem_cluster::role::{ControlChange, Effect, Event, Inputs, LinkId};
+use idem_cluster::role::{Effect, Event, Inputs, LinkId};
 use idem_protocol::Epoch;
 use idem_replica::Progress;
 
@@ -65,7 +65,11 @@ impl Process {
                 self.log.store(&change)?;
                 return Ok(Some(Event::Stored(change, Ok(()))));
             }
-            Effect::StoreCommitted(lsn) => self.log.store(&ControlChange::Committed(lsn))?,
+            Effect::StoreCommitted(lsn) => self
+                .log
+                .opened
+                .control
+                .try_update(|control| control.committed = lsn)?,
             Effect::LimitWrites(is_limited) => self.limits_writes = is_limited,
             Effect::SetClock(time) => self.clock.set(time, env.wall_time(self.machine), env.boot_time()),
             Effect::AppendEpochStart {
