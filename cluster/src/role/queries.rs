@@ -122,7 +122,7 @@ impl RoleMachine {
         Ok(())
     }
 
-    /// The change that REPLICAOF must store before it replies. [`Event::ReplicaOf`] follows.
+    /// The change that REPLICAOF must store before it replies. [`Event::ReplicaOf`](super::Event::ReplicaOf) follows.
     pub fn replica_of(&self, primary: Option<&Address>) -> ControlChange {
         ControlChange::ReplicaOf(primary.map(|address| self.nodes_with(address).join(address)))
     }
