@@ -3,6 +3,7 @@
 //! This module makes no decision. It turns packets and disk progress into events, and [`effects`] performs the results.
 
 mod commands;
+mod copy;
 mod effects;
 pub(super) mod log;
 mod receiver;

@@ -5,17 +5,15 @@ use std::time::Duration;
 
 use idem_cluster::role::{Event, LinkId, Terms};
 use idem_engine::NotReplicated;
-use idem_protocol::control::{Control, Role};
 use idem_protocol::repl::{self, Message};
-use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Epoch, Lsn};
 use idem_replica::feeder::HEARTBEAT_EVERY;
 use idem_replica::follower::{Follower, Step};
 use idem_replica::history::newest_epoch;
 use idem_replica::{Address, Fence, Inbox, LinkError, LinkEvent, Progress};
-use idem_wal::storage::Dir;
 
-use super::log::{DiskResult, Parts, copied_disk};
+use super::copy::IncomingCopy;
+use super::log::DiskResult;
 use super::{Process, Restart};
 use crate::sim::env::Env;
 use crate::sim::mix::{HEALED_AT, MACHINES, address};
@@ -29,12 +27,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 enum Phase {
     Connecting,
     Following(Inbox),
-    Copying {
-        parts: Parts,
-        /// The primary's lead over the local wall clock, from the first heartbeat.
-        clock_offset_ms: Option<i64>,
-        is_complete: bool,
-    },
+    Copying(IncomingCopy),
 }
 
 pub(super) struct Receiver {
@@ -62,7 +55,7 @@ impl Receiver {
     pub(super) fn inbox_bytes(&self) -> u64 {
         match &self.phase {
             Phase::Following(inbox) => inbox.bytes(),
-            Phase::Connecting | Phase::Copying { .. } => 0,
+            Phase::Connecting | Phase::Copying(_) => 0,
         }
     }
 }
@@ -161,11 +154,7 @@ impl Process {
         let primary = receiver.follower.primary();
         match (step, &mut receiver.phase) {
             (Step::FullResync(reason), phase) => {
-                *phase = Phase::Copying {
-                    parts: Parts::default(),
-                    clock_offset_ms: None,
-                    is_complete: false,
-                };
+                *phase = Phase::Copying(IncomingCopy::new(self.machine, self.id, self.engine.epoch()));
                 self.report(env, LinkEvent::Copying(reason))?;
             }
             (Step::Continue(_), phase @ Phase::Connecting) => {
@@ -175,61 +164,12 @@ impl Process {
             }
             (Step::Records(records), Phase::Following(inbox)) => inbox.push(records),
             (Step::Time(time), Phase::Following(_)) => self.report(env, LinkEvent::Heartbeat(time))?,
-            (Step::Continue(_), Phase::Copying { .. }) => {}
-            (Step::Time(time), Phase::Copying { clock_offset_ms, .. }) => {
-                clock_offset_ms.get_or_insert(
-                    time.get().cast_signed() - env.wall_time(self.machine).get().cast_signed(),
-                );
+            (step, Phase::Copying(copy)) => {
+                if let Some(finished) = copy.receive(env, primary, step)? {
+                    self.finished_copy = Some(finished);
+                }
             }
-            (Step::Snapshot { start, .. }, Phase::Copying { parts, .. }) => {
-                parts.snapshot = Some(start);
-                parts.files.push((Dir::Snap, snapshot_name(start), Vec::new()));
-            }
-            (Step::ResultFile { id, .. }, Phase::Copying { parts, .. }) => {
-                parts.files.push((Dir::Results, id.name(), Vec::new()));
-            }
-            (Step::FileData(bytes), Phase::Copying { parts, .. }) => {
-                parts.files.last_mut().expect("a file has begun").2.extend(bytes);
-            }
-            (Step::Records(new), Phase::Copying { parts, .. }) => parts.records.extend(new),
             (step, _) => unreachable!("the follower orders the steps: {step:?}"),
-        }
-        self.finish_copy(env)
-    }
-
-    /// Writes the copy once it reaches the end that the primary's hello has named.
-    fn finish_copy(&mut self, env: &mut Env<'_>) -> DiskResult {
-        let Some(Receiver {
-            follower,
-            phase:
-                Phase::Copying {
-                    parts,
-                    clock_offset_ms: Some(clock_offset_ms),
-                    is_complete: is_complete @ false,
-                },
-            ..
-        }) = &mut self.receiver
-        else {
-            return Ok(());
-        };
-        let primary = follower.primary();
-        *is_complete =
-            parts.snapshot.unwrap_or_default().get() + parts.records.len() as u64 >= primary.durable.get();
-        if *is_complete {
-            let control = Control {
-                node: self.id,
-                cluster: primary.cluster,
-                role: Role::ClusterNode,
-                newest_epoch: newest_epoch(primary).max(self.engine.epoch()),
-                clock_offset_ms: *clock_offset_ms,
-                ..Control::default()
-            };
-            // The first copies of a cluster are small.
-            let synced_at = env.now
-                + env
-                    .rng
-                    .between(0, env.mix.noise.copy_ms.min(primary.durable.get()));
-            self.finished_copy = Some((synced_at, copied_disk(env, control, parts, primary.durable)?));
         }
         Ok(())
     }
@@ -248,7 +188,7 @@ impl Process {
         };
         let (lsn, timeout) = match receiver.phase {
             Phase::Connecting => (Lsn::ZERO, CONNECT_TIMEOUT),
-            Phase::Copying { .. } => (Lsn::ZERO, READ_TIMEOUT),
+            Phase::Copying(_) => (Lsn::ZERO, READ_TIMEOUT),
             Phase::Following(_) if env.lacks(Rule::AckAfterSync) => (self.engine.appended(), READ_TIMEOUT),
             Phase::Following(_) => (receiver.position, READ_TIMEOUT),
         };
@@ -279,7 +219,7 @@ impl Process {
             return Ok(());
         }
         match self.receiver.as_ref().map(|receiver| &receiver.phase) {
-            Some(Phase::Copying { .. }) => self.report(env, LinkEvent::Copied),
+            Some(Phase::Copying(_)) => self.report(env, LinkEvent::Copied),
             // Only a run without `Rule::DiscardOldCopy` keeps the copy of a closed link.
             _ => {
                 self.commit_copy(env);
