@@ -31,6 +31,7 @@ fn no_seed_breaks_an_invariant() {
         coverage.wipes,
         coverage.old_copies,
         coverage.remounts,
+        coverage.recopies,
         coverage.copies_with_results,
         coverage.snapshot_starts,
         coverage.result_reads,

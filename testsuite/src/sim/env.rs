@@ -40,6 +40,8 @@ pub struct Coverage {
     pub old_copies: u64,
     /// Disks that returned after a start without them.
     pub remounts: u64,
+    /// Copies that replaced an unreadable log.
+    pub recopies: u64,
     /// Lost disks.
     pub wipes: u64,
     /// Runs that needed FAILOVER FORCE, because the only surviving member had restarted.
@@ -141,6 +143,9 @@ impl<'a> Env<'a> {
             Packet::Open(..) | Packet::Bytes(..) | Packet::Close(_) => Plane::Data,
             Packet::Topology(_) | Packet::Gone(_) | Packet::Status { .. } => Plane::Control,
         };
+        if matches!(packet, Packet::Open(..)) && self.now < self.network.drops_connects_until {
+            return;
+        }
         let channel = self.network.channel(plane, from, to);
         if plane == Plane::Control && self.now < channel.cut_until {
             return;

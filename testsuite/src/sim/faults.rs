@@ -22,6 +22,8 @@ pub(super) enum Fault {
     Unmount,
     /// The node starts from an old copy of its directory, while another node restarts.
     OldCopy,
+    /// The node restarts, and finds its log unreadable.
+    Rot,
     FullDisk,
     /// The node cannot read its log for a new link. It notices that only then.
     Damage,
@@ -41,6 +43,8 @@ pub(super) enum Fault {
     Deaf,
     RestartDeaf,
     SlowNetwork,
+    /// Every name leads to a dead address, and the target dies. The other nodes keep their Raft links.
+    DeadAddresses,
     ResetLink,
     Switchover,
     /// SIGTERM and a new start.
@@ -65,7 +69,9 @@ const LASTING: [Fault; 14] = [
     Fault::RestartDeaf,
 ];
 
-const TEMPORARY: [Fault; 12] = [
+const TEMPORARY: [Fault; 14] = [
+    Fault::Rot,
+    Fault::DeadAddresses,
     Fault::Unmount,
     Fault::OldCopy,
     Fault::Restart,
@@ -81,9 +87,9 @@ const TEMPORARY: [Fault; 12] = [
 ];
 
 /// Faults that are dangerous together: a replaced primary that continues, a lost disk among few members, members that
-/// leave and return, epochs that change during a copy, torn writes, directories that are not the newest ones, and a new
-/// primary that cannot serve its members.
-const THEMES: [&[Fault]; 8] = [
+/// leave and return, epochs that change during a copy, torn writes, directories that are not the newest ones, a new
+/// primary that cannot serve its members, and a log that is replaced while the primary changes.
+const THEMES: [&[Fault]; 9] = [
     &[
         Fault::IsolateWithLateViews,
         Fault::PauseWithLateViews,
@@ -102,6 +108,12 @@ const THEMES: [&[Fault]; 8] = [
     &[Fault::OldCopy],
     &[Fault::Damage, Fault::Switchover, Fault::Restart],
     &[Fault::Unmount, Fault::Kill],
+    &[
+        Fault::Rot,
+        Fault::IsolateWithLateViews,
+        Fault::Shutdown,
+        Fault::StallDisk,
+    ],
 ];
 
 /// The limit for the next successful write after `fault` has hit a complete cluster.
@@ -153,9 +165,7 @@ impl Faults {
     pub(super) fn topology_changed(&mut self, env: &mut Env<'_>, machines: &[Machine]) {
         let members = &env.topology().register.members;
         self.is_repaired |= members.len() == env.mix.data_nodes()
-            && machines
-                .iter()
-                .all(|machine| !machine.is_rolled_back && !machine.is_unmounted())
+            && !machines.iter().any(Machine::is_impaired)
             && machines[..members.len()]
                 .iter()
                 .all(|machine| members.contains(&machine.id));
@@ -187,19 +197,18 @@ impl Faults {
         if deposes && !(0..MACHINES).all(|other| env.network.connects(target, other, env.now)) {
             return;
         }
-        let is_damaged = machines
-            .iter()
-            .any(|machine| machine.is_rolled_back || machine.is_unmounted());
+        let is_damaged = machines.iter().any(Machine::is_impaired);
         // The register cannot give up the primary's place, so its directory is sure to return.
         let is_irreplaceable =
             !is_changing && env.topology().register.members == [machines[target].id].into();
         match fault {
-            Fault::Wipe | Fault::Unmount | Fault::OldCopy if is_damaged => return,
+            Fault::Wipe | Fault::Unmount | Fault::OldCopy | Fault::Rot if is_damaged => return,
+            Fault::Rot if target >= env.mix.data_nodes() => return,
             // An old copy has forgotten its newest epoch too. A replaced primary could use that, so none may exist.
             Fault::OldCopy if is_changing || !liveness::is_complete(env.topology(), machines) => return,
             _ => {}
         }
-        if fault == Fault::Wipe || (fault == Fault::Unmount && !is_irreplaceable) {
+        if matches!(fault, Fault::Wipe | Fault::Rot) || (fault == Fault::Unmount && !is_irreplaceable) {
             // With a witness, the minimum is 1. That cluster does not promise to survive the loss of its only member.
             let topology = env.topology();
             let may_be_alone = env.mix.has_witness && (is_changing || topology.register.members.len() < 2);
@@ -267,6 +276,7 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
                 machines[peer].kill(env, until);
             }
         }
+        Fault::Rot => machine.rot(env, until),
         Fault::Damage => machine.damaged_until = until,
         Fault::FullDisk => machine.full_until = until,
         Fault::Pause => machine.paused_until = until,
@@ -297,6 +307,10 @@ fn inject(env: &mut Env<'_>, machines: &mut [Machine], fault: Fault, target: usi
             for (from, to) in routes {
                 env.network.channel(env.rng.pick(&both), from, to).slow_until = until;
             }
+        }
+        Fault::DeadAddresses => {
+            machine.kill(env, 0);
+            env.network.drops_connects_until = until;
         }
         Fault::ResetLink => {
             if let Some((primary, link)) = machine

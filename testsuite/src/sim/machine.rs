@@ -7,7 +7,8 @@ use idem_wal::storage::sim::{Image, SimDisk};
 use super::env::{Actor, Env};
 use super::mix::MACHINES;
 use super::network::Packet;
-use super::node::log::{DiskResult, empty_disk};
+use super::node::log::{DiskResult, Replay, empty_disk};
+use super::node::recopy::Recopying;
 use super::node::{Process, Restart, TICK_MS};
 use super::rule::Rule;
 
@@ -24,6 +25,10 @@ pub(super) struct Machine {
     pub(super) id: NodeId,
     pub(super) disk: SimDisk,
     pub(super) process: Option<Process>,
+    /// The process, while the log is rotten.
+    recopying: Option<Recopying>,
+    /// A start refuses the log, until a copy replaces it.
+    pub(super) is_rotten: bool,
     /// The index of the newest topology that the Raft thread has.
     pub(super) topology_index: usize,
     pub(super) down_until: u64,
@@ -55,6 +60,8 @@ impl Machine {
             id,
             disk: empty_disk(env, id, 0),
             process: None,
+            recopying: None,
+            is_rotten: false,
             topology_index: 0,
             down_until: 0,
             paused_until: 0,
@@ -74,7 +81,7 @@ impl Machine {
 
     /// Whether the Raft thread runs.
     pub(super) fn is_awake(&self, now: u64) -> bool {
-        (self.process.is_some() || self.is_restarting) && now >= self.paused_until
+        (self.process.is_some() || self.recopying.is_some() || self.is_restarting) && now >= self.paused_until
     }
 
     /// The process, if it acts as the primary. It may have been replaced.
@@ -108,6 +115,9 @@ impl Machine {
             self.restore(saved);
             env.coverage.remounts += 1;
         }
+        if self.is_rotten && env.now >= self.down_until {
+            return self.recopy(env);
+        }
         let Some(process) = &mut self.process else {
             self.refuse_packets(env);
             if has_disk && env.now >= self.down_until {
@@ -135,6 +145,27 @@ impl Machine {
         self.is_rolled_back &= !process.overview().status().has_caught_up;
         self.topology_index = process.topology_index;
         result
+    }
+
+    fn recopy(&mut self, env: &mut Env<'_>) -> DiskResult {
+        let recopying = match &mut self.recopying {
+            Some(recopying) => recopying,
+            none => none.insert(Recopying::start(
+                env,
+                self.index,
+                &self.disk,
+                self.topology_index,
+            )?),
+        };
+        let copy = recopying.step(env)?;
+        self.topology_index = recopying.topology_index;
+        if let Some(copy) = copy {
+            self.left_on_disk = Replay::read(env, &copy)?.0.bytes;
+            (self.disk, self.recopying) = (copy, None);
+            (self.is_rotten, self.is_restarting) = (false, true);
+            env.coverage.recopies += 1;
+        }
+        Ok(())
     }
 
     fn refuse_packets(&self, env: &mut Env<'_>) {
@@ -175,6 +206,9 @@ impl Machine {
         if let Some(process) = &mut self.process {
             process.close_links(env);
         }
+        if let Some(recopying) = &mut self.recopying {
+            recopying.close_link(env);
+        }
         for other in (0..MACHINES).filter(|other| *other != self.index) {
             env.send(self.index, other, Packet::Gone(self.id));
         }
@@ -194,6 +228,21 @@ impl Machine {
         self.id.0[2] = self.wipes;
         (self.disk, self.left_on_disk, self.topology_index) = (empty_disk(env, self.id, 0), Vec::new(), 0);
         env.coverage.wipes += 1;
+    }
+
+    /// Ends the process, and makes the log unreadable. After a clean shutdown, the control file has the log's end.
+    pub(super) fn rot(&mut self, env: &mut Env<'_>, until: u64) {
+        if let Some(process) = self.process.as_mut().filter(|_| env.rng.chance(50)) {
+            // A failure is a crash in the shutdown.
+            let _ = process.log.close();
+        }
+        self.kill(env, until);
+        (self.is_rotten, self.left_on_disk) = (true, Vec::new());
+    }
+
+    /// Whether the node has lost records, and waits for them or for its directory.
+    pub(super) fn is_impaired(&self) -> bool {
+        self.is_rolled_back || self.is_rotten || self.is_unmounted()
     }
 
     /// The next process gets an empty directory. The real one returns at `until`.
@@ -236,7 +285,7 @@ impl Machine {
     }
 
     fn stop(&mut self, env: &mut Env<'_>, until: u64) {
-        self.left_on_disk = self.synced_log().to_vec();
+        (self.left_on_disk, self.recopying) = (self.synced_log().to_vec(), None);
         // The next start installs a copy that was committed.
         if let Some(Restart::Install(copy)) = self.process.take().and_then(|process| process.restart) {
             self.disk = copy;

@@ -23,6 +23,12 @@ pub(super) fn address(machine: usize) -> Address {
     }
 }
 
+pub(super) fn machine_at(voter: &Address) -> usize {
+    (0..MACHINES)
+        .find(|machine| address(*machine) == *voter)
+        .expect("the address is a voter's")
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Mix {
     /// The last machine holds no data.

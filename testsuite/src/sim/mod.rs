@@ -13,7 +13,7 @@
 //!
 //! # Real code
 //!
-//! The server's decisions: `RoleMachine` with the failover rules, and the checks of `Register`. The engine's `Node`
+//! The server's decisions: `RoleMachine` with the failover rules, `Recopy`, and the checks of `Register`. The engine's `Node`
 //! and the server's `Clock`. The log's batch, writer, reader, control file, recovery and rewind on a simulated disk.
 //! Spilling, result files, snapshots and retention. The replication codec, `Feeder`, `Follower` and `Inbox`.
 //!
@@ -21,6 +21,8 @@
 //!
 //! * openraft. The register is a linearizable model that needs a majority.
 //! * Threads, sockets and RESP connections. `node` performs the effects of the state machine without them.
+//! * Name lookups. A fault of the names only keeps new links from opening.
+//! * The bytes of a damaged file, and scrubbing. A damaged log only fails its links, or its start.
 //! * The bytes of a full disk; it only reports that it lacks space. A start that spills during its replay.
 //! * The pace of a whole copy. The sender reads all files at once and needs no pin. The copy is installed atomically.
 //!

@@ -42,13 +42,17 @@ pub(super) struct Channel {
     pub(super) packets: VecDeque<(u64, Packet)>,
 }
 
-/// The channels, by receiver. Each one has two per sender.
 #[derive(Default)]
-pub(super) struct Network([[Channel; 2 * MACHINES]; MACHINES]);
+pub(super) struct Network {
+    /// By receiver. Each one has two per sender.
+    channels: [[Channel; 2 * MACHINES]; MACHINES],
+    /// No replication link opens before this time. Open links continue.
+    pub(super) drops_connects_until: u64,
+}
 
 impl Network {
     pub(super) fn channel(&mut self, plane: Plane, from: usize, to: usize) -> &mut Channel {
-        &mut self.0[to][2 * from + plane as usize]
+        &mut self.channels[to][2 * from + plane as usize]
     }
 
     /// Whether Raft messages pass in both directions.
@@ -61,7 +65,7 @@ impl Network {
     pub(super) fn receive(&mut self, to: usize, now: u64, first: usize) -> Option<(usize, Packet)> {
         for offset in 0..2 * MACHINES {
             let index = (first + offset) % (2 * MACHINES);
-            let channel = &mut self.0[to][index];
+            let channel = &mut self.channels[to][index];
             if !channel.packets.is_empty() && channel.cut_until <= now && channel.packets[0].0 <= now {
                 return Some((index / 2, channel.packets.pop_front()?.1));
             }

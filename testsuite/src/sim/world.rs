@@ -170,7 +170,7 @@ impl<'a> World<'a> {
             }
         }
         if !machine.disk.is_crashed() {
-            // No simulated fault damages a disk, so no start may be refused and no other call may fail.
+            // No simulated fault changes the bytes on a disk, so no other call may fail.
             return named(
                 "liveness",
                 result.map_err(|error| format!("{} exits: {error}", name(machine.id))),

@@ -1,8 +1,8 @@
 //! Every member has every revealed record on disk, at all times and after every recovery.
 //!
 //! The other checks see a loss only if the faults then promote the member that lacks the record. The rules allow that
-//! promotion at any time, so this check does not wait for it. An old copy is the exception: rule 7 must keep it from
-//! the promotion.
+//! promotion at any time, so this check does not wait for it. An old copy is an exception: rule 7 must keep it from
+//! the promotion. An unreadable log is the other one, until its copy is committed.
 
 use idem_cluster::register::Register;
 
@@ -15,7 +15,7 @@ pub(super) fn check(revealed: &[u8], register: &Register, machines: &[Machine]) 
     });
     if let Some(member) = machines
         .iter()
-        .find(|machine| register.members.contains(&machine.id) && !machine.is_rolled_back && lacks(machine))
+        .find(|machine| register.members.contains(&machine.id) && !machine.is_impaired() && lacks(machine))
     {
         return Err(format!(
             "the disk of member {} lacks revealed records below lsn {end}",

@@ -31,12 +31,12 @@ pub(in crate::sim) fn is_complete(topology: &Topology, machines: &[Machine]) -> 
         })
 }
 
-/// Rule 7 leaves one state to the operator: a member has restarted, and the only other member has lost its disk. Returns
+/// Rule 7 leaves one state to the operator: a member has restarted, and the only other member has lost its log. Returns
 /// the machine that needs FAILOVER FORCE.
 pub(in crate::sim) fn needs_force(topology: &Topology, machines: &[Machine]) -> Option<usize> {
     let members = &topology.register.members;
-    let survivors =
-        Vec::from_iter((0..machines.len()).filter(|index| members.contains(&machines[*index].id)));
+    let has_survived = |index: &usize| members.contains(&machines[*index].id) && !machines[*index].is_rotten;
+    let survivors = Vec::from_iter((0..machines.len()).filter(has_survived));
     let [survivor] = survivors[..] else { return None };
     let process = machines[survivor].process.as_ref()?;
     process.overview().waits_for_member().then_some(survivor)

@@ -76,6 +76,9 @@ impl IncomingCopy {
         // The first copies of a cluster are small.
         let longest = env.mix.noise.copy_ms.min(primary.durable.get());
         let synced_at = env.now + env.rng.between(0, longest);
-        Ok(Some((synced_at, copied_disk(env, control, parts, primary.durable)?)))
+        Ok(Some((
+            synced_at,
+            copied_disk(env, control, parts, primary.durable)?,
+        )))
     }
 }

@@ -7,6 +7,7 @@ mod copy;
 mod effects;
 pub(super) mod log;
 mod receiver;
+pub(super) mod recopy;
 mod sender;
 mod store;
 

@@ -16,7 +16,7 @@ use super::copy::IncomingCopy;
 use super::log::DiskResult;
 use super::{Process, Restart};
 use crate::sim::env::Env;
-use crate::sim::mix::{HEALED_AT, MACHINES, address};
+use crate::sim::mix::{HEALED_AT, machine_at};
 use crate::sim::network::Packet;
 use crate::sim::rule::Rule;
 
@@ -75,9 +75,7 @@ impl Process {
     }
 
     pub(super) fn connect(&mut self, env: &mut Env<'_>, link: LinkId, primary: &Address, mut terms: Terms) {
-        let mut machine = (0..MACHINES)
-            .find(|machine| address(*machine) == *primary)
-            .expect("the address is a voter's");
+        let mut machine = machine_at(primary);
         if env.lacks(Rule::Fence)
             && env.now < HEALED_AT
             && env.rng.chance(50)
