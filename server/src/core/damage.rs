@@ -15,7 +15,7 @@ use idem_wal::scrub::{DataFile, Finding, Plan};
 
 use super::events::{Event, Serving};
 use crate::clients::ClientLine;
-use crate::results::peers::{self, Lookup};
+use crate::results::peers::{self, Fetched, Lookup};
 use crate::scrub::{Kind, Pass, ScrubReport};
 
 impl Serving<'_> {
@@ -107,10 +107,7 @@ impl Serving<'_> {
     }
 
     /// Asks the other data nodes for `lost` records. Returns `None` if there is nothing to ask.
-    pub(super) fn fetch(
-        &self,
-        lost: Vec<Load>,
-    ) -> Option<impl Future<Output = Vec<(Load, Vec<u8>)>> + use<>> {
+    pub(super) fn fetch(&self, lost: Vec<Load>) -> Option<impl Future<Output = Fetched> + use<>> {
         let cluster = self.state.role.cluster().filter(|_| !lost.is_empty())?;
         let (dialer, auth) = (self.state.config.dialer(), &self.backend.peers.as_ref()?.auth);
         let others = cluster

@@ -8,6 +8,7 @@ use idem_wal::scrub::DataFile;
 
 use super::shared::Shared;
 use crate::clients::{Client, ClientLine, Wait};
+use crate::results::peers::Fetched;
 use crate::results::{self, READS_PER_TURN};
 
 /// Reads the records that the client's next command needs, and then ends its [`Wait::Load`].
@@ -68,12 +69,15 @@ async fn read(shared: &Shared, loads: Vec<Load>) -> Vec<(Load, Option<Vec<u8>>)>
     };
     let fetched = match fetch {
         Some(fetch) => fetch.await,
-        None => Vec::new(),
+        None => Fetched::default(),
     };
     let core = &mut *shared.core.borrow_mut();
-    for (repaired, record) in fetched {
-        core.node.unspill(&repaired, &record);
-        core.state.stats.result_reads.count_repair();
+    for (repaired, record) in fetched.records {
+        // Several commands can fetch one record at the same time.
+        if core.node.is_current(&repaired) {
+            core.node.unspill(&repaired, &record);
+            core.state.stats.result_reads.count_repair();
+        }
         if let Some((_, value)) = values.iter_mut().find(|(load, _)| *load == repaired) {
             *value = Ok(record);
         }
@@ -83,7 +87,8 @@ async fn read(shared: &Shared, loads: Vec<Load>) -> Vec<(Load, Option<Vec<u8>>)>
             && core.node.is_current(&load)
         {
             core.state.client_log.write(ClientLine::ResultFailed, Instant::now(), || {
-                tracing::error!("cannot read a stored result: {error}; its key gets IOERR. Act now: see \"A key gets IOERR\" in operations.md");
+                let peers = String::from_iter(fetched.failures.iter().map(|failure| format!("; {failure}")));
+                tracing::error!("cannot read a stored result: {error}{peers}; its key gets IOERR. Act now: see \"A key gets IOERR\" in operations.md");
             });
         }
         (load, value.ok())

@@ -41,27 +41,44 @@ pub(crate) struct Lookup {
     pub(crate) answer: oneshot::Sender<(Location, DiskStorage)>,
 }
 
+/// The result of [`fetch`].
+#[derive(Debug, Default)]
+pub(crate) struct Fetched {
+    pub(crate) records: Vec<(Load, Vec<u8>)>,
+    /// The reasons why a record is not among them, for the log.
+    pub(crate) failures: Vec<String>,
+}
+
 /// The records of `lost`, from the first of `peers` that has each. `hello` has the kind `Repair`.
 pub(crate) async fn fetch(
     peers: Vec<(Address, Dialer)>,
     hello: Hello,
     lost: Vec<(Load, Deadline)>,
-) -> Vec<(Load, Vec<u8>)> {
+) -> Fetched {
+    let mut fetched = Fetched::default();
     let Ok(permit) = timeout(2 * STEP_TIMEOUT, FETCHES.acquire()).await else {
-        return Vec::new();
+        fetched
+            .failures
+            .push("earlier requests to the other nodes have not ended".to_owned());
+        return fetched;
     };
     readers::run(move || {
         let (_permit, mut values) = (permit, vec![None; lost.len()]);
         for (address, dialer) in peers {
-            if values.contains(&None) {
-                // The caller reports the records that stay lost, and asks again later.
-                let _ = ask(&address, &dialer, &hello, &lost, &mut values);
+            if !values.contains(&None) {
+                break;
             }
+            let asked = ask(&address, &dialer, &hello, &lost, &mut values);
+            fetched.failures.push(match asked {
+                Ok(()) => format!("{address} has no intact copy"),
+                Err(error) => format!("{address} did not answer ({error})"),
+            });
         }
         let found = lost.into_iter().zip(values);
-        found
+        fetched.records = found
             .filter_map(|((load, _), value)| Some((load, value?)))
-            .collect()
+            .collect();
+        fetched
     })
     .await
 }

@@ -143,10 +143,14 @@ fn a_result_that_all_nodes_have_lost_gets_ioerr() {
         .nodes
         .iter()
         .for_each(|node| FileKind::Results.damage(node));
-    assert_eq!(
-        unreadable(&mut cluster[cluster.primary()].client(), 0..3),
-        [0].into()
-    );
+    let primary = cluster.primary();
+    assert_eq!(unreadable(&mut cluster[primary].client(), 0..3), [0].into());
+    for other in cluster.others(primary) {
+        wait_for_log(
+            &cluster[primary],
+            &format!("{} has no intact copy", cluster[other].address),
+        );
+    }
 }
 
 #[test]
