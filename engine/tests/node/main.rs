@@ -16,6 +16,7 @@ mod members;
 mod memory;
 mod model;
 mod recovery;
+mod repair;
 mod sabotage;
 mod space;
 mod spilling;

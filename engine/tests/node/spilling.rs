@@ -91,13 +91,13 @@ const SESSION: [&str; 8] = [
     "SELECT 99",
 ];
 
-fn spilling() -> World {
+pub(crate) fn spilling() -> World {
     let mut world = World::new(Durability::Always);
     world.limit_results(1);
     world
 }
 
-fn complete(world: &mut World, key: &str, ttl_ms: u64, result: &str) {
+pub(crate) fn complete(world: &mut World, key: &str, ttl_ms: u64, result: &str) {
     world.serve(&format!("IDEM {key} BEGIN f o {ttl_ms}"));
     assert_eq!(
         world.serve(&format!("IDEM {key} COMPLETE f o {result}")).text(),
