@@ -223,3 +223,29 @@ fn a_silent_handshake_is_displaced_at_maxclients_or_times_out() {
     // The shutdown did not wait for a second timeout.
     logged(&server, "TLS handshake failed", 1);
 }
+
+/// A flood of handshakes on the command thread would delay every client.
+#[test]
+fn each_handshake_runs_on_the_handshake_thread() {
+    const HANDSHAKES: u64 = 50;
+    let setup = Setup::new();
+    let server = setup.start(&[]);
+    for _ in 0..HANDSHAKES {
+        setup.connect(&server).ask("PING");
+    }
+    let tasks = std::fs::read_dir(format!("/proc/{}/task", server.pid())).unwrap();
+    let status = tasks
+        .filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("status")).ok())
+        .find(|status| status.starts_with("Name:\tidem-handshake"))
+        .expect("the thread exists");
+    // The thread leaves its core at least once between two handshakes.
+    let switches = status
+        .lines()
+        .filter_map(|line| line.split_once("ctxt_switches:"));
+    assert!(
+        switches
+            .map(|(_, count)| count.trim().parse::<u64>().unwrap())
+            .sum::<u64>()
+            >= HANDSHAKES
+    );
+}
