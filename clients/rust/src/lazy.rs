@@ -51,8 +51,7 @@ pub struct LazyConnection {
 #[derive(Clone)]
 enum Target {
     Server(Box<Client>),
-    /// At least one node.
-    /// The cluster's name and its nodes.
+    /// The cluster's name, and at least one node.
     Cluster(String, Vec<Client>),
 }
 
