@@ -49,7 +49,7 @@ pub fn common_prefix(replica: &Hello, primary: &Hello) -> Option<Lsn> {
 }
 
 /// Whether one log is a prefix of the other.
-pub fn are_in_one_line(one: &Hello, other: &Hello) -> bool {
+pub fn is_either_a_prefix(one: &Hello, other: &Hello) -> bool {
     compare(one, other) == Relation::Prefix || compare(other, one) == Relation::Prefix
 }
 

@@ -97,7 +97,7 @@ impl Serving<'_> {
     /// Answers a node that has lost a result.
     pub(super) fn look_up(&self, lookup: Lookup) {
         // A log that has diverged can hold another result with the same deadline.
-        if history::are_in_one_line(&self.hello(), &lookup.hello)
+        if history::is_either_a_prefix(&self.hello(), &lookup.hello)
             && let Some(location) =
                 self.node
                     .locate(lookup.db, &lookup.key, lookup.deadline, lookup.value_bytes)
