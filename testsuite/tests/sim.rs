@@ -7,7 +7,7 @@ use idem_testsuite::cluster::is_long;
 use idem_testsuite::rng;
 use idem_testsuite::sim::{Coverage, Rule, Run};
 
-/// Even the rarest violation occurs about once in 200 seeds.
+/// The rarest violations occur about once in a thousand seeds.
 const SEARCH_SEEDS: u64 = 3000;
 
 #[test]
@@ -64,23 +64,23 @@ fn known_failure(rule: Rule) -> (u64, &'static str) {
     const LOSS: &str = "acked_is_durable";
     match rule {
         Rule::AckAfterSync => (0, LOSS),
-        Rule::Fence => (1347, LOSS),
-        Rule::StoreEpoch => (5724, "epochs_never_fork_silently"),
-        Rule::FreshEpoch => (10, LOSS),
+        Rule::Fence => (1485, LOSS),
+        Rule::StoreEpoch => (6061, "epochs_never_fork_silently"),
+        Rule::FreshEpoch => (37, LOSS),
         Rule::WaitUntilRemoved => (1, LOSS),
-        Rule::WaitBeforeAdded => (31, LOSS),
+        Rule::WaitBeforeAdded => (59, LOSS),
         Rule::JoinWithEpochStart => (5, LOSS),
-        Rule::CompareVersions => (36, LOSS),
-        Rule::RememberAddition => (31, LOSS),
-        Rule::PromoteMembers => (17, LOSS),
-        Rule::KeepMembers => (0, "liveness"),
-        Rule::KeepMinimum => (46, "liveness"),
-        Rule::ReplyWithMinimum => (127, LOSS),
-        Rule::NewId => (0, LOSS),
-        Rule::KeepLog => (1, LOSS),
-        Rule::ConfirmReads => (55, "no_stale_read"),
-        Rule::CompareFailovers => (571, LOSS),
-        Rule::DiscardOldCopy => (7, LOSS),
+        Rule::CompareVersions => (60, LOSS),
+        Rule::RememberAddition => (60, LOSS),
+        Rule::PromoteMembers => (25, LOSS),
+        Rule::KeepMembers => (3, "liveness"),
+        Rule::KeepMinimum => (96, "liveness"),
+        Rule::ReplyWithMinimum => (208, LOSS),
+        Rule::NewId => (3, LOSS),
+        Rule::KeepLog => (5, LOSS),
+        Rule::ConfirmReads => (111, "no_stale_read"),
+        Rule::CompareFailovers => (1075, LOSS),
+        Rule::DiscardOldCopy => (132, LOSS),
     }
 }
 
