@@ -159,16 +159,31 @@ mod tests {
         SocketAddr::from(([192, 0, 2, last], 0))
     }
 
-    #[test]
-    fn the_last_good_address_comes_first_and_a_bad_one_last() {
+    fn names_with(host: &str) -> Names {
         let names = Names::default();
         let entry = Entry {
             addresses: [1, 2, 3].map(address).into(),
-            error: Some("failed".to_owned()),
+            error: None,
             used_at: Instant::now(),
             is_suspect: false,
         };
-        names.0.lock().insert("node".to_owned(), entry);
+        names.0.lock().insert(host.to_owned(), entry);
+        names
+    }
+
+    #[test]
+    fn a_failed_lookup_keeps_the_last_answer() {
+        // This lookup fails without a name server.
+        let host = "no\0de";
+        let names = names_with(host);
+        assert!(names.0.refresh(host) && names.0.lock()[host].error.is_some());
+        let found = names.get(host, 0, Duration::ZERO).unwrap().unwrap();
+        assert_eq!(found, [1, 2, 3].map(address));
+    }
+
+    #[test]
+    fn the_last_good_address_comes_first_and_a_bad_one_last() {
+        let names = names_with("node");
         let order = || names.get("node", 0, Duration::ZERO).unwrap().unwrap();
         names.succeeded("node", address(3));
         assert_eq!(order(), [3, 1, 2].map(address));
