@@ -6,8 +6,8 @@ use idem_transport::{Address, PeerAuth, Secrets};
 
 use super::bytes::{pieces, plan};
 
-/// The greeting with the longest address, and two proofs.
-const INPUT_BYTES_MAX: usize = 43 + 263 + 64;
+/// The greeting's header, the longest address, a space, the longest cluster name, and two proofs.
+const INPUT_BYTES_MAX: usize = 43 + 263 + 1 + 128 + 64;
 
 /// Sends arbitrary bytes to both sides. The input is a length byte (0–8), that many piece sizes, and the stream.
 ///
