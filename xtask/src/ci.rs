@@ -28,6 +28,8 @@ const LONG: &[(&str, &str)] = &[
     ("IDEM_FUZZ_ROUNDS", "100"),
     // More rounds, seeds and sizes in all other tests, the complete model searches, and the timeouts and outages of a minute.
     ("IDEM_LONG", "1"),
+    // The default profile ends a test after six minutes.
+    ("NEXTEST_PROFILE", "long"),
 ];
 
 /// Runs the checks of `tier` and waits for them.
