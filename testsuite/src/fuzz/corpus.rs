@@ -71,10 +71,7 @@ pub fn seeds(target: &Target) -> Vec<(String, Vec<u8>)> {
     match target.name {
         "resp_command" => numbered("request", &REQUESTS, |bytes| [&[2, 0, 5], bytes].concat()),
         "resp_value" => numbered("reply", &REPLIES, |bytes| [&[2, 0, 5], bytes].concat()),
-        "peer_port" => {
-            let greeting = [&b"IDEMPEER\x01"[..], &[7; 32], b"\x03\0a:1", &[9; 64]].concat();
-            vec![("greeting".to_owned(), without_plan(&greeting))]
-        }
+        "peer_port" => vec![("greeting".to_owned(), without_plan(&super::peer_port::seed()))],
         "glob" => numbered("pattern", &PATTERNS, <[u8]>::to_vec),
         "wal_records" => records(),
         "command" => cases()

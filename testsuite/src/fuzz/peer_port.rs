@@ -9,6 +9,11 @@ use super::bytes::{pieces, plan};
 /// The greeting's header, the longest address, a space, the longest cluster name, and two proofs.
 const INPUT_BYTES_MAX: usize = 43 + 263 + 1 + 128 + 64;
 
+/// A valid greeting and two wrong proofs.
+pub(super) fn seed() -> Vec<u8> {
+    [&b"IDEMPEER\x01"[..], &[7; 32], b"\x08\0a:1 idem", &[9; 64]].concat()
+}
+
 /// Sends arbitrary bytes to both sides. The input is a length byte (0–8), that many piece sizes, and the stream.
 ///
 /// # Panics
@@ -54,4 +59,20 @@ fn run(
         }
     }
     (handshake.peer().cloned(), None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// After a change of the greeting, an old seed would leave the proofs unfuzzed.
+    #[test]
+    fn the_seed_reaches_the_proofs_on_both_sides() {
+        let own: Address = "a:1".parse().unwrap();
+        let auth = PeerAuth::new(own.clone(), "idem", Secrets::default());
+        for expected in [None, Some(&own)] {
+            let (_, error) = run(&auth, expected, &seed(), &[]);
+            assert!(error.unwrap().contains("do not share a secret"));
+        }
+    }
 }
