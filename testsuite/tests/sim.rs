@@ -7,7 +7,7 @@ use idem_testsuite::cluster::is_long;
 use idem_testsuite::rng;
 use idem_testsuite::sim::{Coverage, Rule, Run};
 
-/// The rarest violations occur about once in a thousand seeds.
+/// The search after a known seed that no longer fails. Some violations need hundreds of seeds.
 const SEARCH_SEEDS: u64 = 3000;
 
 #[test]

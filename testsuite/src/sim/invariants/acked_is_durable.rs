@@ -13,10 +13,12 @@ pub(super) fn check(revealed: &[u8], register: &Register, machines: &[Machine]) 
     let (end, lacks) = (revealed.len(), |machine: &Machine| {
         !machine.synced_log().starts_with(revealed)
     });
-    if let Some(member) = machines
-        .iter()
-        .find(|machine| register.members.contains(&machine.id) && !machine.is_impaired() && lacks(machine))
-    {
+    if let Some(member) = machines.iter().find(|machine| {
+        register.members.contains(&machine.id)
+            && !machine.is_rolled_back
+            && !machine.is_rotten
+            && lacks(machine)
+    }) {
         return Err(format!(
             "the disk of member {} lacks revealed records below lsn {end}",
             name(member.id)

@@ -16,8 +16,9 @@ use crate::sim::env::Env;
 use crate::sim::mix::{MACHINES, machine_at, name};
 use crate::sim::network::Packet;
 
-/// The delays of the real thread.
+/// The delay of the real thread.
 const RETRY_MS: u64 = 1000;
+/// The real thread has this limit for a connect, and a longer one during the copy.
 const SILENCE_MS_MAX: u64 = 2000;
 
 pub(in crate::sim) struct Recopying {
