@@ -100,8 +100,13 @@ fn a_full_disk_refuses_begin_completes_running_operations_and_frees_itself() {
 
 const LARGE_BYTES: usize = 900 << 10;
 
-/// Completes the operation `running` during a shortage, and takes the remaining space. The result stays in memory.
+/// Completes the operation `running`, and takes the remaining space. The result stays in memory, and a snapshot lists
+/// every result file.
 fn leave_no_room_for_a_snapshot(node: &Node, disk: &SmallDisk) {
+    // The first shortage ends when snapshots free the log. Spilling would then begin a file that no snapshot lists. The
+    // server may remove that file as soon as it is empty, which makes room for a snapshot.
+    assert_eq!(node.ask("CONFIG SET result-memory-bytes 0"), "OK");
+    wait_until("a snapshot lists every file", || node.ask("SAVE") == "OK");
     let large = vec![8; LARGE_BYTES];
     let reply = node
         .client()
@@ -114,6 +119,8 @@ fn leave_no_room_for_a_snapshot(node: &Node, disk: &SmallDisk) {
     });
     // An automatic snapshot may have held some space during the last round.
     while filler.write_all(&[0; 4096]).is_ok() {}
+    node.wait_for("result_disk_full", "1");
+    assert_eq!(node.ask("CONFIG SET result-memory-bytes 1"), "OK");
 }
 
 #[test]
