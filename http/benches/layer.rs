@@ -20,7 +20,7 @@ use axum::routing::post;
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use http::Request;
-use idem_client::{Begin, Error, OwnerToken, RedisStore, Store, redis};
+use idem_client::{Begin, BeginOptions, Error, OwnerToken, RedisStore, Store, redis};
 use idem_http::{IdempotencyLayer, Principal, storage_key};
 use tokio::runtime::Runtime;
 use tower::ServiceExt;
@@ -39,7 +39,7 @@ impl Store for StubStore {
         _: &[u8],
         _: &[u8],
         _: Duration,
-        _: Option<Duration>,
+        _: BeginOptions,
     ) -> Result<Begin, Error> {
         self.commands.fetch_add(1, Ordering::Relaxed);
         Ok(self.replay.clone().map_or(Begin::Acquired, Begin::Completed))
@@ -156,7 +156,13 @@ fn server(criterion: &mut Criterion) {
     let (fingerprint, minute) = ([b'f'; 64], Duration::from_secs(60));
     let begin = async |key: &str| {
         store
-            .begin(key.as_bytes(), &fingerprint, token.as_bytes(), minute, None)
+            .begin(
+                key.as_bytes(),
+                &fingerprint,
+                token.as_bytes(),
+                minute,
+                BeginOptions::default(),
+            )
             .await
     };
 

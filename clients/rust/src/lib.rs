@@ -82,7 +82,7 @@ pub use executor::{
 pub use lazy::LazyConnection;
 pub use limit::{Limit, LimitMode};
 pub use memory::MemoryStore;
-pub use outcome::{Abandoned, Begin, Inspection, State};
+pub use outcome::{Abandoned, Begin, BeginOptions, Inspection, State};
 pub use owner::OwnerToken;
 pub use redis_store::RedisStore;
 pub use settler::{Admission, Attempt, Operation, Resolution, Settler};

@@ -8,11 +8,11 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use idem_protocol::idem::transition::{self, Abort, Complete};
+use idem_protocol::idem::transition::{self, Abort, BeginFlags, Complete, Pending};
 use idem_protocol::idem::{IdemRecord, IdemState};
 
 use crate::error::Error;
-use crate::outcome::{Abandoned, Begin, Inspection, State};
+use crate::outcome::{Abandoned, Begin, BeginOptions, Inspection, State};
 use crate::store::Store;
 use crate::validate;
 
@@ -137,21 +137,31 @@ impl Store for MemoryStore {
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
-        hold: Option<Duration>,
+        options: BeginOptions,
     ) -> Result<Begin, Error> {
         validate::attempt(key, fingerprint, owner)?;
         let ttl_ms = validate::retention_ms(ttl, self.max_retention)?;
-        let hold_ms = hold.map(|hold| validate::hold_ms(hold, ttl)).transpose()?;
+        let hold_ms = options
+            .hold
+            .map(|hold| validate::hold_ms(hold, ttl))
+            .transpose()?;
         let now = (self.shared.clock)();
         let mut records = self.lock();
         let live = records.live(key, now).map(|entry| entry.record());
         Ok(match transition::begin(live, fingerprint) {
-            transition::Begin::Pending => live
-                .filter(|_| hold.is_some())
-                .and_then(|record| {
-                    Abandoned::new(record.owner.to_vec(), transition::abandoned_since(record, now)?)
-                })
-                .map_or(Begin::Pending, Begin::Abandoned),
+            transition::Begin::Pending => {
+                let record = live.expect("only a live record is pending");
+                let flags = BeginFlags {
+                    has_hold: hold_ms.is_some(),
+                    is_retryable: options.retryable,
+                };
+                match transition::pending(record, owner, flags, now) {
+                    Pending::Reacquired => Begin::Acquired,
+                    Pending::Running | Pending::TooLate { .. } => Begin::Pending,
+                    Pending::Abandoned { since_ms } => Abandoned::new(record.owner.to_vec(), since_ms)
+                        .map_or(Begin::Pending, Begin::Abandoned),
+                }
+            }
             transition::Begin::Conflict => Begin::Conflict,
             transition::Begin::Completed { result } => Begin::Completed(result.to_vec()),
             transition::Begin::Acquire => {
@@ -231,6 +241,7 @@ impl Records {
 
 #[cfg(test)]
 mod tests {
+    use crate::BeginOptions;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU64, Ordering};
     use std::time::Duration;
@@ -249,7 +260,13 @@ mod tests {
         let (store, now) = store_with_manual_clock();
         let begin = async |owner: &[u8]| {
             store
-                .begin(b"k", b"f", owner, Duration::from_millis(50), None)
+                .begin(
+                    b"k",
+                    b"f",
+                    owner,
+                    Duration::from_millis(50),
+                    BeginOptions::default(),
+                )
                 .await
                 .unwrap()
         };
@@ -273,7 +290,13 @@ mod tests {
         for number in 0..100_000_u64 {
             let key = number.to_le_bytes();
             let reply = store
-                .begin(&key, b"f", b"o", Duration::from_millis(10), None)
+                .begin(
+                    &key,
+                    b"f",
+                    b"o",
+                    Duration::from_millis(10),
+                    BeginOptions::default(),
+                )
                 .await;
             assert_eq!(reply.unwrap(), Begin::Acquired);
             now.fetch_add(1, Ordering::SeqCst);

@@ -1,7 +1,27 @@
-//! The reply types of IDEM.
+//! The options and the reply types of IDEM.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// The options of `IDEM key BEGIN`. The default has none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BeginOptions {
+    /// `HOLD`: how long the work may take, 1 ms to the ttl. Only a BEGIN with a hold can get [`Begin::Abandoned`].
+    pub hold: Option<Duration>,
+    /// `RETRYABLE`: the record's owner gets [`Begin::Acquired`] again until its hold ends. Set it only before the work
+    /// has begun, and never after ABORT with the same owner.
+    pub retryable: bool,
+}
+
+impl From<Option<Duration>> for BeginOptions {
+    /// Sets only the hold.
+    fn from(hold: Option<Duration>) -> BeginOptions {
+        BeginOptions {
+            hold,
+            retryable: false,
+        }
+    }
+}
 
 /// The reply to `IDEM key BEGIN`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use redis::{Client, IntoConnectionInfo};
 use crate::commands::AsyncIdempotencyCommands;
 use crate::error::Error;
 use crate::lazy::LazyConnection;
-use crate::outcome::{Begin, Inspection};
+use crate::outcome::{Begin, BeginOptions, Inspection};
 use crate::store::Store;
 
 /// A [`Store`] backed by a server. It uses a [`LazyConnection`] or a connection that the caller supplies.
@@ -132,11 +132,11 @@ where
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
-        hold: Option<Duration>,
+        options: BeginOptions,
     ) -> Result<Begin, Error> {
         self.connection
             .clone()
-            .idempotency_begin(key, fingerprint, owner, ttl, hold)
+            .idempotency_begin(key, fingerprint, owner, ttl, options)
             .await
     }
 

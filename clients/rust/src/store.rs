@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::Error;
-use crate::outcome::Begin;
+use crate::outcome::{Begin, BeginOptions};
 
 /// A store of idempotency records. Clones must be cheap and share their records.
 ///
@@ -14,16 +14,15 @@ use crate::outcome::Begin;
 ///
 /// The trait is not `dyn`-compatible. Use an enum to choose a store at run time.
 pub trait Store: Clone + Send + Sync + 'static {
-    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold]`. Fingerprint and owner have 1 to 128 bytes. `ttl` is 1 ms to
-    /// the server's `idem-max-ttl-ms` (default: 7 days), and `hold` 1 ms to `ttl`. Only a call with a hold can return
-    /// [`Begin::Abandoned`].
+    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold] [RETRYABLE]`. Fingerprint and owner have 1 to 128 bytes. `ttl`
+    /// is 1 ms to the server's `idem-max-ttl-ms` (default: 7 days).
     fn begin(
         &self,
         key: &[u8],
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
-        hold: Option<Duration>,
+        options: BeginOptions,
     ) -> impl Future<Output = Result<Begin, Error>> + Send;
 
     /// `IDEM key COMPLETE fingerprint owner result`. Returns false if the record is missing, belongs to another
@@ -52,9 +51,9 @@ impl<S: Store> Store for Arc<S> {
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
-        hold: Option<Duration>,
+        options: BeginOptions,
     ) -> Result<Begin, Error> {
-        S::begin(self, key, fingerprint, owner, ttl, hold).await
+        S::begin(self, key, fingerprint, owner, ttl, options).await
     }
 
     async fn complete(

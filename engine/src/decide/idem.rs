@@ -6,7 +6,7 @@
 use idem_protocol::Deadline;
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::errors::{self, Text};
-use idem_protocol::idem::transition::{self, Abort, Begin, Complete};
+use idem_protocol::idem::transition::{self, Abort, Begin, BeginFlags, Complete, Pending};
 use idem_protocol::idem::{HEADER_BYTES, IdemRecord, IdemState, RESULT_BYTES_MAX, TOKEN_BYTES_MAX};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
@@ -30,12 +30,7 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided
 fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let (key, fingerprint, owner) = tokens(call)?;
     let ttl_ms = call.positive(5, "ttl_ms", view.ttl_ms_max())?;
-    let hold_ms = match call.args.len() {
-        6 => None,
-        8 if call.arg(6).eq_ignore_ascii_case(b"hold") => Some(call.positive(7, "hold_ms", ttl_ms)?),
-        8 => return Err("ERR syntax error: only HOLD hold_ms may follow ttl_ms".into()),
-        _ => return Err(errors::wrong_arguments(call.name())),
-    };
+    let (hold_ms, flags) = begin_options(call, ttl_ms)?;
     let now_ms = view.now().get();
     let live = view.idem(call.db, key)?.map(|(record, _)| record);
     Ok(match transition::begin(live, fingerprint) {
@@ -56,22 +51,53 @@ fn begin<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
         }
         Begin::Conflict => Decision::reply(word("conflict")).counted(IdemMetric::Conflict),
         Begin::Pending => {
-            if hold_ms.is_some()
-                && let Some(record) = live
-                && let Some(since_ms) = transition::abandoned_since(record, now_ms)
-            {
-                view.depend_on_hold_end(since_ms);
-                let since = call.scratch.digits(since_ms.cast_signed());
-                Decision::reply(Reply::bulks(&[b"abandoned", record.owner, since]))
-                    .counted(IdemMetric::Abandoned)
-            } else {
-                Decision::reply(word("pending")).counted(IdemMetric::Pending)
+            let record = live.expect("only a live record is pending");
+            match transition::pending(record, owner, flags, now_ms) {
+                Pending::Running => Decision::reply(word("pending")).counted(IdemMetric::Pending),
+                // Like a repeated COMPLETE, this is not a new operation, so no counter changes.
+                Pending::Reacquired => Decision::reply(word("acquired")),
+                Pending::TooLate { since_ms } => {
+                    view.depend_on_hold_end(since_ms);
+                    Decision::reply(word("pending")).counted(IdemMetric::Pending)
+                }
+                Pending::Abandoned { since_ms } => {
+                    view.depend_on_hold_end(since_ms);
+                    let since = call.scratch.digits(since_ms.cast_signed());
+                    Decision::reply(Reply::bulks(&[b"abandoned", record.owner, since]))
+                        .counted(IdemMetric::Abandoned)
+                }
             }
         }
         Begin::Completed { result } => {
             Decision::reply(Reply::bulks(&[b"completed", result])).counted(IdemMetric::Replayed)
         }
     })
+}
+
+/// Parses `[HOLD hold_ms] [RETRYABLE]` in either order. Returns `hold_ms` and the flags.
+#[inline(always)]
+fn begin_options(call: Call<'_>, ttl_ms: u64) -> Result<(Option<u64>, BeginFlags), Text> {
+    let (mut hold_ms, mut flags, mut at) = (None, BeginFlags::default(), 6);
+    let count = call.args.len();
+    if count > 9 {
+        return Err(errors::wrong_arguments(call.name()));
+    }
+    while at < count {
+        if !flags.has_hold && call.arg(at).eq_ignore_ascii_case(b"hold") {
+            if at + 1 == count {
+                return Err(errors::wrong_arguments(call.name()));
+            }
+            hold_ms = Some(call.positive(at + 1, "hold_ms", ttl_ms)?);
+            (flags.has_hold, at) = (true, at + 2);
+        } else if !flags.is_retryable && call.arg(at).eq_ignore_ascii_case(b"retryable") {
+            (flags.is_retryable, at) = (true, at + 1);
+        } else {
+            return Err(
+                "ERR syntax error: only HOLD hold_ms and RETRYABLE may follow ttl_ms, each once".into(),
+            );
+        }
+    }
+    Ok((hold_ms, flags))
 }
 
 fn complete<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {

@@ -36,6 +36,7 @@ fn command() -> impl Strategy<Value = String> {
         1 => (key(), word()).prop_map(|(k, f)| format!("HDEL {k} {f}")),
         2 => (key(), word(), word(), ttl()).prop_map(|(k, f, o, t)| format!("IDEM {k} BEGIN {f} {o} {t}")),
         4 => (key(), word(), ttl()).prop_map(|(k, o, t)| format!("IDEM {k} BEGIN x {o} 60 HOLD {t}")),
+        2 => (key(), word()).prop_map(|(k, o)| format!("IDEM {k} BEGIN x {o} 60 RETRYABLE")),
         2 => (key(), word(), word(), word()).prop_map(|(k, f, o, r)| format!("IDEM {k} COMPLETE {f} {o} {r}")),
         1 => (key(), word(), word()).prop_map(|(k, f, o)| format!("IDEM {k} ABORT {f} {o}")),
         1 => Just("FLUSHDB".to_owned()),

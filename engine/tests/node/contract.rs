@@ -110,7 +110,7 @@ fn errors() {
         IDEM k => -ERR wrong number of arguments for 'idem' command
         IDEM k NOTHING f a 100 => -ERR syntax error
         IDEM k BEGIN f a => -ERR wrong number of arguments for 'idem|begin' command
-        IDEM k BEGIN f a 100 x => -ERR wrong number of arguments for 'idem|begin' command
+        IDEM k BEGIN f a 100 HOLD => -ERR wrong number of arguments for 'idem|begin' command
         IDEM k COMPLETE f a => -ERR wrong number of arguments for 'idem|complete' command
         IDEM k ABORT f => -ERR wrong number of arguments for 'idem|abort' command
         IDEM k INSPECT x => -ERR wrong number of arguments for 'idem|inspect' command

@@ -39,6 +39,21 @@ fn only_the_first_abandoned_reply_writes_a_clock_record() {
     assert_eq!((counters.idem_pending, counters.idem_abandoned), (2, 2));
 }
 
+#[test]
+fn a_repeat_with_retryable_writes_nothing_and_is_not_counted() {
+    let mut world = at_end_of_hold();
+    check_in(
+        &mut world,
+        r#"
+        @1009
+        IDEM k BEGIN f a 5 HOLD 1 RETRYABLE => ["acquired"] ~ nothing
+        @1010
+        IDEM k BEGIN f a 5 RETRYABLE => ["pending"] ~ clock
+        "#,
+    );
+    assert_eq!(world.node.counters().idem_acquired, 1);
+}
+
 /// Keeps only the log that the reply waited for, and sets the wall clock back to zero.
 #[test]
 fn the_reply_survives_a_restart_and_a_promotion() {

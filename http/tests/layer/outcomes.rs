@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::HeaderValue;
-use idem_client::{Begin, State, Store};
+use idem_client::{Begin, BeginOptions, State, Store};
 use idem_http::{Principal, Profile, storage_key};
 use idem_testsuite::wait::wait_until;
 
@@ -258,7 +258,7 @@ async fn an_unreadable_envelope_gives_500_without_a_rerun() {
         let ttl = Duration::from_secs(60);
         let begun = store
             .memory
-            .begin(&key, &record.fingerprint, b"o", ttl, None)
+            .begin(&key, &record.fingerprint, b"o", ttl, BeginOptions::default())
             .await
             .unwrap();
         assert_eq!(begun, Begin::Acquired);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Response;
 use http_body_util::Full;
-use idem_client::{Begin, Error, OwnerToken, RedisStore, Store};
+use idem_client::{Begin, BeginOptions, Error, OwnerToken, RedisStore, Store};
 use idem_http::ConfigError;
 use idem_testsuite::nodes::{Node, text};
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy, binaries};
@@ -180,11 +180,11 @@ impl Store for RecordingStore {
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
-        hold: Option<Duration>,
+        options: BeginOptions,
     ) -> Result<Begin, Error> {
-        assert!(hold.is_some(), "the layer always sends HOLD");
+        assert!(options.hold.is_some(), "the layer always sends HOLD");
         self.track("BEGIN", key);
-        self.store.begin(key, fingerprint, owner, ttl, hold).await
+        self.store.begin(key, fingerprint, owner, ttl, options).await
     }
 
     async fn complete(

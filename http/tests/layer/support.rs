@@ -13,7 +13,7 @@ use http::request::Parts;
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full};
-use idem_client::{Begin, Error, ErrorKind, MemoryStore, Store};
+use idem_client::{Begin, BeginOptions, Error, ErrorKind, MemoryStore, Store};
 use idem_http::{Builder, IdempotencyLayer, Principal};
 use tokio::sync::{Semaphore, mpsc};
 use tower::ServiceExt;
@@ -150,14 +150,14 @@ impl Store for TestStore {
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
-        hold: Option<Duration>,
+        options: BeginOptions,
     ) -> Result<Begin, Error> {
-        assert!(hold.is_some(), "the layer always sends HOLD");
+        assert!(options.hold.is_some(), "the layer always sends HOLD");
         let gate = self.script.begin_gate.lock().unwrap().clone();
         if let Some(gate) = gate {
             gate.pass().await;
         }
-        let run = self.memory.begin(key, fingerprint, owner, ttl, hold);
+        let run = self.memory.begin(key, fingerprint, owner, ttl, options);
         self.intercept("BEGIN", &self.script.begin, Begin::Pending, run)
             .await
     }

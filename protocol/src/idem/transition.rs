@@ -4,7 +4,7 @@
 //! the *live* record, or `None` for a missing or expired key.
 //!
 //! There is no takeover, renewal or overwrite. A second BEGIN gets `pending` even with the same owner, because the
-//! first one may already have started the work.
+//! first one may already have started the work. Only RETRYABLE says that it has not.
 
 use super::{IdemRecord, IdemState};
 
@@ -15,7 +15,7 @@ pub enum Begin<'a> {
     Acquire,
     /// The record has another fingerprint, in any state.
     Conflict,
-    /// A client has acquired the operation and has not completed it. A BEGIN with HOLD also checks [`abandoned_since`].
+    /// A client has acquired the operation and has not completed it. [`pending`] selects the reply.
     Pending,
     /// The operation has completed.
     Completed {
@@ -42,15 +42,48 @@ pub fn begin<'a>(live: Option<IdemRecord<'a>>, fingerprint: &[u8]) -> Begin<'a> 
     }
 }
 
-/// Returns the end of the record's hold if it has ended at `now_ms`. Both are Unix ms.
-///
-/// A BEGIN with HOLD then replies `abandoned` in place of [`Begin::Pending`]. The record does not change, because the
-/// work may have taken effect. Its owner token still completes or aborts it.
-pub fn abandoned_since(record: IdemRecord<'_>, now_ms: u64) -> Option<u64> {
-    record
+/// The options of BEGIN that change its reply to a pending record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BeginFlags {
+    /// The command has HOLD.
+    pub has_hold: bool,
+    /// The command has RETRYABLE: its owner may have sent it before, and has not begun the work.
+    pub is_retryable: bool,
+}
+
+/// The reply of a BEGIN that finds a pending record with its fingerprint. The record never changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pending {
+    /// `pending`
+    Running,
+    /// `acquired`: the record belongs to this attempt, which has lost the first reply.
+    Reacquired,
+    /// `abandoned`. The work may have taken effect. The record's owner token still completes or aborts it.
+    Abandoned {
+        /// The end of the hold, in Unix ms.
+        since_ms: u64,
+    },
+    /// `pending` in place of [`Pending::Reacquired`], because the hold has ended and the command has no HOLD.
+    TooLate {
+        /// The end of the hold, in Unix ms.
+        since_ms: u64,
+    },
+}
+
+/// Selects the reply after [`Begin::Pending`] at the Unix time `now_ms`.
+pub fn pending(record: IdemRecord<'_>, owner: &[u8], flags: BeginFlags, now_ms: u64) -> Pending {
+    let is_repeat = flags.is_retryable && record.state.is_pending() && record.owner == owner;
+    match record
         .state
         .hold_until_ms()
         .filter(|until_ms| now_ms >= *until_ms)
+    {
+        Some(since_ms) if flags.has_hold => Pending::Abandoned { since_ms },
+        // Another caller may be resolving the operation.
+        Some(since_ms) if is_repeat => Pending::TooLate { since_ms },
+        None if is_repeat => Pending::Reacquired,
+        _ => Pending::Running,
+    }
 }
 
 /// The outcome of COMPLETE.

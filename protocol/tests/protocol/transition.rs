@@ -3,7 +3,9 @@
 //! Method: for every stored record and argument, exactly one table row must apply and match the function. Then run
 //! every sequence of five calls over two fingerprints, two owners, two results and expiry.
 
-use idem_protocol::idem::transition::{Abort, Begin, Complete, abandoned_since, abort, begin, complete};
+use idem_protocol::idem::transition::{
+    Abort, Begin, BeginFlags, Complete, Pending, abort, begin, complete, pending,
+};
 use idem_protocol::idem::{IdemRecord, IdemState};
 
 const FINGERPRINTS: [&[u8]; 3] = [b"f", b"g", b"ff"];
@@ -72,11 +74,39 @@ fn begin_matches_its_table() {
 }
 
 #[test]
-fn only_a_held_record_is_abandoned_and_only_from_the_end_of_its_hold() {
-    for record in key_states().into_iter().flatten() {
-        let since = (record.state == HELD).then_some(100);
-        let found = [0, 99, 100, u64::MAX].map(|now_ms| abandoned_since(record, now_ms));
-        assert_eq!(found, [None, None, since, since], "{record:?}");
+fn the_reply_to_a_pending_record_matches_its_table() {
+    let flags = [(false, false), (false, true), (true, false), (true, true)];
+    for record in key_states()
+        .into_iter()
+        .flatten()
+        .filter(|record| record.state.is_pending())
+    {
+        for ((_, owner, _), (has_hold, is_retryable), now_ms) in arguments()
+            .into_iter()
+            .flat_map(|arguments| flags.map(|flags| (arguments, flags)))
+            .flat_map(|(arguments, flags)| [0, 99, 100, u64::MAX].map(|now_ms| (arguments, flags, now_ms)))
+        {
+            let has_ended = record.state == HELD && now_ms >= 100;
+            let is_own = is_retryable && record.owner == owner;
+            let rows = [
+                (!has_ended && is_own, Pending::Reacquired),
+                (has_ended && has_hold, Pending::Abandoned { since_ms: 100 }),
+                (
+                    has_ended && !has_hold && is_own,
+                    Pending::TooLate { since_ms: 100 },
+                ),
+                (!is_own && !(has_ended && has_hold), Pending::Running),
+            ];
+            let flags = BeginFlags {
+                has_hold,
+                is_retryable,
+            };
+            assert_eq!(
+                pending(record, owner, flags, now_ms),
+                only(rows),
+                "{record:?} {flags:?} {now_ms}"
+            );
+        }
     }
 }
 

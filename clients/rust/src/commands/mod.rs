@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::error::Error;
 use crate::limit::{Limit, LimitMode};
-use crate::outcome::{Begin, Inspection};
+use crate::outcome::{Begin, BeginOptions, Inspection};
 
 macro_rules! commands {
     ($(
@@ -26,8 +26,8 @@ macro_rules! commands {
         /// Each method sends one command and never retries it. Dropping the future does not cancel a command that was
         /// sent. Timeouts and reconnects are those of the connection.
         ///
-        /// **Build cluster connections with `retries(0)`.** Otherwise they resend commands after a lost connection. BEGIN
-        /// then finds its own record, ONCE rejects its first caller, LIMIT counts twice, and [`Error::may_have_run`] can
+        /// **Build cluster connections with `retries(0)`.** Otherwise they resend commands after a lost connection. A BEGIN
+        /// without RETRYABLE then finds its own record, ONCE rejects its first caller, LIMIT counts twice, and [`Error::may_have_run`] can
         /// be wrong.
         ///
         /// # Errors
@@ -122,11 +122,11 @@ impl<C: redis::aio::ConnectionLike + Send + ?Sized> AsyncIdempotencyCommands for
 impl<C: redis::ConnectionLike + ?Sized> IdempotencyCommands for C {}
 
 commands! {
-    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold]`: tries to acquire an operation.
+    /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold] [RETRYABLE]`: tries to acquire an operation.
     ///
     /// `fingerprint` and `owner` have 1 to 128 bytes. `ttl` is 1 ms to 90 days in whole milliseconds.
     /// The server rejects a `ttl` above its `idem-max-ttl-ms` (default: 7 days).
-    /// `hold` is how long the work may take: 1 ms to `ttl`.
+    /// `options` are [`BeginOptions`], or only the optional hold.
     ///
     /// With a hold, the reply is [`Begin::Abandoned`] for a pending record whose own hold has ended. COMPLETE or ABORT
     /// with that record's owner resolves it. ABORT does not stop the old worker; see
@@ -136,9 +136,9 @@ commands! {
         fingerprint: impl AsRef<[u8]>,
         owner: impl AsRef<[u8]>,
         ttl: Duration,
-        hold: Option<Duration>,
+        options: impl Into<BeginOptions>,
     ) -> Begin {
-        request::begin(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), ttl, hold) => reply::parse
+        request::begin(key.as_ref(), fingerprint.as_ref(), owner.as_ref(), ttl, options.into()) => reply::parse
     }
 
     /// `IDEM key COMPLETE fingerprint owner result`: stores a result of at most 4 MiB.

@@ -6,6 +6,7 @@ use redis::Cmd;
 
 use crate::error::Error;
 use crate::limit::LimitMode;
+use crate::outcome::BeginOptions;
 use crate::validate::{self, RETENTION_CEILING, RETENTION_MAX};
 
 fn idem(key: &[u8], action: &str) -> Cmd {
@@ -19,15 +20,18 @@ pub(super) fn begin(
     fingerprint: &[u8],
     owner: &[u8],
     ttl: Duration,
-    hold: Option<Duration>,
+    options: BeginOptions,
 ) -> Result<Cmd, Error> {
     validate::attempt(key, fingerprint, owner)?;
     let mut cmd = idem(key, "BEGIN");
     cmd.arg(fingerprint)
         .arg(owner)
         .arg(validate::ttl_ms(ttl, RETENTION_CEILING)?);
-    if let Some(hold) = hold {
+    if let Some(hold) = options.hold {
         cmd.arg("HOLD").arg(validate::hold_ms(hold, ttl)?);
+    }
+    if options.retryable {
+        cmd.arg("RETRYABLE");
     }
     Ok(cmd)
 }

@@ -105,7 +105,7 @@ impl<S: Store> Attempt<S> {
         let begin = Box::pin(async move {
             let (key, fingerprint, owner) = (&record.key, &record.fingerprint, &record.owner);
             let (store, ttl) = (&repeater.store, record.retention);
-            store.begin(key, fingerprint, owner, ttl, hold).await
+            store.begin(key, fingerprint, owner, ttl, hold.into()).await
         });
         let mut guard = BeginGuard {
             attempt: self,

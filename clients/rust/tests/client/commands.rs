@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use idem_client::{
-    AsyncIdempotencyCommands, Begin, Error, ErrorKind, IdempotencyCommands, IdempotencyPipeline, Inspection,
-    LazyConnection, Limit, LimitMode, RedisStore, State, Store,
+    AsyncIdempotencyCommands, Begin, BeginOptions, Error, ErrorKind, IdempotencyCommands,
+    IdempotencyPipeline, Inspection, LazyConnection, Limit, LimitMode, RedisStore, State, Store,
 };
 
 use crate::support::Server;
@@ -167,12 +167,19 @@ async fn a_store_can_use_an_existing_connection() {
     let store = RedisStore::from_connection(connection);
     let key = server.key("k").into_bytes();
     assert_eq!(
-        store.begin(&key, b"f", b"a", TTL, None).await.unwrap(),
+        store
+            .begin(&key, b"f", b"a", TTL, BeginOptions::default())
+            .await
+            .unwrap(),
         Begin::Acquired
     );
     assert!(store.abort(&key, b"f", b"a").await.unwrap());
     assert_eq!(
-        store.clone().begin(&key, b"f", b"b", TTL, None).await.unwrap(),
+        store
+            .clone()
+            .begin(&key, b"f", b"b", TTL, BeginOptions::default())
+            .await
+            .unwrap(),
         Begin::Acquired
     );
     assert!(store.complete(&key, b"f", b"b", RESULT).await.unwrap());

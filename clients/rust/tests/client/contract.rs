@@ -6,13 +6,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, UNIX_EPOCH};
 
-use idem_client::{Begin, Error, ErrorKind, Inspection, MemoryStore, OwnerToken, RedisStore, State, Store};
+use idem_client::{
+    Begin, BeginOptions, Error, ErrorKind, Inspection, MemoryStore, OwnerToken, RedisStore, State, Store,
+};
 use idem_protocol::resp::value::Value;
 use idem_testsuite::contract::{Case, Step, files};
 
 use crate::support::Server;
 
-const FILES: [&str; 7] = [
+const FILES: [&str; 8] = [
     "abort.case",
     "begin.case",
     "complete.case",
@@ -20,6 +22,7 @@ const FILES: [&str; 7] = [
     "hold.case",
     "inspect.case",
     "results.case",
+    "retryable.case",
 ];
 /// Guards against skipping most cases by accident.
 const CASES_MIN: usize = 40;
@@ -202,6 +205,21 @@ fn inspect_reply(found: Inspection) -> Value {
     Value::Map(fields)
 }
 
+/// Returns `None` for options that the typed interface cannot express.
+fn begin_options(words: &[Vec<u8>]) -> Option<BeginOptions> {
+    let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+    let (retryable, rest) = match words {
+        [word, rest @ ..] | [rest @ .., word] if is(word, "RETRYABLE") => (true, rest),
+        rest => (false, rest),
+    };
+    let hold = match rest {
+        [] => None,
+        [word, hold] if is(word, "HOLD") => Some(millis(hold)?),
+        _ => return None,
+    };
+    Some(BeginOptions { hold, retryable })
+}
+
 async fn send(
     store: &impl InspectableStore,
     args: &[Vec<u8>],
@@ -214,21 +232,12 @@ async fn send(
         .unwrap_or_default();
     let key = args.get(1).map(|key| prefixed(key)).unwrap_or_default();
     StepResult::Reply(match (name.as_slice(), action.as_slice(), args.len()) {
-        (b"IDEM", b"BEGIN", 6) => {
-            let Some(ttl) = millis(&args[5]) else {
+        (b"IDEM", b"BEGIN", 6..) => {
+            let (Some(ttl), Some(options)) = (millis(&args[5]), begin_options(&args[6..])) else {
                 return StepResult::Skipped;
             };
             store
-                .begin(&key, &args[3], &args[4], ttl, None)
-                .await
-                .map(begin_reply)
-        }
-        (b"IDEM", b"BEGIN", 8) if args[6].eq_ignore_ascii_case(b"HOLD") => {
-            let (Some(ttl), Some(hold)) = (millis(&args[5]), millis(&args[7])) else {
-                return StepResult::Skipped;
-            };
-            store
-                .begin(&key, &args[3], &args[4], ttl, Some(hold))
+                .begin(&key, &args[3], &args[4], ttl, options)
                 .await
                 .map(begin_reply)
         }
@@ -276,7 +285,7 @@ pub(crate) async fn check_concurrent(store: impl Store, key: Vec<u8>) {
                     let owner = OwnerToken::random().unwrap();
                     let ttl = Duration::from_secs(60);
                     let begun = store
-                        .begin(&key, b"fp", owner.as_bytes(), ttl, None)
+                        .begin(&key, b"fp", owner.as_bytes(), ttl, BeginOptions::default())
                         .await
                         .unwrap();
                     (owner, begun)

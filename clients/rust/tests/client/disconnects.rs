@@ -4,7 +4,9 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use idem_client::{AsyncIdempotencyCommands, Begin, ErrorKind, IdempotencyCommands, State, Store};
+use idem_client::{
+    AsyncIdempotencyCommands, Begin, BeginOptions, ErrorKind, IdempotencyCommands, State, Store,
+};
 
 use crate::executor::{executor, never_run, succeed};
 use crate::failures::{TTL, store_at};
@@ -55,7 +57,7 @@ async fn a_command_with_a_lost_reply_may_have_run() {
     let address = server.address().parse().unwrap();
     let key = server.key("k");
     let error = store_at(proxy_dropping_reply(address))
-        .begin(key.as_bytes(), b"f", b"o", TTL, None)
+        .begin(key.as_bytes(), b"f", b"o", TTL, BeginOptions::default())
         .await
         .unwrap_err();
     assert_eq!(
@@ -125,7 +127,10 @@ async fn a_disconnect_at_any_byte_is_a_transient_error() {
     loop {
         let key = server.key(&format!("cut {bytes}"));
         let store = store_at(proxy_closing_after(bytes, address));
-        let error = match store.begin(key.as_bytes(), b"f", b"o", TTL, None).await {
+        let error = match store
+            .begin(key.as_bytes(), b"f", b"o", TTL, BeginOptions::default())
+            .await
+        {
             Ok(begun) => break assert_eq!(begun, Begin::Acquired),
             Err(error) => error,
         };
@@ -157,7 +162,12 @@ async fn a_handshake_timeout_sends_no_command() {
     let started = Instant::now();
     let calls = (0..200).map(|_| {
         let store = store.clone();
-        tokio::spawn(async move { store.begin(b"k", b"f", b"o", TTL, None).await.unwrap_err() })
+        tokio::spawn(async move {
+            store
+                .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
+                .await
+                .unwrap_err()
+        })
     });
     for call in calls.collect::<Vec<_>>() {
         let error = call.await.unwrap();

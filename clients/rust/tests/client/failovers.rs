@@ -6,7 +6,9 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use idem_client::{Begin, Error, ErrorKind, IdempotentExecutor, LazyConnection, Outcome, RedisStore, Store};
+use idem_client::{
+    Begin, BeginOptions, Error, ErrorKind, IdempotentExecutor, LazyConnection, Outcome, RedisStore, Store,
+};
 use idem_testsuite::cluster::{Cluster, Timeouts, Traffic};
 use idem_testsuite::nodes::{options, reserve_port};
 use idem_testsuite::wait::{TIMEOUT, wait_until};
@@ -27,7 +29,13 @@ fn begin(store: &RedisStore, key: &'static str) -> JoinHandle<Result<Begin, Erro
     let store = store.clone();
     tokio::spawn(async move {
         store
-            .begin(key.as_bytes(), b"f", b"o", Duration::from_secs(3600), None)
+            .begin(
+                key.as_bytes(),
+                b"f",
+                b"o",
+                Duration::from_secs(3600),
+                BeginOptions::default(),
+            )
             .await
     })
 }

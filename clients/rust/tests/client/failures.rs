@@ -4,7 +4,9 @@ use std::future::Future;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use idem_client::{Begin, ErrorKind, IdempotencyCommands, IdempotencyPipeline, RedisStore, Store};
+use idem_client::{
+    Begin, BeginOptions, ErrorKind, IdempotencyCommands, IdempotencyPipeline, RedisStore, Store,
+};
 use idem_testsuite::contract::RedisTarget;
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
@@ -26,7 +28,10 @@ async fn calls_fail_fast_until_the_server_starts() {
     let store = store_at(address);
     for _ in 0..3 {
         let started = Instant::now();
-        let error = store.begin(b"k", b"f", b"o", TTL, None).await.unwrap_err();
+        let error = store
+            .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
+            .await
+            .unwrap_err();
         assert_eq!(
             (error.kind(), error.may_have_run()),
             (ErrorKind::Connection, false),
@@ -36,7 +41,10 @@ async fn calls_fail_fast_until_the_server_starts() {
     }
     let (_idemd, _dir) = start_idemd("late_start", options().port(address.port()));
     assert_eq!(
-        store.begin(b"k", b"f", b"o", TTL, None).await.unwrap(),
+        store
+            .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
+            .await
+            .unwrap(),
         Begin::Acquired
     );
 }
@@ -57,13 +65,19 @@ async fn killed_while_idle() {
     };
     let store = server.store();
     assert_eq!(
-        store.begin(b"k", b"f", b"o", TTL, None).await.unwrap(),
+        store
+            .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
+            .await
+            .unwrap(),
         Begin::Acquired
     );
     for _ in 0..3 {
         server.restart();
         assert_eq!(
-            store.begin(b"k", b"f", b"p", TTL, None).await.unwrap(),
+            store
+                .begin(b"k", b"f", b"p", TTL, BeginOptions::default())
+                .await
+                .unwrap(),
             Begin::Pending
         );
     }
@@ -82,7 +96,7 @@ fn a_store_outlives_the_runtime() {
         (b"c", Begin::Pending),
     ] {
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let begun = runtime.block_on(store.begin(key.as_bytes(), b"f", owner, TTL, None));
+        let begun = runtime.block_on(store.begin(key.as_bytes(), b"f", owner, TTL, BeginOptions::default()));
         assert_eq!(begun.unwrap(), expected);
     }
 }
@@ -102,7 +116,7 @@ fn each_runtime_has_its_own_connection() {
     };
     let begin = |runtime: &tokio::runtime::Runtime, owner: &[u8]| {
         runtime.block_on(async {
-            let begun = store.begin(key.as_bytes(), b"f", owner, TTL, None);
+            let begun = store.begin(key.as_bytes(), b"f", owner, TTL, BeginOptions::default());
             tokio::time::timeout(Duration::from_secs(5), begun)
                 .await
                 .unwrap()
@@ -118,7 +132,7 @@ fn each_runtime_has_its_own_connection() {
     let begun = current();
     begun.block_on(async {
         let store = server.store();
-        let mut call = std::pin::pin!(store.begin(b"never", b"f", b"o", TTL, None));
+        let mut call = std::pin::pin!(store.begin(b"never", b"f", b"o", TTL, BeginOptions::default()));
         let polled = std::future::poll_fn(|context| Poll::Ready(call.as_mut().poll(context)));
         assert!(polled.await.is_pending());
     });
@@ -134,7 +148,10 @@ async fn an_unknown_database_is_an_invalid_argument() {
         return;
     };
     let store = RedisStore::open(format!("redis://{}/12345", server.address())).unwrap();
-    let error = store.begin(b"k", b"f", b"o", TTL, None).await.unwrap_err();
+    let error = store
+        .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
+        .await
+        .unwrap_err();
     assert_eq!(
         (error.kind(), error.is_transient(), error.may_have_run()),
         (ErrorKind::InvalidArgument, false, false),
@@ -153,20 +170,30 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
         .unwrap();
     let long_timeout = server.store();
     assert_eq!(
-        store.begin(b"k", b"f", b"o", TTL, None).await.unwrap(),
+        store
+            .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
+            .await
+            .unwrap(),
         Begin::Acquired
     );
     assert!(long_timeout.inspect(b"k").await.unwrap().is_some());
 
     server.freeze();
-    let error = store.begin(b"slow", b"f", b"o", TTL, None).await.unwrap_err();
+    let error = store
+        .begin(b"slow", b"f", b"o", TTL, BeginOptions::default())
+        .await
+        .unwrap_err();
     assert_eq!(
         (error.kind(), error.may_have_run()),
         (ErrorKind::Timeout, true),
         "{error}"
     );
     // The server is killed while this call waits.
-    let waiting = tokio::spawn(async move { long_timeout.begin(b"killed", b"f", b"o", TTL, None).await });
+    let waiting = tokio::spawn(async move {
+        long_timeout
+            .begin(b"killed", b"f", b"o", TTL, BeginOptions::default())
+            .await
+    });
     tokio::time::sleep(Duration::from_millis(50)).await;
     server.restart();
     let error = waiting.await.unwrap().unwrap_err();
@@ -176,7 +203,10 @@ async fn a_command_may_have_run_after_a_timeout_or_crash() {
         "{error}"
     );
     assert_eq!(
-        store.begin(b"k", b"f", b"o", TTL, None).await.unwrap(),
+        store
+            .begin(b"k", b"f", b"o", TTL, BeginOptions::default())
+            .await
+            .unwrap(),
         Begin::Pending
     );
 }
@@ -317,7 +347,7 @@ async fn with_replicas_every_connection_waits_for_a_replica() {
     for key in [b"a", b"b"] {
         assert!(
             impatient
-                .begin(key, b"f", b"o", TTL, None)
+                .begin(key, b"f", b"o", TTL, BeginOptions::default())
                 .await
                 .unwrap_err()
                 .is_transient()
@@ -328,7 +358,10 @@ async fn with_replicas_every_connection_waits_for_a_replica() {
         options().option("replicaof", primary.address().to_string()),
     );
     assert_eq!(
-        store.begin(b"c", b"f", b"o", TTL, None).await.unwrap(),
+        store
+            .begin(b"c", b"f", b"o", TTL, BeginOptions::default())
+            .await
+            .unwrap(),
         Begin::Acquired
     );
 }

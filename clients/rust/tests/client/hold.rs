@@ -28,7 +28,7 @@ fn store_on_tokio_clock() -> RecordingStore {
 /// Leaves the record of a worker that died after BEGIN.
 pub(crate) async fn abandon(store: &impl Store, key: &str) {
     let hold = Duration::from_millis(1);
-    let begin = || store.begin(key.as_bytes(), b"-", b"dead", DAY, Some(hold));
+    let begin = || store.begin(key.as_bytes(), b"-", b"dead", DAY, Some(hold).into());
     while !matches!(begin().await.unwrap(), Begin::Abandoned(_)) {
         sleep(hold).await;
     }

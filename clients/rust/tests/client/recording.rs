@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use idem_client::{Begin, Error, ErrorKind, MemoryStore, Store};
+use idem_client::{Begin, BeginOptions, Error, ErrorKind, MemoryStore, Store};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Command {
@@ -119,10 +119,10 @@ impl Store for RecordingStore {
         fingerprint: &[u8],
         owner: &[u8],
         ttl: Duration,
-        hold: Option<Duration>,
+        options: BeginOptions,
     ) -> Result<Begin, Error> {
         let fault = self.record("begin", key, fingerprint, owner);
-        reply(fault, self.memory.begin(key, fingerprint, owner, ttl, hold)).await
+        reply(fault, self.memory.begin(key, fingerprint, owner, ttl, options)).await
     }
 
     async fn complete(

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use idem_client::{ErrorKind, IdempotentExecutor, RedisStore, Store};
+use idem_client::{BeginOptions, ErrorKind, IdempotentExecutor, RedisStore, Store};
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
@@ -32,7 +32,7 @@ async fn complete_is_repeated_until_the_login_works_again() {
     };
     assert!(once.execute_once("k", None, None, work).await.is_err());
     let error = store
-        .begin(b"payments:new", b"f", b"o", TIMEOUT, None)
+        .begin(b"payments:new", b"f", b"o", TIMEOUT, BeginOptions::default())
         .await
         .unwrap_err();
     assert_eq!((error.kind(), error.may_have_run()), (ErrorKind::Denied, false));

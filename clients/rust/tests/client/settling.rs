@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use idem_client::{
-    Admission, Begin, ErrorKind, ExecuteError, IdempotentExecutor, NotCompleted, Operation, RESULT_BYTES,
-    Settler, State, Store,
+    Admission, Begin, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, NotCompleted, Operation,
+    RESULT_BYTES, Settler, State, Store,
 };
 use tokio::time::{Instant, sleep};
 
@@ -28,7 +28,13 @@ async fn deliver_late_begin(store: &RecordingStore) {
     let late = store.commands().remove(0);
     let reply = store
         .memory
-        .begin(&late.key, &late.fingerprint, &late.owner, DAY, None)
+        .begin(
+            &late.key,
+            &late.fingerprint,
+            &late.owner,
+            DAY,
+            BeginOptions::default(),
+        )
         .await;
     assert_eq!(reply.unwrap(), Begin::Acquired);
 }

@@ -17,7 +17,7 @@ pub(super) const IDEM: CommandSpec = CommandSpec {
     since: "0.1.0",
     family: "idempotency",
     complexity: "O(1), apart from copying a stored result.",
-    syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] | COMPLETE fingerprint owner result | ABORT fingerprint owner | INSPECT>",
+    syntax: "key <BEGIN fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE] | COMPLETE fingerprint owner result | ABORT fingerprint owner | INSPECT>",
     joins_group: true,
     subcommand_at: 2,
     subcommands: &[ABORT, BEGIN, COMPLETE, INSPECT],
@@ -35,7 +35,7 @@ const BEGIN: SubcommandSpec = SubcommandSpec {
     summary: "Acquires the operation, or reports that it is pending, abandoned, completed or in conflict.",
     since: "0.1.0",
     complexity: "O(1), apart from copying a stored result.",
-    syntax: "fingerprint owner ttl-ms [HOLD hold-ms]",
+    syntax: "fingerprint owner ttl-ms [HOLD hold-ms] [RETRYABLE]",
     tips: &[],
 };
 
