@@ -20,6 +20,8 @@ const TTL_MS: u64 = 1_800_000;
 pub enum Action {
     /// The first call of each attempt.
     Begin,
+    /// Repeats an attempt's BEGIN with RETRYABLE, on any node.
+    Retry,
     /// Reads the deadline after `acquired`.
     Inspect,
     /// Stores a result that names the owner.
@@ -30,6 +32,7 @@ impl Action {
     pub(super) fn command(self, key: u64, owner: u64) -> String {
         match self {
             Action::Begin => format!("IDEM op:{key} BEGIN f {owner} {TTL_MS}"),
+            Action::Retry => format!("IDEM op:{key} BEGIN f {owner} {TTL_MS} RETRYABLE"),
             Action::Inspect => format!("IDEM op:{key} INSPECT"),
             Action::Complete => format!("IDEM op:{key} COMPLETE f {owner} result-{owner}"),
         }
@@ -75,7 +78,7 @@ impl Call {
 
     /// Whether the node acknowledged a new record.
     pub fn has_written(&self) -> bool {
-        self.replied("[acquired]") || self.replied(":1")
+        self.action == Action::Begin && self.replied("[acquired]") || self.replied(":1")
     }
 
     /// Whether the node replied with an error that begins with `code`.
@@ -182,14 +185,15 @@ fn against_calls(call: &Call, same_key: &[&Call]) -> Option<&'static str> {
 
 fn against_record(call: &Call, record: Option<&Record>) -> Option<&'static str> {
     let is_applied = record.is_some_and(|record| match call.action {
-        Action::Begin => record.owner == call.owner.to_string(),
+        Action::Begin | Action::Retry => record.owner == call.owner.to_string(),
         Action::Inspect => false,
         Action::Complete => record.replay == format!("[completed result-{}]", call.owner),
     });
     match (&call.outcome, record) {
         (Outcome::Unknown, _) => None,
         (Outcome::Broken(_), _) => Some("no valid reply"),
-        (Outcome::Refused(_), _) if is_applied => Some("refused but applied"),
+        // The attempt's first BEGIN may have written the record.
+        (Outcome::Refused(_), _) if is_applied && call.action != Action::Retry => Some("refused but applied"),
         (Outcome::Refused(_), _) => {
             let is_expected = ["READONLY", "NOREPLICAS", "LOADING", "MISCONF"]
                 .iter()
@@ -200,8 +204,12 @@ fn against_record(call: &Call, record: Option<&Record>) -> Option<&'static str> 
         (Outcome::Acknowledged(_), _) if call.has_written() => (!is_applied).then_some("lost"),
         (Outcome::Acknowledged(reply), Some(record)) => match call.action {
             Action::Inspect => (deadline_ms(reply) != record.deadline_ms).then_some("deadline changed"),
-            Action::Begin if call.replied("[pending]") || call.replied(&record.replay) => None,
-            Action::Begin | Action::Complete => Some("lost"),
+            Action::Retry if call.replied("[acquired]") => (!is_applied).then_some("lost"),
+            Action::Retry if is_applied && call.replied("[pending]") => Some("pending for its owner"),
+            Action::Begin | Action::Retry if call.replied("[pending]") || call.replied(&record.replay) => {
+                None
+            }
+            Action::Begin | Action::Retry | Action::Complete => Some("lost"),
         },
     }
 }

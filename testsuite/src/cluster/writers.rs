@@ -37,6 +37,8 @@ struct Shared {
     /// The highest key that is known to exist. Writers choose keys on both sides of it.
     newest_key: AtomicU64,
     attempts: AtomicU64,
+    /// The keys and owners of the attempts that have no reply to BEGIN. The writer of any node repeats them.
+    unanswered: Mutex<Vec<(u64, u64)>>,
     completions: AtomicU64,
     is_stopped: AtomicBool,
 }
@@ -44,6 +46,10 @@ struct Shared {
 impl Shared {
     fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn unanswered(&self) -> MutexGuard<'_, Vec<(u64, u64)>> {
+        self.unanswered.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -133,16 +139,25 @@ impl Writer {
         }
     }
 
-    /// Runs one operation with a new owner. Returns `None` at the first failure, which leaves the record pending.
+    /// Runs one operation, or continues one whose BEGIN has no reply. Returns `None` at the first failure.
     fn attempt(&mut self, connection: &mut Option<Client>) -> Option<()> {
-        let distance = if self.only_writes {
-            0
-        } else {
-            self.rng.between(1, 4)
+        connection.as_ref()?;
+        let unanswered = self.shared.unanswered().pop();
+        let (action, (key, owner)) = match unanswered {
+            Some(attempt) => (Action::Retry, attempt),
+            None => (Action::Begin, self.new_attempt()),
         };
-        let key = (self.shared.newest_key.load(Relaxed) + 3).saturating_sub(distance);
-        let owner = self.shared.attempts.fetch_add(1, Relaxed);
-        let reply = self.call(connection, key, owner, Action::Begin)?;
+        let reply = self.call(connection, key, owner, action);
+        // Real losses are rare, so a client also drops some replies. A refused first BEGIN has left no record.
+        let is_lost = match reply {
+            Some(_) => self.rng.chance(5),
+            None => connection.is_none() || action == Action::Retry,
+        };
+        if is_lost && !self.only_writes {
+            self.shared.unanswered().push((key, owner));
+            return reply.map(drop);
+        }
+        let reply = reply?;
         self.shared.newest_key.fetch_max(key, Relaxed);
         if text(&reply) == "[acquired]" {
             if !self.only_writes {
@@ -152,6 +167,17 @@ impl Writer {
             self.shared.completions.fetch_add(1, Relaxed);
         }
         Some(())
+    }
+
+    /// Returns a key and a new owner.
+    fn new_attempt(&mut self) -> (u64, u64) {
+        let distance = if self.only_writes {
+            0
+        } else {
+            self.rng.between(1, 4)
+        };
+        let key = (self.shared.newest_key.load(Relaxed) + 3).saturating_sub(distance);
+        (key, self.shared.attempts.fetch_add(1, Relaxed))
     }
 
     fn call(&self, connection: &mut Option<Client>, key: u64, owner: u64, action: Action) -> Option<Value> {

@@ -15,7 +15,7 @@ fn words(reply: &str) -> Outcome {
 
 #[test]
 fn each_kind_of_violation_is_reported() {
-    use Action::{Begin, Complete, Inspect};
+    use Action::{Begin, Complete, Inspect, Retry};
     // Key 0 is missing, key 1 is pending and key 2 is completed. The owner is 7.
     let node = Node::primary(options());
     node.ask("IDEM op:1 BEGIN f 7 600000; IDEM op:2 BEGIN f 7 700000; IDEM op:2 COMPLETE f 7 result-7");
@@ -65,6 +65,20 @@ fn each_kind_of_violation_is_reported() {
     check(1, &[completed()], &["lost"]);
     check(2, &[(8, Begin, words("completed result-9"))], &["lost"]);
     check(1, &[acquired(6), acquired(7)], &["acquired twice", "lost"]);
+    let retried = |owner, reply| (owner, Retry, words(reply));
+    check(
+        1,
+        &[acquired(7), retried(7, "acquired"), retried(8, "pending")],
+        &[],
+    );
+    check(1, &[acquired(7), refused(Retry, "READONLY")], &[]);
+    check(1, &[retried(7, "pending")], &["pending for its owner"]);
+    check(1, &[retried(8, "acquired")], &["lost"]);
+    check(
+        1,
+        &[acquired(7), retried(8, "acquired")],
+        &["acquired twice", "lost"],
+    );
     check(1, &[inspected()], &["deadline changed"]);
     check(
         2,
