@@ -2,7 +2,7 @@ import os
 import shutil
 import signal
 import subprocess
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 import pytest
 import redis
@@ -36,6 +36,20 @@ def storage_server(tmp_path):
     server = Server(tmp_path, "--idem-max-ttl-ms", "7776000000", "--result-memory-bytes", "1", "--appendfsync", "no")
     yield server
     server.stop()
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    """Three nodes of the cluster `shop`."""
+    addresses = {port: f"127.0.0.1:{port}@{free_port()}" for port in (free_port(), free_port(), free_port())}
+    options = ["--cluster-name", "shop", "--cluster-nodes", ",".join(addresses.values())]
+    nodes = []
+    with ExitStack() as cleanup:
+        cleanup.callback(shutil.rmtree, tmp_path)
+        for port, address in addresses.items():
+            nodes.append(Server(tmp_path / str(port), *options, "--announce", address, port=port))
+            cleanup.callback(nodes[-1].stop)
+        yield nodes
 
 
 @pytest.fixture(autouse=True)

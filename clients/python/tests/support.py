@@ -1,6 +1,7 @@
 """Real servers, a proxy that injects faults, and the examples of the manual."""
 
 import asyncio
+import json
 import os
 import re
 import socket
@@ -8,6 +9,7 @@ import subprocess
 import threading
 import time
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import redis
@@ -19,6 +21,7 @@ from idemd import AsyncExecutor
 ROOT = Path(__file__).parents[3]
 LONG = os.environ.get("IDEM_LONG") == "1"
 PATIENCE = 60
+VECTORS = json.loads((ROOT / "clients/testdata/vectors.json").read_text())
 
 
 def until(condition, *tolerated):
@@ -89,8 +92,8 @@ class Server:
     def state(self, key):
         return self.inspect(key).get("state", b"missing").decode()
 
-    def abandon(self, key, fingerprint="-"):
-        begin = ("IDEM", key, "BEGIN", fingerprint, "dead", 600_000, "HOLD", 1)
+    def abandon(self, key, fingerprint="-", owner="dead"):
+        begin = ("IDEM", key, "BEGIN", fingerprint, owner, 600_000, "HOLD", 1)
         until(lambda: self.redis.execute_command(*begin)[0] == b"abandoned")
 
     @contextmanager
@@ -109,6 +112,7 @@ class Proxy:
     def __init__(self, server):
         self.faults = {}
         self.actions = []
+        self.commands = []
         self._address = ("127.0.0.1", server.port)
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"redis://127.0.0.1:{self._listener.getsockname()[1]}"
@@ -120,6 +124,9 @@ class Proxy:
             return fault(forward)
 
         self.faults[action] = apply
+
+    def owners(self, action):
+        return [command[4] for command in self.commands if command[2] == action.encode()]
 
     def close(self):
         self._listener.shutdown(socket.SHUT_RDWR)
@@ -138,9 +145,10 @@ class Proxy:
                     command += length + stream.read(int(length[1:]) + 2)
                 fault = None
                 if action := re.search("BEGIN|COMPLETE|ABORT", command.decode("latin-1")):
+                    self.commands.append(command.split(b"\r\n")[2::2])
                     self.actions.append(action[0])
                     fault = self.faults.get(action[0])
-                reply = fault(lambda: self._forward(command)) if fault else self._forward(command)  # noqa: B023
+                reply = fault(partial(self._forward, command)) if fault else self._forward(command)
                 if not reply:
                     return
                 client.sendall(reply)

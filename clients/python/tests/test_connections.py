@@ -1,15 +1,18 @@
 """URLs, socket options and clusters."""
 
+import itertools
 import shutil
 import signal
 import socket
 import subprocess
+import threading
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 import redis
-from support import LONG, PATIENCE, ROOT, Server, example, free_port, never, until
+from support import LONG, PATIENCE, ROOT, VECTORS, Awaited, Server, example, free_port, lose_reply, never, until
 
 from idemd import Executed, Executor, Store, StoreError
 
@@ -43,32 +46,77 @@ def test_credentials_pass_through_and_stay_out_of_errors(redis_url):
         assert "cret" not in str(raised.value)
 
 
-@pytest.mark.parametrize("how", ["SIGKILL", "SIGSTOP", "FAILOVER"] if LONG else ["SIGKILL"])
-def test_the_result_survives_a_failover_during_the_work(tmp_path, how):
-    addresses = {port: f"127.0.0.1:{port}@{free_port()}" for port in (free_port(), free_port(), free_port())}
-    options = ["--cluster-name", "shop", "--cluster-nodes", ",".join(addresses.values())]
-    nodes = []
+@pytest.mark.parametrize("url", VECTORS["passwords"]["urls"])
+def test_no_error_contains_a_password(executor, url, caplog, recwarn):
+    for store in (url, [url, url]):
+        with pytest.raises((ValueError, StoreError)) as raised:
+            executor(store, retry_for=0).run_once("k", never)
+        error, texts = raised.value, [caplog.text, *map(str, recwarn)]
+        while error:
+            texts += [repr(error), repr(vars(error)), *traceback.format_exception(error)]
+            error = error.__context__
+        assert not any(secret.lower() in "".join(texts).lower() for secret in VECTORS["passwords"]["secrets"])
+        assert "percent-encode" in str(raised.value) or "127.0.0.1:1: " in str(raised.value)
 
-    def work():
-        until(lambda: all(node.redis.info()["cluster_state"] == "ok" for node in nodes))
-        primary = until(lambda: [node for node in nodes if node.redis.info()["role"] == "master"])[0]
-        if how == "FAILOVER":
-            primary.redis.execute_command(how)
-        else:
-            primary.process.send_signal(signal.Signals[how])
-        return 1
 
-    with ExitStack() as cleanup:
-        cleanup.callback(shutil.rmtree, tmp_path)
-        for port, address in addresses.items():
-            nodes.append(Server(tmp_path / str(port), *options, "--announce", address, port=port))
-            cleanup.callback(nodes[-1].stop)
-        urls = [node.url for node in nodes]
-        once = Executor(Store(urls, cluster_name="shop"), prefix="t:")
-        assert until(lambda: once.execute_once("k", work), StoreError) == Executed(1, stored=True)
-        assert until(lambda: once.run_once("k", never), StoreError) == 1
-        with pytest.raises(StoreError, match="cannot reach the primary"):
-            Executor(urls, prefix="other:").run_once("k", never)
+def test_connection_errors_name_the_address(proxy, server):
+    proxy.once("BEGIN", lose_reply)
+    closed = f"redis://127.0.0.1:{free_port()}"
+    for store in (proxy.url, closed, [closed, server.url], server.url.replace("//", "//ada:wrong@")):
+        with pytest.raises(StoreError) as raised:
+            Executor(store, prefix="t:", retry_for=0).run_once("k", never)
+        for url in [store] if isinstance(store, str) else store:
+            assert f"127.0.0.1:{url.rpartition(':')[2]}: " in str(raised.value)
+
+
+def test_callers_see_no_error_during_failovers(cluster):
+    """Four pairs of callers share their keys, so that each key has a duplicate."""
+    urls, runs, stop = [node.url for node in cluster], [], threading.Event()
+    options = {"prefix": "t:", "retry_for": PATIENCE, "wait": PATIENCE, "settle_for": PATIENCE, "hold": 10 * PATIENCE}
+    executors = [kind(Store(urls, cluster_name="shop", timeout=1), **options) for kind in (Executor, Awaited)]
+
+    def call(number):
+        for index in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
+            key = f"{number // 2}:{index}"
+            assert executors[number % 2].run_once(key, lambda key=key: runs.append(key) or key) == key
+
+    def make_progress():
+        target = len(runs) + 40
+        until(lambda: len(runs) >= target or any(caller.done() for caller in callers))
+        assert not [caller.result() for caller in callers if caller.done()]
+
+    def primary(nodes):
+        return until(lambda: [node for node in nodes if node.redis.info().get("role") == "master"], redis.RedisError)[0]
+
+    def healthy():
+        infos = [node.redis.info() for node in cluster]
+        roles = sorted(info.get("role", "") for info in infos)
+        return roles == ["master", "slave", "slave"] and all(info.get("cluster_state") == "ok" for info in infos)
+
+    with ThreadPoolExecutor(8) as pool:
+        callers = [pool.submit(call, number) for number in range(8)]
+        try:
+            for how in itertools.islice(itertools.cycle(["SIGKILL", "SIGSTOP", "FAILOVER"]), 10 if LONG else 3):
+                until(healthy, redis.RedisError)
+                make_progress()
+                old = primary(cluster)
+                if how == "FAILOVER":
+                    until(lambda old=old: old.redis.execute_command("FAILOVER"), redis.ResponseError)
+                elif how == "SIGKILL":
+                    old.stop()
+                else:
+                    old.process.send_signal(signal.SIGSTOP)
+                primary([node for node in cluster if node is not old])
+                make_progress()
+                old.start() if how == "SIGKILL" else old.process.send_signal(signal.SIGCONT)
+        finally:
+            stop.set()
+    assert [caller.result() for caller in callers] == [None] * 8
+    until(healthy, redis.RedisError)
+    assert len(runs) == len(set(runs)) == until(lambda: primary(cluster).redis.dbsize(), redis.RedisError)
+    assert primary(cluster).redis.info()["idem_pending_records"] == 0
+    with pytest.raises(StoreError, match=r"cannot reach the primary.*cluster_name"):
+        Executor(urls, prefix="other:", retry_for=0).run_once("k", never)
 
 
 def test_complete_outlasts_a_failover_and_a_failed_login_over_tls(tmp_path):
@@ -101,5 +149,5 @@ def test_complete_outlasts_a_failover_and_a_failed_login_over_tls(tmp_path):
         ask_all("ACL", "SETUSER", "payments", "on")
         assert call.result() == Executed(1, stored=True)
         assert all(b"auth" in refusal for refusal in refusals)
-        with pytest.raises(StoreError, match="certificate verify failed"):
+        with pytest.raises(StoreError, match=f"127.0.0.1:{ports[0]}: .*certificate verify failed"):
             Executor(urls[0], prefix="payments:").run_once("k", never)

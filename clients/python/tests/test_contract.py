@@ -17,7 +17,7 @@ TOKEN = re.compile(r'"([^"]*)"(?:\*(\d+))?|([^\s,]+)')
 
 
 def cases():
-    for name in ["abort", "begin", "complete", "errors", "hold", "restart", "results"]:
+    for name in ["abort", "begin", "complete", "errors", "hold", "restart", "results", "retryable"]:
         for case in (ROOT / f"protocol/testdata/contract/{name}.case").read_text().split("\n== ")[1:]:
             title, *lines = case.splitlines()
             if "> MULTI" not in lines:
@@ -37,6 +37,10 @@ def send(store, plain, command):
             return store.begin(key, fingerprint, owner, ttl)
         case [b"IDEM", key, b"BEGIN", fingerprint, owner, ttl, b"HOLD", hold]:
             return store.begin(key, fingerprint, owner, ttl, hold)
+        case [b"IDEM", key, b"BEGIN", fingerprint, owner, ttl, b"RETRYABLE"]:
+            return store.begin(key, fingerprint, owner, ttl, retryable=True)
+        case [b"IDEM", key, b"BEGIN", fingerprint, owner, ttl, b"HOLD", hold, b"RETRYABLE"]:
+            return store.begin(key, fingerprint, owner, ttl, hold, retryable=True)
         case [b"IDEM", key, b"COMPLETE", fingerprint, owner, result]:
             return store.complete(key, fingerprint, owner, result)
         case [b"IDEM", key, b"ABORT", fingerprint, owner]:

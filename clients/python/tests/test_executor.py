@@ -107,7 +107,7 @@ def test_hold_and_retention_reach_the_server(executor, server, options, differen
 def test_invalid_arguments_send_nothing(executor, proxy):
     durations = [{"retention": value} for value in (0, -1, 0.0015, 604_801, float("nan"), float("inf"))]
     durations += [{"hold": 0}, {"hold": 2, "retention": 1}]
-    for options in [*durations, {"prefix": ""}, {"settle_for": 0}]:
+    for options in [*durations, {"prefix": ""}, {"settle_for": 0}, {"retry_for": -1}, {"wait": float("inf")}]:
         with pytest.raises(ValueError, match=next(iter(options))):
             executor(proxy.url, **options)
     for options in [*durations, {"key": ""}, {"key": None}, {"fingerprint": ""}, {"fingerprint": "é" * 65}]:

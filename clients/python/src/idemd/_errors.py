@@ -33,12 +33,16 @@ class StoreError(NotCompleted):
     """A command failed. When an executor raises this error, the work did not run in this call.
 
     `reply_lost`: the server may have executed the command. `transient`: a repeat may succeed.
+    `unavailable`: a failover or a restart can cause this error, so `retry_for` repeats BEGIN after it.
     """
 
-    def __init__(self, message: str, *, reply_lost: bool = False, transient: bool = True) -> None:
+    def __init__(
+        self, message: str, *, reply_lost: bool = False, transient: bool = True, unavailable: bool = False
+    ) -> None:
         super().__init__(message)
         self.reply_lost = reply_lost
         self.transient = transient
+        self.unavailable = unavailable
 
 
 class NotStoredError(NotCompleted):

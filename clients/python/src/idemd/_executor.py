@@ -39,13 +39,15 @@ class _BaseExecutor:
         hold: Duration | None = None,
         retention: Duration = DAY,
         max_retention: Duration = WEEK,
+        retry_for: Duration | None = None,
+        wait: Duration = 0,
         settle_for: Duration = 30,
         abort_on_error: bool = False,
         resolve_abandoned: Callable[[str, Abandoned], Resolution[Any] | Awaitable[Resolution[Any]]] | None = None,
         codec: Codec | None = None,
         on_outcome: Callable[[str], object] | None = None,
     ) -> None:
-        """Checks the options and opens no connection. Durations are seconds or a `timedelta`, at least 1 ms.
+        """Checks the options and opens no connection. Durations are seconds or a `timedelta`.
 
         Args:
             store: A URL, a list with the URLs of a cluster, or a `Store`.
@@ -54,6 +56,8 @@ class _BaseExecutor:
             retention: How long the server keeps the record, from BEGIN.
             max_retention: The upper bound of every retention: at most 90 days. The server's `idem-max-ttl-ms` must
                 allow it too.
+            retry_for: How long a call repeats BEGIN while the store is unavailable: 15 s for a cluster, otherwise 0.
+            wait: How long a call asks again while the operation is pending.
             settle_for: How long a call waits for repeats of COMPLETE.
             abort_on_error: Frees the key when the work raises or is cancelled. A retry then runs the work again.
             resolve_abandoned: Gets the key without the prefix, and finds out whether abandoned work took effect.
@@ -68,7 +72,7 @@ class _BaseExecutor:
         self._resolve_abandoned = resolve_abandoned
         self._codec = codec or Json()
         settle_for = validate.seconds("settle_for", settle_for)
-        self._operations = Operations(store, self._runtime_class(), settle_for, on_outcome)
+        self._operations = Operations(store, self._runtime_class(), settle_for, on_outcome, retry_for, wait)
 
     @property
     def unsettled(self) -> int:

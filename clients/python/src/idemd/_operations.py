@@ -1,20 +1,23 @@
 """The rules for BEGIN, COMPLETE and ABORT that the executors and the middleware share.
 
-* A BEGIN without a reply is never repeated. Its record is given back with ABORT.
+* Only a RETRYABLE BEGIN is repeated after a lost reply. No BEGIN follows the ABORT of its owner token.
+* An owner token that is given up after a lost reply gets ABORT.
 * COMPLETE is repeated until the server replies. No ABORT follows it.
 """
 
 import asyncio
+import itertools
 import logging
 import secrets
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from time import monotonic
 from typing import TypeAlias
 
+from . import _validate as validate
 from ._errors import HoldExpiredError, StoreError
 from ._outcomes import Abandoned, Acquired, Begin, Completed, Pending, Resolution, RunAgain
 from ._runtime import Runtime
@@ -23,6 +26,9 @@ from ._store import Store
 
 # ABORT can overtake a delayed BEGIN, so a reply of 0 is not final. These pauses end 1, 3 and 10 s after it.
 RECHECKS = (1.0, 2.0, 7.0)
+# The pauses between two BEGINs. The last one repeats.
+PAUSES = (0.01, 0.02, 0.04, 0.08, 0.16, 0.25)
+RETRY_FOR_CLUSTER = 15
 
 StoreLike: TypeAlias = Store | str | Sequence[str]
 Resolver: TypeAlias = Callable[[Abandoned], Awaitable[Resolution[bytes]]]
@@ -36,23 +42,39 @@ class Attempt:
     fingerprint: bytes
     retention_ms: int
     hold_ms: int
-    owner: bytes = field(default_factory=lambda: secrets.token_hex(16).encode())
+    owner: bytes = b""
+    tries: int = 0
+    unanswered: bool = False
+    """A BEGIN with this owner token got no reply, and may still arrive."""
     # Monotonic seconds. The hold ends no later than on the server, and the deadline is no earlier.
     hold_until: float = 0.0
     deadline: float = 0.0
+
+    def renew(self) -> None:
+        self.owner, self.tries, self.unanswered = secrets.token_hex(16).encode(), 0, False
 
 
 class Operations:
     """Sends the commands of attempts, and settles lost replies."""
 
     def __init__(
-        self, store: StoreLike, runtime: Runtime, settle_for: float, on_outcome: Callable[[str], object] | None
+        self,
+        store: StoreLike,
+        runtime: Runtime,
+        settle_for: float,
+        on_outcome: Callable[[str], object] | None,
+        retry_for: validate.Duration | None,
+        wait: validate.Duration,
     ) -> None:
         self.runtime = runtime
         self.settler = Settler(settle_for)
         self.settle_for = settle_for
         self._store = store if isinstance(store, Store) else Store(store)
         self._on_outcome = on_outcome
+        if retry_for is None:
+            retry_for = RETRY_FOR_CLUSTER if self._store.is_cluster else 0
+        self._retry_for = validate.seconds_or_zero("retry_for", retry_for)
+        self._wait = validate.seconds_or_zero("wait", wait)
 
     def count(self, outcome: str) -> None:
         try:
@@ -63,10 +85,17 @@ class Operations:
 
     async def begin(self, attempt: Attempt, resolve: Resolver) -> Begin:
         """Raises `StoreError`, `HoldExpiredError`, or the exception of `resolve`. The work must then not run."""
+        until, pauses = monotonic() + self._wait, _pauses()
+        while True:
+            reply = await self._begin_or_resolve(attempt, resolve)
+            if not isinstance(reply, Pending) or not await self._pause(pauses, until):
+                return reply
+
+    async def _begin_or_resolve(self, attempt: Attempt, resolve: Resolver) -> Begin:
         reply = await self._begin(attempt)
         if not isinstance(reply, Abandoned):
             return reply
-        abandoned = replace(attempt, owner=reply.owner)
+        abandoned = replace(attempt, owner=reply.owner, unanswered=False)
         match await resolve(reply):
             case None:
                 return reply
@@ -74,7 +103,7 @@ class Operations:
                 if await self.complete(abandoned, result, own_result=False):
                     return Completed(result)
             case RunAgain():
-                await self._settle(self._abort_command(abandoned), wait_for_repeats=False)
+                await self._abort(abandoned)
             case _:
                 raise TypeError("resolve_abandoned must return Completed(value), RunAgain() or None")
         # Another caller may have resolved the operation first.
@@ -89,7 +118,7 @@ class Operations:
     async def abort(self, attempt: Attempt) -> bool:
         """Waits only for the first try, and returns whether that try removed the record."""
         with suppress(StoreError):
-            return await self._settle(self._abort_command(attempt), wait_for_repeats=False)
+            return await self._abort(attempt)
         return False
 
     async def idle(self, timeout: float | None, busy: Callable[[], bool] = lambda: False) -> bool:
@@ -115,32 +144,79 @@ class Operations:
             raise StoreError(f"the operation is not settled yet ({reason}); retry with the same key", reply_lost=True)
         return settlement.reply.result()
 
+    async def _abort(self, attempt: Attempt) -> bool:
+        try:
+            return await self._settle(self._abort_command(attempt), wait_for_repeats=False)
+        finally:
+            if attempt.unanswered:
+                repeats = self._open_abort(attempt)
+                repeats.rechecks, repeats.recheck_after_1, repeats.answered = list(RECHECKS[1:]), True, True
+                self.settler.schedule(repeats, RECHECKS[0])
+
+    async def _pause(self, pauses: Iterator[float], until: float) -> bool:
+        """Sleeps for the next pause, but not beyond `until`. Returns false if that time had already passed."""
+        left = until - monotonic()
+        if left > 0:
+            await self.runtime.sleep(min(next(pauses), left))
+        return left > 0
+
     async def _begin(self, attempt: Attempt) -> Begin:
         self.settler.check_capacity()
-        sent = self.runtime.start(partial(self._send_begin, attempt))
-        try:
-            # A frozen server fills the thread pool. The queue behind it must not grow without a bound.
-            await self.runtime.wait(sent, self._store.timeout)
-            if sent.cancel():
-                raise StoreError("BEGIN was not sent: all connections are busy; retry later")
-            await self.runtime.wait(sent)
-            reply = sent.result()
-            if isinstance(reply, Acquired) and monotonic() >= attempt.hold_until:
-                # Another caller may already be resolving the operation.
+        until = monotonic() + self._retry_for
+        while True:
+            attempt.renew()
+            reply = await self._repeat_begin(attempt, until)
+            if isinstance(reply, Acquired):
+                if monotonic() < attempt.hold_until:
+                    return reply
+            elif not isinstance(reply, Abandoned) or reply.owner != attempt.owner:
+                if attempt.unanswered:
+                    self._give_back(attempt, self._open_abort(attempt))
+                return reply
+            # The record is this token's, but its hold has ended. Another caller may already be resolving it.
+            if attempt.tries == 1:
+                self._give_back(attempt, self._open_abort(attempt))
+            else:
+                await self._abort(attempt)
+            if attempt.tries == 1 or monotonic() >= until:
                 raise HoldExpiredError("the hold ended before BEGIN was answered; the work did not run")
-            return reply
-        except BaseException:
-            if not sent.cancel():
-                self._give_back(attempt, sent)
-            raise
+
+    async def _repeat_begin(self, attempt: Attempt, until: float) -> Begin:
+        """Sends BEGIN with one owner token until it is answered. Gives the token up after any exception."""
+        pauses = _pauses()
+        while True:
+            attempt.tries += 1
+            sent = self.runtime.start(partial(self._send_begin, attempt))
+            try:
+                try:
+                    return await self._reply(sent)
+                except StoreError as error:
+                    if not (error.unavailable and await self._pause(pauses, until) and monotonic() < until):
+                        raise
+            except BaseException:
+                sent.cancel()
+                sent.add_done_callback(partial(self._give_up, attempt, self._open_abort(attempt)))
+                raise
+
+    async def _reply(self, sent: Future[Begin]) -> Begin:
+        # A frozen server fills the thread pool. The queue behind it must not grow without a bound.
+        await self.runtime.wait(sent, self._store.timeout)
+        if sent.cancel():
+            raise StoreError("BEGIN was not sent: all connections are busy; retry later", unavailable=True)
+        await self.runtime.wait(sent)
+        return sent.result()
 
     def _send_begin(self, attempt: Attempt) -> Begin:
         def send() -> Begin:
-            attempt.hold_until = monotonic() + attempt.hold_ms / 1000
+            # An unanswered BEGIN may have started the hold.
+            if not attempt.unanswered:
+                attempt.hold_until = monotonic() + attempt.hold_ms / 1000
+            claim = attempt.key, attempt.fingerprint, attempt.owner, attempt.retention_ms, attempt.hold_ms
             try:
-                return self._store.begin(
-                    attempt.key, attempt.fingerprint, attempt.owner, attempt.retention_ms, attempt.hold_ms
-                )
+                return self._store.begin(*claim, retryable=self._retry_for > 0)
+            except BaseException as error:
+                attempt.unanswered |= not isinstance(error, StoreError) or error.reply_lost
+                raise
             finally:
                 attempt.deadline = monotonic() + attempt.retention_ms / 1000
 
@@ -151,32 +227,37 @@ class Operations:
         # The server is back, and the record may belong to an earlier call whose next repeat is not yet due.
         try:
             for settlement in earlier:
-                if settlement.command():
+                if settlement.command() and not settlement.recheck_after_1:
                     self.settler.finish(settlement, True)
         except StoreError:
             # The resolver must not overrule a result that this process still has to send.
             return Pending() if isinstance(reply, Abandoned) else reply
         return send()
 
-    def _give_back(self, attempt: Attempt, sent: Future[Begin]) -> None:
-        """Aborts the record that a BEGIN may have created, once that BEGIN has ended."""
-        settlement = self._abort_command(attempt)
+    def _give_up(self, attempt: Attempt, abort: Settlement, ended: Future[Begin]) -> None:
+        """Aborts the record if a BEGIN may have created it."""
+        acquired = not ended.cancelled() and not ended.exception() and isinstance(ended.result(), Acquired)
+        if acquired or attempt.unanswered:
+            self._give_back(attempt, abort)
+        else:
+            self.settler.finish(abort, False)
 
-        def decide(_: object) -> None:
-            if error := sent.exception():
-                may_own = not isinstance(error, StoreError) or error.reply_lost
-                settlement.rechecks = list(RECHECKS)
-            else:
-                may_own = isinstance(sent.result(), Acquired)
-            if may_own:
-                settlement.deadline = attempt.deadline
-                self.settler.schedule(settlement, 0)
-            else:
-                self.settler.finish(settlement, False)
+    def _give_back(self, attempt: Attempt, abort: Settlement) -> None:
+        abort.deadline = attempt.deadline
+        if attempt.unanswered:
+            abort.rechecks, abort.recheck_after_1 = list(RECHECKS), self._retry_for > 0
+        self.settler.schedule(abort, 0)
 
-        self.settler.open(settlement)
-        sent.add_done_callback(decide)
+    def _open_abort(self, attempt: Attempt) -> Settlement:
+        """`idle` waits for the ABORT from now on, although its BEGIN may still be running."""
+        abort = self._abort_command(attempt)
+        self.settler.open(abort)
+        return abort
 
     def _abort_command(self, attempt: Attempt) -> Settlement:
         command = partial(self._store.abort, attempt.key, attempt.fingerprint, attempt.owner)
         return Settlement(attempt.key, command, len(attempt.key), attempt.deadline)
+
+
+def _pauses() -> Iterator[float]:
+    return itertools.chain(PAUSES, itertools.repeat(PAUSES[-1]))

@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine
 from concurrent import futures
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from time import monotonic
+from time import monotonic, sleep
 from typing import Any, Protocol, TypeVar, cast
 
 from ._errors import HoldExpiredError
@@ -23,6 +23,8 @@ class Runtime(Protocol):
 
     async def wait(self, future: Future[Any], timeout: float | None = None) -> None:
         """Waits until the future is done or the timeout ends. Never cancels the future."""
+
+    async def sleep(self, seconds: float) -> None: ...
 
     async def call(self, function: Callable[[], Any], hold_until: float | None = None) -> Any:
         """Calls a function of the application."""
@@ -49,6 +51,9 @@ class Blocking:
 
     async def wait(self, future: Future[Any], timeout: float | None = None) -> None:
         futures.wait([future], timeout)
+
+    async def sleep(self, seconds: float) -> None:
+        sleep(seconds)
 
     async def call(self, function: Callable[[], Any], hold_until: float | None = None) -> Any:
         value = function()
@@ -95,6 +100,9 @@ class Asyncio:
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout):
                 await done.wait()
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
 
     async def call(self, function: Callable[[], Any], hold_until: float | None = None) -> Any:
         hold = asyncio.timeout(None if hold_until is None else hold_until - monotonic())

@@ -35,6 +35,8 @@ class Settlement:
     deadline: float
     rechecks: list[float] = field(default_factory=list)
     """The pauses before further repeats after a reply of 0."""
+    recheck_after_1: bool = False
+    """Several copies of a BEGIN may be on their way, so a reply of 1 is not final either."""
     own_result: bool = False
     """The command carries the result of this process's work. Dropping it is always logged."""
     error: StoreError | None = None
@@ -127,7 +129,7 @@ class Settler:
             raise
         else:
             settlement.error = None
-            if not reply and settlement.rechecks:
+            if settlement.rechecks and (settlement.recheck_after_1 or not reply):
                 settlement.answered = True
                 self.schedule(settlement, settlement.rechecks.pop(0))
             else:

@@ -5,15 +5,24 @@ for its own record. `redis.Redis` also does not report whether a failed command 
 """
 
 import os
+import re
 import socket
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import Any
 
 import redis
-from redis.exceptions import MasterDownError, OutOfMemoryError, ReadOnlyError, RedisError, ResponseError
+from redis.exceptions import (
+    ClusterDownError,
+    MasterDownError,
+    NoPermissionError,
+    OutOfMemoryError,
+    ReadOnlyError,
+    RedisError,
+    ResponseError,
+)
 
 from . import _validate as validate
 from ._errors import StoreError
@@ -44,14 +53,27 @@ class Store:
                 raise ValueError(f"{name}: cannot read the file {path}")
         self.timeout = validate.seconds("timeout", timeout)
         self._cluster_name = cluster_name
-        self._is_cluster = not isinstance(url, str)
+        self.is_cluster = not isinstance(url, str)
         self._nodes = [_Node(node, self.timeout, options) for node in ([url] if isinstance(url, str) else url)]
         self._idle: deque[Any] = deque()
 
-    def begin(self, key: bytes, fingerprint: bytes, owner: bytes, ttl_ms: int, hold_ms: int | None = None) -> Begin:
-        """Tries to acquire the record. The reply can be `Abandoned` only with `hold_ms`."""
-        hold = () if hold_ms is None else ("HOLD", hold_ms)
-        match self._send(key, "BEGIN", fingerprint, owner, ttl_ms, *hold):
+    def begin(
+        self,
+        key: bytes,
+        fingerprint: bytes,
+        owner: bytes,
+        ttl_ms: int,
+        hold_ms: int | None = None,
+        retryable: bool = False,
+    ) -> Begin:
+        """Tries to acquire the record. The reply can be `Abandoned` only with `hold_ms`.
+
+        With `retryable`, the owner of a pending record gets `Acquired` again.
+        """
+        options: list[str | int] = [] if hold_ms is None else ["HOLD", hold_ms]
+        if retryable:
+            options.append("RETRYABLE")
+        match self._send(key, "BEGIN", fingerprint, owner, ttl_ms, *options):
             case [b"acquired"]:
                 return Acquired()
             case [b"completed", bytes(result)]:
@@ -80,28 +102,33 @@ class Store:
     def _send(self, key: bytes, action: str, *arguments: bytes | str | int) -> Any:
         try:
             connection = self._connection()
-        except (RedisError, OSError) as error:
-            raise StoreError(f"{action} was not sent: {error}") from error
+        except StoreError as error:
+            raise StoreError(f"{action} was not sent: {error}", unavailable=error.unavailable) from error
         try:
             reply = _request(connection, "IDEM", key, action, *arguments)
         except ResponseError as error:
-            demoted = isinstance(error, ReadOnlyError | MasterDownError) or str(error).startswith("NOREPLICAS")
-            full = isinstance(error, OutOfMemoryError) or str(error).startswith("MISCONF")
-            transient = demoted or full or str(error).startswith("IOERR")
+            # redis-py removes the error code from the text if it has a class for that code.
+            code = str(error).partition(" ")[0]
+            demoted = isinstance(error, ReadOnlyError | ClusterDownError) or code in ("NOREPLICAS", "CLUSTERDOWN")
+            unavailable = demoted or code == "MISCONF"
+            transient = unavailable or isinstance(error, OutOfMemoryError | MasterDownError) or code == "IOERR"
             self._idle.append(connection)
-            if demoted:
+            if demoted or isinstance(error, MasterDownError):
                 self.close()
-            raise StoreError(f"the server refused {action}: {error}", transient=transient) from error
+            message = f"the server refused {action}: {error}"
+            raise StoreError(message, transient=transient, unavailable=unavailable) from error
         except (redis.AuthenticationError, redis.BusyLoadingError) as error:
             # redis-py counts NOAUTH and LOADING as connection errors, but the command did not run.
             # Only a new connection logs in, or finds another primary.
             connection.disconnect()
-            raise StoreError(f"the server refused {action}: {error}") from error
+            message = f"the server refused {action}: {_address(connection)}: {error}"
+            raise StoreError(message, unavailable=isinstance(error, redis.BusyLoadingError)) from error
         except (RedisError, OSError) as error:
             # The idle connections lead to the same server, and each would cost another timeout.
             connection.disconnect()
             self.close()
-            raise StoreError(f"{action} got no reply: {error}", reply_lost=True) from error
+            message = f"{action} got no reply: {_address(connection)}: {error}"
+            raise StoreError(message, reply_lost=True, unavailable=True) from error
         except BaseException:
             connection.disconnect()
             raise
@@ -120,33 +147,32 @@ class Store:
                 if connection.pid == os.getpid() and not connection.can_read():
                     return connection
             connection.disconnect()
-        return self._connect_to_primary() if self._is_cluster else self._nodes[0].connect()
+        return self._connect_to_primary() if self.is_cluster else self._nodes[0].connect()
 
     def _connect_to_primary(self) -> Any:
-        reason = f"no node knows a primary of the cluster {self._cluster_name!r}; check Store(urls, cluster_name=...)"
-        nodes = self._nodes
+        nodes, errors = self._nodes, []
         for index, node in enumerate(nodes):
             try:
-                if not (address := node.find_primary(self._cluster_name)):
-                    continue
-                primary = {"host": address[0].decode(), "port": int(address[1])}
+                primary = node.find_primary(self._cluster_name)
                 # A node of another cluster may have taken that address a moment ago.
-                if node.find_primary(self._cluster_name, **primary):
-                    connection = node.connect(**primary)
-                    # The next lookup starts here, so that a frozen node delays only one lookup.
-                    self._nodes = nodes[index:] + nodes[:index]
-                    return connection
-            except (RedisError, OSError) as error:
-                reason = str(error)
-        raise redis.ConnectionError(f"cannot reach the primary of the cluster: {reason}")
+                node.find_primary(self._cluster_name, **primary)
+                connection = node.connect(**primary)
+            except StoreError as error:
+                errors.append(error)
+                continue
+            # The next lookup starts here, so that a frozen node delays only one lookup.
+            self._nodes = nodes[index:] + nodes[:index]
+            return connection
+        message = f"cannot reach the primary of the cluster: {'; '.join(map(str, errors))}"
+        raise StoreError(message, unavailable=any(each.unavailable for each in errors))
 
 
 class _Node:
     """The connection settings from one URL."""
 
     def __init__(self, url: str, timeout: float, options: dict[str, Any]) -> None:
-        parsed = redis.connection.parse_url(url)  # type: ignore[no-untyped-call]
-        defaults = {"protocol": 2, "socket_connect_timeout": min(timeout, CONNECT_TIMEOUT)}
+        parsed = _parse(url)
+        defaults: dict[str, Any] = {"protocol": 2, "socket_connect_timeout": min(timeout, CONNECT_TIMEOUT)}
         self._options = defaults | options | parsed
         self._options["socket_timeout"] = timeout = self._options.get("socket_timeout") or timeout
         self._class = self._options.pop("connection_class", redis.Connection)
@@ -162,15 +188,45 @@ class _Node:
 
     def connect(self, **overrides: Any) -> Any:
         connection = self._class(**self._options | overrides)
-        connection.connect()
+        with _naming_errors(connection):
+            connection.connect()
         return connection
 
-    def find_primary(self, name: str, **address: Any) -> Any:
+    def find_primary(self, name: str, **address: Any) -> dict[str, Any]:
         connection = self.connect(db=0, socket_timeout=LOOKUP_TIMEOUT, socket_connect_timeout=LOOKUP_TIMEOUT, **address)
         try:
-            return _request(connection, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)
+            with _naming_errors(connection):
+                if primary := _request(connection, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):
+                    return {"host": primary[0].decode(), "port": int(primary[1])}
+                raise redis.ConnectionError(f"the node knows no primary of {name!r}; check cluster_name")
         finally:
             connection.disconnect()
+
+
+def _parse(url: str) -> dict[str, Any]:
+    """No error quotes the URL, or has the parser's error as its context: any part can belong to a password."""
+    if re.search(r"://[^/?#]*[/?#].*@", url, re.DOTALL):
+        raise ValueError("a store URL has an @ after its host; percent-encode the password")
+    with suppress(ValueError):
+        return dict(redis.connection.parse_url(url))  # type: ignore[no-untyped-call]
+    raise ValueError("a store URL is invalid; expected redis[s]://user:password@host:port; percent-encode the password")
+
+
+def _address(connection: Any) -> str:
+    if path := getattr(connection, "path", None):
+        return str(path)
+    return (
+        f"[{connection.host}]:{connection.port}" if ":" in connection.host else f"{connection.host}:{connection.port}"
+    )
+
+
+@contextmanager
+def _naming_errors(connection: Any) -> Iterator[None]:
+    try:
+        yield
+    except (RedisError, OSError) as error:
+        denied = isinstance(error, redis.AuthenticationError | NoPermissionError)
+        raise StoreError(f"{_address(connection)}: {error}", unavailable=not denied) from error
 
 
 def _request(connection: Any, *command: bytes | str | int) -> Any:

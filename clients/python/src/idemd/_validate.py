@@ -39,6 +39,13 @@ def seconds(name: str, duration: Duration) -> float:
     return milliseconds(name, duration) / 1000
 
 
+def seconds_or_zero(name: str, duration: Duration) -> float:
+    value = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if not 0 <= value < math.inf:
+        raise ValueError(f"{name} is {duration!r}, expected a finite duration of 0 seconds or more")
+    return value
+
+
 def hold_ms(hold: Duration | None, default_ms: int, retention_ms: int) -> int:
     """A short retention shortens the default hold, but an explicit `hold` must fit."""
     if hold is None:

@@ -41,6 +41,8 @@ class Policy:
     max_retention: validate.Duration = validate.WEEK
     hold: validate.Duration | None = None
     response_timeout: validate.Duration = 30
+    retry_for: validate.Duration | None = None
+    wait: validate.Duration = 0
     resolve_abandoned: Callable[[Request, Abandoned], MaybeAwaitable[Resolution[Any]]] | None = None
     max_request_bytes: int = 64 * 1024
     max_response_bytes: int = 64 * 1024
@@ -59,7 +61,7 @@ class Policy:
         self._timeout = timeout_ms / 1000
         self._retention_ms = validate.retention_ms(self.retention, validate.max_retention_ms(self.max_retention))
         self._hold_ms = validate.hold_ms(self.hold, 2 * timeout_ms + 60_000, self._retention_ms)
-        self._operations = Operations(self.store, Asyncio(), self._timeout, self.on_outcome)
+        self._operations = Operations(self.store, Asyncio(), self._timeout, self.on_outcome, self.retry_for, self.wait)
         self._in_flight: set[asyncio.Task[Response]] = set()
 
     @property
