@@ -1,5 +1,5 @@
 // This file imports no Express types, because a symlinked package cannot resolve them.
-import type { Abandoned, Client, Settling } from "./index.js";
+import type { Abandoned, BeginOptions, Client, Settling } from "./index.js";
 
 type Awaitable<T> = T | PromiseLike<T>;
 type Next = (error?: any) => void;
@@ -10,6 +10,8 @@ export type Principal = string | { subject: string; issuer?: string; authenticat
 export interface Operation {
   /** The key of the record, for `IDEM key INSPECT`. */
   storageKey: string;
+  /** The raw request body. `resolveAbandoned` runs before the parsers, so it has no `req.body`. */
+  body: Uint8Array;
   /** Derives an idempotency key for one downstream call. All attempts of a request get the same 64 hexadecimal digits. */
   derive(purpose: string): string;
   /** Aborts at the response timeout or when the hold ends. A client disconnect does not abort it. */
@@ -27,15 +29,19 @@ export type Resolution<Res> =
 export type Outcome =
   | "executed" | "not_stored" | "replayed" | "pending" | "conflict" | "abandoned" | "refused" | "unavailable" | "failed";
 
-export interface Options<Req, Res> {
+export interface Options<Req, Res> extends BeginOptions {
   /** A stable name for the service: 1 to 8192 bytes. */
   namespace: string;
   /** Returns the authenticated caller. A missing or empty subject gives 401. */
   principal: (req: Req, res: Res) => Awaitable<Principal | null | undefined>;
   /** Returns the tenant: 1 to 8192 bytes. Another length gives 500. */
   scope: (req: Req, res: Res) => Awaitable<string>;
-  /** A parser such as `express.json()`. It runs before BEGIN. Without a parser, `req.body` is a Buffer. */
-  bodyParser?: (req: any, res: any, next: Next) => unknown;
+  /** The request header with the key. Default: `Idempotency-Key`. */
+  keyHeader?: string;
+  /** If false, a request without the header runs the handler untouched, without `req.idempotency`. Default: true. */
+  keyRequired?: boolean;
+  /** More response headers to store, such as `Location`. Cookies, authentication and hop-by-hop headers are refused. */
+  replayHeaders?: readonly string[];
   /** When an unfinished request counts as abandoned. Default: 2 × `responseTimeoutMs` + 60 s, at most the retention. */
   holdMs?: number;
   /** How long the server keeps a response: 1 ms to `maxRetentionMs`. Default: one day. */
@@ -66,13 +72,15 @@ export interface Options<Req, Res> {
   challenge?: string;
   /** The prefix of problem types. Default: `urn:idem:http:problem:`. */
   problemBase?: string;
-  /** A hook for metrics and logs, called once per request. `error` is a failure of the store or of the application. */
+  /** A hook for metrics and logs, called once per covered request. `error` is a failure of the store or of the application. */
   onOutcome?: (outcome: Outcome, error?: unknown) => void;
 }
 
-export interface Idempotent<Req, Res> {
-  /** Wraps a handler. The handler must respond or fail; it cannot pass the request on with `next()`. */
-  (handler: (req: IdempotentRequest<Req>, res: Res, next: Next) => unknown): (req: Req, res: Res, next: Next) => void;
+type Handler<Req, Res> = (req: Req, res: Res, next: Next) => unknown;
+
+export interface Idempotent<Req, Res, Covered = IdempotentRequest<Req>> {
+  /** Wraps parsers and a handler. The handler must respond or fail; it cannot pass a covered request on with `next()`. */
+  (...handlers: (Handler<Covered, Res> | Handler<Covered, Res>[])[]): (req: Req, res: Res, next: Next) => void;
   /** Waits until all requests have ended and all lost replies are settled, then closes the connection. */
   idle(): Promise<void>;
   readonly settling: Settling;
@@ -82,7 +90,11 @@ export interface Idempotent<Req, Res> {
  * Opens no connection. Throws a TypeError or RangeError for an invalid or unknown option.
  * Write `idempotency<Request, Response>(…)` with the types of Express to get typed handlers.
  */
-export function idempotency<Req = any, Res = any>(client: Client, options: Options<Req, Res>): Idempotent<Req, Res>;
+export function idempotency<Req = any, Res = any>(client: Client, options: Options<Req, Res> & { keyRequired?: true }): Idempotent<Req, Res>;
+export function idempotency<Req = any, Res = any>(
+  client: Client,
+  options: Options<Req, Res>,
+): Idempotent<Req, Res, Req & { idempotency?: Operation }>;
 
 /** Keeps the body for the fingerprint when a parser runs first: `express.json({ verify: keepBody })`. */
 export function keepBody(req: object, res: unknown, body: Uint8Array): void;

@@ -64,7 +64,14 @@ export interface CallOptions<T = unknown> {
   resolveAbandoned?: (abandoned: Abandoned & { key: Bytes }) => Resolution<T> | PromiseLike<Resolution<T>>;
 }
 
-export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<CallOptions, "fingerprint"> {
+export interface BeginOptions {
+  /** How long to repeat BEGIN while the store is unreachable or has no primary. Default: 15 s for a Sentinel client, otherwise 0. */
+  retryForMs?: number;
+  /** How long a duplicate waits for the result of a pending operation. Default: 0. */
+  waitMs?: number;
+}
+
+export interface ExecutorOptions<C extends Codec | undefined = undefined> extends Omit<CallOptions, "fingerprint">, BeginOptions {
   /** Starts every key. No executor's prefix may start with another's. The client's `keyPrefix` is not applied. */
   prefix: Bytes;
   /** The upper bound of `retentionMs`: at most 90 days. The server's `idem-max-ttl-ms` must allow it too. Default: 7 days. */
@@ -85,7 +92,7 @@ type Stored<T, C> = C extends Codec ? T : Json<T>;
 export class Executor<C extends Codec | undefined = undefined> {
   /** Opens no connection. Throws a TypeError or RangeError for an invalid or unknown option. */
   constructor(client: Client, options: ExecutorOptions<C>);
-  /** Returns the value if the work ran now or before. Otherwise rejects with NotCompleted or the error of `work`. */
+  /** Returns the value if the work ran now or before. Otherwise rejects with NotCompleted, Unstorable or the error of `work`. */
   runOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Stored<T, C>>;
   /** Like `runOnce`, but `pending`, `abandoned` and `conflict` are outcomes. In these cases, the work did not run. */
   executeOnce<T>(key: Bytes, work: Work<T>, options?: CallOptions<T>): Promise<Outcome<Stored<T, C>>>;
@@ -97,14 +104,19 @@ export class Executor<C extends Codec | undefined = undefined> {
 /** A call ended without a completed operation. README.md explains the codes. */
 export class NotCompleted extends Error {
   private constructor();
-  readonly code:
-    | "pending" | "abandoned" | "conflict" | "unavailable" | "hold_ended" | "unsettled" | "unstorable" | "undecodable";
-  /** The value of the work, for `unsettled` and `unstorable`. */
+  readonly code: "pending" | "abandoned" | "conflict" | "unavailable" | "hold_ended" | "unsettled" | "undecodable";
+  /** The value of the work, for `unsettled`. */
   readonly value?: unknown;
   /** Set for `abandoned`. */
   readonly owner?: Uint8Array;
   /** Set for `abandoned`. */
   readonly since?: Date;
+}
+
+/** The work ran, but its value is over 4 MiB or cannot be encoded. The record stays pending. Do not retry the call. */
+export class Unstorable extends Error {
+  private constructor();
+  readonly value: unknown;
 }
 
 export {};

@@ -1,5 +1,5 @@
 "use strict";
 
-const { Executor, NotCompleted } = require("./lib/executor.js");
+const { Executor, NotCompleted, Unstorable } = require("./lib/executor.js");
 
-module.exports = { Executor, NotCompleted };
+module.exports = { Executor, NotCompleted, Unstorable };

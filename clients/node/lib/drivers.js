@@ -7,6 +7,9 @@
 /** Makes node-redis return bulk strings (RESP type `$`) as bytes, and turns off its own timeout. */
 const COMMAND_OPTIONS = { typeMapping: { ["$".charCodeAt(0)]: Buffer }, timeout: 0, abortSignal: undefined };
 
+const addressOf = ({ path, host = "localhost", port = 6379 } = {}) => path ?? `${host.includes(":") ? `[${host}]` : host}:${port}`;
+const clusterAddress = (primary, nodes = []) => (primary ? addressOf(primary) : `no primary among ${nodes.map(addressOf).join(", ")}`);
+
 function ioredis(template) {
   const client = template.duplicate({
     lazyConnect: true,
@@ -25,9 +28,19 @@ function ioredis(template) {
   });
   let failure;
   client.on("error", (error) => (failure = error));
+  const { sentinels } = template.options;
+  let primary;
+  client.on("connect", () => (primary = { host: client.stream.remoteAddress, port: client.stream.remotePort }));
+  // After an unescaped `#` or `?` in a password, ioredis silently takes the credentials as host and port.
+  const mayBeCredentials = () => failure?.syscall === "getaddrinfo" && !template.options.password;
   return {
+    address() {
+      if (sentinels) return clusterAddress(primary, sentinels);
+      return mayBeCredentials() ? "not shown" : addressOf(template.options);
+    },
     async connect() {
       await client.connect().catch((error) => (failure ??= error));
+      if (mayBeCredentials()) throw new Error(`${failure.code}: unknown host; check the URL, and percent-encode its password`);
       // Only the event names the cause. After a failed SELECT, ioredis would even continue in database 0.
       if (failure) throw failure;
       client.stream.unref();
@@ -47,22 +60,28 @@ function nodeRedis(template) {
     clientSideCache: undefined,
   });
   client.unref();
-  return nodeRedisDriver(client, sockets, (command) => client.sendCommand(command, COMMAND_OPTIONS));
+  const address = () => addressOf(client.options.socket);
+  return nodeRedisDriver(client, sockets, address, (command) => client.sendCommand(command, COMMAND_OPTIONS));
 }
 
 function nodeRedisSentinel(template) {
   const sockets = new AbortController();
   const options = sentinelOptions(template);
-  const abortable = (name) => options && { [name]: { ...options[name], socket: { ...options[name]?.socket, signal: sockets.signal } } };
+  const abortable = (name, { socket, ...defaults } = {}) =>
+    options && { [name]: { ...defaults, ...options[name], socket: { ...socket, ...options[name]?.socket, signal: sockets.signal } } };
   const client = template.duplicate({
     ...abortable("nodeClientOptions"),
-    ...abortable("sentinelClientOptions"),
+    // Without these timeouts, the search for the primary never gets past a frozen node.
+    ...abortable("sentinelClientOptions", { pingInterval: 500, socket: { connectTimeout: 1000, socketTimeout: 1000 } }),
     maxCommandRediscovers: 0,
     reserveClient: true,
     replicaPoolSize: 0,
     clientSideCache: undefined,
   });
-  return nodeRedisDriver(client, sockets, (command) => client.sendCommand(false, command, COMMAND_OPTIONS));
+  let primary;
+  client.on("topology-change", ({ type, node }) => type === "MASTER_CHANGE" && (primary = node));
+  const address = () => clusterAddress(primary, options?.sentinelRootNodes);
+  return nodeRedisDriver(client, sockets, address, (command) => client.sendCommand(false, command, COMMAND_OPTIONS));
 }
 
 /**
@@ -78,7 +97,7 @@ function sentinelOptions(template) {
   return options;
 }
 
-function nodeRedisDriver(client, sockets, send) {
+function nodeRedisDriver(client, sockets, address, send) {
   // The commands report the errors. An event without a listener would end the process.
   client.on("error", () => {});
   async function close() {
@@ -89,15 +108,24 @@ function nodeRedisDriver(client, sockets, send) {
       sockets.abort();
     }
   }
-  return { connect: () => client.connect(), isReady: () => client.isReady, send, close };
+  return { connect: () => client.connect(), isReady: () => client.isReady, address, send, close };
 }
 
-/** Returns a function that creates drivers. It imports no library, because a symlinked package cannot resolve one. */
+/** A password with an unescaped `/`, `?` or `#` ends the URL's authority early. Errors would then show a part as the address. */
+function checkUrl({ url = "", path, db } = {}) {
+  // ioredis does not keep the URL. It stores the rest of such a URL as the database or as a socket's path.
+  if (/^[^/]*\/\/[^/?#]*[/?#].*@/s.test(url) || Number.isNaN(db) || /^\/\/.*@/s.test(path)) {
+    throw new TypeError("the store's URL is malformed; write redis://user:password@host:port/0, and percent-encode the password");
+  }
+}
+
+/** `create` returns a new driver. This function imports no library, because a symlinked package cannot resolve one. */
 function driverFactory(client) {
   const has = (...methods) => methods.every((name) => typeof client?.[name] === "function");
-  if (has("duplicate", "callBuffer") && !client.isCluster) return () => ioredis(client);
-  if (has("duplicate", "getSentinelNode")) return () => nodeRedisSentinel(client);
-  if (has("duplicate", "withTypeMapping", "unref")) return () => nodeRedis(client);
+  checkUrl(client?.options);
+  if (has("duplicate", "callBuffer") && !client.isCluster) return { create: () => ioredis(client), followsCluster: !!client.options.sentinels };
+  if (has("duplicate", "getSentinelNode")) return { create: () => nodeRedisSentinel(client), followsCluster: true };
+  if (has("duplicate", "withTypeMapping", "unref")) return { create: () => nodeRedis(client), followsCluster: false };
   throw new TypeError(
     "unsupported client; pass new Redis() of ioredis, createClient() of node-redis 5 or 6, or createSentinel() of node-redis 6",
   );

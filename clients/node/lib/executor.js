@@ -16,6 +16,8 @@ const DEFAULTS = {
   maxRetentionMs: validate.WEEK_MS,
   abortOnError: false,
   resolveAbandoned: () => ({ action: "unknown" }),
+  retryForMs: undefined,
+  waitMs: 0,
   settleForMs: 30_000,
   commandTimeoutMs: 6000,
   codec: { encode: (value) => JSON.stringify(value) ?? "null", decode: (bytes) => JSON.parse(bytes.toString()) },
@@ -29,7 +31,6 @@ const MESSAGES = {
   unavailable: "the store failed, and the work did not run; retry later",
   hold_ended: "the work did not finish within the hold and may still take effect",
   unsettled: "the work ran, but the store has not confirmed its value; retry later",
-  unstorable: "the work ran, but its value cannot be stored; the record stays pending",
   undecodable: "the stored value cannot be decoded, and the work did not run; check the codec and the prefix",
 };
 
@@ -40,6 +41,16 @@ class NotCompleted extends Error {
     super(MESSAGES[code] + (cause ? ` (${cause.message})` : ""), cause ? { cause } : {});
     Object.assign(this, { code }, details);
     // Loggers print enumerable properties, and the value can be large or secret.
+    Object.defineProperty(this, "value", { value });
+  }
+}
+
+/** This class does not extend NotCompleted, because callers retry that error. */
+class Unstorable extends Error {
+  name = "Unstorable";
+
+  constructor(value, cause) {
+    super(`the work ran, but its value cannot be stored (${cause?.message}); fix the value or the codec, and do not retry`, { cause });
     Object.defineProperty(this, "value", { value });
   }
 }
@@ -134,7 +145,7 @@ class Executor {
     );
     this.#settler.track(finishing).catch(() => {});
     if ((await within(attempt.holdEnd - performance.now(), Promise.allSettled([working]))) !== TIMED_OUT) return finishing;
-    finishing.catch((error) => error?.code === "unstorable" && warnDropped(error.cause?.message));
+    finishing.catch((error) => error instanceof Unstorable && warnDropped(error.cause?.message));
     hold.abort(new NotCompleted("hold_ended"));
     throw hold.signal.reason;
   }
@@ -155,7 +166,7 @@ class Executor {
       validate.integer("the size in bytes", result.length, 0, RESULT_BYTES_MAX);
       return { result, value: codec.decode(Buffer.from(result)) };
     } catch (cause) {
-      throw new NotCompleted("unstorable", { cause, value });
+      throw new Unstorable(value, cause);
     }
   }
 
@@ -168,4 +179,4 @@ class Executor {
   }
 }
 
-module.exports = { Executor, NotCompleted };
+module.exports = { Executor, NotCompleted, Unstorable };

@@ -1,24 +1,30 @@
 // Sends the commands of an attempt and settles lost replies. The executor and the middleware both use it.
 //
-// * It never repeats an unanswered BEGIN. It sends ABORT with the same owner instead.
+// * It repeats BEGIN only with RETRYABLE. When it gives up an owner token whose BEGIN was unanswered, it sends ABORT.
 // * It repeats COMPLETE and ABORT until the server replies or the record expires.
 // * It never sends ABORT after COMPLETE.
 "use strict";
 
 const { randomBytes } = require("node:crypto");
+const { setTimeout: sleep } = require("node:timers/promises");
 const { Store } = require("./store.js");
 const { TIMED_OUT, within } = require("./timeout.js");
+const validate = require("./validate.js");
 
 const WAITING_OPERATIONS_MAX = 1024;
 const WAITING_BYTES_MAX = 64 * 1024 * 1024;
 const JOB_OVERHEAD_BYTES = 1024;
 /** These error replies count as no reply. */
-const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTERDOWN", "NOAUTH", "IOERR"];
-/** ABORT is repeated 1, 3 and 10 s after it found no record, because the BEGIN may still be on its way. */
+const TRANSIENT = ["READONLY", "OOM", "MISCONF", "NOREPLICAS", "LOADING", "MASTERDOWN", "CLUSTERDOWN", "NOAUTH", "IOERR"];
+/** ABORT is repeated 1, 3 and 10 s after its first reply, because an unanswered BEGIN may still be on its way. */
 const LATE_BEGIN_PAUSES_MS = [1000, 2000, 7000];
+const CLUSTER_RETRY_FOR_MS = 15_000;
 const RETRY_MS_MIN = 25;
 const RETRY_MS_MAX = 500;
 const WARNINGS_MAX = 100;
+
+/** The pause between two BEGINs, for `retryForMs` and for `waitMs`. */
+const beginPauseMs = (earlierPauses) => Math.min(10 * 2 ** earlierPauses, 250);
 
 /** The caller may have stopped waiting, so a rejection alone would hide the loss. */
 function warnDropped(reason) {
@@ -28,15 +34,19 @@ function warnDropped(reason) {
 class Settler {
   #store;
   #settleForMs;
+  #retryForMs;
+  #waitMs;
   /** The commands that wait for a repeat. */
   #waiting = new Set();
   #waitingBytes = 0;
   #tasks = new Set();
   #warned = new Set();
 
-  constructor(client, { commandTimeoutMs, settleForMs }) {
+  constructor(client, { commandTimeoutMs, settleForMs, retryForMs, waitMs }) {
     this.#store = new Store(client, commandTimeoutMs);
     this.#settleForMs = settleForMs;
+    this.#retryForMs = validate.period("retryForMs", retryForMs ?? (this.#store.followsCluster ? CLUSTER_RETRY_FOR_MS : 0));
+    this.#waitMs = validate.period("waitMs", waitMs);
   }
 
   get waiting() {
@@ -45,33 +55,64 @@ class Settler {
 
   /** Sends BEGIN for `{ key, fingerprint, retentionMs, holdMs }`. The state `acquired` comes with an `attempt`. */
   async begin(operation) {
+    const waitEnd = performance.now() + this.#waitMs;
+    const ask = () => this.#ask(operation, performance.now() + this.#retryForMs);
+    for (let pauses = 0; ; pauses++) {
+      const reply = await ask();
+      const leftMs = waitEnd - performance.now();
+      if (reply.state !== "pending" || leftMs <= 0) return reply;
+      await sleep(Math.min(beginPauseMs(pauses), leftMs));
+      if (leftMs <= beginPauseMs(pauses)) return ask();
+    }
+  }
+
+  async #ask(operation, retryEnd) {
     const jobs = [...this.#waiting];
     // An ABORT that only waits for a late BEGIN does not count. Otherwise calls would fail for 10 s after an outage.
     if (jobs.filter((job) => !job.answered).length >= WAITING_OPERATIONS_MAX || this.#waitingBytes >= WAITING_BYTES_MAX) {
       throw new Error("too many operations wait for the store");
     }
     const own = jobs.filter((job) => job.key.equals(operation.key));
-    const reply = await this.#beginOnce(operation);
+    const reply = await this.#beginWithNewToken(operation, retryEnd);
     if (own.length === 0 || reply.state === "acquired" || reply.state === "completed") return reply;
     // The record may belong to an unsettled attempt of this process. Settling it now lets this retry succeed.
     return Promise.all(own.map((job) => job.send())).then(
-      () => this.#beginOnce(operation),
+      () => this.#beginWithNewToken(operation, retryEnd),
       () => (reply.state === "conflict" ? reply : { state: "pending" }),
     );
   }
 
-  async #beginOnce(operation) {
-    // The local hold starts before the server's hold, and the local deadline ends after the server's deadline.
-    const attempt = { ...operation, owner: randomBytes(16).toString("hex"), holdEnd: performance.now() + operation.holdMs };
-    const reply = await this.#store.begin(attempt).catch((error) => ({ error }));
+  async #beginWithNewToken(operation, retryEnd) {
+    const attempt = { ...operation, owner: randomBytes(16).toString("hex"), retryable: this.#retryForMs > 0, unanswered: false };
+    const { reply, error, repeated } = await this.#beginUntilAnswered(attempt, retryEnd);
+    // The local deadline ends after the server's deadline.
     attempt.deadline = performance.now() + operation.retentionMs;
-    if (reply.error?.mayHaveRun) this.abort(attempt, LATE_BEGIN_PAUSES_MS);
-    if (reply.error) throw reply.error;
-    if (reply.state !== "acquired") return reply;
-    if (performance.now() < attempt.holdEnd) return { ...reply, attempt };
-    // Another worker may already have resolved the operation and begun anew.
-    this.abort(attempt);
-    throw new Error("the reply to BEGIN arrived after the hold had ended");
+    if (reply?.state === "acquired" && performance.now() < attempt.holdEnd) return { ...reply, attempt };
+    if (reply?.state === "acquired" || (reply?.state === "abandoned" && String(reply.owner) === attempt.owner)) {
+      // The hold has ended, so another worker may already have resolved the operation and begun anew.
+      const aborting = this.abort(attempt);
+      if (repeated && (await aborting) !== undefined && performance.now() < retryEnd) return this.#ask(operation, retryEnd);
+      throw new Error("the reply to BEGIN arrived after the hold had ended");
+    }
+    if (attempt.unanswered) this.abort(attempt);
+    if (error) throw error;
+    return reply;
+  }
+
+  async #beginUntilAnswered(attempt, retryEnd) {
+    for (let pauses = 0; ; pauses++) {
+      // The local hold starts before the first BEGIN that may have run, and thus before the server's hold.
+      if (!attempt.unanswered) attempt.holdEnd = performance.now() + attempt.holdMs;
+      try {
+        return { reply: await this.#store.begin(attempt), repeated: pauses > 0 };
+      } catch (error) {
+        attempt.unanswered ||= error.mayHaveRun;
+        const leftMs = retryEnd - performance.now();
+        if (!error.allowsRetry || leftMs <= 0) return { error };
+        await sleep(Math.min(beginPauseMs(pauses), leftMs));
+        if (leftMs <= beginPauseMs(pauses) || performance.now() >= retryEnd) return { error };
+      }
+    }
   }
 
   /** Completes an abandoned operation with `result`, or aborts it without one. Returns a reply like `begin`. */
@@ -104,15 +145,20 @@ class Settler {
     return stored;
   }
 
-  /** Resolves after the first try, to whether it removed the record. Repeats continue in the background. Never rejects. */
-  abort(attempt, pausesAfterZeroMs = []) {
+  /**
+   * Resolves after the first try: to whether it removed the record, or to undefined if it failed.
+   * Repeats continue in the background.
+   */
+  abort(attempt) {
+    // After several BEGINs, a late one can create the record again, so the reply 1 is not final.
+    const mayReturn = attempt.unanswered && attempt.retryable;
     return new Promise((resolve) => {
-      const command = () => {
+      const command = async () => {
         const reply = this.#store.abort(attempt);
-        resolve(reply.catch(() => false));
-        return reply;
+        resolve(reply.catch(() => undefined));
+        return (await reply) && !mayReturn;
       };
-      this.track(this.#repeat(attempt, command, 0, [...pausesAfterZeroMs])).catch((error) => {
+      this.track(this.#repeat(attempt, command, 0, attempt.unanswered ? [...LATE_BEGIN_PAUSES_MS] : [])).catch((error) => {
         this.#warnOnce(`ABORT failed, so its record stays pending until the deadline: ${error.message}`);
       });
     });
@@ -200,4 +246,4 @@ class Job {
   }
 }
 
-module.exports = { Settler, warnDropped };
+module.exports = { Settler, beginPauseMs, warnDropped };

@@ -7,20 +7,24 @@ const { TIMED_OUT, within } = require("./timeout.js");
 /** The store closes a connection that was unused for this time, so applications need not close it. */
 const UNUSED_MS = 10_000;
 /** After these error replies, another node may be the primary, or only a new connection can log in. */
-const RECONNECT_AFTER = ["READONLY", "NOREPLICAS", "LOADING", "NOAUTH"];
+const RECONNECT_AFTER = ["READONLY", "NOREPLICAS", "LOADING", "CLUSTERDOWN", "NOAUTH"];
+/** After these error replies, a later BEGIN can succeed. */
+const RETRY_AFTER = ["READONLY", "NOREPLICAS", "MISCONF", "LOADING", "CLUSTERDOWN"];
 const BEGIN_REPLY_LENGTHS = { acquired: 1, pending: 1, conflict: 1, completed: 2, abandoned: 3 };
 
 class StoreError extends Error {
   name = "StoreError";
 
-  constructor(cause, { sent }) {
-    super(cause.message || cause.code, { cause });
+  constructor(cause, { sent, address }) {
+    super(`${cause.message || cause.code} (store: ${address})`, { cause });
     // ioredis attaches the command's arguments. Logging the error would print a password, a key or a result.
     delete cause.command;
     const isReply = cause.name === "ReplyError" || ["SimpleError", "BlobError"].includes(cause.constructor.name);
     const isRefusedConnection = cause.message?.startsWith("ERR max number of clients");
+    const word = isReply && !isRefusedConnection ? cause.message.split(" ")[0] : undefined;
     /** The first word of the server's error reply, if there was one. */
-    this.reply = sent && isReply && !isRefusedConnection ? cause.message.split(" ")[0] : undefined;
+    this.reply = sent ? word : undefined;
+    this.allowsRetry = word === undefined || RETRY_AFTER.includes(word);
     this.mayHaveRun = sent && !isReply;
   }
 }
@@ -32,13 +36,15 @@ class Store {
   #current;
 
   constructor(client, timeoutMs) {
-    this.#createDriver = driverFactory(client);
+    const { create, followsCluster } = driverFactory(client);
+    this.followsCluster = followsCluster;
+    this.#createDriver = create;
     this.#timeoutMs = timeoutMs;
   }
 
-  async begin({ key, fingerprint, owner, retentionMs, holdMs }) {
-    const hold = holdMs === undefined ? [] : ["HOLD", String(holdMs)];
-    const reply = await this.send(["IDEM", key, "BEGIN", fingerprint, owner, String(retentionMs), ...hold]);
+  async begin({ key, fingerprint, owner, retentionMs, holdMs, retryable }) {
+    const options = [...(holdMs === undefined ? [] : ["HOLD", String(holdMs)]), ...(retryable ? ["RETRYABLE"] : [])];
+    const reply = await this.send(["IDEM", key, "BEGIN", fingerprint, owner, String(retentionMs), ...options]);
     const state = String(reply?.[0]);
     if (!Array.isArray(reply) || reply.length !== BEGIN_REPLY_LENGTHS[state]) throw unexpectedReply("BEGIN");
     if (state === "completed") return { state, result: reply[1] };
@@ -64,7 +70,7 @@ class Store {
       sent = true;
       return await this.#inTime("reply", connection.driver.send(command));
     } catch (cause) {
-      const error = new StoreError(cause, { sent });
+      const error = new StoreError(cause, { sent, address: connection.driver.address() });
       if (connection === this.#current && (!error.reply || RECONNECT_AFTER.includes(error.reply))) this.disconnect();
       throw error;
     } finally {
@@ -111,7 +117,7 @@ function toBoolean(action, reply) {
 }
 
 function unexpectedReply(action) {
-  return new StoreError(new Error(`unexpected reply to ${action}; check that the server is idemd`), { sent: true });
+  return Object.assign(new Error(`unexpected reply to ${action}; check that the server is idemd`), { mayHaveRun: true });
 }
 
 module.exports = { Store };

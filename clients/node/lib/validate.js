@@ -26,6 +26,11 @@ function duration(name, value) {
   return integer(name, value, 1, WEEK_MS);
 }
 
+function period(name, value) {
+  if (Number.isFinite(value) && value >= 0) return value;
+  throw new RangeError(`${name} is ${value}, expected a finite number of 0 or more`);
+}
+
 function type(name, value, expected) {
   if (typeof value !== expected) throw new TypeError(`${name} must be a ${expected}`);
 }
@@ -74,4 +79,4 @@ function hook(name, callback) {
   };
 }
 
-module.exports = { DAY_MS, WEEK_MS, action, bytes, duration, hook, integer, isText, times, type, withDefaults };
+module.exports = { DAY_MS, WEEK_MS, action, bytes, duration, hook, integer, isText, period, times, type, withDefaults };

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import express from "express";
 import { Executor } from "idemd";
 import { idempotency } from "idemd/express";
-import { LIBRARIES, LONG, NO_HANDSHAKE, Server, mustNotRun, require, serve, until } from "./support.js";
+import { LIBRARIES, LONG, NO_HANDSHAKE, Server, require, serve, until } from "./support.js";
 
 const { restarts, freezeMs, commandTimeoutMs, options } = LONG
   ? { restarts: 10, freezeMs: 7000, options: [] }
@@ -73,36 +73,65 @@ async function settleAfterLoading(client, options) {
   assert.equal(await server.state("p:k"), "completed");
 }
 
-async function failOver() {
+async function failOverUnderLoad(t) {
   const nodes = [new Server(), new Server(), new Server()];
   const start = (node) => node.start(["--cluster-name", "shop", "--cluster-nodes", nodes.map(({ address }) => address).join()]);
   await Promise.all(nodes.map(start));
-  const sentinels = nodes.map(({ host, port }) => ({ host, port }));
-  const sentinelClientOptions = { pingInterval: 500, socket: { connectTimeout: 1000, socketTimeout: 1000 } };
-  const [outer, inner] = [
-    LIBRARIES.ioredis({}, { name: "shop", sentinels }),
-    require("redis").createSentinel({ name: "shop", sentinelRootNodes: sentinels, sentinelClientOptions }),
-  ].map((client, index) => new Executor(client, { prefix: `${index}:`, settleForMs: 60_000 }));
-  const run = (once, key, work) => until(() => once.runOnce(key, work).catch(({ code }) => assert.match(code, /unavailable|pending/)));
-  const findPrimary = async () => {
-    const infos = await Promise.all(nodes.map((node) => node.send("INFO").catch(String)));
-    return nodes[infos.findIndex((info) => info.includes("role:master") && info.includes("cluster_members:3"))];
+  const findPrimary = async (candidates = nodes, sign = "cluster_members:3") => {
+    const infos = await Promise.all(candidates.map((node) => node.send("INFO").catch(String)));
+    return candidates[infos.findIndex((info) => info.includes("role:master") && info.includes(sign))];
   };
+  await until(findPrimary);
 
-  for (const fault of LONG ? ["FAILOVER", "SIGSTOP", "SIGKILL"] : ["FAILOVER", "SIGKILL"]) {
-    let primary = await until(findPrimary);
-    const work = async () => {
-      primary = await until(findPrimary);
-      if (fault !== "FAILOVER") return primary.process.kill(fault) && fault;
-      await until(() => primary.send(fault).catch(() => false));
-      return until(async () => (await until(findPrimary)) !== primary && fault);
-    };
-    // Both libraries hold an acquired operation when the primary changes.
-    await run(outer, fault, () => run(inner, fault, work));
-    for (const once of [outer, inner]) assert.equal(await run(once, fault, mustNotRun), fault);
-    primary.process.kill("SIGCONT");
+  const sentinels = nodes.map(({ host, port }) => ({ host, port }));
+  const clients = [
+    LIBRARIES.ioredis({}, { name: "shop", sentinels }),
+    require("redis").createSentinel({ name: "shop", sentinelRootNodes: sentinels }),
+  ];
+  // The limits are far above the defaults, because a stalled machine must not fail the test.
+  const patient = { retryForMs: 100_000, waitMs: 100_000, commandTimeoutMs: 3000 };
+  const runs = [];
+  const work = (key) => sleep(runs.push(key) % 50, key);
+  const callers = [];
+  for (const client of clients) {
+    const once = new Executor(client, { prefix: "p:", settleForMs: 100_000, ...patient });
+    const idempotent = idempotency(client, { namespace: "n", principal: () => "p", scope: () => "s", responseTimeoutMs: 100_000, ...patient });
+    const post = await serve(t, express().use(idempotent(async (req, res) => res.send(await work(req.get("idempotency-key"))))));
+    callers.push({ layer: once, call: (key) => once.runOnce(key, () => work(key)) });
+    callers.push({ layer: idempotent, call: async (key) => (await post({ key })).text });
   }
-  await Promise.all([outer.idle(), inner.idle()]);
+  let running = true;
+  let slowestMs = 0;
+  const answered = Array(8).fill(0);
+  const loops = answered.map(async (_, index) => {
+    for (const { call } = callers[index % callers.length]; running; answered[index]++) {
+      const key = `${index}-${answered[index]}`;
+      const began = performance.now();
+      assert.deepEqual(await Promise.all([call(key), call(key)]), [key, key]);
+      slowestMs = Math.max(slowestMs, performance.now() - began);
+    }
+  });
+  const progress = (before = [...answered]) => until(() => answered.every((count, index) => count > before[index] + 1));
+  const injectFaults = async () => {
+    for (let round = 0; round < (LONG ? 10 : 3); round++) {
+      const fault = ["SIGKILL", "SIGSTOP", "FAILOVER"][round % 3];
+      await progress();
+      const primary = await until(findPrimary);
+      if (fault === "SIGKILL") await primary.stop();
+      else if (fault === "SIGSTOP") primary.process.kill(fault);
+      else await until(() => primary.send(fault).catch(({ reply }) => reply === "READONLY"));
+      await until(() => findPrimary(nodes.filter((node) => node !== primary), ""));
+      await progress();
+      if (fault === "SIGKILL") await start(primary);
+      else primary.process.kill("SIGCONT");
+    }
+  };
+  await Promise.all([injectFaults(), ...loops].map((task) => task.finally(() => (running = false))));
+  await Promise.all(callers.map(({ layer }) => layer.idle()));
+  const total = answered.reduce((sum, count) => sum + count);
+  assert.deepEqual([runs.length, new Set(runs).size], [total, total]);
+  assert.match(String(await (await until(findPrimary)).send("INFO")), /idem_pending_records:0\r/);
+  t.diagnostic(`${total} keys; the slowest call took ${Math.round(slowestMs)} ms`);
 }
 
 describe("availability", { concurrency: true }, () => {
@@ -111,5 +140,5 @@ describe("availability", { concurrency: true }, () => {
     test(`${name} repeats COMPLETE while the server loads`, () => settleAfterLoading(client));
     test(`${name} without a handshake repeats COMPLETE after LOADING`, () => settleAfterLoading(client, NO_HANDSHAKE));
   }
-  test("COMPLETE follows the primary of a cluster through Sentinel", failOver);
+  test("callers see no error and no second run through failovers", failOverUnderLoad);
 });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { test } from "node:test";
 import { storageKey } from "idemd/express";
-import { LIBRARIES, Server, internal, readTree, treePath, until } from "./support.js";
+import { LIBRARIES, Server, VECTORS, internal, readTree, treePath, until } from "./support.js";
 
 const { Store } = internal("store.js");
 const envelope = internal("http/envelope.js");
@@ -66,7 +66,7 @@ async function runCase(server, store, [title, ...lines]) {
 
 // The package uses no command that changes the state of a connection.
 const cases = readdirSync(treePath("protocol/testdata/contract"))
-  .filter((file) => /^(abort|begin|complete|errors|hold|inspect|restart|results)\.case$/.test(file))
+  .filter((file) => /^(abort|begin|complete|errors|hold|inspect|restart|results|retryable)\.case$/.test(file))
   .flatMap((file) => readTree(`protocol/testdata/contract/${file}`).split(/^== /m).slice(1))
   .filter((text) => !/> (MULTI|SELECT|HELLO|CLIENT)/.test(text));
 
@@ -119,13 +119,14 @@ test("envelopes equal the golden vectors, and damaged envelopes are rejected", (
   }
   // Status 101, status 204 with a body, header number 5, and a line feed in a header.
   ["0100650000000000", "0100cc000000000161", "0100c80105000000000000", "0100c8010100010a00000000"].forEach(rejects);
+  VECTORS.replay_headers.malformed.forEach(rejects);
 });
 
 test("problem documents have the texts of the Rust layer", () => {
   const { PROBLEMS, Problem } = internal("http/problem.js");
-  const source = readTree("http/src/problem.rs");
+  const source = readTree("http/src/problem.rs").replace(/\{\w*\}/g, "Idempotency-Key");
   for (const code of Object.keys(PROBLEMS)) {
-    const { type, title, detail } = JSON.parse(new Problem(code).response({ problemBase: "" }).body);
+    const { type, title, detail } = JSON.parse(new Problem(code).response({ problemBase: "", keyHeader: "Idempotency-Key" }).body);
     for (const text of type === "about:blank" ? [detail] : [type, title, detail]) assert.ok(source.includes(`"${text}"`), text);
   }
 });

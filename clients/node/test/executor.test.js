@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import v8 from "node:v8";
-import { Executor, NotCompleted } from "idemd";
+import { Executor, NotCompleted, Unstorable } from "idemd";
 import { LIBRARIES, NO_HANDSHAKE, Server, gate, mustNotRun, nextWarning, recordWarnings, startProxy, until } from "./support.js";
 
 const shared = await new Server().start();
@@ -58,7 +58,8 @@ both("the first call and the replay return the same value", async ({ once, execu
 
 both("an unstorable value is returned in the error and never aborted", async ({ once, state }) => {
   for (const value of [1n, "x".repeat(4 * 1024 * 1024 - 1)]) {
-    await assert.rejects(once.runOnce(typeof value, () => value, { abortOnError: true }), { code: "unstorable", value });
+    const error = await once.runOnce(typeof value, () => value, { abortOnError: true }).catch((error) => error);
+    assert.ok(error instanceof Unstorable && !(error instanceof NotCompleted) && error.value === value);
     assert.equal(await state(typeof value), "pending");
   }
 });
@@ -94,6 +95,7 @@ both("the prefix separates applications, whatever the client's options", async (
 
 both("invalid arguments fail before BEGIN", async ({ once, executor, proxy }) => {
   const invalid = [{ prefix: undefined }, { prefix: "" }, { retentionMs: 1.5 }, { retentionMs: 604_800_001 }, { hold: 1 }];
+  invalid.push({ retryForMs: -1 }, { retryForMs: Infinity }, { waitMs: NaN }, { waitMs: "1" });
   for (const options of [...invalid, { holdMs: 2, retentionMs: 1 }, { abortOnError: "no" }]) {
     assert.throws(() => executor(options), new RegExp(Object.keys(options)[0]));
   }

@@ -1,45 +1,14 @@
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { describe, test } from "node:test";
 import { gunzipSync } from "node:zlib";
-import { idempotency, keepBody, storageKey } from "idemd/express";
-import { LIBRARIES, Server, gate, mustNotRun, nextWarning, readTree, require, serve, startProxy, until } from "./support.js";
+import { keepBody } from "idemd/express";
+import { both, check, echo, runCases, shared } from "./apps.js";
+import { Server, VECTORS, gate, mustNotRun, nextWarning, readTree, require, serve, until } from "./support.js";
 
-const shared = await new Server().start();
 const FILE = require.resolve("./package.json");
-const echo = (req, res) => res.status(201).json(req.body);
-const cases = [];
-/** Defines a test for Express 4 with ioredis and for Express 5 with node-redis. */
-const both = (name, body) => cases.push({ name, body });
-let apps = 0;
-
-async function startApp(t, express, client, handler, { before = [], mount = "/", server = shared, ...options } = {}) {
-  const namespace = `app ${apps++}`;
-  const app = { runs: 0, outcomes: [], proxy: await startProxy(server) };
-  app.idempotent = idempotency(client(app.proxy), {
-    namespace,
-    principal: (req) => req.get("user"),
-    scope: (req) => req.get("tenant") ?? "acme",
-    bodyParser: express.json(),
-    onOutcome: (outcome) => app.outcomes.push(outcome),
-    ...options,
-  });
-  const route = app.idempotent((...args) => (app.runs++, handler(...args)));
-  const onError = (error, _req, res, _next) => res.status(500).send(`error handler: ${error.message}`);
-  app.post = await serve(t, express().use(mount, ...before, route, onError));
-  app.record = (key = "k") => storageKey({ namespace, principal: "ada", scope: "acme", key });
-  app.state = (key) => server.state(app.record(key));
-  return app;
-}
-
-function check(response, status, text) {
-  assert.equal(response.status, status, response.text);
-  if (text instanceof RegExp) assert.match(response.text, text);
-  else if (text !== undefined) assert.equal(response.text, text);
-  return response.headers;
-}
 
 both("a replay has the stored headers and the outer headers only", async (start) => {
   const outer = (_req, res, next) => ((res.set("x-outer", "1").locals.id = 7), next());
@@ -75,7 +44,7 @@ both("a mounted route replays a record of the Rust layer, and rejects a newer en
   const server = await new Server().start();
   const app = await start(mustNotRun, { namespace: "shop", principal, mount: "/payments", server });
   const send = (action, last) => server.send("IDEM", golden("storage-key-full.txt"), action, golden("fingerprint-full.hex"), "o", last);
-  for (const [hex, status, text] of [[golden("envelope-full.hex"), 201, '{"a":1}'], ["02", 500, /another version/]]) {
+  for (const [hex, status, text] of [[golden("envelope-full.hex"), 201, '{"a":1}'], ["03", 500, /another version/]]) {
     await Promise.all([server.send("FLUSHALL"), send("BEGIN", "600000"), send("COMPLETE", Buffer.from(hex, "hex"))]);
     for (const host of ["", "http://shop.example"]) {
       check(await app.post({ key: "8e03978e", path: `${host}/payments?dry=1`, body: '{"amount":5}' }), status, text);
@@ -112,7 +81,6 @@ both("requests are checked before BEGIN, in the order method, login, key, body",
   check(await app.post({ body: bad.body, headers: { "transfer-encoding": "chunked" } }), 413);
   check(await app.post({ body: Buffer.alloc(2_000_000) }), 413);
   check(await app.post({ headers: { "content-length": 1000 } }), 413);
-  check(await app.post({ body: "{" }), 500, /error handler: .*JSON/);
   assert.deepEqual(app.proxy.actions, []);
   check(await app.post({ key: "k".repeat(128), body: "[12]" }), 201, "[12]");
 });
@@ -122,11 +90,10 @@ both("an earlier parser needs keepBody", async (start, express) => {
   check(await wrong.post(), 500, /error handler: .*keepBody/);
   assert.deepEqual(wrong.proxy.actions, []);
   check(await wrong.post({ body: "" }), 201);
-  const app = await start(echo, { before: [express.json({ verify: keepBody })], bodyParser: undefined, maxRequestBytes: 4 });
+  const app = await start(echo, { before: [express.json({ verify: keepBody })], inside: [], maxRequestBytes: 4 });
   check(await app.post({ body: "[1]" }), 201, "[1]");
   check(await app.post({ body: "[2]" }), 409);
   check(await app.post({ body: "[123]" }), 413);
-  check(await app.post({ key: "raw", body: "a", headers: { "content-type": "text/plain" } }), 201, /Buffer.*97/);
 });
 
 both("a wrong configuration fails loudly", async (start, express, t) => {
@@ -135,7 +102,7 @@ both("a wrong configuration fails loudly", async (start, express, t) => {
   check(await (await start(mustNotRun, { scope: () => ({}) })).post(), 500, /well-formed strings/);
   const app = await start((...args) => app.idempotent(mustNotRun)(...args));
   check(await app.post(), 500, /two idempotency layers/);
-  check(await (await serve(t, express().set("env", "test").post("/", app.idempotent, echo)))(), 500, /wrap exactly one/);
+  check(await (await serve(t, express().set("env", "test").post("/", app.idempotent, echo)))(), 500, /wrap parsers and a handler/);
 });
 
 const RESPONSES = {
@@ -217,7 +184,7 @@ both("storeStatus releases the key, and a deleted record withholds the response"
 
 both("an abandoned request is a 409 until the callback resolves it", async (start) => {
   for (const [action, text, runs] of [["complete", "found", 0], ["runAgain", "{}", 1]]) {
-    const namespace = `abandoned ${apps++}`;
+    const namespace = `abandoned ${action} ${randomUUID()}`;
     const dying = await start(() => {}, { namespace, holdMs: 300 });
     await until(async () => /before the hold ended/.test((await dying.post()).text));
     await until(async () => /problem:abandoned.*409/.test((await dying.post()).text));
@@ -264,11 +231,64 @@ both("a response is withheld while the store is down, and replayed afterwards", 
   assert.equal(app.runs, 1);
 });
 
-describe("the middleware", { concurrency: 4 }, () => {
-  for (const [module, library] of [["express4", "ioredis"], ["express", "node-redis"]]) {
-    const express = require(module);
-    for (const { name, body } of cases) {
-      test(`${module}, ${library}: ${name}`, (t) => body((...args) => startApp(t, express, LIBRARIES[library], ...args), express, t));
+both("replayHeaders stores and replays the shared vectors", async (start) => {
+  for (const name of VECTORS.replay_headers.refused) {
+    await assert.rejects(start(echo, { replayHeaders: [name] }), ({ message }) => message.includes(name));
+  }
+  for (const { names, response, envelope, replayed } of VECTORS.replay_headers.cases) {
+    const handler = (_req, res) => (response.forEach(([name, value]) => res.appendHeader(name, value)), res.status(201).end("ok"));
+    const app = await start(handler, { replayHeaders: names });
+    check(await app.post(), 201, "ok");
+    assert.ok((await shared.send("GET", app.record())).toString("hex").endsWith(envelope));
+    const reader = await start(mustNotRun, { namespace: app.namespace });
+    const headers = check(await reader.post(), 201, "ok");
+    for (const name of response.map(([name]) => name.toLowerCase())) {
+      assert.equal(headers[name] ?? "", replayed.filter(([stored]) => stored === name).map(([, value]) => value).join(", "));
     }
   }
 });
+
+both("keyHeader renames the header, also in problem documents", async (start) => {
+  for (const keyHeader of VECTORS.key_header.refused) await assert.rejects(start(echo, { keyHeader }), /keyHeader/);
+  const app = await start(echo, { keyHeader: "X-Key" });
+  check(await app.post(), 400, /"X-Key is missing.*Send one X-Key header/);
+  check(await app.post({ headers: { "x-key": "a" } }), 201);
+  check(await app.post({ headers: { "x-key": "a" }, body: "[]" }), 409, /"X-Key was used/);
+});
+
+both("without keyRequired, a request without the header is untouched", async (start) => {
+  const handler = (req, res, next) => (req.method === "GET" ? next() : res.type("text/event-stream").json([req.body, req.idempotency]));
+  const app = await start(handler, { keyRequired: false, maxRequestBytes: 2 });
+  check(await app.post({ key: null, body: "[123]", headers: { user: null } }), 200, "[[123],null]");
+  check(await app.post({ key: null, method: "GET", body: "" }), 404);
+  check(await app.post({ key: null, body: "{" }), 500, /error handler: .*JSON/);
+  assert.deepEqual(app.outcomes, []);
+  for (const key of ["", ["a", "a"]]) check(await app.post({ key }), 400);
+  assert.deepEqual(app.proxy.actions, []);
+});
+
+both("fifty duplicates with waitMs get the first response", async (start) => {
+  const handler = (_req, res) => until(() => app.proxy.actions.length > 100).then(() => res.send("first"));
+  const app = await start(handler, { waitMs: 60_000 });
+  for (const response of await Promise.all(Array.from({ length: 50 }, () => app.post()))) check(response, 200, "first");
+  assert.equal(app.runs, 1);
+});
+
+both("retryForMs hides a lost BEGIN", async (start) => {
+  const app = await start(echo, { retryForMs: 60_000 });
+  app.proxy.faults.BEGIN = "reply";
+  check(await app.post(), 201);
+});
+
+both("the router decides which requests are covered", async (start, express, t) => {
+  const { idempotent } = await start(echo);
+  let runs = 0;
+  const count = (_req, res) => res.json(++runs);
+  const post = await serve(t, express().post("/pay/:id", idempotent(count)).post("/open", count));
+  for (const [index, path] of ["/pay/1", "/pay/1/", "/PAY/a%2Fb"].entries()) {
+    for (const _ of ["first", "replay"]) check(await post({ path, key: index }), 200, String(index + 1));
+  }
+  for (const text of ["4", "5"]) check(await post({ path: "/open" }), 200, text);
+});
+
+runCases("the middleware");

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { Executor } from "idemd";
-import { LIBRARIES, NO_HANDSHAKE, Server, mustNotRun, recordWarnings, require, treePath, until } from "./support.js";
+import { LIBRARIES, NO_HANDSHAKE, Server, VECTORS, mustNotRun, recordWarnings, require, treePath, until } from "./support.js";
 
 const tester = { username: "tester", password: "tester" };
 const server = new Server(tester);
@@ -40,8 +40,23 @@ function both(name, body) {
 both("an error does not contain the password", async ({ client }) => {
   await setUser(username, "off");
   const error = await new Executor(client, { prefix: "payments:" }).runOnce("k", mustNotRun).catch((error) => error);
-  assert.match(error.message, /WRONGPASS/);
+  assert.match(error.message, new RegExp(`WRONGPASS.*${server.host}:${server.port + 1000}`));
   assert.doesNotMatch(inspect(error, { depth: null }), /CHANGE/);
+});
+
+test("no URL of the shared vectors shows its password", async (t) => {
+  const warnings = recordWarnings(t);
+  const libraries = [(url) => new (require("ioredis"))(url, { lazyConnect: true, connectTimeout: 0 }), (url) => require("redis").createClient({ url })];
+  for (const url of VECTORS.passwords.urls) {
+    // A URL that the library rejects never reaches the package.
+    const clients = await Promise.allSettled(libraries.map(async (create) => create(url)));
+    for (const client of [url, ...clients.flatMap(({ value }) => value ?? [])]) {
+      let once;
+      const call = async () => (once = new Executor(client, { prefix: "p:", commandTimeoutMs: 120_000 })).runOnce("k", mustNotRun);
+      const text = inspect([await call().catch((error) => error), once, warnings()], { depth: null, showHidden: true });
+      assert.doesNotMatch(text, new RegExp(VECTORS.passwords.secrets.join("|"), "i"), url);
+    }
+  }
 });
 
 /** Returns an executor that repeats the COMPLETE of `payments:k`. */
@@ -109,7 +124,7 @@ async function expectCloseDuringHandshake(t, target, forwarded, createClient, op
   t.after(() => (listener.close(), stalled?.destroy()));
   const socket = { tls: true, ...tls, connectTimeout: 600_000 };
   const client = createClient({ host: target.host, port: listener.address().port }, socket);
-  await assert.rejects(new Executor(client, { prefix: "payments:", ...options }).runOnce("k", mustNotRun), { code: "unavailable" });
+  await assert.rejects(new Executor(client, { prefix: "payments:", retryForMs: 0, ...options }).runOnce("k", mustNotRun), { code: "unavailable" });
   await until(() => stalled?.destroyed);
 }
 

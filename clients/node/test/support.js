@@ -17,6 +17,7 @@ export const LONG = process.env.IDEM_LONG === "1";
 export const internal = (path) => require(join(PACKAGE, "lib", path));
 export const treePath = (path) => join(PACKAGE, "../..", path);
 export const readTree = (path) => readFileSync(treePath(path), "utf8");
+export const VECTORS = JSON.parse(readTree("clients/testdata/vectors.json"));
 
 const Redis = require("ioredis");
 const { Store } = internal("store.js");
@@ -102,10 +103,11 @@ export class Server {
 
 /**
  * Forwards to `server` and lists the IDEM actions in `actions`. `faults[action]` breaks the connection at the next such
- * command: "reply" drops the reply, and "request" withholds the command until `deliver()`.
+ * command: "reply" drops the reply, and "request" withholds the command until `deliver()`. `begins` lists the
+ * arguments of each BEGIN from its owner on. The proxy itself answers the next BEGINs with the errors in `refusals`.
  */
 export async function startProxy(server) {
-  const proxy = { host: HOST, port: nextPort++, actions: [], faults: {} };
+  const proxy = { host: HOST, port: nextPort++, actions: [], begins: [], refusals: [], faults: {} };
   const connect = () => net.connect(server.port, server.host).on("error", () => {}).unref();
   const listener = net.createServer((client) => {
     const upstream = connect().on("close", () => client.destroy());
@@ -118,6 +120,9 @@ export async function startProxy(server) {
         fault ??= proxy.faults[action];
         delete proxy.faults[action];
       }
+      const [, begin] = /BEGIN\r\n\S+\r\n\S+\r\n(.*)/s.exec(data.toString("latin1")) ?? [];
+      if (begin) proxy.begins.push(begin.match(/^\w+/gm));
+      if (begin && !fault && proxy.refusals.length > 0) return void client.write(`-${proxy.refusals.shift()}\r\n`);
       if (fault !== "request") return void upstream.write(data);
       proxy.deliver = () => buffer(connect().ref().end(data));
       client.destroy();

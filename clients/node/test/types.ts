@@ -1,11 +1,11 @@
 // This file is only compiled.
 import v8 from "node:v8";
 import express, { type Request, type Response } from "express";
-import { Executor, NotCompleted } from "idemd";
+import { Executor, NotCompleted, Unstorable } from "idemd";
 import { idempotency, keepBody } from "idemd/express";
 import { Redis } from "ioredis";
 
-const once = new Executor(new Redis(), { prefix: "p:", maxRetentionMs: 7_776_000_000 });
+const once = new Executor(new Redis(), { prefix: "p:", retryForMs: 1, waitMs: 1, maxRetentionMs: 7_776_000_000 });
 // @ts-expect-error: The prefix is required.
 new Executor(new Redis(), {});
 
@@ -22,16 +22,23 @@ const result = await once.executeOnce("k", () => 1, { resolveAbandoned: async ()
 result.value;
 if (result.outcome === "executed") result.value satisfies number;
 once.runOnce("k", () => 1).catch((error: unknown) => error instanceof NotCompleted && error.code === "pending");
+once.runOnce("k", () => 1n).catch((error: unknown) => error instanceof Unstorable && error.value);
 
 const idempotent = idempotency<Request, Response>(new Redis(), {
   namespace: "shop",
   principal: (req) => req.get("user"),
   scope: () => "acme",
-  bodyParser: express.json(),
+  keyHeader: "X-Key",
+  replayHeaders: ["Location"],
+  retryForMs: 1,
+  waitMs: 1,
   maxRetentionMs: 7_776_000_000,
   resolveAbandoned: async ({ req }) => ({ action: "complete", respond: (res) => res.json(req.idempotency.storageKey) }),
 });
 const app = express().use(express.json({ verify: keepBody }));
-app.post("/:id", idempotent(async (req, res) => res.json([req.params.id, req.idempotency.derive("charge")])));
+app.post("/:id", idempotent(express.json(), [express.urlencoded()], async (req, res) => res.json([req.params.id, req.idempotency.derive("charge")])));
+const optional = idempotency<Request, Response>(new Redis(), { namespace: "n", principal: () => "p", scope: () => "s", keyRequired: false });
+// @ts-expect-error: A request without a key has no operation.
+optional((req) => req.idempotency.storageKey);
 // @ts-expect-error: The scope is required.
 idempotency(new Redis(), { namespace: "shop", principal: () => "ada" });

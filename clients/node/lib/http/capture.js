@@ -2,17 +2,32 @@
 //
 // Patching the real response would not work. A disconnect would stop `pipe` and `sendFile` halfway, and a handler
 // that responds after the timeout would throw.
+//
+// The buffer has the methods that earlier middleware has put above Node's, such as a filter in `res.json`. These methods
+// often refer to the real response. In the handler's asynchronous context, the real response therefore forwards to the buffer.
 "use strict";
 
+const { AsyncLocalStorage } = require("node:async_hooks");
 const { ServerResponse } = require("node:http");
 const { hasNoBody } = require("./envelope.js");
 const { Problem } = require("./problem.js");
 
+const FORWARDED = [
+  "statusCode", "statusMessage", "headersSent", "writableEnded", "setHeader", "appendHeader", "removeHeader", "hasHeader",
+  "getHeader", "getHeaders", "getHeaderNames", "writeHead", "flushHeaders", "write", "end", "send", "json",
+];
+const NODE_RESPONSE = new ServerResponse({});
+const activeBuffer = new AsyncLocalStorage();
+
+/** Returns the properties that Express and the application have assigned to `res`, without those that replace Node's. */
+const additions = (res) => Object.entries(res).filter(([name]) => !(name in NODE_RESPONSE));
+
 /** Resolves to the `{ status, headers, body }` that `handler` sends. Rejects with its error or with a Problem. */
 function capture(handler, req, res, limit) {
   const restore = { res: req.res, next: req.next, headers: req.headers };
+  const buffered = cloneResponse(req, res);
+  forward(res, buffered);
   return new Promise((resolve, reject) => {
-    const buffered = cloneResponse(req, res);
     bufferOutput(buffered, limit, resolve, reject);
     const fail = (error) => {
       if (buffered.writableEnded) {
@@ -25,15 +40,39 @@ function capture(handler, req, res, limit) {
     const { "accept-encoding": _, ...headers } = req.headers;
     // `sendFile` and `render` report their errors to `req.next`.
     Object.assign(req, { res: buffered, next: fail, headers });
-    (async () => handler(req, buffered, fail))().catch(fail);
-  }).finally(() => Object.assign(req, restore));
+    activeBuffer.run(buffered, async () => handler(req, buffered, fail)).catch(fail);
+  }).finally(() => {
+    Object.assign(req, restore);
+    // A logger may read data that the handler or a filter has left on the response.
+    for (const [name, value] of additions(buffered)) if (typeof value !== "function") res[name] = value;
+  });
+}
+
+/** Other code, such as a request timeout of earlier middleware, still reaches the real response. */
+function forward(res, buffered) {
+  const isActive = () => activeBuffer.getStore() === buffered;
+  const methods = additions(res).filter(([, value]) => typeof value === "function").map(([name]) => name);
+  const own = {};
+  for (const name of new Set([...FORWARDED, ...methods])) {
+    const descriptor = Object.getOwnPropertyDescriptor(res, name);
+    if (descriptor) Object.defineProperty(own, name, descriptor);
+    Object.defineProperty(res, name, {
+      configurable: true,
+      enumerable: true,
+      get() {
+        if (isActive()) return typeof buffered[name] === "function" ? buffered[name].bind(buffered) : buffered[name];
+        return Reflect.get(Object.hasOwn(own, name) ? own : Object.getPrototypeOf(res), name, res);
+      },
+      set: (value) => ((isActive() ? buffered : own)[name] = value),
+    });
+  }
 }
 
 function cloneResponse(req, res) {
   const clone = Object.setPrototypeOf(new ServerResponse(req), Object.getPrototypeOf(res));
-  // This copies `locals` and similar data. Functions could be bound to the real response and bypass the buffer.
-  for (const [name, value] of Object.entries(res)) {
-    if (!(name in clone) && typeof value !== "function") clone[name] = value;
+  for (const [name, value] of additions(res)) {
+    // A callback of a connection pool can call a method from another request's context.
+    clone[name] = typeof value === "function" ? (...args) => activeBuffer.run(clone, () => value.apply(clone, args)) : value;
   }
   // `getHeaders` sees the arguments of `writeHead` only if `setHeader` was called before.
   clone.setHeader("x", "").removeHeader("x");

@@ -1,27 +1,31 @@
 // The Express middleware: BEGIN, the handler, COMPLETE, and only then the response.
 //
-// It wraps the handler. Middleware in front of a handler cannot see an exception, and would store the error page.
+// It wraps the handler and its parsers. Middleware in front of a handler cannot see an exception, and would store the error page.
 "use strict";
 
+const { ServerResponse } = require("node:http");
 const { Settler } = require("../settler.js");
 const { TIMED_OUT, within } = require("../timeout.js");
 const validate = require("../validate.js");
+const { discardUnread } = require("./body.js");
 const { capture } = require("./capture.js");
+const { ParserFailure, chain } = require("./chain.js");
 const envelope = require("./envelope.js");
 const { operationKey } = require("./keys.js");
 const { Problem } = require("./problem.js");
-const { accept } = require("./request.js");
+const { accept, headerValues } = require("./request.js");
 const { checkSettings } = require("./settings.js");
 
 function idempotency(client, options) {
   const settings = checkSettings(options);
   const settler = new Settler(client, { ...settings, settleForMs: settings.responseTimeoutMs });
   const layer = new Layer(settings, settler);
-  const idempotent = (handler, ...rest) => {
-    if (typeof handler !== "function" || rest.length > 0) {
-      throw new TypeError("idemd: wrap exactly one handler, as in app.post(path, idempotent(handler))");
-    }
-    return (req, res, next) => void settler.track(layer.serve(handler, req, res)).catch(next);
+  const idempotent = (...handlers) => {
+    const [plain, covered] = [chain(handlers), chain(handlers, { markParserFailures: true })];
+    return (req, res, next) => {
+      if (!settings.keyRequired && headerValues(req, settings.keyHeader).length === 0) plain(req, res, next);
+      else settler.track(layer.serve(covered, req, res)).catch(next);
+    };
   };
   idempotent.idle = () => settler.idle();
   return Object.defineProperty(idempotent, "settling", { get: () => settler.waiting });
@@ -44,12 +48,13 @@ class Layer {
   async serve(handler, req, res) {
     const settings = this.#settings;
     let response;
+    let isRunning = false;
     try {
-      const { key, fingerprint } = await accept(req, res, settings);
+      const { key, fingerprint, body } = await accept(req, res, settings);
       // BEGIN would find the record of the outer middleware, which would then store the 409.
       if (req.idempotency?.storageKey === key) throw new Problem("nested");
       if (this.#inFlight >= settings.maxDetached) throw new Problem("tooManyInFlight");
-      req.idempotency = operationKey(key, fingerprint);
+      req.idempotency = { ...operationKey(key, fingerprint), body };
       const operation = { key: Buffer.from(key), fingerprint, retentionMs: settings.retentionMs, holdMs: settings.holdMs };
       response = await this.#counted(this.#attempt(operation, handler, req, res));
       settings.onOutcome(response.outcome);
@@ -58,9 +63,11 @@ class Layer {
         settings.onOutcome(req.idempotency ? "failed" : "refused", error);
         throw error;
       }
+      isRunning = error.code === "timeout" || error.code === "holdEnded";
       response = error.response(settings);
       settings.onOutcome(response.outcome, error.cause);
     }
+    if (!isRunning) discardUnread(req);
     send(res, response, settings.replayHeader);
   }
 
@@ -82,7 +89,12 @@ class Layer {
     const { holdMs, retentionMs, responseTimeoutMs, maxResponseBytes } = this.#settings;
     // A record that is held for its whole retention expires without being abandoned.
     const holdEndsFirst = holdMs < retentionMs && holdLeftMs() < responseTimeoutMs;
-    const capturing = capture(handler, req, res, maxResponseBytes);
+    const capturing = capture(handler, req, res, maxResponseBytes).catch(async (error) => {
+      if (!(error instanceof ParserFailure)) throw error;
+      // The handler did not run, so a retry may.
+      await this.#settler.abort(attempt);
+      throw error.cause;
+    });
     const response = await within(holdEndsFirst ? holdLeftMs() : responseTimeoutMs, capturing);
     if (response !== TIMED_OUT) return this.#store(attempt, response);
     // JavaScript cannot stop the handler, so its late response is stored for the retry.
@@ -95,13 +107,13 @@ class Layer {
   }
 
   async #resolve(operation, reply, req, res, cancel) {
-    const { resolveAbandoned, maxResponseBytes, responseTimeoutMs } = this.#settings;
+    const { resolveAbandoned, maxResponseBytes, responseTimeoutMs, replayHeaders } = this.#settings;
     const decide = async () => {
       const resolution = await resolveAbandoned({ req, owner: reply.owner, since: reply.since });
       const action = validate.action(resolution);
       if (action !== "complete") return { action };
       const response = await capture((_, buffered) => resolution.respond(buffered), req, res, maxResponseBytes);
-      return { action, result: envelope.encode(response) };
+      return { action, result: envelope.encode(response, replayHeaders) };
     };
     const decision = await within(responseTimeoutMs, decide());
     if (decision === TIMED_OUT) cancel.abort();
@@ -114,12 +126,14 @@ class Layer {
       await this.#settler.abort(attempt);
       return { outcome: "not_stored", ...response };
     }
-    const stored = await this.#settler.complete(attempt, envelope.encode(response)).catch(rethrowAs("completionUnknown"));
+    const result = envelope.encode(response, this.#settings.replayHeaders);
+    const stored = await this.#settler.complete(attempt, result).catch(rethrowAs("completionUnknown"));
     if (!stored) throw new Problem("completionRefused");
     return { outcome: "executed", ...response };
   }
 }
 
+/** Earlier middleware that has replaced `writeHead`, `write` or `end` sees each response here, and only here. */
 function send(res, { outcome, status, headers, body }, replayHeader) {
   // Earlier middleware, such as a request timeout, may have responded.
   if (res.headersSent) return;
@@ -131,9 +145,15 @@ function send(res, { outcome, status, headers, body }, replayHeader) {
     if (!omitted.includes(name)) res.setHeader(name, value);
   }
   if (replayHeader && outcome === "replayed") res.setHeader(replayHeader, "true");
-  if (!envelope.hasNoBody(status)) res.setHeader("content-length", body.length);
+  // Otherwise Node computes the length, which stays correct when a filter changes the body.
+  const hasLength = "content-length" in headers || res.hasHeader("content-length");
+  if (hasLength && !envelope.hasNoBody(status)) res.setHeader("content-length", body.length);
   res.statusCode = status;
-  res.end(body);
+  const { write, end } = ServerResponse.prototype;
+  if (res.write === write || res.end !== end) return void res.end(body);
+  // Node's `end` would bypass a filter that has replaced only `write`.
+  res.write(body);
+  res.end();
 }
 
 module.exports = { idempotency };

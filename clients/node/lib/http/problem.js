@@ -77,10 +77,11 @@ class Problem extends Error {
     this.code = code;
   }
 
-  response({ profile, problemBase, challenge, retryAfterSeconds }) {
-    const { outcome, type, detail } = PROBLEMS[this.code];
+  response({ profile, problemBase, challenge, retryAfterSeconds, keyHeader }) {
+    const { outcome, type } = PROBLEMS[this.code];
     const status = outcome === "conflict" && profile === "ietf" ? 422 : PROBLEMS[this.code].status;
-    const title = TITLES[type] ?? STATUS_CODES[status];
+    const texts = [TITLES[type] ?? STATUS_CODES[status], this.message];
+    const [title, detail] = texts.map((text) => text.replace("Idempotency-Key", () => keyHeader));
     const body = Buffer.from(JSON.stringify({ type: type ? problemBase + type : "about:blank", title, status, detail }));
     const headers = { "content-type": "application/problem+json" };
     if (status === 405) headers.allow = METHODS.join(", ");

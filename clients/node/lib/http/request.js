@@ -1,35 +1,20 @@
 // Validates a request in the order method, login, key, body.
 "use strict";
 
-const { Readable, finished } = require("node:stream");
 const { isText } = require("../validate.js");
+const { readBody } = require("./body.js");
 const keys = require("./keys.js");
 const { FIELD_BYTES_MAX } = require("./limits.js");
 const { METHODS, Problem } = require("./problem.js");
 
-// Without draining, a client that is still writing an oversized body would see a reset instead of the 413.
-const DRAIN_BYTES_MAX = 16 * 1024 * 1024;
-const DRAIN_MS_MAX = 2000;
-
-const bodies = new WeakMap();
-
-function keepBody(req, _res, body) {
-  bodies.set(req, body);
-}
-
-/** Returns the storage key and the fingerprint of a request, and sets `req.body`. */
+/** Returns the storage key, the fingerprint and the raw body of a request. */
 async function accept(req, res, settings) {
   if (!METHODS.includes(req.method)) throw new Problem("method");
   const caller = await identify(req, res, settings);
-  const key = parseKey(headerValues(req, "idempotency-key"));
+  const key = parseKey(headerValues(req, settings.keyHeader));
   const fields = requestFields(req);
-  if (!bodies.has(req)) {
-    bodies.set(req, await readBody(req, res, settings.maxRequestBytes));
-    await parseBody(req, res, bodies.get(req), settings.bodyParser);
-  }
-  const body = bodies.get(req);
-  if (body.length > settings.maxRequestBytes) throw new Problem("requestTooLarge");
-  return { key: keys.storageKey({ ...caller, key }), fingerprint: keys.fingerprint({ ...caller, ...fields, body }) };
+  const body = await readBody(req, res, settings.maxRequestBytes);
+  return { key: keys.storageKey({ ...caller, key }), fingerprint: keys.fingerprint({ ...caller, ...fields, body }), body };
 }
 
 async function identify(req, res, settings) {
@@ -45,7 +30,8 @@ async function identify(req, res, settings) {
 }
 
 /** `req.headers` hides repeats, but it has the values that earlier middleware has set. */
-function headerValues(req, name) {
+function headerValues(req, header) {
+  const name = header.toLowerCase();
   const received = req.headersDistinct[name] ?? [];
   return received.length > 1 ? received : [req.headers[name] ?? []].flat();
 }
@@ -79,55 +65,4 @@ function requestFields(req) {
   };
 }
 
-function readBody(req, res, limit) {
-  // Hashing the rest of a consumed body would give different requests the same fingerprint.
-  if (req.readableDidRead || req.readableEncoding) {
-    throw new Error(
-      "idemd: earlier middleware has read the request body, so the request has no fingerprint. " +
-        "Use express.json({ verify: keepBody }), or move the parser into the bodyParser option.",
-    );
-  }
-  // The parsers of Express 5 skip a request whose client has left. Its handler would get an unparsed body.
-  if (req.socket.readableEnded || req.socket.destroyed) throw new Problem("requestBroken");
-  return new Promise((resolve, reject) => {
-    const chunks = [];
-    let length = 0;
-    let drainTimer;
-    const stopDraining = () => {
-      req.pause();
-      if (!res.headersSent) res.setHeader("connection", "close");
-      reject(new Problem("requestTooLarge"));
-    };
-    if (Number(req.headers["content-length"]) > limit) drainTimer = setTimeout(stopDraining, DRAIN_MS_MAX);
-    req.resume().on("data", (chunk) => {
-      length += chunk.length;
-      if (length <= limit) chunks.push(chunk);
-      else if (length <= DRAIN_BYTES_MAX) drainTimer ??= setTimeout(stopDraining, DRAIN_MS_MAX);
-      else stopDraining();
-    });
-    finished(req, (error) => {
-      clearTimeout(drainTimer);
-      if (drainTimer) reject(new Problem("requestTooLarge"));
-      else if (error) reject(new Problem("requestBroken"));
-      else resolve(Buffer.concat(chunks));
-    });
-  });
-}
-
-/** Runs the parser on a copy of the consumed stream, and gives `req` the properties that the parser adds. */
-async function parseBody(req, res, body, parser) {
-  if (!parser) {
-    if (body.length > 0) req.body = body;
-    return;
-  }
-  const { headers, method, url, originalUrl } = req;
-  const copy = Object.assign(Readable.from([body], { objectMode: false }), { headers, method, url, originalUrl });
-  await new Promise((resolve, reject) => {
-    Promise.resolve(parser(copy, res, (error) => (error ? reject(error) : resolve()))).catch(reject);
-  });
-  for (const [name, value] of Object.entries(copy)) {
-    if (name === "body" || !(name in req)) req[name] = value;
-  }
-}
-
-module.exports = { accept, keepBody };
+module.exports = { accept, headerValues };

@@ -3,13 +3,18 @@
 
 const { validateHeaderName, validateHeaderValue } = require("node:http");
 const validate = require("../validate.js");
+const { STORED_HEADERS, isStorableName } = require("./envelope.js");
 const { BODY_BYTES_MAX, FIELD_BYTES_MAX } = require("./limits.js");
 
 const DEFAULTS = {
   namespace: undefined,
   principal: undefined,
   scope: undefined,
-  bodyParser: undefined,
+  keyHeader: "Idempotency-Key",
+  keyRequired: true,
+  replayHeaders: [],
+  retryForMs: undefined,
+  waitMs: 0,
   holdMs: undefined,
   retentionMs: validate.DAY_MS,
   maxRetentionMs: validate.WEEK_MS,
@@ -33,7 +38,7 @@ const RESERVED_HEADERS = /^(content-.*|etag|last-modified|connection|transfer-en
 
 function checkSettings(options) {
   const settings = validate.withDefaults(options, DEFAULTS);
-  const { bodyParser, challenge, replayHeader } = settings;
+  const { challenge, replayHeader } = settings;
   validate.bytes("namespace", settings.namespace, FIELD_BYTES_MAX, "pass a stable name for the service");
   for (const name of ["principal", "scope", "resolveAbandoned", "storeStatus"]) validate.type(name, settings[name], "function");
   for (const name of ["maxRequestBytes", "maxResponseBytes"]) validate.integer(name, settings[name], 1, BODY_BYTES_MAX);
@@ -42,15 +47,28 @@ function checkSettings(options) {
   validate.integer("retryAfterSeconds", settings.retryAfterSeconds, 0, 2 ** 32 - 1);
   validate.type("problemBase", settings.problemBase, "string");
   if (!["standard", "ietf"].includes(settings.profile)) throw new RangeError('profile must be "standard" or "ietf"');
-  if (bodyParser !== undefined) validate.type("bodyParser", bodyParser, "function");
+  validate.type("keyRequired", settings.keyRequired, "boolean");
+  validateHeaderName(settings.keyHeader, "keyHeader");
   if (challenge !== undefined) validateHeaderValue("WWW-Authenticate", challenge);
   if (replayHeader !== false) validateHeaderName(replayHeader, "replayHeader");
   if (RESERVED_HEADERS.test(replayHeader)) throw new RangeError(`replayHeader ${replayHeader} is reserved; choose another name`);
   return {
     ...settings,
     ...validate.times(settings, 2 * settings.responseTimeoutMs + 60_000, settings.maxRetentionMs),
+    replayHeaders: extraNames(settings),
     onOutcome: validate.hook("onOutcome", settings.onOutcome),
   };
+}
+
+function extraNames({ replayHeaders, replayHeader }) {
+  if (!Array.isArray(replayHeaders)) throw new TypeError("replayHeaders must be an array of header names");
+  const names = replayHeaders.map((given) => {
+    validateHeaderName(given, "A name in replayHeaders");
+    const name = given.toLowerCase();
+    if (isStorableName(name) && name !== (replayHeader && replayHeader.toLowerCase())) return name;
+    throw new RangeError(`the header ${given} cannot be replayed; remove it from replayHeaders`);
+  });
+  return [...new Set(names)].filter((name) => !STORED_HEADERS.includes(name));
 }
 
 module.exports = { checkSettings };

@@ -1,0 +1,33 @@
+// Runs the functions of `idempotent(parser, …, handler)` in order, as an Express route does.
+"use strict";
+
+/** A parser has failed before the handler. `cause` is its error. */
+class ParserFailure extends Error {}
+
+function chain(handlers, { markParserFailures } = {}) {
+  const steps = handlers.flat(Infinity);
+  if (steps.length === 0 || steps.some((step) => typeof step !== "function" || step.length > 3)) {
+    throw new TypeError("idemd: wrap parsers and a handler, as in app.post(path, idempotent(express.json(), handler))");
+  }
+  return (req, res, done) => {
+    const run = async (index) => {
+      // Only the function that starts to read the body counts as a parser. Another one may have had an effect.
+      let mayParse = markParserFailures && req.readableFlowing === null;
+      const next = (error) => {
+        const isParser = mayParse && req.readableFlowing !== null;
+        mayParse = false;
+        if (index === steps.length - 1) done(error);
+        else if (!error) run(index + 1);
+        else done(isParser && error instanceof Error ? new ParserFailure(error.message, { cause: error }) : error);
+      };
+      try {
+        await steps[index](req, res, next);
+      } catch (error) {
+        next(error || new Error("idemd: the handler failed without a response and without an error"));
+      }
+    };
+    run(0);
+  };
+}
+
+module.exports = { ParserFailure, chain };
