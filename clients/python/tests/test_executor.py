@@ -67,6 +67,7 @@ def test_an_unstorable_value_is_in_the_error_and_is_never_aborted(executor, serv
         with pytest.raises(idemd.NotStoredError) as raised:
             once.run_once(key, lambda value=value: value)
         assert raised.value.value is value
+        assert not isinstance(raised.value, idemd.NotCompleted)
         assert once.execute_once(key, never) == Pending()
 
 

@@ -13,16 +13,20 @@ import redis
 import rq
 from support import PATIENCE, example, free_port, lose_command, lose_reply, never, until
 
-from idemd import ConflictError, PendingError
+from idemd import ConflictError, NotStoredError, PendingError
 
 SHOP = """
+import datetime, decimal, idemd, uuid
+
+RICH = [decimal.Decimal("0.10"), uuid.UUID(int=1), datetime.datetime(2030, 1, 2, tzinfo=datetime.UTC), b"\\xff"]
+
 def charge(order, cents):
     with open("charges", "a") as file:
         print(order, file=file)
-    return {"cents": cents}
+    return {"rich": RICH, "unstorable": object()}.get(order, {"cents": cents})
 
 def ask_provider(key, abandoned):
-    return None
+    return idemd.RunAgain()
 
 async def verify_token(header):
     return header
@@ -142,17 +146,30 @@ running.wait()
 
 
 def test_celery(server, proxy, redis_url, spawn, charges, tmp_path):
-    (tmp_path / "tasks.py").write_text(example("tasks.py", proxy.url, redis_url))
-    replayed = server.redis.info()["idem_replayed"]
+    (tmp_path / "tasks.py").write_text(
+        example("tasks.py", proxy.url, redis_url) + f"app.conf.result_backend = {redis_url!r}"
+    )
     proxy.once("BEGIN", lose_reply)
     spawn(sys.executable, "-m", "celery", "-A", "tasks", "worker", "-c", 2, "--without-mingle", "--without-gossip")
-    module = runpy.run_path(str(tmp_path / "tasks.py"), run_name="tasks")
-    for order in "abab":
-        module["charge_order"].delay(order, cents=5)
-    until(lambda: server.redis.info()["idem_replayed"] == replayed + 2)
+    task = runpy.run_path(str(tmp_path / "tasks.py"), run_name="tasks")["charge_order"]
+
+    def results(*orders):
+        ids = [task.delay(order, cents=5).id for order in orders]
+        return [
+            until(
+                lambda id=id: (
+                    (meta := task.backend.get_task_meta(id))["status"] in ("SUCCESS", "FAILURE") and meta["result"]
+                )
+            )
+            for id in ids
+        ]
+
+    assert results("a", "rich", "a", "rich") == [{"cents": 5}, sys.modules["shop"].RICH] * 2
+    # A retry would end with another error, or only after it had run the work again.
+    assert isinstance(results("unstorable")[0], NotStoredError)
     with pytest.raises(ConflictError):
-        module["charge_order"]("a", cents=6)
-    assert charges() == ["a", "b"]
+        task("a", cents=6)
+    assert charges() == ["a", "rich", "unstorable"]
 
 
 def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
@@ -160,13 +177,13 @@ def test_rq(server, proxy, redis_url, spawn, charges, tmp_path):
     module = runpy.run_path(str(tmp_path / "jobs.py"), run_name="jobs")
     queue = rq.Queue(connection=redis.from_url(redis_url))
     jobs = [module["enqueue"](queue, "a", 5) for _ in range(3)]
+    permanent = [module["enqueue"](queue, "unstorable", 5), module["enqueue"](queue, "a", 6)]
     proxy.once("BEGIN", lose_reply)
     proxy.once("ABORT", slowly_lose_command)
     assert spawn(sys.executable, "-m", "rq.cli", "worker", "--burst", "--url", redis_url).wait(PATIENCE) == 0
     assert [job.return_value() for job in jobs] == [None, {"cents": 5}, {"cents": 5}]
-    with pytest.raises(ConflictError):
-        module["charge_order"]("a", 6)
-    assert charges() == ["a"]
+    assert [job.get_status() for job in [jobs[0], *permanent]] == ["scheduled", "failed", "failed"]
+    assert charges() == ["a", "unstorable"]
 
 
 def test_uvicorn(server, proxy, spawn, charges, tmp_path):

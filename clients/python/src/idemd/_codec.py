@@ -6,9 +6,9 @@ from typing import Any, Protocol
 
 
 class Codec(Protocol):
-    """Converts values to stored bytes and back. Modules such as `orjson` and `msgpack` fit this protocol."""
+    """Converts values to stored bytes and back. The modules `msgpack` and `kombu.utils.json` fit this protocol."""
 
-    def dumps(self, value: Any, /) -> bytes: ...
+    def dumps(self, value: Any, /) -> bytes | str: ...
 
     def loads(self, result: bytes, /) -> Any: ...
 

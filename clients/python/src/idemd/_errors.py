@@ -45,13 +45,20 @@ class StoreError(NotCompleted):
         self.unavailable = unavailable
 
 
-class NotStoredError(NotCompleted):
-    """The work ran and returned `value`, but the server has not confirmed the result."""
+class UnsettledError(NotCompleted):
+    """The work returned `value`, but COMPLETE got no reply in time. The executor repeats it in the background."""
 
     def __init__(self, message: str, value: Any = None) -> None:
         super().__init__(message)
         self.value = value
 
 
-class UnsettledError(NotStoredError):
-    """COMPLETE got no reply in time. The executor repeats it in the background until the record expires."""
+class NotStoredError(Exception):
+    """The work returned `value`, but the codec or the server rejected that value. The record stays pending.
+
+    This error is permanent, so it is not a `NotCompleted`. A retry could run the work again through `RunAgain`.
+    """
+
+    def __init__(self, message: str, value: Any = None) -> None:
+        super().__init__(message)
+        self.value = value

@@ -134,6 +134,7 @@ class _BaseExecutor:
         """The first caller gets the decoded value too. Otherwise a tuple would become a list only in a rare replay."""
         try:
             result = self._codec.dumps(value)
+            result = result.encode() if isinstance(result, str) else result
             if len(result) > RESULT_BYTES_MAX:
                 raise ValueError(f"it has {len(result)} bytes, expected at most {RESULT_BYTES_MAX}")
             return result, self._codec.loads(result)
@@ -160,8 +161,9 @@ class Executor(_BaseExecutor):
         hold: Duration | None = None,
         retention: Duration | None = None,
     ) -> T:
-        """Returns the value of `work`, from now or from an earlier call. Raises `NotCompleted` or the work's exception.
+        """Returns the value of `work`, from now or from an earlier call.
 
+        Raises `NotCompleted`, `NotStoredError` or the work's exception.
         `fingerprint` has 1 to 128 bytes and identifies the request; see `digest`. The value passes through the codec.
         The executor cannot stop blocking work when the hold ends, so the work needs its own timeouts.
         """
