@@ -17,9 +17,9 @@ from starlette.routing import Mount, Route
 from support import PATIENCE, ROOT, lose_command, never, until
 
 from idemd import Completed, RunAgain
+from idemd._http._keys import hash_fields
+from idemd._http._problems import _TITLES, Problem
 from idemd.asgi import IdempotencyMiddleware, OperationKey, Policy, Principal, operation_key, storage_key
-from idemd.asgi._keys import hash_fields
-from idemd.asgi._problems import _TITLES, Problem
 
 ADA = Principal("Bearer", "https://issuer.example", "ada")
 

@@ -3,8 +3,8 @@
 Storage keys, fingerprints, envelopes and problem documents have the same bytes as those of the Rust layer.
 """
 
-from ._keys import OperationKey, Principal, operation_key, storage_key
+from .._http._keys import OperationKey, Principal, operation_key, storage_key
+from .._http._policy import Policy
 from ._middleware import IdempotencyMiddleware
-from ._policy import Policy
 
 __all__ = ["IdempotencyMiddleware", "OperationKey", "Policy", "Principal", "operation_key", "storage_key"]

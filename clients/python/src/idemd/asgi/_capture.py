@@ -4,8 +4,8 @@ import asyncio
 
 from starlette.types import ASGIApp, Message, Scope
 
-from ._problems import Problem, ProblemError
-from ._response import NO_BODY, Response
+from .._http._problems import Problem, ProblemError
+from .._http._response import NO_BODY, Response
 
 # The event loop keeps only weak references to tasks.
 _tasks: set[asyncio.Future[None]] = set()

@@ -13,14 +13,14 @@ from starlette.routing import Match, compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from .._errors import NotCompleted, StoreError
+from .._http._keys import OPERATION
+from .._http._policy import Policy
+from .._http._problems import METHODS, Problem, ProblemError
+from .._http._response import Response
 from .._operations import Attempt
 from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resolution
 from ._capture import Capture
-from ._keys import OPERATION
-from ._policy import Policy
-from ._problems import METHODS, Problem, ProblemError
 from ._request import accept
-from ._response import Response
 
 log = logging.getLogger("idemd")
 

@@ -8,9 +8,9 @@ from urllib.parse import quote
 from starlette.requests import HTTPConnection
 from starlette.types import Receive, Scope
 
-from ._keys import FIELD_BYTES_MAX, OPERATION, OperationKey, Principal, hash_fields, storage_key
-from ._policy import Policy
-from ._problems import METHODS, Problem, ProblemError
+from .._http._keys import FIELD_BYTES_MAX, OPERATION, OperationKey, Principal, hash_fields, storage_key
+from .._http._policy import Policy
+from .._http._problems import METHODS, Problem, ProblemError
 
 DRAIN_BYTES_MAX = 16 * 1024 * 1024
 DRAIN_SECONDS_MAX = 2

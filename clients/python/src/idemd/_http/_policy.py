@@ -9,10 +9,10 @@ from typing import Any, Literal, TypeAlias, TypeVar
 from starlette.requests import HTTPConnection, Request
 
 from .. import _validate as validate
+from .._http._keys import FIELD_BYTES_MAX, Principal
 from .._operations import Operations, StoreLike
 from .._outcomes import Abandoned, Resolution
 from .._runtime import Asyncio
-from ._keys import FIELD_BYTES_MAX, Principal
 from ._problems import METHODS, Problem
 from ._response import BODY_BYTES_MAX, Response
 

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 
 from starlette.types import Send
 
-from ._keys import FIELD_BYTES_MAX
-from ._problems import Problem, ProblemError
+from .._http._keys import FIELD_BYTES_MAX
+from .._http._problems import Problem, ProblemError
 
 VERSION = 1
 BODY_BYTES_MAX = 1024 * 1024
