@@ -2,6 +2,7 @@
 
 use super::deployment::Cluster;
 use super::timeouts::Timeouts;
+use crate::env::quick_or_long;
 use crate::nodes::options;
 use crate::wait::wait_until;
 
@@ -41,5 +42,31 @@ impl Cluster {
             self[old].try_ask("FAILOVER").as_deref() == Some("OK") || self.primary() != old
         });
         self.successor_of(old)
+    }
+
+    /// Replaces the primary of a [patient](Cluster::patient) cluster in turn by SIGKILL, SIGSTOP and FAILOVER: once each,
+    /// or ten times in a long run. `wait_for_progress` runs before each fault, and again while the fault lasts.
+    #[track_caller]
+    pub fn replace_primaries(&mut self, mut wait_for_progress: impl FnMut()) {
+        for round in 0..quick_or_long(3, 10) {
+            let old = self.wait_until_whole();
+            wait_for_progress();
+            match round % 3 {
+                0 => {
+                    self[old].kill();
+                    self.allow_failover(old);
+                    wait_for_progress();
+                    self[old].start();
+                }
+                1 => {
+                    self.pause(old);
+                    self.allow_failover(old);
+                    wait_for_progress();
+                    self.resume(old);
+                }
+                _ => _ = self.move_primary(),
+            }
+        }
+        wait_for_progress();
     }
 }
