@@ -7,6 +7,7 @@
 //!        ├─ completed ─▶ replay
 //!        ├─ error ─────▶ 503
 //!        └─ acquired ──▶ handler ─┬─ panic, timeout, unstorable response ─▶ 500; the record stays pending
+//!                                 ├─ response with an `Effect` ───────────▶ the response; ABORT for `Effect::None`
 //!                                 └─ response ─▶ COMPLETE ─┬─ 1 ──────────▶ the response
 //!                                                          ├─ 0 ──────────▶ 500
 //!                                                          └─ no reply ───▶ 503
@@ -14,8 +15,8 @@
 //!
 //! Invariants
 //! * The handler is never retried. The [`Settler`](idem_client::Settler) settles commands whose reply is lost.
-//! * A response is stored before it is sent, unless `store_status` excludes it. Once the handler has started, only that
-//!   case sends ABORT. After a failure, the handler may already have taken effect.
+//! * A response is stored before it is sent, unless `store_status` or an `Effect` excludes it. Once the handler has
+//!   started, only these send ABORT. After a failure, the handler may already have taken effect.
 //! * The handler is cancelled before a resolver can see its operation as abandoned.
 //! * A client disconnect does not cancel the attempt. Otherwise its record would stay pending until the deadline.
 
@@ -26,12 +27,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response, response};
 use http_body::Body;
-use http_body_util::Full;
 use idem_client::{Admission, Attempt, Error, Operation, Resolution, Store};
 use tokio::time::{Instant, timeout};
 use tower_service::Service;
 
 use crate::body::capture;
+use crate::extensions::Effect;
+use crate::layer_body::LayerBody;
 use crate::observe::Outcome;
 use crate::operation::OperationKey;
 use crate::policy::{Policy, Settings};
@@ -40,33 +42,43 @@ use crate::resolver::AbandonedRequest;
 use crate::stored_response::{StoredResponse, first_response};
 
 /// The result of an attempt.
-pub(crate) struct Finished {
+pub(crate) struct Finished<B> {
     pub(crate) outcome: Outcome,
-    pub(crate) response: Response<Full<Bytes>>,
+    pub(crate) response: Response<LayerBody<B>>,
 }
 
-impl Finished {
-    pub(crate) fn problem(outcome: Outcome, problem: Problem, settings: &Settings) -> Finished {
+impl<B> Finished<B> {
+    fn buffered(outcome: Outcome, response: Response<Bytes>) -> Finished<B> {
         Finished {
             outcome,
-            response: problem.response(settings),
+            response: response.map(LayerBody::buffered),
         }
     }
+
+    fn problem(outcome: Outcome, problem: Problem, settings: &Settings) -> Finished<B> {
+        Finished::buffered(outcome, problem.response(settings))
+    }
+}
+
+/// What the handler has returned.
+enum Handled<B> {
+    Captured(response::Parts, Bytes),
+    Excluded(Effect, Response<B>),
 }
 
 /// Runs one attempt.
 ///
 /// # Errors
 /// An error from the inner service's `poll_ready` or `call` is returned unchanged.
-pub(crate) async fn run<S, Inner, B>(
+pub(crate) async fn run<S, Inner, RequestBody, B>(
     policy: Arc<Policy<S>>,
     operation: OperationKey,
     inner: Inner,
     request: Request<Bytes>,
-) -> Result<Finished, Inner::Error>
+) -> Result<Finished<B>, Inner::Error>
 where
     S: Store,
-    Inner: Service<Request<Full<Bytes>>, Response = Response<B>>,
+    Inner: Service<Request<LayerBody<RequestBody>>, Response = Response<B>>,
     B: Body,
 {
     let settings = &policy.settings;
@@ -77,10 +89,10 @@ where
         Ok(Admission::Abandoned(_)) => problem(Outcome::Abandoned, Problem::Abandoned),
         Ok(Admission::Conflict) => problem(Outcome::Conflict, Problem::Reused),
         Ok(Admission::Completed(stored)) => match StoredResponse::decode(stored) {
-            Ok(stored) => Ok(Finished {
-                outcome: Outcome::Replayed,
-                response: stored.into_replay(settings.replay_header.as_ref()),
-            }),
+            Ok(stored) => Ok(Finished::buffered(
+                Outcome::Replayed,
+                stored.into_replay(settings.replay_header.as_ref()),
+            )),
             Err(error) => problem(Outcome::Failed, Problem::Stored(error)),
         },
         Err((outcome, reason)) => problem(outcome, reason),
@@ -120,20 +132,31 @@ async fn admit<S: Store>(
     )
     .await
     .unwrap_or(Ok(Resolution::Unknown))
+    .and_then(|resolution| {
+        Ok(match resolution {
+            Resolution::Completed((parts, body)) => Resolution::Completed(
+                StoredResponse::new(&parts, body, &settings.replay_headers)?
+                    .encode()
+                    .into(),
+            ),
+            Resolution::RunAgain => Resolution::RunAgain,
+            Resolution::Unknown => Resolution::Unknown,
+        })
+    })
     .map_err(|error| (Outcome::Failed, Problem::Unstorable(error)))?;
     let admission = policy.settler.resolve(operation, abandoned, resolution).await;
     admission.map_err(|error| unavailable("resolve", error))
 }
 
-async fn run_handler<S, Inner, B>(
+async fn run_handler<S, Inner, RequestBody, B>(
     settings: &Settings,
     attempt: Attempt<S>,
     mut inner: Inner,
     request: Request<Bytes>,
-) -> Result<Finished, Inner::Error>
+) -> Result<Finished<B>, Inner::Error>
 where
     S: Store,
-    Inner: Service<Request<Full<Bytes>>, Response = Response<B>>,
+    Inner: Service<Request<LayerBody<RequestBody>>, Response = Response<B>>,
     B: Body,
 {
     let failed = |problem| Ok(Finished::problem(Outcome::Failed, problem, settings));
@@ -143,11 +166,20 @@ where
     let handled = timeout(limit, async {
         poll_fn(|context| inner.poll_ready(context)).await?;
         has_started = true;
-        let response = inner.call(request.map(Full::new)).await?;
-        Ok(capture(response, settings.max_response_bytes).await)
+        let response = inner.call(request.map(LayerBody::buffered)).await?;
+        if let Some(effect) = response.extensions().get::<Effect>() {
+            return Ok(Ok(Handled::Excluded(*effect, response)));
+        }
+        let captured = capture(response, settings.max_response_bytes).await;
+        Ok(captured.map(|(parts, body)| Handled::Captured(parts, body)))
     });
     let failure = match handled.await {
-        Ok(Ok(Ok((parts, body)))) => return Ok(store_response(settings, attempt, parts, body).await),
+        Ok(Ok(Ok(Handled::Captured(parts, body)))) => {
+            return Ok(store_response(settings, attempt, parts, body).await);
+        }
+        Ok(Ok(Ok(Handled::Excluded(effect, response)))) => {
+            return Ok(exclude(settings, attempt, effect, response).await);
+        }
         Ok(Ok(Err(error))) => failed(Problem::Unstorable(error)),
         Ok(Err(error)) => Err(error),
         Err(_) => failed(too_slow),
@@ -178,31 +210,50 @@ async fn release<S: Store>(settings: &Settings, attempt: Attempt<S>) {
     }
 }
 
+/// Returns a response without storing it.
+async fn exclude<S: Store, B>(
+    settings: &Settings,
+    attempt: Attempt<S>,
+    effect: Effect,
+    mut response: Response<B>,
+) -> Finished<B> {
+    let outcome = match effect {
+        Effect::None => {
+            release(settings, attempt).await;
+            Outcome::NotStored
+        }
+        Effect::Unknown => Outcome::Failed,
+    };
+    // The effect is about this operation. An outer layer with another operation must not act on it.
+    response.extensions_mut().remove::<Effect>();
+    if let Some(marker) = &settings.replay_header {
+        response.headers_mut().remove(marker);
+    }
+    Finished {
+        outcome,
+        response: response.map(LayerBody::untouched),
+    }
+}
+
 /// Sends COMPLETE with the handler's response, or ABORT if `store_status` excludes its status.
-async fn store_response<S: Store>(
+async fn store_response<S: Store, B>(
     settings: &Settings,
     attempt: Attempt<S>,
     parts: response::Parts,
     body: Bytes,
-) -> Finished {
+) -> Finished<B> {
     let problem = |outcome, problem| Finished::problem(outcome, problem, settings);
     let marker = settings.replay_header.as_ref();
     if !(settings.store_status)(parts.status) {
         release(settings, attempt).await;
-        return Finished {
-            outcome: Outcome::NotStored,
-            response: first_response(parts, body, marker),
-        };
+        return Finished::buffered(Outcome::NotStored, first_response(parts, body, marker));
     }
-    let (envelope, body) = match StoredResponse::new(&parts, body) {
+    let (envelope, body) = match StoredResponse::new(&parts, body, &settings.replay_headers) {
         Ok(stored) => stored.into_envelope(),
         Err(error) => return problem(Outcome::Failed, Problem::Unstorable(error)),
     };
     match attempt.complete(envelope).await {
-        Ok(true) => Finished {
-            outcome: Outcome::Executed,
-            response: first_response(parts, body, marker),
-        },
+        Ok(true) => Finished::buffered(Outcome::Executed, first_response(parts, body, marker)),
         Ok(false) => problem(Outcome::Failed, Problem::CompletionRefused),
         Err(error) => {
             log_store_error(settings, "COMPLETE", &error);

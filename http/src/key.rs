@@ -3,12 +3,12 @@
 //! The storage key is a hash, so key names in the store do not show the caller, tenant or key. This is not encryption:
 //! an attacker can still test guesses.
 
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
 
 use crate::fingerprint::FieldHash;
 use crate::principal::Principal;
 
-/// The name of the request header.
+/// The default name of the request header.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 /// The prefix of all storage keys. Reserve it for this layer.
@@ -27,8 +27,8 @@ pub(crate) enum KeyError {
 
 /// Reads the request's only key: 1 to 128 printable ASCII characters without spaces. A quoted structured-field string
 /// (RFC 9651) gives the same key as the bare form.
-pub(crate) fn parse(headers: &HeaderMap) -> Result<String, KeyError> {
-    let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
+pub(crate) fn parse(headers: &HeaderMap, name: &HeaderName) -> Result<String, KeyError> {
+    let mut values = headers.get_all(name).iter();
     let value = values.next().ok_or(KeyError::Missing)?;
     if values.next().is_some() {
         return Err(KeyError::Repeated);
@@ -89,7 +89,7 @@ mod tests {
         for value in values {
             headers.append(IDEMPOTENCY_KEY, HeaderValue::from_bytes(value).unwrap());
         }
-        let parsed = parse(&headers);
+        let parsed = parse(&headers, &HeaderName::from_static(IDEMPOTENCY_KEY));
         assert_eq!(parsed.as_deref().map_err(|error| *error), expected, "{values:?}");
     }
 

@@ -17,6 +17,7 @@ use crate::policy::{ConfigError, Policy, PrincipalFn, Profile, ScopeFn, Settings
 use crate::principal::Principal;
 use crate::resolver::{self, AbandonedRequest};
 use crate::service::IdempotencyService;
+use crate::stored_headers::STORED_HEADERS;
 
 /// Makes a route idempotent. Clones share the store and the [`Builder::max_detached`] limit.
 pub struct IdempotencyLayer<S> {
@@ -124,7 +125,7 @@ impl<S> fmt::Debug for Builder<S> {
     }
 }
 
-impl<S> Builder<S> {
+impl<S: Store> Builder<S> {
     /// Sets how long a response is kept after the first request: 1 ms to `max_retention` in whole milliseconds.
     /// Default: 24 hours. A failed attempt blocks its key for the same time, unless it is resolved.
     pub fn retention(mut self, retention: Duration) -> Self {
@@ -213,6 +214,45 @@ impl<S> Builder<S> {
     /// headers such as `Content-Length` or `Set-Cookie` are rejected.
     pub fn replay_header(mut self, name: Option<HeaderName>) -> Self {
         self.settings.replay_header = name;
+        self
+    }
+
+    /// Stores and replays these response headers, typically `Location`. `Content-Type`, `Content-Language`, `ETag` and
+    /// `Last-Modified` are always stored. Cookies, authentication, framing and hop-by-hop headers are rejected.
+    pub fn replay_headers(mut self, names: impl IntoIterator<Item = HeaderName>) -> Self {
+        self.settings.replay_headers.clear();
+        for name in names {
+            if !STORED_HEADERS.contains(&name) && !self.settings.replay_headers.contains(&name) {
+                self.settings.replay_headers.push(name);
+            }
+        }
+        self
+    }
+
+    /// Sets the request header that carries the key. Default: `Idempotency-Key`.
+    pub fn key_header(mut self, name: HeaderName) -> Self {
+        self.settings.key_header = name;
+        self
+    }
+
+    /// With `false`, a request without the key's header passes through untouched, and can run twice. Default: `true`,
+    /// so such a request gets 400.
+    pub fn key_required(mut self, is_required: bool) -> Self {
+        self.settings.key_required = is_required;
+        self
+    }
+
+    /// Sets how long the layer repeats BEGIN during a failover before it replies 503; see
+    /// [`ExecutorBuilder::retry_for`](idem_client::ExecutorBuilder::retry_for). Default: 15 s for a cluster, otherwise zero.
+    pub fn retry_for(mut self, retry_for: Duration) -> Self {
+        self.settings.retry_for = Some(retry_for);
+        self
+    }
+
+    /// Sets how long a duplicate waits for the first request's response before it gets 409. A waiting request counts
+    /// towards `max_detached`. Default: zero.
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.settings.wait = wait;
         self
     }
 

@@ -41,7 +41,8 @@
 //!
 //! # Invariants
 //! * The handler runs only after BEGIN replied `acquired`, and only once.
-//! * The layer sends the response only after COMPLETE is acknowledged, unless [`Builder::store_status`] excludes it.
+//! * The layer sends the response only after COMPLETE is acknowledged, unless [`Builder::store_status`] or an
+//!   [`Effect`] excludes it.
 //! * A failed handler leaves the record pending, until [`Builder::resolve_abandoned`] or an operator resolves it.
 //! * A lost reply leaves no record pending: the layer repeats COMPLETE, and undoes an unanswered BEGIN with ABORT.
 //! * An attempt continues when its client disconnects. [`IdempotencyLayer::idle`] waits for it at shutdown.
@@ -57,9 +58,11 @@
 
 mod attempt;
 mod body;
+mod extensions;
 mod fingerprint;
 mod key;
 mod layer;
+mod layer_body;
 mod limits;
 mod observe;
 mod operation;
@@ -68,11 +71,14 @@ mod principal;
 mod problem;
 mod resolver;
 mod service;
+mod stored_headers;
 mod stored_response;
 
+pub use extensions::{Effect, Unfinished};
 pub use idem_client::{RETENTION_CEILING, RETENTION_MAX, Resolution};
 pub use key::{IDEMPOTENCY_KEY, STORAGE_PREFIX, storage_key};
 pub use layer::{Builder, IdempotencyLayer};
+pub use layer_body::LayerBody;
 pub use limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 pub use operation::OperationKey;
 pub use policy::{ConfigError, Profile};

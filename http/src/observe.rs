@@ -9,7 +9,7 @@ use tracing::Span;
 pub(crate) enum Outcome {
     /// The handler ran and its response is stored.
     Executed,
-    /// The handler ran and `store_status` excluded its response.
+    /// The handler ran and `store_status` or `Effect::None` excluded its response.
     NotStored,
     Replayed,
     Pending,
@@ -20,7 +20,7 @@ pub(crate) enum Outcome {
     Refused,
     /// 503: too many attempts are in flight, or the store failed.
     Unavailable,
-    /// 500 after BEGIN, or an attempt that was dropped.
+    /// 500 after BEGIN, `Effect::Unknown`, or an attempt that was dropped.
     Failed,
 }
 

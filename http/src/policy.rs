@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode};
-use idem_client::{RETENTION_CEILING, RETENTION_MAX, Settler};
+use idem_client::{RETENTION_CEILING, RETENTION_MAX, Settler, SettlerOptions, Store};
 use tokio::sync::Semaphore;
 
+use crate::key::IDEMPOTENCY_KEY;
 use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
 use crate::principal::Principal;
 use crate::resolver::Resolver;
-use crate::stored_response::can_mark_replay;
+use crate::stored_headers::{can_mark_replay, can_store};
 
 /// [`Policy::idle`] acquires all permits in one call, which takes a `u32`.
 const PERMITS_MAX: usize = if Semaphore::MAX_PERMITS < u32::MAX as usize {
@@ -79,6 +80,9 @@ pub enum ConfigError {
     /// The replay header already has a meaning in HTTP.
     #[error("replay_header `{0}` is a reserved header; choose another name")]
     ReplayHeader(HeaderName),
+    /// The header carries credentials or describes one connection, so a replay must not repeat it.
+    #[error("replay_headers cannot store `{0}`; remove it from the list")]
+    ReplayHeaders(HeaderName),
     /// The problem type prefix contains a character that is invalid in a URI.
     #[error("problem_base may contain only URI characters")]
     ProblemBase,
@@ -101,6 +105,11 @@ pub(crate) struct Settings {
     pub(crate) retry_after_seconds: u32,
     pub(crate) profile: Profile,
     pub(crate) replay_header: Option<HeaderName>,
+    pub(crate) replay_headers: Vec<HeaderName>,
+    pub(crate) key_header: HeaderName,
+    pub(crate) key_required: bool,
+    pub(crate) retry_for: Option<Duration>,
+    pub(crate) wait: Duration,
     pub(crate) challenge: Option<HeaderValue>,
     pub(crate) problem_base: String,
     pub(crate) store_status: StatusFilter,
@@ -121,6 +130,11 @@ impl Default for Settings {
             retry_after_seconds: 1,
             profile: Profile::Standard,
             replay_header: Some(HeaderName::from_static("idempotent-replayed")),
+            replay_headers: Vec::new(),
+            key_header: HeaderName::from_static(IDEMPOTENCY_KEY),
+            key_required: true,
+            retry_for: None,
+            wait: Duration::ZERO,
             challenge: None,
             problem_base: "urn:idem:http:problem:".to_owned(),
             store_status: Box::new(|_| true),
@@ -166,6 +180,10 @@ impl Settings {
         if let Some(name) = self.replay_header.as_ref().filter(|name| !can_mark_replay(name)) {
             return Err(ConfigError::ReplayHeader(name.clone()));
         }
+        let is_refused = |name: &&HeaderName| !can_store(name) || self.replay_header.as_ref() == Some(name);
+        if let Some(name) = self.replay_headers.iter().find(is_refused) {
+            return Err(ConfigError::ReplayHeaders(name.clone()));
+        }
         let is_uri_char = |byte: u8| byte.is_ascii_graphic() && !br#""<>\^`{|}"#.contains(&byte);
         if !self.problem_base.bytes().all(is_uri_char) {
             return Err(ConfigError::ProblemBase);
@@ -192,7 +210,10 @@ impl<S> Policy<S> {
         principal: PrincipalFn,
         scope: ScopeFn,
         settings: Settings,
-    ) -> Result<Policy<S>, ConfigError> {
+    ) -> Result<Policy<S>, ConfigError>
+    where
+        S: Store,
+    {
         if !(1..=FIELD_BYTES_MAX).contains(&namespace.len()) {
             return Err(ConfigError::Namespace {
                 bytes: namespace.len(),
@@ -201,7 +222,15 @@ impl<S> Policy<S> {
         settings.check()?;
         let permits = Arc::new(Semaphore::new(settings.max_detached));
         Ok(Policy {
-            settler: Settler::new(store, settings.response_timeout, settings.instrumented),
+            settler: Settler::new(
+                store,
+                SettlerOptions {
+                    settle_for: settings.response_timeout,
+                    retry_for: settings.retry_for,
+                    wait: settings.wait,
+                    instrumented: settings.instrumented,
+                },
+            ),
             namespace,
             principal,
             scope,

@@ -6,10 +6,10 @@
 use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response, StatusCode};
-use http_body_util::Full;
 
 use crate::body::{RequestError, ResponseError};
-use crate::key::KeyError;
+use crate::extensions::Unfinished;
+use crate::key::{IDEMPOTENCY_KEY, KeyError};
 use crate::policy::Settings;
 use crate::stored_response::EnvelopeError;
 
@@ -52,21 +52,31 @@ pub(crate) enum Problem {
 }
 
 impl Problem {
-    pub(crate) fn response(self, settings: &Settings) -> Response<Full<Bytes>> {
+    pub(crate) fn response(self, settings: &Settings) -> Response<Bytes> {
         let status = self.status(settings);
         let type_uri = match self.type_suffix() {
             Some(suffix) => format!("{}{suffix}", settings.problem_base),
             None => "about:blank".to_owned(),
         };
-        // No JSON escaping is needed: `problem_base` was validated, and the other strings are constants.
+        // No JSON escaping is needed: `problem_base` and the header name were validated, and the rest is constant.
         let title = self.title(status);
-        let body = format!(
+        let mut body = format!(
             "{{\"type\":\"{type_uri}\",\"title\":\"{title}\",\"status\":{},\"detail\":\"{}\"}}",
             status.as_u16(),
             self.detail()
         );
-        let mut response = Response::new(Full::new(Bytes::from(body)));
+        if settings.key_header != IDEMPOTENCY_KEY {
+            body = body.replace("Idempotency-Key", settings.key_header.as_str());
+        }
+        let mut response = Response::new(Bytes::from(body));
         *response.status_mut() = status;
+        match self {
+            Problem::Timeout | Problem::HoldEnded => response.extensions_mut().insert(Unfinished::TimedOut),
+            Problem::Unstorable(ResponseError::Broken) => {
+                response.extensions_mut().insert(Unfinished::BrokenBody)
+            }
+            _ => None,
+        };
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         match self {

@@ -5,13 +5,12 @@ use std::pin::Pin;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Request, Response, response};
 use http_body::Body;
 use idem_client::Resolution;
 
 use crate::body::{ResponseError, capture};
 use crate::operation::OperationKey;
-use crate::stored_response::StoredResponse;
 
 /// The argument of the [`resolve_abandoned`](crate::Builder::resolve_abandoned) callback.
 #[derive(Debug)]
@@ -26,9 +25,10 @@ pub struct AbandonedRequest {
     pub since: SystemTime,
 }
 
-type Resolving = Pin<Box<dyn Future<Output = Result<Resolution<Bytes>, ResponseError>> + Send>>;
+type Resolving =
+    Pin<Box<dyn Future<Output = Result<Resolution<(response::Parts, Bytes)>, ResponseError>> + Send>>;
 
-/// Takes the response limit in bytes, and returns a completed response as an envelope.
+/// Takes the response limit in bytes, and buffers a completed response.
 pub(crate) type Resolver = Box<dyn Fn(AbandonedRequest, usize) -> Resolving + Send + Sync>;
 
 pub(crate) fn boxed<F, Fut, B>(resolve: F) -> Resolver
@@ -41,10 +41,7 @@ where
         let resolution = resolve(abandoned);
         Box::pin(async move {
             Ok(match resolution.await {
-                Resolution::Completed(response) => {
-                    let (parts, body) = capture(response, limit).await?;
-                    Resolution::Completed(StoredResponse::new(&parts, body)?.encode().into())
-                }
+                Resolution::Completed(response) => Resolution::Completed(capture(response, limit).await?),
                 Resolution::RunAgain => Resolution::RunAgain,
                 Resolution::Unknown => Resolution::Unknown,
             })

@@ -6,7 +6,7 @@
 //! concurrency limit therefore does not delay replays or rejections, and slow uploads do not count against it.
 
 use std::fmt;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -16,7 +16,6 @@ use http::header::{ACCEPT_ENCODING, CONTENT_TYPE};
 use http::request::Parts;
 use http::{Method, Request, Response};
 use http_body::Body;
-use http_body_util::Full;
 use idem_client::Store;
 use tower_service::Service;
 use tracing::Instrument;
@@ -25,6 +24,7 @@ use crate::attempt::{self, Finished};
 use crate::body::read_request;
 use crate::fingerprint::{Fingerprint, original_uri, too_long};
 use crate::key;
+use crate::layer_body::LayerBody;
 use crate::limits::FIELD_BYTES_MAX;
 use crate::observe::{Outcome, OutcomeRecorder};
 use crate::operation::OperationKey;
@@ -61,22 +61,22 @@ impl<S, Inner: fmt::Debug> fmt::Debug for IdempotencyService<S, Inner> {
     }
 }
 
-type ServiceResult<E> = Result<Response<Full<Bytes>>, E>;
+type ServiceResult<B, E> = Result<Response<LayerBody<B>>, E>;
 
 /// The response future of [`IdempotencyService`]. Dropping it does not cancel an attempt that has started.
 #[must_use = "futures do nothing unless polled"]
-pub struct ResponseFuture<E> {
-    future: Pin<Box<dyn Future<Output = ServiceResult<E>> + Send>>,
+pub struct ResponseFuture<B, E> {
+    future: Pin<Box<dyn Future<Output = ServiceResult<B, E>> + Send>>,
 }
 
-impl<E> fmt::Debug for ResponseFuture<E> {
+impl<B, E> fmt::Debug for ResponseFuture<B, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ResponseFuture").finish_non_exhaustive()
     }
 }
 
-impl<E> Future for ResponseFuture<E> {
-    type Output = ServiceResult<E>;
+impl<B, E> Future for ResponseFuture<B, E> {
+    type Output = ServiceResult<B, E>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         self.future.as_mut().poll(context)
@@ -86,7 +86,8 @@ impl<E> Future for ResponseFuture<E> {
 impl<S, Inner, RequestBody, ResponseBody> Service<Request<RequestBody>> for IdempotencyService<S, Inner>
 where
     S: Store,
-    Inner: Service<Request<Full<Bytes>>, Response = Response<ResponseBody>> + Clone + Send + 'static,
+    Inner:
+        Service<Request<LayerBody<RequestBody>>, Response = Response<ResponseBody>> + Clone + Send + 'static,
     Inner::Future: Send,
     Inner::Error: Send + 'static,
     RequestBody: Body + Send + 'static,
@@ -96,20 +97,28 @@ where
     ResponseBody::Data: Send,
     ResponseBody::Error: Send,
 {
-    type Response = Response<Full<Bytes>>;
+    type Response = Response<LayerBody<ResponseBody>>;
     type Error = Inner::Error;
-    type Future = ResponseFuture<Inner::Error>;
+    type Future = ResponseFuture<ResponseBody, Inner::Error>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: Request<RequestBody>) -> Self::Future {
-        // Cloning is correct here: the attempt calls `poll_ready` on the clone.
-        let future = handle(Arc::clone(&self.policy), self.inner.clone(), request);
-        ResponseFuture {
-            future: Box::pin(future),
-        }
+        // Cloning is correct here: both futures call `poll_ready` on the clone.
+        let (settings, mut inner) = (&self.policy.settings, self.inner.clone());
+        let future: Pin<Box<dyn Future<Output = _> + Send>> =
+            if settings.key_required || request.headers().contains_key(&settings.key_header) {
+                Box::pin(handle(Arc::clone(&self.policy), inner, request))
+            } else {
+                Box::pin(async move {
+                    poll_fn(|context| inner.poll_ready(context)).await?;
+                    let response = inner.call(request.map(LayerBody::untouched)).await?;
+                    Ok(response.map(LayerBody::untouched))
+                })
+            };
+        ResponseFuture { future }
     }
 }
 
@@ -117,30 +126,31 @@ async fn handle<S, Inner, RequestBody, ResponseBody>(
     policy: Arc<Policy<S>>,
     inner: Inner,
     request: Request<RequestBody>,
-) -> ServiceResult<Inner::Error>
+) -> ServiceResult<ResponseBody, Inner::Error>
 where
     S: Store,
-    Inner: Service<Request<Full<Bytes>>, Response = Response<ResponseBody>> + Send + 'static,
+    Inner: Service<Request<LayerBody<RequestBody>>, Response = Response<ResponseBody>> + Send + 'static,
     Inner::Future: Send,
     Inner::Error: Send + 'static,
-    RequestBody: Body + Send,
+    RequestBody: Body + Send + 'static,
     RequestBody::Data: Send,
     RequestBody::Error: Send,
     ResponseBody: Body + Send + 'static,
     ResponseBody::Data: Send,
     ResponseBody::Error: Send,
 {
+    let reply = |problem: Problem| Ok(problem.response(&policy.settings).map(LayerBody::buffered));
     let mut recorder = OutcomeRecorder::new(policy.settings.instrumented);
     let (operation, request) = match accept(&policy, request).await {
         Ok(accepted) => accepted,
         Err(problem) => {
             recorder.set(Outcome::Refused);
-            return Ok(problem.response(&policy.settings));
+            return reply(problem);
         }
     };
     let Ok(permit) = Arc::clone(&policy.permits).try_acquire_owned() else {
         recorder.set(Outcome::Unavailable);
-        return Ok(Problem::TooManyInFlight.response(&policy.settings));
+        return reply(Problem::TooManyInFlight);
     };
 
     let span = recorder.span();
@@ -159,8 +169,8 @@ where
     match tokio::spawn(attempt.instrument(span)).await {
         Ok(finished) => finished.map(|finished| finished.response),
         // Unwinding released the permit. The record stays pending, because the handler may have taken effect.
-        Err(error) if error.is_panic() => Ok(Problem::Panicked.response(&policy.settings)),
-        Err(_) => Ok(Problem::Interrupted.response(&policy.settings)),
+        Err(error) if error.is_panic() => reply(Problem::Panicked),
+        Err(_) => reply(Problem::Interrupted),
     }
 }
 
@@ -177,7 +187,7 @@ where
         return Err(Problem::Method);
     }
     let (principal, scope) = caller(policy, &parts)?;
-    let key = key::parse(&parts.headers).map_err(Problem::Key)?;
+    let key = key::parse(&parts.headers, &policy.settings.key_header).map_err(Problem::Key)?;
     let content_type = content_type(&parts)?;
     if let Some(field) = too_long(original_uri(&parts), content_type) {
         return Err(Problem::FieldTooLong(field));

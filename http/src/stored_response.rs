@@ -1,10 +1,11 @@
 //! The envelope: the binary format of a stored response.
 //!
 //! ```text
-//! version  u8            1
+//! version  u8            1, or 2 if a header has a name
 //! status   u16
 //! headers  u8            count
-//!   each:  u8            1 Content-Type, 2 Content-Language, 3 ETag, 4 Last-Modified; in this order
+//!   each:  u8            1 Content-Type, 2 Content-Language, 3 ETag, 4 Last-Modified, 5 named; in this order
+//!          u8, bytes     only after 5: the length of the name, and the name in lower case
 //!          u16           length of the value
 //!          bytes         the value
 //! body     u32           length
@@ -13,73 +14,21 @@
 //! Numbers are big-endian. Golden bytes pin the format, because records outlive a release. A new layout needs a new
 //! version. An unknown version is an error, and the handler does not run again.
 //!
-//! No other header is stored, not even `Location`. A replayed `Set-Cookie` would leak a session, and caching or security
+//! Only `replay_headers` adds named headers. A replayed `Set-Cookie` would leak a session, and caching or security
 //! headers could be stale. Outer layers add their headers to replays too.
 
 use bytes::{Buf, Bytes};
-use http::header::{
-    self, CONNECTION, CONTENT_LANGUAGE, CONTENT_LENGTH, CONTENT_TYPE, ETAG, LAST_MODIFIED, TRAILER,
-    TRANSFER_ENCODING,
-};
+use http::header::{CONNECTION, CONTENT_LENGTH, TRAILER, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue, Response, StatusCode, response};
-use http_body_util::Full;
 
 use crate::body::{ResponseError, has_no_body};
 use crate::limits::{BODY_BYTES_MAX, FIELD_BYTES_MAX};
+use crate::stored_headers::{STORED_HEADERS, can_store};
 
+/// A release that knows only version 1 can replay every response without named headers.
 const VERSION: u8 = 1;
-
-/// A header's number in the envelope is its index here plus one.
-const STORED_HEADERS: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_LANGUAGE, ETAG, LAST_MODIFIED];
-
-/// Further headers that cannot mark a replay. The layer would set them to `true` on replays and remove them from first
-/// responses.
-const RESERVED_HEADERS: [HeaderName; 40] = [
-    header::ACCEPT_RANGES,
-    header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
-    header::ACCESS_CONTROL_ALLOW_ORIGIN,
-    header::ACCESS_CONTROL_EXPOSE_HEADERS,
-    header::AGE,
-    header::ALLOW,
-    header::CACHE_CONTROL,
-    header::CONNECTION,
-    header::CONTENT_DISPOSITION,
-    header::CONTENT_ENCODING,
-    header::CONTENT_LENGTH,
-    header::CONTENT_LOCATION,
-    header::CONTENT_RANGE,
-    header::CONTENT_SECURITY_POLICY,
-    header::DATE,
-    header::EXPIRES,
-    header::LINK,
-    header::LOCATION,
-    header::PRAGMA,
-    header::PROXY_AUTHENTICATE,
-    header::REFERRER_POLICY,
-    header::REFRESH,
-    header::RETRY_AFTER,
-    header::SERVER,
-    header::SET_COOKIE,
-    header::STRICT_TRANSPORT_SECURITY,
-    header::TE,
-    header::TRAILER,
-    header::TRANSFER_ENCODING,
-    header::UPGRADE,
-    header::VARY,
-    header::VIA,
-    header::WARNING,
-    header::WWW_AUTHENTICATE,
-    header::X_CONTENT_TYPE_OPTIONS,
-    header::X_FRAME_OPTIONS,
-    header::X_XSS_PROTECTION,
-    HeaderName::from_static("idempotency-key"),
-    HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"),
-];
-
-pub(crate) fn can_mark_replay(name: &HeaderName) -> bool {
-    !STORED_HEADERS.contains(name) && !RESERVED_HEADERS.contains(name)
-}
+const VERSION_WITH_NAMES: u8 = 2;
+const NAMED_HEADER: u8 = 5;
 
 /// The reason why an envelope cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,13 +47,18 @@ pub(crate) struct StoredResponse {
 }
 
 impl StoredResponse {
-    /// Selects the parts to store. Allows at most 255 header values with 8192 bytes in total.
-    pub(crate) fn new(parts: &response::Parts, body: Bytes) -> Result<StoredResponse, ResponseError> {
+    /// Selects the parts to store, with the `named` headers of `replay_headers`. Allows at most 255 header values with 8192
+    /// bytes in total, including the stored names.
+    pub(crate) fn new(
+        parts: &response::Parts,
+        body: Bytes,
+        named: &[HeaderName],
+    ) -> Result<StoredResponse, ResponseError> {
         let mut headers = Vec::new();
         let mut bytes = 0;
-        for name in STORED_HEADERS {
-            for value in parts.headers.get_all(&name) {
-                bytes += value.len();
+        for name in STORED_HEADERS.iter().chain(named) {
+            for value in parts.headers.get_all(name) {
+                bytes += value.len() + number(name).map_or(name.as_str().len(), |_| 0);
                 headers.push((name.clone(), value.clone()));
             }
         }
@@ -121,15 +75,32 @@ impl StoredResponse {
         })
     }
 
+    fn version(&self) -> u8 {
+        match self.headers.last() {
+            Some((name, _)) if number(name).is_none() => VERSION_WITH_NAMES,
+            _ => VERSION,
+        }
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let values: usize = self.headers.iter().map(|(_, value)| 3 + value.len()).sum();
+        let entry_bytes = |name: &HeaderName| number(name).map_or(4 + name.as_str().len(), |_| 3);
+        let values: usize = self
+            .headers
+            .iter()
+            .map(|(name, value)| entry_bytes(name) + value.len())
+            .sum();
         let mut bytes = Vec::with_capacity(8 + values + self.body.len());
-        bytes.push(VERSION);
+        bytes.push(self.version());
         bytes.extend(self.status.as_u16().to_be_bytes());
         bytes.push(u8::try_from(self.headers.len()).expect("`new` and `decode` allow at most 255 values"));
         for (name, value) in &self.headers {
-            let number = (1..).zip(&STORED_HEADERS).find(|(_, stored)| *stored == name);
-            bytes.push(number.expect("the name is in STORED_HEADERS").0);
+            if let Some(number) = number(name) {
+                bytes.push(number);
+            } else {
+                let length = u8::try_from(name.as_str().len()).expect("`can_store` limits the name");
+                bytes.extend([NAMED_HEADER, length]);
+                bytes.extend(name.as_str().as_bytes());
+            }
             let length = u16::try_from(value.len()).expect("a value has at most 8192 bytes");
             bytes.extend(length.to_be_bytes());
             bytes.extend(value.as_bytes());
@@ -151,7 +122,7 @@ impl StoredResponse {
     pub(crate) fn decode(stored: Vec<u8>) -> Result<StoredResponse, EnvelopeError> {
         let mut bytes = Bytes::from(stored);
         let version = bytes.try_get_u8().map_err(malformed)?;
-        if version != VERSION {
+        if !matches!(version, VERSION | VERSION_WITH_NAMES) {
             return Err(EnvelopeError::Version(version));
         }
         let status = bytes.try_get_u16().map_err(malformed)?;
@@ -164,11 +135,12 @@ impl StoredResponse {
         let (mut last, mut total_bytes) = (1, 0);
         for _ in 0..count {
             let number = bytes.try_get_u8().map_err(malformed)?;
-            let name = number
-                .checked_sub(1)
-                .and_then(|index| STORED_HEADERS.get(usize::from(index)))
-                .filter(|_| number >= last)
-                .ok_or(EnvelopeError::Malformed)?;
+            let name = match number {
+                _ if number < last => None,
+                NAMED_HEADER => decode_name(&mut bytes).inspect(|name| total_bytes += name.as_str().len()),
+                _ => STORED_HEADERS.get(usize::from(number - 1)).cloned(),
+            };
+            let name = name.ok_or(EnvelopeError::Malformed)?;
             last = number;
             let length = usize::from(bytes.try_get_u16().map_err(malformed)?);
             total_bytes += length;
@@ -176,7 +148,10 @@ impl StoredResponse {
                 return Err(EnvelopeError::Malformed);
             }
             let value = HeaderValue::from_maybe_shared(bytes.split_to(length)).map_err(malformed)?;
-            headers.push((name.clone(), value));
+            headers.push((name, value));
+        }
+        if (last == NAMED_HEADER) != (version == VERSION_WITH_NAMES) {
+            return Err(EnvelopeError::Malformed);
         }
         let length = bytes.try_get_u32().map_err(malformed)?;
         if usize::try_from(length) != Ok(bytes.len()) || bytes.len() > BODY_BYTES_MAX {
@@ -194,7 +169,7 @@ impl StoredResponse {
     }
 
     /// Builds the response to a retry. `marker` is the replay header.
-    pub(crate) fn into_replay(self, marker: Option<&HeaderName>) -> Response<Full<Bytes>> {
+    pub(crate) fn into_replay(self, marker: Option<&HeaderName>) -> Response<Bytes> {
         let (mut parts, ()) = Response::new(()).into_parts();
         parts.status = self.status;
         for (name, value) in self.headers {
@@ -207,6 +182,19 @@ impl StoredResponse {
     }
 }
 
+/// The number of a header that is always stored.
+fn number(name: &HeaderName) -> Option<u8> {
+    (1..)
+        .zip(&STORED_HEADERS)
+        .find_map(|(number, stored)| (stored == name).then_some(number))
+}
+
+fn decode_name(bytes: &mut Bytes) -> Option<HeaderName> {
+    let length = usize::from(bytes.try_get_u8().ok()?);
+    let name = HeaderName::from_bytes(bytes.get(..length)?).ok()?;
+    (bytes.split_to(length) == name.as_str() && can_store(&name)).then_some(name)
+}
+
 fn malformed<E>(_: E) -> EnvelopeError {
     EnvelopeError::Malformed
 }
@@ -216,7 +204,7 @@ pub(crate) fn first_response(
     mut parts: response::Parts,
     body: Bytes,
     marker: Option<&HeaderName>,
-) -> Response<Full<Bytes>> {
+) -> Response<Bytes> {
     let closes = parts.headers.get_all(CONNECTION).iter().any(has_close_option);
     for name in [CONTENT_LENGTH, TRANSFER_ENCODING, TRAILER, CONNECTION] {
         parts.headers.remove(name);
@@ -239,17 +227,19 @@ fn has_close_option(value: &HeaderValue) -> bool {
     options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"))
 }
 
-fn with_content_length(mut parts: response::Parts, body: Bytes) -> Response<Full<Bytes>> {
+fn with_content_length(mut parts: response::Parts, body: Bytes) -> Response<Bytes> {
     if !has_no_body(parts.status) {
         parts
             .headers
             .insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
     }
-    Response::from_parts(parts, Full::new(body))
+    Response::from_parts(parts, body)
 }
 
 #[cfg(test)]
 mod tests {
+    use http::header::{CONTENT_LANGUAGE, CONTENT_TYPE, ETAG, LAST_MODIFIED, LOCATION};
+
     use super::*;
 
     fn sample(status: u16, headers: &[(HeaderName, &str)], body: &[u8]) -> StoredResponse {
@@ -258,7 +248,7 @@ mod tests {
             response = response.header(name, *value);
         }
         let (parts, ()) = response.body(()).unwrap().into_parts();
-        StoredResponse::new(&parts, Bytes::copy_from_slice(body)).unwrap()
+        StoredResponse::new(&parts, Bytes::copy_from_slice(body), &[]).unwrap()
     }
 
     fn from_hex(text: &str) -> Vec<u8> {
@@ -316,7 +306,11 @@ mod tests {
     /// Tries every truncation and every single-byte change.
     #[test]
     fn damaged_envelopes_are_rejected_or_round_trip() {
-        for (stored, _) in samples() {
+        let mut named = samples().remove(0).0;
+        named
+            .headers
+            .push((LOCATION, HeaderValue::from_static("/payments/1")));
+        for stored in samples().into_iter().map(|(stored, _)| stored).chain([named]) {
             let bytes = stored.encode();
             for end in 0..bytes.len() {
                 assert!(
@@ -348,11 +342,31 @@ mod tests {
                 .header(ETAG, "e".repeat(etag))
                 .header(CONTENT_LANGUAGE, "l".repeat(language));
             let (parts, ()) = response.body(()).unwrap().into_parts();
-            StoredResponse::new(&parts, Bytes::new())
+            StoredResponse::new(&parts, Bytes::new(), &[])
         };
         let longest = build(8190, 2).unwrap();
         assert_eq!(StoredResponse::decode(longest.encode()), Ok(longest));
         assert_eq!(build(8191, 2), Err(ResponseError::Headers));
+    }
+
+    #[test]
+    fn the_name_of_a_named_header_counts_towards_the_limit() {
+        let build = |length: usize| {
+            let response = Response::builder().header(LOCATION, "l".repeat(length));
+            StoredResponse::new(
+                &response.body(()).unwrap().into_parts().0,
+                Bytes::new(),
+                &[LOCATION],
+            )
+        };
+        let mut longest = build(8184).unwrap();
+        assert_eq!(StoredResponse::decode(longest.encode()).as_ref(), Ok(&longest));
+        assert_eq!(build(8185), Err(ResponseError::Headers));
+        longest.headers.insert(0, (ETAG, HeaderValue::from_static("e")));
+        assert_eq!(
+            StoredResponse::decode(longest.encode()),
+            Err(EnvelopeError::Malformed)
+        );
     }
 
     #[test]
@@ -363,7 +377,7 @@ mod tests {
                 response = response.header(CONTENT_LANGUAGE, "");
             }
             let (parts, ()) = response.body(()).unwrap().into_parts();
-            StoredResponse::new(&parts, Bytes::new())
+            StoredResponse::new(&parts, Bytes::new(), &[])
         };
         let most = build(255).unwrap();
         assert_eq!(StoredResponse::decode(most.encode()), Ok(most));

@@ -15,6 +15,8 @@ use futures_util::future::select_ok;
 use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ErrorKind, InfoDict, RedisResult};
 use tokio::time::{sleep, timeout};
 
+use crate::classify::NotSent;
+use crate::connect::address;
 use crate::error::Error;
 
 /// The limit for each connect and each reply. A node may name a primary that has stopped responding.
@@ -78,6 +80,12 @@ async fn resolve(name: &str, node: &Client) -> RedisResult<Option<Client>> {
 }
 
 async fn probe(name: &str, node: &Client) -> RedisResult<Primary> {
+    ask(name, node)
+        .await
+        .map_err(|error| NotSent::wrap(error, address(node)))
+}
+
+async fn ask(name: &str, node: &Client) -> RedisResult<Primary> {
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(PROBE_TIMEOUT))
         .set_response_timeout(Some(PROBE_TIMEOUT));
@@ -97,9 +105,8 @@ async fn probe(name: &str, node: &Client) -> RedisResult<Primary> {
     };
     if let Some(other) = info.get::<String>("cluster_name").filter(|other| other != name) {
         // The error is transient, because the other listed nodes may be right.
-        let address = node.get_connection_info().addr();
         return Err(io::Error::other(format!(
-            "{address} belongs to the cluster `{other}`, not to `{name}`"
+            "the node belongs to the cluster `{other}`, not to `{name}`"
         ))
         .into());
     }

@@ -32,7 +32,9 @@ pub enum ErrorKind {
     Timeout,
     /// The node does not accept writes (`READONLY`, `MASTERDOWN`, `LOADING`, `BUSY`, redirections). Transient.
     NotWritable,
-    /// The node is out of memory or disk space (`OOM`, `MISCONF`). Transient.
+    /// The node has reached its memory limit (`OOM`). Transient.
+    NoMemory,
+    /// The node's disk is full (`MISCONF`). Transient.
     NoSpace,
     /// Too few replicas (`NOREPLICAS`). Transient. An idemd cluster replies this before it executes the command.
     NoReplicas,
@@ -79,6 +81,15 @@ impl Error {
         self.is_transient() || self.may_have_run || self.is_failed_login
     }
 
+    /// Whether `retry_for` repeats a BEGIN with this error. Another node would be out of memory too.
+    pub(crate) fn may_end_with_failover(&self) -> bool {
+        use ErrorKind::{Connection, NoReplicas, NoSpace, NotWritable, Timeout};
+        matches!(
+            self.kind,
+            Connection | Timeout | NotWritable | NoSpace | NoReplicas
+        )
+    }
+
     /// Another copy of a repeated command may have run, or may still run.
     pub(crate) fn after_repeats(mut self) -> Error {
         self.may_have_run = true;
@@ -92,16 +103,11 @@ impl Error {
 
     /// Whether the same call may succeed later.
     pub fn is_transient(&self) -> bool {
-        matches!(
-            self.kind,
-            ErrorKind::Connection
-                | ErrorKind::Timeout
-                | ErrorKind::NotWritable
-                | ErrorKind::NoSpace
-                | ErrorKind::NoReplicas
-                | ErrorKind::Overloaded
-                | ErrorKind::Unreadable
-        )
+        self.may_end_with_failover()
+            || matches!(
+                self.kind,
+                ErrorKind::NoMemory | ErrorKind::Overloaded | ErrorKind::Unreadable
+            )
     }
 
     /// Whether the server may have executed the command despite the error.

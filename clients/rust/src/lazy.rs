@@ -22,13 +22,14 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ErrorKind, Pipeline, ProtocolVersion, PushInfo, PushKind, RedisError,
-    RedisFuture, RedisResult, ServerError, Value,
+    AsyncConnectionConfig, Client, Cmd, ErrorKind, Pipeline, PushInfo, PushKind, RedisError, RedisFuture,
+    RedisResult, ServerError, Value,
 };
 use tokio::runtime::{self, Handle, RuntimeFlavor};
 use tokio::task;
 
-use crate::classify::NotSent;
+use crate::classify::{NotSent, with_address};
+use crate::connect::{address, open, with_resp3_and_nodelay};
 use crate::discovery::find_primary;
 use crate::error::Error;
 
@@ -55,6 +56,18 @@ enum Target {
     Cluster(String, Vec<Client>),
 }
 
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Target::Server(client) => write!(f, "{}", address(client)),
+            Target::Cluster(name, nodes) => {
+                let nodes = Vec::from_iter(nodes.iter().map(|node| address(node).to_string()));
+                write!(f, "the cluster `{name}` at {}", nodes.join(", "))
+            }
+        }
+    }
+}
+
 struct Settings {
     target: Target,
     connect_timeout: Duration,
@@ -74,10 +87,13 @@ impl Drop for LostOnDrop {
     }
 }
 
+/// A connection, and the address of its server for error messages.
+type Connected = (MultiplexedConnection, Arc<str>);
+
 /// An established connection, or a connection attempt in progress.
 #[derive(Clone)]
 struct Link {
-    attempt: Shared<BoxFuture<'static, RedisResult<MultiplexedConnection>>>,
+    attempt: Shared<BoxFuture<'static, RedisResult<Connected>>>,
     /// Set by the reader task or by a failed command. Never cleared.
     is_lost: Arc<AtomicBool>,
 }
@@ -199,7 +215,7 @@ impl LazyConnection {
         link
     }
 
-    async fn connected(&self) -> RedisResult<(MultiplexedConnection, Link)> {
+    async fn connected(&self) -> RedisResult<(Connected, Link)> {
         // Let the reader task run first, so that it can report a closed connection.
         if task::try_id().is_none() && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread {
             // `block_on` polls this future outside the worker threads, where yielding does not wait for other tasks.
@@ -213,40 +229,17 @@ impl LazyConnection {
             Ok(connection) => Ok((connection, link)),
             Err(error) => {
                 link.mark_lost();
-                Err(NotSent::wrap(error))
+                Err(NotSent::wrap(error, &self.shared.target))
             }
         }
     }
 
     async fn send(&self, cmd: &Cmd) -> RedisResult<Value> {
-        let (mut connection, link) = self.connected().await?;
+        let ((mut connection, address), link) = self.connected().await?;
         let result = connection.req_packed_command(cmd).await;
         link.check_result(result.as_ref().map(std::slice::from_ref));
-        result
+        result.map_err(|error| with_address(error, address))
     }
-}
-
-/// Without `TCP_NODELAY`, a command waits until the server has acknowledged the previous segment, for up to 40 ms.
-fn with_resp3_and_nodelay(client: &Client) -> RedisResult<Client> {
-    let info = client.get_connection_info().clone();
-    let redis = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
-    let tcp = info.tcp_settings().clone().set_nodelay(true);
-    Client::open(info.set_redis_settings(redis).set_tcp_settings(tcp))
-}
-
-/// Stops retransmissions after `timeout`. Otherwise the kernel could deliver a BEGIN after the last ABORT for it.
-#[cfg(target_os = "linux")]
-fn with_user_timeout(client: Client, timeout: Duration) -> RedisResult<Client> {
-    // The kernel takes a positive `int` of milliseconds.
-    let timeout = timeout.clamp(Duration::from_millis(1), Duration::from_millis(0x7fff_ffff));
-    let info = client.get_connection_info().clone();
-    let tcp = info.tcp_settings().clone().set_user_timeout(timeout);
-    Client::open(info.set_tcp_settings(tcp))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn with_user_timeout(client: Client, _timeout: Duration) -> RedisResult<Client> {
-    Ok(client)
 }
 
 fn database(client: &Client) -> i64 {
@@ -281,16 +274,11 @@ impl Settings {
                 Target::Server(client) => *client,
                 Target::Cluster(name, nodes) => find_primary(&name, &nodes, limit).await?,
             };
-            let mut connection = with_user_timeout(client, response_timeout)?
-                .get_multiplexed_async_connection_with_config(&config)
-                .await?;
-            if replicas > 0 {
-                redis::cmd("CLIENT")
-                    .arg(("DURABILITY", "REPLICAS", u32::from(replicas)))
-                    .exec_async(&mut connection)
-                    .await?;
+            let address = Arc::from(address(&client).to_string());
+            match open(client, &config, response_timeout, replicas).await {
+                Ok(connection) => Ok((connection, address)),
+                Err(error) => Err(NotSent::wrap(error, address)),
             }
-            Ok(connection)
         });
         let attempt = task.map(|joined| match joined {
             Ok(connected) => connected,
@@ -370,10 +358,10 @@ impl ConnectionLike for LazyConnection {
         count: usize,
     ) -> RedisFuture<'a, Vec<Value>> {
         async move {
-            let (mut connection, link) = self.connected().await?;
+            let ((mut connection, address), link) = self.connected().await?;
             let result = connection.req_packed_commands(pipeline, offset, count).await;
             link.check_result(result.as_deref());
-            result
+            result.map_err(|error| with_address(error, address))
         }
         .boxed()
     }

@@ -40,7 +40,7 @@
 //!
 //! # Invariants
 //! * Stores and typed commands never resend a command that [may have run](Error::may_have_run).
-//! * The settler repeats only COMPLETE and ABORT.
+//! * The settler repeats COMPLETE, ABORT, and a BEGIN with RETRYABLE.
 //! * Arguments are validated before anything is sent.
 //! * Logs, metrics and errors contain no keys, values or tokens.
 //!
@@ -57,6 +57,7 @@
 mod classify;
 mod codec;
 mod commands;
+mod connect;
 mod discovery;
 mod error;
 mod executor;
@@ -75,6 +76,7 @@ pub use redis;
 
 pub use codec::{Codec, CodecError, Json};
 pub use commands::{AsyncIdempotencyCommands, IdempotencyCommands, IdempotencyPipeline};
+pub use connect::ServerAddress;
 pub use error::{Error, ErrorKind};
 pub use executor::{
     AbandonedOperation, ExecuteError, ExecutorBuilder, Fingerprint, IdempotentExecutor, NotCompleted, Outcome,
@@ -85,6 +87,6 @@ pub use memory::MemoryStore;
 pub use outcome::{Abandoned, Begin, BeginOptions, Inspection, State};
 pub use owner::OwnerToken;
 pub use redis_store::RedisStore;
-pub use settler::{Admission, Attempt, Operation, Resolution, Settler};
+pub use settler::{Admission, Attempt, Operation, Resolution, Settler, SettlerOptions};
 pub use store::Store;
 pub use validate::{KEY_BYTES, RESULT_BYTES, RETENTION_CEILING, RETENTION_MAX, TOKEN_BYTES};

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use redis::Client;
 use redis::aio::ConnectionLike;
-use redis::{Client, IntoConnectionInfo};
 
 use crate::commands::AsyncIdempotencyCommands;
+use crate::connect::ServerAddress;
 use crate::error::Error;
 use crate::lazy::LazyConnection;
 use crate::outcome::{Begin, BeginOptions, Inspection};
@@ -25,15 +26,16 @@ use crate::store::Store;
 #[derive(Clone, Debug)]
 pub struct RedisStore<C = LazyConnection> {
     connection: C,
+    is_cluster: bool,
 }
 
 impl RedisStore {
-    /// Creates a store from a URL (`redis://host:port/db`), a host and port, or a `redis::ConnectionInfo`.
+    /// Creates a store for one server, such as `redis://host:port/database`.
     ///
     /// # Errors
     /// The address is invalid, or it uses `rediss://` without the `tls` feature.
-    pub fn open(server: impl IntoConnectionInfo) -> Result<RedisStore, Error> {
-        RedisStore::from_client(&Client::open(server).map_err(Error::from_address)?)
+    pub fn open(server: impl ServerAddress) -> Result<RedisStore, Error> {
+        RedisStore::from_client(&server.into_client()?)
     }
 
     /// Creates a store that follows the primary of an idemd cluster. `name` is its `cluster-name`; the store never uses a
@@ -41,7 +43,7 @@ impl RedisStore {
     ///
     /// The store searches for the primary again after `READONLY`, `NOREPLICAS`, `LOADING`, a timeout or a closed connection.
     /// Calls wait for that search, at most for the connect timeout. The store resends a command once if the old primary
-    /// rejected it. It never resends a command whose reply was lost.
+    /// rejected it. Only [`retry_for`](crate::ExecutorBuilder::retry_for) resends a BEGIN whose reply was lost.
     ///
     /// ```
     /// let nodes = ["redis://a:6379", "redis://b:6379", "redis://c:6379"];
@@ -53,11 +55,14 @@ impl RedisStore {
     /// `nodes` is empty, an address is invalid, or the addresses select different databases.
     pub fn open_cluster(
         name: &str,
-        nodes: impl IntoIterator<Item: IntoConnectionInfo>,
+        nodes: impl IntoIterator<Item: ServerAddress>,
     ) -> Result<RedisStore, Error> {
-        let nodes: Result<Vec<Client>, _> = nodes.into_iter().map(Client::open).collect();
-        let connection = LazyConnection::cluster(name, &nodes.map_err(Error::from_address)?)?;
-        Ok(RedisStore::from_connection(connection))
+        let nodes: Result<Vec<Client>, _> = nodes.into_iter().map(ServerAddress::into_client).collect();
+        let connection = LazyConnection::cluster(name, &nodes?)?;
+        Ok(RedisStore {
+            connection,
+            is_cluster: true,
+        })
     }
 
     /// Creates a store with the address and settings of `client`.
@@ -91,16 +96,20 @@ impl RedisStore {
     /// Makes each reply wait until this many replicas have synced its data (default: 0). With too few replicas, calls
     /// time out and may have run. Existing clones are not affected.
     pub fn with_replicas(self, replicas: u8) -> RedisStore {
-        RedisStore::from_connection(self.connection.with_replicas(replicas))
+        RedisStore {
+            connection: self.connection.with_replicas(replicas),
+            ..self
+        }
     }
 
     fn with_timeouts(self, connect: Duration, response: Duration) -> Result<RedisStore, Error> {
         if connect.is_zero() || response.is_zero() {
             return Err(Error::invalid("timeouts must be greater than zero"));
         }
-        Ok(RedisStore::from_connection(
-            self.connection.with_new_timeouts(connect, response),
-        ))
+        Ok(RedisStore {
+            connection: self.connection.with_new_timeouts(connect, response),
+            ..self
+        })
     }
 }
 
@@ -110,7 +119,10 @@ where
 {
     /// Creates a store that clones `connection` for each call. The connection keeps its timeouts and reconnect policy.
     pub fn from_connection(connection: C) -> RedisStore<C> {
-        RedisStore { connection }
+        RedisStore {
+            connection,
+            is_cluster: false,
+        }
     }
 
     /// `IDEM key INSPECT`: describes the key's live record, if any.
@@ -126,6 +138,10 @@ impl<C> Store for RedisStore<C>
 where
     C: ConnectionLike + Clone + Send + Sync + 'static,
 {
+    fn is_cluster(&self) -> bool {
+        self.is_cluster
+    }
+
     async fn begin(
         &self,
         key: &[u8],

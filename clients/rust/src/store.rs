@@ -14,6 +14,11 @@ use crate::outcome::{Begin, BeginOptions};
 ///
 /// The trait is not `dyn`-compatible. Use an enum to choose a store at run time.
 pub trait Store: Clone + Send + Sync + 'static {
+    /// Whether another node takes over after a failure. This sets the default of `retry_for` to 15 s.
+    fn is_cluster(&self) -> bool {
+        false
+    }
+
     /// `IDEM key BEGIN fingerprint owner ttl [HOLD hold] [RETRYABLE]`. Fingerprint and owner have 1 to 128 bytes. `ttl`
     /// is 1 ms to the server's `idem-max-ttl-ms` (default: 7 days).
     fn begin(
@@ -45,6 +50,10 @@ pub trait Store: Clone + Send + Sync + 'static {
 }
 
 impl<S: Store> Store for Arc<S> {
+    fn is_cluster(&self) -> bool {
+        S::is_cluster(self)
+    }
+
     async fn begin(
         &self,
         key: &[u8],

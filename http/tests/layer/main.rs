@@ -10,6 +10,7 @@ mod concurrent;
 mod failover;
 mod instrumentation;
 mod killed_worker;
+mod options;
 mod outcomes;
 mod payments;
 mod protocols;

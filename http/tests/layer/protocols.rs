@@ -9,7 +9,6 @@ use axum::routing::post as on_post;
 use bytes::{Buf, BufMut, Bytes};
 use http::{HeaderMap, Request, Response};
 use http_body::{Body, Frame};
-use http_body_util::Full;
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::{TcpListener, TcpStream};
@@ -323,8 +322,8 @@ async fn grpc_with_trailers_is_refused_after_one_run() {
     let (runs, store) = (Runs::default(), TestStore::new());
     let once = builder(store.clone()).build().unwrap();
     let body = |request: Request<tonic::body::Body>| Ok::<_, BoxError>(request.map(RequestBody::new));
-    let inside =
-        unary(&runs).map_request(|request: Request<Full<Bytes>>| request.map(tonic::body::Body::new));
+    let inside = unary(&runs)
+        .map_request(|request: Request<idem_http::LayerBody<_>>| request.map(tonic::body::Body::new));
     let native = once.layer(inside);
     let outside = tonic_web::GrpcWebLayer::new()
         .layer(native.clone().map_request(move |request| body(request).unwrap()));

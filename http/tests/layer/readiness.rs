@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, Response};
 use http_body_util::Full;
 use idem_http::Builder;
+use idem_http::LayerBody;
 use tower::ServiceExt;
 use tower::limit::ConcurrencyLimit;
 use tower::util::BoxCloneSyncService;
@@ -23,7 +24,7 @@ use crate::support::{
 fn limited(builder: Builder<TestStore>, permits: usize) -> (Service, Arc<Gate>, Runs) {
     let (gate, runs) = (Gate::new(), Runs::default());
     let (held, counter) = (Arc::clone(&gate), runs.clone());
-    let handler = tower::service_fn(move |_: Request<Full<Bytes>>| {
+    let handler = tower::service_fn(move |_: Request<LayerBody<RequestBody>>| {
         let (held, counter) = (Arc::clone(&held), counter.clone());
         async move {
             let response = numbered(&counter);
@@ -32,7 +33,11 @@ fn limited(builder: Builder<TestStore>, permits: usize) -> (Service, Arc<Gate>, 
         }
     });
     let layer = builder.build().unwrap();
-    let service = BoxCloneSyncService::new(layer.layer(ConcurrencyLimit::new(handler, permits)));
+    let service = BoxCloneSyncService::new(
+        layer
+            .layer(ConcurrencyLimit::new(handler, permits))
+            .map_response(|response| response.map(crate::support::full)),
+    );
     (service, gate, runs)
 }
 
@@ -110,7 +115,7 @@ async fn poll_ready_precedes_call() {
     let store = TestStore::new();
     let layer = builder(store.clone()).build().unwrap();
     let (mut service, mut handle) =
-        tower_test::mock::spawn_layer::<Request<Full<Bytes>>, Response<Full<Bytes>>, _>(layer);
+        tower_test::mock::spawn_layer::<Request<LayerBody<RequestBody>>, Response<Full<Bytes>>, _>(layer);
     handle.allow(0);
     assert!(service.poll_ready::<Request<RequestBody>>().is_ready());
     let task = tokio::spawn(service.call(post("/", "k", "body")));
@@ -139,7 +144,7 @@ enum NeverReady {
     Panic,
 }
 
-impl tower_service::Service<Request<Full<Bytes>>> for NeverReady {
+impl tower_service::Service<Request<LayerBody<RequestBody>>> for NeverReady {
     type Response = FullResponse;
     type Error = &'static str;
     type Future = std::future::Ready<Result<FullResponse, &'static str>>;
@@ -151,7 +156,7 @@ impl tower_service::Service<Request<Full<Bytes>>> for NeverReady {
         }
     }
 
-    fn call(&mut self, _: Request<Full<Bytes>>) -> Self::Future {
+    fn call(&mut self, _: Request<LayerBody<RequestBody>>) -> Self::Future {
         unreachable!("it was never ready")
     }
 }

@@ -14,7 +14,7 @@ use http::{HeaderMap, Request, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Full};
 use idem_client::{Begin, BeginOptions, Error, ErrorKind, MemoryStore, Store};
-use idem_http::{Builder, IdempotencyLayer, Principal};
+use idem_http::{Builder, IdempotencyLayer, LayerBody, Principal};
 use tokio::sync::{Semaphore, mpsc};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
@@ -275,10 +275,22 @@ where
     B::Error: Send,
 {
     let layer = builder.build().unwrap();
-    BoxCloneSyncService::new(layer.layer(tower::service_fn(move |request| {
-        let response = handler(request);
-        async move { Ok::<_, Infallible>(response.await) }
-    })))
+    let service = layer.layer(tower::service_fn(
+        move |request: Request<LayerBody<RequestBody>>| {
+            let response = handler(request.map(full));
+            async move { Ok::<_, Infallible>(response.await) }
+        },
+    ));
+    BoxCloneSyncService::new(service.map_response(|response| response.map(full)))
+}
+
+/// The bytes of a body that the layer has buffered.
+pub(crate) fn full<B: Body>(body: LayerBody<B>) -> Full<Bytes> {
+    let mut context = Context::from_waker(std::task::Waker::noop());
+    match std::pin::pin!(body.collect()).poll(&mut context) {
+        Poll::Ready(Ok(collected)) => Full::new(collected.to_bytes()),
+        _ => panic!("the body is not buffered"),
+    }
 }
 
 /// Wraps [`numbered`] in the layer.

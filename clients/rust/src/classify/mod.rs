@@ -7,6 +7,7 @@
 //!   server may have rejected `MULTI`, and some errors do not abort `EXEC`.
 
 use std::error::Error as _;
+use std::fmt::Display;
 use std::io;
 
 use redis::{RedisError, ServerError};
@@ -27,25 +28,27 @@ pub(crate) struct NotSent {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot connect: {text}")]
+#[error("cannot connect to {address}: {text}")]
 struct ConnectError {
+    address: String,
     text: String,
     #[source]
     marker: NotSent,
 }
 
 impl NotSent {
-    /// Marks an error that occurred while connecting, unless it already implies that no command ran.
-    pub(crate) fn wrap(error: RedisError) -> RedisError {
-        let known = Error::from(error.clone());
-        if !known.may_have_run() {
+    /// Marks an error that occurred while connecting to `address`, unless it has the mark.
+    pub(crate) fn wrap(error: RedisError, address: impl Display) -> RedisError {
+        if NotSent::in_error(&error).is_some() {
             return error;
         }
+        let known = Error::from(error);
         let kind = match known.kind() {
             ErrorKind::Timeout => io::ErrorKind::TimedOut,
             _ => io::ErrorKind::NotConnected,
         };
         let connect_error = ConnectError {
+            address: address.to_string(),
             text: known.to_string(),
             marker: NotSent { kind: known.kind() },
         };
@@ -62,6 +65,16 @@ impl NotSent {
         }
         None
     }
+}
+
+/// Adds the server's address to a timeout or a lost connection.
+pub(crate) fn with_address(error: RedisError, address: impl Display) -> RedisError {
+    let kind = match classify_local(&error) {
+        (ErrorKind::Timeout, true) => io::ErrorKind::TimedOut,
+        (ErrorKind::Connection, true) if error.code().is_none() => io::ErrorKind::ConnectionAborted,
+        _ => return error,
+    };
+    io::Error::new(kind, format!("{address}: {error}")).into()
 }
 
 /// The error kind, and whether the command may have run.
@@ -167,7 +180,8 @@ fn classify_reply(code: &str, detail: Option<&str>) -> Classification {
     match code {
         "READONLY" | "MASTERDOWN" | "LOADING" | "BUSY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN"
         | "FAILOVER" => (ErrorKind::NotWritable, false),
-        "OOM" | "MISCONF" => (ErrorKind::NoSpace, false),
+        "OOM" => (ErrorKind::NoMemory, false),
+        "MISCONF" => (ErrorKind::NoSpace, false),
         "IOERR" => (ErrorKind::Unreadable, false),
         "NOREPLICAS" => (
             ErrorKind::NoReplicas,

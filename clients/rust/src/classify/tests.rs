@@ -13,6 +13,10 @@ fn error_reply(line: &str) -> RedisError {
     value.extract_error().unwrap_err()
 }
 
+fn not_sent(error: RedisError) -> RedisError {
+    NotSent::wrap(error, "server:6379")
+}
+
 #[test]
 fn error_replies_are_classified_by_code_and_text() {
     use ErrorKind::*;
@@ -37,7 +41,7 @@ fn error_replies_are_classified_by_code_and_text() {
         ("CLUSTERDOWN The cluster is down", NotWritable, true, false),
         (
             "OOM command not allowed when used memory > 'maxmemory'.",
-            NoSpace,
+            NoMemory,
             true,
             false,
         ),
@@ -165,45 +169,37 @@ fn local_errors_are_classified() {
     for (error, kind, may_have_run) in [
         // A retrying connection may have sent the command in an earlier attempt.
         (io(io::ErrorKind::ConnectionRefused), Connection, true),
-        (
-            NotSent::wrap(io(io::ErrorKind::ConnectionRefused)),
-            Connection,
-            false,
-        ),
+        (not_sent(io(io::ErrorKind::ConnectionRefused)), Connection, false),
         // A Unix socket that does not exist yet.
-        (NotSent::wrap(io(io::ErrorKind::NotFound)), Connection, false),
+        (not_sent(io(io::ErrorKind::NotFound)), Connection, false),
         (io(io::ErrorKind::BrokenPipe), Connection, true),
         (io(io::ErrorKind::ConnectionReset), Connection, true),
         (io(io::ErrorKind::UnexpectedEof), Connection, true),
         (io(io::ErrorKind::TimedOut), Timeout, true),
         (io(io::ErrorKind::WouldBlock), Timeout, true),
-        (NotSent::wrap(io(io::ErrorKind::TimedOut)), Timeout, false),
-        (
-            NotSent::wrap(io(io::ErrorKind::ConnectionReset)),
-            Connection,
-            false,
-        ),
+        (not_sent(io(io::ErrorKind::TimedOut)), Timeout, false),
+        (not_sent(io(io::ErrorKind::ConnectionReset)), Connection, false),
         (local(redis::ErrorKind::Parse), Protocol, true),
-        (NotSent::wrap(local(redis::ErrorKind::Parse)), Protocol, false),
+        (not_sent(local(redis::ErrorKind::Parse)), Protocol, false),
         (truncated(), Connection, true),
-        (NotSent::wrap(truncated()), Connection, false),
+        (not_sent(truncated()), Connection, false),
         (refused("DB index is out of range"), InvalidArgument, true),
         (
-            NotSent::wrap(refused("DB index is out of range")),
+            not_sent(refused("DB index is out of range")),
             InvalidArgument,
             false,
         ),
         (
-            NotSent::wrap(refused("Redis is loading the dataset in memory")),
+            not_sent(refused("Redis is loading the dataset in memory")),
             Connection,
             false,
         ),
         (
-            NotSent::wrap(error_reply("SOMETHINGNEW in a handshake")),
+            not_sent(error_reply("SOMETHINGNEW in a handshake")),
             Server,
             false,
         ),
-        (NotSent::wrap(error_reply("NOAUTH")), Denied, false),
+        (not_sent(error_reply("NOAUTH")), Denied, false),
         (local(redis::ErrorKind::UnexpectedReturnType), Protocol, true),
         (local(redis::ErrorKind::AuthenticationFailed), Denied, false),
         (
@@ -245,7 +241,7 @@ fn quoted_arguments_are_redacted() {
         "NOPERM No permissions to access the 'secret' key",
         "SOMETHINGNEW 'secret'",
     ] {
-        let wrapped = NotSent::wrap(error_reply(line));
+        let wrapped = not_sent(error_reply(line));
         for error in [
             Error::from_command(error_reply(line)),
             Error::from(error_reply(line)),

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::IdempotentExecutor;
 use crate::codec::{Codec, CodecError, Json};
 use crate::error::Error;
-use crate::settler::{Resolution, Settler};
+use crate::settler::{Resolution, Settler, SettlerOptions};
 use crate::store::Store;
 use crate::validate;
 
@@ -76,7 +76,7 @@ pub(super) struct Options {
     pub(super) hold: Option<Duration>,
     pub(super) abort_on_error: bool,
     is_hold_default: bool,
-    settle_for: Duration,
+    settler: SettlerOptions,
 }
 
 #[derive(Debug)]
@@ -112,7 +112,12 @@ impl<S: Store> IdempotentExecutor<S> {
                 hold: Some(DEFAULT_HOLD),
                 abort_on_error: false,
                 is_hold_default: true,
-                settle_for: DEFAULT_SETTLE_FOR,
+                settler: SettlerOptions {
+                    settle_for: DEFAULT_SETTLE_FOR,
+                    retry_for: None,
+                    wait: Duration::ZERO,
+                    instrumented: true,
+                },
             },
         }
     }
@@ -147,7 +152,23 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
     /// Sets how long a call waits for the server to accept COMPLETE: more than zero. Default: 30 s. The executor keeps
     /// repeating COMPLETE in the background after that time.
     pub fn settle_for(mut self, settle_for: Duration) -> Self {
-        self.options.settle_for = settle_for;
+        self.options.settler.settle_for = settle_for;
+        self
+    }
+
+    /// Sets how long a call repeats a BEGIN that gets no reply, `READONLY`, `NOREPLICAS`, `MISCONF`, `LOADING` or
+    /// `CLUSTERDOWN`. A failover then delays the call instead of failing it. Default: 15 s for a cluster, otherwise zero.
+    ///
+    /// Unless this is zero, every BEGIN has RETRYABLE. The hold counts from the first BEGIN whose reply was lost.
+    pub fn retry_for(mut self, retry_for: Duration) -> Self {
+        self.options.settler.retry_for = Some(retry_for);
+        self
+    }
+
+    /// Sets how long a call waits for a pending operation, so that a duplicate gets the first call's value. The call
+    /// asks again after pauses of 10 to 250 ms. It runs the work itself if the first call aborts. Default: zero.
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.options.settler.wait = wait;
         self
     }
 
@@ -208,11 +229,11 @@ impl<S: Store, C: Codec, V: Serialize + 'static> ExecutorBuilder<S, C, V> {
         if options.hold.is_none() && self.resolver.is_some() {
             return Err(Error::invalid("resolve_abandoned needs a hold"));
         }
-        if options.settle_for.is_zero() {
+        if options.settler.settle_for.is_zero() {
             return Err(Error::invalid("settle_for must be greater than zero"));
         }
         Ok(IdempotentExecutor {
-            settler: Settler::new(self.store, options.settle_for, true),
+            settler: Settler::new(self.store, options.settler),
             settings: Arc::new(Settings {
                 options,
                 resolver: self.resolver.map(|resolver| resolver.encoded(self.codec.clone())),

@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Invariants
-//! * A repeat sends one command. A run sends two. Only lost replies and abandoned records cause more; see [`Settler`].
+//! * A repeat sends one command. A run sends two. Only failures, `wait` and abandoned records cause more; see [`Settler`].
 //! * The work runs only between the reply `acquired` and the end of the hold.
 //! * ABORT never follows COMPLETE, because the work has taken effect.
 //! * Each call has a new owner token.
@@ -81,7 +81,7 @@ pub enum Outcome<T> {
 /// Runs work once per key. Cheap to clone. Calls need a tokio runtime with timers.
 ///
 /// The `metrics` counter `idem_outcomes_total{outcome}` counts `executed`, `replayed`, `pending`, `conflict`, `aborted`
-/// and `abandoned`. [`Settler::new`] lists the metrics for lost replies. The debug span `idem_execute_once` records only
+/// and `abandoned`. [`SettlerOptions`](crate::SettlerOptions) lists the metrics for lost replies. The debug span `idem_execute_once` records only
 /// the outcome.
 #[derive(Clone, Debug)]
 pub struct IdempotentExecutor<S, C = Json> {

@@ -1,8 +1,7 @@
-//! The commands of one owner. The caller sends each command once; a background task takes over from there.
+//! The commands of one owner. The caller sends COMPLETE or ABORT once; a background task repeats it.
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
@@ -11,9 +10,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::command::{Action, Command, Record};
+use super::pauses::Pauses;
 use super::repeat::{BeginInFlight, Repeater};
 use crate::error::{Error, ErrorKind};
-use crate::outcome::Begin;
+use crate::outcome::{Begin, BeginOptions};
 use crate::store::Store;
 
 /// An acquired operation. Dropping it leaves the record pending, because the work may have taken effect.
@@ -26,6 +26,8 @@ pub struct Attempt<S: Store> {
     /// Counted from the reply to BEGIN, so the record expires first.
     deadline: Instant,
     hold_until: Option<Instant>,
+    /// A BEGIN with RETRYABLE has no reply. It may arrive after an ABORT, and create the record again.
+    has_lost_begin: bool,
     on_drop: Option<Action>,
 }
 
@@ -91,6 +93,7 @@ impl<S: Store> Attempt<S> {
             deadline: Instant::now() + record.retention,
             record: Arc::new(record),
             hold_until: None,
+            has_lost_begin: false,
             on_drop: None,
         })
     }
@@ -99,13 +102,43 @@ impl<S: Store> Attempt<S> {
         self.hold_until.is_some_and(|end| Instant::now() >= end)
     }
 
-    pub(super) async fn begin(&mut self, hold: Option<Duration>) -> Result<Begin, Error> {
-        self.hold_until = hold.map(|hold| Instant::now() + hold);
+    pub(super) fn has_lost_begin(&self) -> bool {
+        self.has_lost_begin
+    }
+
+    /// Sends BEGIN, and repeats it after each of the `pauses` while no primary answers.
+    pub(super) async fn begin(&mut self, options: BeginOptions, pauses: &mut Pauses) -> Result<Begin, Error> {
+        loop {
+            // The server counts the hold from the first BEGIN that it executes.
+            if !self.has_lost_begin {
+                self.hold_until = options.hold.map(|hold| Instant::now() + hold);
+            }
+            let error = match self.send_begin(options).await {
+                Ok(reply) => {
+                    self.on_drop.take_if(|_| reply == Begin::Acquired);
+                    return Ok(reply);
+                }
+                Err(error) => error,
+            };
+            if error.may_have_run() {
+                (self.on_drop, self.has_lost_begin) = (Some(Action::UndoBegin), options.retryable);
+            }
+            if !(error.may_end_with_failover() && pauses.sleep().await) {
+                return Err(if self.has_lost_begin {
+                    error.after_repeats()
+                } else {
+                    error
+                });
+            }
+        }
+    }
+
+    async fn send_begin(&mut self, options: BeginOptions) -> Result<Begin, Error> {
         let (repeater, record) = (Arc::clone(&self.repeater), Arc::clone(&self.record));
         let begin = Box::pin(async move {
             let (key, fingerprint, owner) = (&record.key, &record.fingerprint, &record.owner);
             let (store, ttl) = (&repeater.store, record.retention);
-            store.begin(key, fingerprint, owner, ttl, hold.into()).await
+            store.begin(key, fingerprint, owner, ttl, options).await
         });
         let mut guard = BeginGuard {
             attempt: self,
@@ -113,25 +146,27 @@ impl<S: Store> Attempt<S> {
         };
         let reply = guard.begin.insert(begin).await;
         guard.begin = None;
-        drop(guard);
-        if reply.as_ref().is_err_and(Error::may_have_run) {
-            self.spawn(Action::UndoBegin, None);
-        }
         reply
     }
 
-    /// Sends the command once. A final reply leaves nothing to do on drop.
+    /// Sends the command once. A final reply leaves nothing to do on drop, unless a lost BEGIN can undo an ABORT.
     async fn send(&mut self, action: &Action) -> Result<bool, Error> {
         let reply = timeout(self.repeater.settle_for, self.repeater.send(&self.record, action))
             .await
             .map_err(|_| Error::new(ErrorKind::Timeout, "the server did not reply in time", true))?;
-        if !reply.as_ref().is_err_and(Error::is_unanswered) {
+        let is_lasting = !self.has_lost_begin || matches!(action, Action::Complete(_));
+        if is_lasting && !reply.as_ref().is_err_and(Error::is_unanswered) {
             self.on_drop = None;
         }
         reply
     }
 
     fn spawn(&self, action: Action, begin: Option<BeginInFlight>) -> JoinHandle<Option<Result<bool, Error>>> {
+        let action = match action {
+            Action::Complete(_) => action,
+            _ if self.has_lost_begin => Action::UndoBegins,
+            _ => action,
+        };
         let slot = self.repeater.backlog.insert(Arc::new(Command {
             record: Arc::clone(&self.record),
             action,
@@ -162,6 +197,7 @@ impl<S: Store> Drop for BeginGuard<'_, S> {
         if let Some(begin) = self.begin.take() {
             // A future that has panicked must not be polled again, so its reply counts as lost.
             let begin = (!std::thread::panicking()).then_some(begin);
+            self.attempt.on_drop = None;
             self.attempt.spawn(Action::UndoBegin, begin);
         }
     }

@@ -26,6 +26,8 @@ pub(super) enum Action {
     AbortFailedWork,
     /// ABORT after an unanswered BEGIN. After a `0`, the BEGIN may still arrive.
     UndoBegin,
+    /// Like `UndoBegin`, for a BEGIN with RETRYABLE. Another copy may still arrive after a `1`.
+    UndoBegins,
 }
 
 impl Action {
@@ -34,7 +36,7 @@ impl Action {
         match self {
             Action::Complete(_) => "complete",
             Action::Abort | Action::AbortFailedWork => "abort",
-            Action::UndoBegin => "begin",
+            Action::UndoBegin | Action::UndoBegins => "begin",
         }
     }
 }
@@ -50,7 +52,7 @@ impl Command {
     pub(super) fn bytes(&self) -> usize {
         let result_bytes = match &self.action {
             Action::Complete(result) => result.len(),
-            Action::Abort | Action::AbortFailedWork | Action::UndoBegin => 0,
+            _ => 0,
         };
         OVERHEAD_BYTES + self.record.key.len() + result_bytes
     }

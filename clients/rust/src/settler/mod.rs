@@ -2,14 +2,16 @@
 //!
 //! ```text
 //! BEGIN ────┬─ reply, error reply, or not sent ─▶ nothing to settle
-//!           ├─ reply lost ──────────────────────▶ ABORT until 1; after a 0, again after 1, 3 and 10 s
+//!           ├─ no primary, or reply lost ───────▶ the same BEGIN with RETRYABLE, for `retry_for`
+//!           ├─ reply lost, token given up ──────▶ ABORT, and again after 1, 3 and 10 s
 //!           └─ caller dropped ──────────────────▶ wait for the reply; ABORT if it is `acquired` or lost
 //! COMPLETE ─── no reply, or caller dropped ─────▶ the same COMPLETE until a reply
 //! ABORT ────── no reply, or caller dropped ─────▶ the same ABORT until a reply
 //! ```
 //!
 //! Invariants
-//! * Each BEGIN has a new owner token. A late ABORT therefore cannot remove the record of another attempt.
+//! * Each attempt has a new owner token. A late ABORT therefore cannot remove the record of another attempt.
+//! * BEGIN never follows the work or an ABORT with the same token.
 //! * ABORT never follows COMPLETE.
 //! * A command enters the backlog before its caller returns or is dropped, so `idle` cannot miss it.
 //! * A call whose commands get replies spawns no task and does not enter the backlog.
@@ -17,6 +19,7 @@
 mod attempt;
 mod backlog;
 mod command;
+mod pauses;
 mod repeat;
 mod report;
 
@@ -31,13 +34,33 @@ pub use attempt::Attempt;
 pub(crate) use report::count_outcome;
 
 use crate::error::{Error, ErrorKind};
-use crate::outcome::{Abandoned, Begin};
+use crate::outcome::{Abandoned, Begin, BeginOptions};
 use crate::owner::OwnerToken;
 use crate::store::Store;
 use crate::validate;
 use backlog::Backlog;
 use command::Record;
+use pauses::Pauses;
 use repeat::Repeater;
+
+/// Covers a response timeout of 6 s and a failover.
+const CLUSTER_RETRY_FOR: Duration = Duration::from_secs(15);
+
+/// The settings of a [`Settler`].
+#[derive(Clone, Copy, Debug)]
+pub struct SettlerOptions {
+    /// How long a caller waits for COMPLETE or ABORT.
+    pub settle_for: Duration,
+    /// See [`ExecutorBuilder::retry_for`](crate::ExecutorBuilder::retry_for). `None` selects the store's default.
+    pub retry_for: Option<Duration>,
+    /// See [`ExecutorBuilder::wait`](crate::ExecutorBuilder::wait).
+    pub wait: Duration,
+    /// Logs failures, and reports these `metrics`:
+    /// * The gauges `idem_unsettled_operations` and `idem_unsettled_bytes`.
+    /// * The counter `idem_settled_total{command, result}`. The unanswered `command` is `begin`, `complete` or `abort`.
+    ///   The `result` is `applied`, `no_effect`, `failed` or `expired`.
+    pub instrumented: bool,
+}
 
 /// The arguments of BEGIN, without the owner.
 #[derive(Clone, Copy)]
@@ -91,6 +114,8 @@ pub enum Resolution<T> {
 #[derive(Clone)]
 pub struct Settler<S> {
     repeater: Arc<Repeater<S>>,
+    retry_for: Duration,
+    wait: Duration,
 }
 
 impl<S> fmt::Debug for Settler<S> {
@@ -102,22 +127,6 @@ impl<S> fmt::Debug for Settler<S> {
 }
 
 impl<S> Settler<S> {
-    /// Creates a settler whose callers wait at most `settle_for` for COMPLETE or ABORT. Opens no connection.
-    ///
-    /// With `instrumented`, the settler logs failures and reports these `metrics`:
-    /// * The gauges `idem_unsettled_operations` and `idem_unsettled_bytes`.
-    /// * The counter `idem_settled_total{command, result}`. The unanswered `command` is `begin`, `complete` or `abort`.
-    ///   The `result` is `applied`, `no_effect`, `failed` or `expired`.
-    pub fn new(store: S, settle_for: Duration, instrumented: bool) -> Settler<S> {
-        Settler {
-            repeater: Arc::new(Repeater {
-                store,
-                settle_for,
-                backlog: Arc::new(Backlog::new(instrumented)),
-            }),
-        }
-    }
-
     /// The number of operations that background tasks are settling.
     pub fn unsettled(&self) -> usize {
         self.repeater.backlog.operations()
@@ -132,14 +141,41 @@ impl<S> Settler<S> {
 }
 
 impl<S: Store> Settler<S> {
-    /// Sends BEGIN with a new owner token.
-    ///
-    /// An unsettled command of this settler may block the key. The call then sends that command and begins once more.
+    /// Creates a settler. Opens no connection.
+    pub fn new(store: S, options: SettlerOptions) -> Settler<S> {
+        let default_retry_for = if store.is_cluster() {
+            CLUSTER_RETRY_FOR
+        } else {
+            Duration::ZERO
+        };
+        Settler {
+            retry_for: options.retry_for.unwrap_or(default_retry_for),
+            wait: options.wait,
+            repeater: Arc::new(Repeater {
+                store,
+                settle_for: options.settle_for,
+                backlog: Arc::new(Backlog::new(options.instrumented)),
+            }),
+        }
+    }
+
+    /// Sends BEGIN with a new owner token. After `pending`, asks again until `wait` has passed.
     ///
     /// # Errors
     /// An argument is invalid, too many operations are unsettled ([`ErrorKind::Overloaded`]), BEGIN fails, or its reply
     /// arrives after the hold. The caller must not run the work.
     pub async fn begin(&self, operation: Operation<'_>) -> Result<Admission<S>, Error> {
+        let mut pauses = Pauses::within(self.wait);
+        loop {
+            let admission = self.settle_and_begin(operation).await?;
+            if !matches!(admission, Admission::Pending) || !pauses.sleep().await {
+                return Ok(admission);
+            }
+        }
+    }
+
+    /// An unsettled command of this settler may block the key. The call then sends that command and begins once more.
+    async fn settle_and_begin(&self, operation: Operation<'_>) -> Result<Admission<S>, Error> {
         // A lookup after BEGIN would miss a command that was settled just after the server replied `pending`.
         let unsettled = self.repeater.backlog.admit(operation.key)?;
         let admission = self.begin_once(operation).await?;
@@ -182,23 +218,34 @@ impl<S: Store> Settler<S> {
         self.begin(operation).await
     }
 
+    /// Sends BEGIN until it is answered, or until `retry_for` has passed.
     async fn begin_once(&self, operation: Operation<'_>) -> Result<Admission<S>, Error> {
-        let mut attempt = self.attempt(operation, OwnerToken::random()?.as_bytes())?;
-        let hold = operation.hold.map(|hold| hold.min(operation.retention));
-        Ok(match attempt.begin(hold).await? {
-            // Another caller may already have resolved the record and run the work.
-            Begin::Acquired if attempt.has_hold_ended() => {
-                // The settler repeats a failed ABORT, and the caller needs the reason below.
-                drop(attempt.abort().await);
+        let options = BeginOptions {
+            hold: operation.hold.map(|hold| hold.min(operation.retention)),
+            retryable: !self.retry_for.is_zero(),
+        };
+        let mut pauses = Pauses::within(self.retry_for);
+        loop {
+            let owner = OwnerToken::random()?;
+            let mut attempt = self.attempt(operation, owner.as_bytes())?;
+            match attempt.begin(options, &mut pauses).await? {
+                // The hold has ended. Another caller may already have resolved the record and run the work.
+                Begin::Acquired if attempt.has_hold_ended() => {}
+                Begin::Abandoned(abandoned) if abandoned.owner == owner.as_bytes() => {}
+                Begin::Acquired => return Ok(Admission::Acquired(attempt)),
+                Begin::Pending => return Ok(Admission::Pending),
+                Begin::Abandoned(abandoned) => return Ok(Admission::Abandoned(abandoned)),
+                Begin::Conflict => return Ok(Admission::Conflict),
+                Begin::Completed(result) => return Ok(Admission::Completed(result)),
+            }
+            // Without a lost reply, the hold is too short for one round trip, and a new token would be late too.
+            let may_succeed = attempt.has_lost_begin();
+            // The settler repeats a failed ABORT, and the caller needs the reason below.
+            if !(attempt.abort().await.is_ok() && may_succeed && pauses.sleep().await) {
                 let message = "the reply to BEGIN arrived after the hold ended; retry, or use a longer hold";
                 return Err(Error::new(ErrorKind::Timeout, message, true));
             }
-            Begin::Acquired => Admission::Acquired(attempt),
-            Begin::Pending => Admission::Pending,
-            Begin::Abandoned(abandoned) => Admission::Abandoned(abandoned),
-            Begin::Conflict => Admission::Conflict,
-            Begin::Completed(result) => Admission::Completed(result),
-        })
+        }
     }
 
     fn attempt(&self, operation: Operation<'_>, owner: &[u8]) -> Result<Attempt<S>, Error> {

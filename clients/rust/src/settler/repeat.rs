@@ -16,7 +16,7 @@ use crate::store::Store;
 const BACKOFF_MIN: Duration = Duration::from_millis(25);
 /// Short, because other processes get `pending` until the first repeat after an outage.
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// ABORT is repeated 1, 3 and 10 s after its first `0`.
+/// ABORT is repeated 1, 3 and 10 s after its first reply.
 const LATE_BEGIN_PAUSES: [Duration; 3] = [
     Duration::from_secs(1),
     Duration::from_secs(2),
@@ -37,9 +37,7 @@ impl<S: Store> Repeater<S> {
         let (key, fingerprint, owner) = (&record.key, &record.fingerprint, &record.owner);
         let reply = match action {
             Action::Complete(result) => self.store.complete(key, fingerprint, owner, result).await,
-            Action::Abort | Action::AbortFailedWork | Action::UndoBegin => {
-                self.store.abort(key, fingerprint, owner).await
-            }
+            _ => self.store.abort(key, fingerprint, owner).await,
         };
         match (&reply, action) {
             (Ok(true), Action::AbortFailedWork) => count_outcome("aborted"),
@@ -51,7 +49,8 @@ impl<S: Store> Repeater<S> {
 
     /// Sends a command without waiting for its task, which may be sleeping or using a dead connection.
     pub(super) async fn send_early(&self, command: &Command) -> Result<(), Error> {
-        if self.send(&command.record, &command.action).await? {
+        if self.send(&command.record, &command.action).await? && !matches!(command.action, Action::UndoBegins)
+        {
             command.applied.notify_one();
         }
         Ok(())
@@ -76,24 +75,28 @@ impl<S: Store> Repeater<S> {
     }
 
     async fn until_final(&self, slot: &mut Slot, begin: Option<BeginInFlight>) -> Result<bool, Error> {
+        let has_copies = matches!(slot.command.action, Action::UndoBegins);
         let may_begin_later = match begin {
             None => matches!(slot.command.action, Action::UndoBegin),
             Some(begin) => match begin.await {
-                Ok(Begin::Acquired) => false,
                 Err(error) if error.may_have_run() => true,
-                Ok(_) | Err(_) => return Ok(false),
+                Ok(Begin::Acquired) => false,
+                _ if has_copies => true,
+                _ => return Ok(false),
             },
         };
-        if may_begin_later {
+        let mut has_removed = false;
+        if may_begin_later || has_copies {
             for pause in LATE_BEGIN_PAUSES {
-                if self.until_reply(slot).await? {
+                has_removed |= self.until_reply(slot).await?;
+                if has_removed && !has_copies {
                     return Ok(true);
                 }
                 slot.set_answered(true);
                 sleep(pause).await;
             }
         }
-        self.until_reply(slot).await
+        Ok(self.until_reply(slot).await? || has_removed)
     }
 
     async fn until_reply(&self, slot: &mut Slot) -> Result<bool, Error> {

@@ -57,7 +57,7 @@ impl Reporter {
         }
         let command = match action {
             Action::Complete(_) => "COMPLETE",
-            Action::Abort | Action::AbortFailedWork | Action::UndoBegin => "ABORT",
+            _ => "ABORT",
         };
         let kind = error.kind();
         let text = if error.is_unanswered() {

@@ -2,12 +2,15 @@
 //!
 //! The cluster's methods block. The tests therefore use a worker thread, which drives the connections meanwhile.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{
-    Begin, BeginOptions, Error, ErrorKind, IdempotentExecutor, LazyConnection, Outcome, RedisStore, Store,
+    Begin, BeginOptions, Error, ErrorKind, IdempotentExecutor, LazyConnection, Outcome, RedisStore, State,
+    Store,
 };
 use idem_testsuite::cluster::{Cluster, Timeouts, Traffic};
 use idem_testsuite::nodes::{options, reserve_port};
@@ -118,6 +121,62 @@ async fn the_executor_settles_lost_replies_on_the_next_primary() {
     cluster.resume(paused);
     cluster.allow_failover(old);
     load.check(&store_for(&cluster.addresses())).await;
+}
+
+/// Each key has two callers. The executors have their default `retry_for`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn callers_see_no_error_and_no_second_run_through_failovers() {
+    const CALLERS: usize = 16;
+    if !can_start("callers_see_no_error_and_no_second_run_through_failovers") {
+        return;
+    }
+    let mut cluster = Cluster::patient();
+    let runs = Arc::new(Mutex::new(Vec::new()));
+    let (progress, callers): (Vec<_>, Vec<_>) = (0..CALLERS)
+        .map(|id| {
+            let store = store_for(&cluster.addresses()).with_response_timeout(Duration::from_secs(2));
+            let once = IdempotentExecutor::builder(store.unwrap(), "once:").wait(TIMEOUT);
+            let (once, runs) = (once.build().unwrap(), Arc::clone(&runs));
+            let (report, progress) = tokio::sync::watch::channel(0_u64);
+            let caller = tokio::spawn(async move {
+                for number in (0..).take_while(|number| report.send(*number).is_ok()) {
+                    let key = format!("{}:{number}", id / 2);
+                    let work = async || {
+                        runs.lock().unwrap().push(key.clone());
+                        tokio::time::sleep(Duration::from_millis(number % 5)).await;
+                        Ok::<_, Infallible>(number)
+                    };
+                    assert_eq!(once.run_once(&key, None, None, work).await.unwrap(), number);
+                }
+            });
+            (progress, caller)
+        })
+        .unzip();
+    cluster.replace_primaries(|| {
+        // A caller may be behind its twin, and only replay.
+        let goal = progress.iter().map(|progress| *progress.borrow()).max().unwrap() + 3;
+        wait_until("every caller continues", || {
+            assert!(
+                !callers.iter().any(JoinHandle::is_finished),
+                "a caller has failed"
+            );
+            progress.iter().all(|progress| *progress.borrow() >= goal)
+        });
+    });
+    drop(progress);
+    for caller in callers {
+        caller.await.unwrap();
+    }
+    let (runs, store) = (runs.lock().unwrap().clone(), store_for(&cluster.addresses()));
+    assert_eq!(BTreeSet::from_iter(&runs).len(), runs.len(), "a key ran twice");
+    assert_eq!(
+        cluster[cluster.primary()].ask("SELECT 1; DBSIZE"),
+        format!("OK; :{}", runs.len())
+    );
+    for key in runs {
+        let record = store.inspect(format!("once:{key}").as_bytes()).await.unwrap();
+        assert_eq!(record.unwrap().state, State::Completed, "{key}");
+    }
 }
 
 /// A paused member holds the reply back until the primary is dead. A resend would wait for the next primary instead of failing.

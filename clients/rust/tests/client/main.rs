@@ -18,6 +18,7 @@ mod hold;
 mod instrumentation;
 mod recording;
 mod restarts;
+mod retries;
 mod security;
 mod settling;
 mod storage;

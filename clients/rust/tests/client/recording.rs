@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use idem_client::{Begin, BeginOptions, Error, ErrorKind, MemoryStore, Store};
+use tokio::time::Instant;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Command {
@@ -12,6 +13,7 @@ pub(crate) struct Command {
     pub(crate) key: Vec<u8>,
     pub(crate) fingerprint: Vec<u8>,
     pub(crate) owner: Vec<u8>,
+    pub(crate) sent: Instant,
 }
 
 /// A fault to inject into one command.
@@ -32,6 +34,7 @@ pub(crate) enum Fault {
 #[derive(Clone, Debug)]
 pub(crate) struct RecordingStore {
     pub(crate) memory: MemoryStore,
+    pub(crate) is_cluster: bool,
     commands: Arc<Mutex<Vec<Command>>>,
     faults: Arc<Mutex<Vec<(&'static str, Fault)>>>,
     lasting_faults: Arc<Mutex<HashMap<&'static str, Fault>>>,
@@ -45,6 +48,7 @@ impl RecordingStore {
     pub(crate) fn over(memory: MemoryStore) -> RecordingStore {
         RecordingStore {
             memory,
+            is_cluster: false,
             commands: Arc::default(),
             faults: Arc::default(),
             lasting_faults: Arc::default(),
@@ -83,6 +87,7 @@ impl RecordingStore {
             key: key.to_vec(),
             fingerprint: fingerprint.to_vec(),
             owner: owner.to_vec(),
+            sent: Instant::now(),
         });
         if let Some(fault) = self.lasting_faults.lock().unwrap().get(name) {
             return Some(*fault);
@@ -113,6 +118,10 @@ async fn reply<T>(fault: Option<Fault>, run: impl Future<Output = Result<T, Erro
 }
 
 impl Store for RecordingStore {
+    fn is_cluster(&self) -> bool {
+        self.is_cluster
+    }
+
     async fn begin(
         &self,
         key: &[u8],

@@ -1,4 +1,4 @@
-//! The application user of `docs/security.md`, and TLS with a private CA.
+//! The application user of `docs/security.md`, TLS with a private CA, and what errors reveal.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -7,8 +7,10 @@ use idem_client::{BeginOptions, ErrorKind, IdempotentExecutor, RedisStore, Store
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::site::Site;
 use idem_testsuite::wait::{TIMEOUT, wait_until};
+use rustix::process::Signal;
 
-use crate::support::can_start;
+use crate::retries::vectors;
+use crate::support::{Server, can_start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn complete_is_repeated_until_the_login_works_again() {
@@ -90,4 +92,69 @@ async fn the_store_follows_a_failover_over_tls() {
         new
     );
     assert_eq!(cluster[new].ask("ACL LOG"), "[]");
+}
+
+#[tokio::test]
+async fn no_error_contains_a_password() {
+    let secrets: Vec<String> = vectors("/passwords/secrets");
+    for url in vectors::<Vec<String>>("/passwords/urls") {
+        for store in [RedisStore::open(&url), RedisStore::open_cluster("idem", [&url])] {
+            let mut text = format!("{store:?}");
+            let error = match store.and_then(|store| store.with_connect_timeout(Duration::from_millis(100))) {
+                Ok(store) => store.inspect(b"k").await.unwrap_err(),
+                Err(error) => error,
+            };
+            let chain = std::iter::successors(Some(&error as &dyn std::error::Error), |error| error.source());
+            text.extend(chain.map(|error| format!("{error} {error:?}")));
+            let text = text.to_lowercase();
+            assert!(
+                !secrets.iter().any(|secret| text.contains(&secret.to_lowercase())),
+                "{url}: {text}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn errors_about_connections_name_the_address() {
+    let Some(server) = Server::start("addresses") else {
+        return;
+    };
+    let address = server.idemd().address().to_string();
+    let check = async |store: &RedisStore, kind| {
+        let error = store.inspect(b"k").await.unwrap_err();
+        assert!(
+            error.kind() == kind && error.to_string().contains(&address),
+            "{error:?}"
+        );
+    };
+    let (plain, login) = (
+        format!("redis://{address}"),
+        format!("redis://app:wrong@{address}"),
+    );
+    for store in [
+        RedisStore::open(&login),
+        RedisStore::open_cluster("idem", [&login]),
+    ] {
+        check(
+            &store.unwrap().with_connect_timeout(TIMEOUT).unwrap(),
+            ErrorKind::Denied,
+        )
+        .await;
+    }
+    let store = server
+        .store()
+        .with_response_timeout(Duration::from_millis(500))
+        .unwrap();
+    while store.inspect(b"k").await.is_err() {}
+    server.freeze();
+    check(&store, ErrorKind::Timeout).await;
+    let cluster = RedisStore::open_cluster("idem", [&plain]).unwrap();
+    check(
+        &cluster.with_connect_timeout(Duration::from_millis(50)).unwrap(),
+        ErrorKind::Timeout,
+    )
+    .await;
+    server.stop(Signal::KILL);
+    check(&store, ErrorKind::Connection).await;
 }

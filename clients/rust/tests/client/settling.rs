@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use idem_client::{
     Admission, Begin, BeginOptions, ErrorKind, ExecuteError, IdempotentExecutor, NotCompleted, Operation,
-    RESULT_BYTES, Settler, State, Store,
+    RESULT_BYTES, Settler, SettlerOptions, State, Store,
 };
 use tokio::time::{Instant, sleep};
 
@@ -24,7 +24,7 @@ async fn begin_error(once: &IdempotentExecutor<RecordingStore>, key: impl ToStri
 }
 
 /// Executes the first recorded command, which is a BEGIN.
-async fn deliver_late_begin(store: &RecordingStore) {
+pub(crate) async fn deliver_late_begin(store: &RecordingStore) {
     let late = store.commands().remove(0);
     let reply = store
         .memory
@@ -172,7 +172,15 @@ async fn only_unanswered_operations_count_towards_the_bound() {
 async fn waiting_results_are_bounded_in_bytes() {
     let store = RecordingStore::new();
     store.fail_all("complete", DOWN);
-    let settler = Settler::new(store, SECOND, false);
+    let settler = Settler::new(
+        store,
+        SettlerOptions {
+            settle_for: SECOND,
+            retry_for: None,
+            wait: Duration::ZERO,
+            instrumented: false,
+        },
+    );
     let begin = async |key: u8| {
         let operation = Operation {
             key: &[key],

@@ -1,0 +1,103 @@
+//! The address of a server, and the settings of one connection to it.
+
+use std::time::Duration;
+
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, ProtocolVersion, RedisResult};
+
+use crate::error::Error;
+
+/// The address of a server: a URL (`redis://user:password@host:port/database`), a host and port, or a
+/// `redis::ConnectionInfo`. A URL's user and password must be percent-encoded.
+pub trait ServerAddress {
+    /// Validates the address. Opens no connection.
+    ///
+    /// # Errors
+    /// The address is invalid. The error does not quote it.
+    fn into_client(self) -> Result<Client, Error>;
+}
+
+impl ServerAddress for &str {
+    fn into_client(self) -> Result<Client, Error> {
+        // Such a URL can be valid, with a part of the credentials as its host. Later errors would name that host.
+        let rest = self.split_once("://").map_or(self, |(_, rest)| rest);
+        let after_authority = rest.split_once(['/', '?', '#']).map_or("", |(_, after)| after);
+        if !rest.starts_with('/') && after_authority.contains('@') {
+            return Err(Error::invalid(
+                "invalid server address: `@` follows `/`, `?` or `#`; percent-encode the user and the password",
+            ));
+        }
+        Client::open(self).map_err(Error::from_address)
+    }
+}
+
+impl ServerAddress for String {
+    fn into_client(self) -> Result<Client, Error> {
+        self.as_str().into_client()
+    }
+}
+
+impl ServerAddress for &String {
+    fn into_client(self) -> Result<Client, Error> {
+        self.as_str().into_client()
+    }
+}
+
+impl<H: Into<String>> ServerAddress for (H, u16) {
+    fn into_client(self) -> Result<Client, Error> {
+        Client::open(self).map_err(Error::from_address)
+    }
+}
+
+impl ServerAddress for ConnectionInfo {
+    fn into_client(self) -> Result<Client, Error> {
+        Client::open(self).map_err(Error::from_address)
+    }
+}
+
+/// The host and the port, without credentials.
+pub(crate) fn address(client: &Client) -> &ConnectionAddr {
+    client.get_connection_info().addr()
+}
+
+/// Connects, and sends `CLIENT DURABILITY REPLICAS` unless `replicas` is 0.
+pub(crate) async fn open(
+    client: Client,
+    config: &AsyncConnectionConfig,
+    response_timeout: Duration,
+    replicas: u8,
+) -> RedisResult<MultiplexedConnection> {
+    let mut connection = with_user_timeout(client, response_timeout)?
+        .get_multiplexed_async_connection_with_config(config)
+        .await?;
+    if replicas > 0 {
+        redis::cmd("CLIENT")
+            .arg(("DURABILITY", "REPLICAS", u32::from(replicas)))
+            .exec_async(&mut connection)
+            .await?;
+    }
+    Ok(connection)
+}
+
+/// Without `TCP_NODELAY`, a command waits until the server has acknowledged the previous segment, for up to 40 ms.
+pub(crate) fn with_resp3_and_nodelay(client: &Client) -> RedisResult<Client> {
+    let info = client.get_connection_info().clone();
+    let redis = info.redis_settings().clone().set_protocol(ProtocolVersion::RESP3);
+    let tcp = info.tcp_settings().clone().set_nodelay(true);
+    Client::open(info.set_redis_settings(redis).set_tcp_settings(tcp))
+}
+
+/// Stops retransmissions after `timeout`. Otherwise the kernel could deliver a BEGIN after the last ABORT for it.
+#[cfg(target_os = "linux")]
+fn with_user_timeout(client: Client, timeout: Duration) -> RedisResult<Client> {
+    // The kernel takes a positive `int` of milliseconds.
+    let timeout = timeout.clamp(Duration::from_millis(1), Duration::from_millis(0x7fff_ffff));
+    let info = client.get_connection_info().clone();
+    let tcp = info.tcp_settings().clone().set_user_timeout(timeout);
+    Client::open(info.set_tcp_settings(tcp))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn with_user_timeout(client: Client, _timeout: Duration) -> RedisResult<Client> {
+    Ok(client)
+}
