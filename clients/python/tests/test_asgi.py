@@ -1,89 +1,25 @@
-"""The middleware around Starlette and FastAPI applications, and its compatibility with the Rust layer."""
+"""The middleware around Starlette routes, and its compatibility with the Rust layer."""
 
 import asyncio
 import gzip
-import json
 from types import SimpleNamespace
-from urllib.parse import unquote
 
 import pytest
-from fastapi import APIRouter, FastAPI, HTTPException
+from asgi_client import ADA, FINGERPRINT, KEY, call, check, golden, layer, policy, raw, request
+from fastapi import APIRouter, FastAPI
 from starlette.applications import Starlette
 from starlette.background import BackgroundTask
 from starlette.middleware import Middleware
+from starlette.middleware.base import BaseHTTPMiddleware
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.responses import FileResponse, JSONResponse, Response, StreamingResponse
 from starlette.routing import Mount, Route
-from support import PATIENCE, ROOT, lose_command, never, until
+from support import PATIENCE, ROOT, VECTORS, lose_command, never, until
 
 from idemd import Completed, RunAgain
 from idemd._http._keys import hash_fields
 from idemd._http._problems import _TITLES, Problem
-from idemd.asgi import IdempotencyMiddleware, OperationKey, Policy, Principal, operation_key, storage_key
-
-ADA = Principal("Bearer", "https://issuer.example", "ada")
-
-
-def golden(name):
-    return (ROOT / "http/testdata" / name).read_text().strip()
-
-
-# The record of a request with the defaults below.
-KEY, FINGERPRINT = golden("storage-key-full.txt"), golden("fingerprint-bare.hex")
-
-
-def policy(server, **options):
-    return Policy(server.url, **{"namespace": "shop", "principal": lambda _: ADA, "scope": lambda _: "acme", **options})
-
-
-def layer(server, app, **options):
-    return IdempotencyMiddleware(app, policy(server, **options))
-
-
-async def request(app, target="/payments", method="POST", key="8e03978e", headers=(), chunks=(b"",), sent=None):
-    """The client disconnects after its body. A chunk of `None` is an earlier disconnect."""
-    path, _, query = target.partition("?")
-    headers = [*headers, *([] if key is None else [("idempotency-key", key)])]
-    scope = {"type": "http", "method": method, "path": unquote(path), "raw_path": path.encode()}
-    scope |= {"query_string": query.encode(), "headers": [(name.encode(), value.encode()) for name, value in headers]}
-    scope |= {"extensions": {"http.response.pathsend": {}}}
-    chunks, messages, error = list(chunks), [], None
-
-    async def receive():
-        if chunks and chunks[0] is not None:
-            return {"type": "http.request", "body": chunks.pop(0), "more_body": bool(chunks)}
-        return {"type": "http.disconnect"}
-
-    async def send(message):
-        messages.append(message)
-        if sent:
-            sent()
-
-    try:
-        await asyncio.wait_for(app(scope, receive, send), PATIENCE)
-    except* ZeroDivisionError as raised:
-        error = raised
-    start, *parts = messages
-    body = b"".join(part["body"] for part in parts)
-    headers = {name.decode(): value.decode() for name, value in start["headers"]}
-    return SimpleNamespace(status=start["status"], headers=headers, body=body, error=error)
-
-
-def call(*args, **options):
-    return asyncio.run(request(*args, **options))
-
-
-def check(response, problem):
-    assert (response.status, json.loads(response.body)["detail"]) == (problem.status, problem.detail)
-    assert response.headers["content-type"] == "application/problem+json"
-
-
-def raw(status, headers=(), body=b"", **start):
-    async def app(scope, receive, send):
-        await send({"type": "http.response.start", "status": status, "headers": headers, **start})
-        await send({"type": "http.response.body", "body": body})
-
-    return app
+from idemd.asgi import IdempotencyMiddleware, OperationKey, Principal, operation_key, storage_key
 
 
 def test_golden_keys_and_fingerprints(server):
@@ -122,7 +58,7 @@ def test_golden_envelopes(server, name, app):
     )
     replay = call(layer(server, never))
     assert replay.headers.pop("idempotent-replayed") == "true"
-    assert replay == first
+    assert (replay.status, replay.headers, replay.body) == (first.status, first.headers, first.body)
 
 
 def test_problem_documents_match_the_rust_layer(server):
@@ -166,9 +102,68 @@ def test_invalid_options(server):
     for name, value in invalid.items():
         with pytest.raises(ValueError, match=name):
             policy(server, **{name: value})
-    for routes in (["/a"], ["GET /a"], "POST /a"):
-        with pytest.raises(ValueError, match="route"):
-            IdempotencyMiddleware(never, policy(server), routes)
+    for name in VECTORS["replay_headers"]["refused"]:
+        with pytest.raises(ValueError, match=f"replay_headers contains {name.upper()!r}"):
+            policy(server, replay_headers=[name.upper()])
+    with pytest.raises(ValueError, match="x-again"):
+        policy(server, replay_header="X-Again", replay_headers=["x-again"])
+    for name in VECTORS["key_header"]["refused"]:
+        with pytest.raises(ValueError, match="key_header"):
+            policy(server, key_header=name)
+    for name in ("key_header", "key_required"):
+        assert getattr(policy(server), name) == VECTORS["defaults"][name]
+    assert "secret" not in repr(policy(SimpleNamespace(url="redis://ada:secret@localhost")))
+
+
+@pytest.mark.parametrize("case", VECTORS["replay_headers"]["cases"])
+def test_replay_headers(server, case):
+    headers = [(name.encode(), value.encode()) for name, value in case["response"]]
+    call(layer(server, raw(201, headers, b"ok"), replay_headers=case["names"]))
+    assert server.redis.execute_command("IDEM", KEY, "BEGIN", FINGERPRINT, "o", 1)[1].hex() == case["envelope"]
+    assert call(layer(server, never, replay_header=None)).pairs == [*case["replayed"], ["content-length", "2"]]
+
+
+def test_an_extra_header_counts_with_its_name_and_yields_to_the_marker(server):
+    for size, status in [(8189, 201), (8190, 500)]:
+        app = layer(server, raw(201, [(b"x-a", b"v" * size)]), replay_headers=["X-A"])
+        assert call(app, key=str(size)).status == status
+    assert call(layer(server, never, replay_header="X-A"), key="8189").pairs[:-1] == [["x-a", "true"]]
+
+
+def test_key_header(server):
+    app = layer(server, raw(201), key_header="X-Request-Key")
+    refusal = call(app).body
+    assert (refusal.count(b"X-Request-Key"), refusal.count(b"Idempotency-Key")) == (2, 0)
+    assert call(app, key=None, headers=[("x-request-key", "8e03978e")]).status == 201
+    assert server.state(KEY) == "completed"
+
+
+def test_a_request_without_an_optional_key_is_untouched(server):
+    app = layer(server, raw(200, [(b"content-type", b"text/event-stream")]), key_required=False, principal=never)
+    assert call(app, method="GET", key=None, chunks=[None]).pairs == [["content-type", "text/event-stream"]]
+    check(call(layer(server, never, key_required=False), key=""), Problem.KEY_EMPTY)
+
+
+def test_fifty_duplicates_get_the_first_response(server):
+    runs, before = [], server.redis.info()["idem_pending"]
+
+    async def handler(*asgi):
+        runs.append(await asyncio.to_thread(until, lambda: server.redis.info()["idem_pending"] >= before + 49))
+        await Response(b"first", 201)(*asgi)
+
+    async def main():
+        app = layer(server, handler, wait=PATIENCE)
+        return await asyncio.gather(*(request(app) for _ in range(50)))
+
+    assert {(each.status, each.body) for each in asyncio.run(main())} == {(201, b"first")}
+    assert len(runs) == 1
+
+
+def test_an_excluded_status_after_a_repeated_begin_repeats_abort(server, proxy):
+    proxy.once("BEGIN", lose_command)
+    shared = policy(proxy, retry_for=PATIENCE, store_status=lambda _: False)
+    assert call(IdempotencyMiddleware(raw(429), shared)).status == 429
+    until(lambda: proxy.actions[:4] == ["BEGIN", "BEGIN", "ABORT", "ABORT"])
 
 
 def test_max_retention_and_an_unreadable_response(storage_server):
@@ -218,9 +213,7 @@ async def raises(*_):
 @pytest.mark.parametrize(
     ("problem", "app"),
     [
-        (Problem.RAISED, raises),
-        (Problem.RAISED, Starlette(routes=[Route("/payments", raises, methods=["POST"])])),
-        (Problem.RESPONSE_BROKEN, StreamingResponse(broken())),
+        (Problem.RESPONSE_BROKEN, lambda *_: asyncio.sleep(0)),
         (Problem.RESPONSE_TOO_LARGE, StreamingResponse(endless(bytes(4096)))),
         (Problem.TIMEOUT, StreamingResponse(endless(b""))),
         (Problem.EVENT_STREAM, StreamingResponse(endless(b""), media_type="text/event-stream")),
@@ -233,19 +226,27 @@ async def raises(*_):
 def test_an_unstorable_response_stays_pending(server, problem, app):
     response = call(layer(server, app, response_timeout=0.05 if problem is Problem.TIMEOUT else 30))
     check(response, problem)
-    assert bool(response.error) == (problem in (Problem.RAISED, Problem.RESPONSE_BROKEN))
     retry = call(layer(server, never))
     check(retry, Problem.PENDING)
     assert retry.headers["retry-after"] == "1"
 
 
 @pytest.mark.parametrize(
-    "envelope", ["02", "", "0100c800", "0100c8000000000078", "0100c80100000000000000", "0100650000000000"]
+    "envelope",
+    [
+        "03",
+        "",
+        "0100c800",
+        "0100c8000000000078",
+        "0100c80100000000000000",
+        "0100650000000000",
+        *VECTORS["replay_headers"]["malformed"],
+    ],
 )
 def test_an_unreadable_envelope_does_not_run_the_handler(server, envelope):
     server.abandon(KEY, FINGERPRINT)
     server.redis.execute_command("IDEM", KEY, "COMPLETE", FINGERPRINT, "dead", bytes.fromhex(envelope))
-    check(call(layer(server, never)), Problem.ENVELOPE_VERSION if envelope == "02" else Problem.ENVELOPE_MALFORMED)
+    check(call(layer(server, never)), Problem.ENVELOPE_VERSION if envelope == "03" else Problem.ENVELOPE_MALFORMED)
 
 
 def test_files_streams_and_compression(server, tmp_path):
@@ -257,39 +258,54 @@ def test_files_streams_and_compression(server, tmp_path):
         assert gzip.decompress(compressed.body) == call(layer(server, never), key=key).body == body
 
 
-def test_a_background_task_does_not_delay_or_fail_the_response(server):
-    sent = asyncio.Event()
-
-    async def background():
-        await sent.wait()
-        raise ZeroDivisionError
-
-    response = call(layer(server, Response(background=BackgroundTask(background))), sent=sent.set)
-    assert (response.status, bool(response.error), server.state(KEY)) == (200, True, "completed")
+@pytest.mark.parametrize("app", [raises, StreamingResponse(broken()), Response(background=BackgroundTask(raises))])
+def test_an_exception_passes_through_even_after_the_response(server, app):
+    response = call(layer(server, app))
+    assert (response.status, bool(response.error), server.state(KEY)) == (None, True, "pending")
 
 
-def test_a_502_is_stored_although_its_background_task_fails_at_once(server):
-    first = call(layer(server, Response(b"bank is down", 502, background=BackgroundTask(raises))))
-    assert (first.status, bool(first.error)) == (502, True)
-    replay = call(layer(server, never))
-    assert (replay.status, replay.body) == (502, b"bank is down")
+def test_the_router_decides_and_outer_middleware_works(server):
+    runs = []
 
-
-def test_routes_are_opt_in(server):
     async def echo(request):
-        assert operation_key(request).storage_key == KEY
-        return Response(await request.body())
+        runs.append(operation_key(request))
+        request.state.note = "seen"
+        return Response(await request.body() or 1 / 0)
 
-    listed = IdempotencyMiddleware(raw(200), policy(server), ["POST /orders/{id}"])
-    marked = Route(
-        "/echo", echo, methods=["POST"], middleware=[Middleware(IdempotencyMiddleware, policy=policy(server))]
-    )
-    app = Starlette(routes=[Mount("/v1", listed), Mount("/v2", routes=[marked]), Mount("/v3", routes=[marked])])
-    assert call(app, "/v1/orders/1", key=None).status == call(app, "/v1/%6Frders/1", key=None).status == 400
-    assert call(app, "/v1/orders/1", "GET").status == call(app, "/v1/orders", key=None).status == 200
-    assert call(app, "/v2/echo", chunks=[b"a", b"b"]).body == b"ab"
-    check(call(app, "/v3/echo", chunks=[b"ab"]), Problem.REUSED)
-    check(call(layer(server, app), "/v2/echo", key="nested"), Problem.NESTED)
+    async def outer(request, inner):
+        request.scope["path"] = request.scope["path"].removesuffix("/")
+        try:
+            response = await inner(request)
+        except ZeroDivisionError:
+            return Response(status_code=502)
+        response.headers["note"] = getattr(request.state, "note", "none")
+        return response
+
+    covered = [Middleware(IdempotencyMiddleware, policy=policy(server))]
+    marked = Route("/{name:path}", echo, methods=["POST"], middleware=covered)
+    routes = [Mount("/v1", routes=[marked]), Mount("/v2", routes=[marked]), Mount("/open", Response())]
+    routes.append(Mount("/twice", routes=[marked], middleware=covered))
+    app = Starlette(routes=routes, middleware=[Middleware(BaseHTTPMiddleware, outer)])
+    for note in ("seen", "none"):
+        response = call(app, "/v1/a/b/", chunks=[b"a", b"b"])
+        assert (response.body, response.headers["note"]) == (b"ab", note)
+    for target in ("/v1/a/b", "/v2/a/b/"):
+        check(call(app, target, chunks=[b"ab"]), Problem.REUSED)
+    check(call(app, "/twice/a", key="nested"), Problem.NESTED)
+    assert (len(runs), call(app, "/open/a", key=None).status) == (1, 200)
+    assert [call(app, "/v1/a", key="raises").status for _ in range(2)] == [502, 409]
+
+
+@pytest.mark.parametrize("framework", [Starlette, FastAPI])
+def test_a_whole_application_is_rejected(server, framework):
+    for inner in (framework(), GZipMiddleware(framework()), APIRouter()):
+        with pytest.raises(TypeError, match="whole application"):
+            layer(server, inner)
+    app = framework()
+    app.add_middleware(GZipMiddleware)
+    app.add_middleware(IdempotencyMiddleware, policy=policy(server))
+    with pytest.raises(TypeError, match="whole application"):
+        call(app)
 
 
 def test_the_handler_is_cancelled_when_the_hold_ends(server):
@@ -347,31 +363,3 @@ def test_abandoned_requests(server, decision, status):
         check(call(layer(server, never, resolve_abandoned=undecided)), Problem.ABANDONED)
     assert call(layer(server, raw(201), resolve_abandoned=resolve)).status == status
     assert call(layer(server, never)).status == status
-
-
-def test_a_misspelled_route_is_reported_at_startup(server, caplog):
-    app, router = FastAPI(), APIRouter()
-    router.post("/refunds/{id}")(lambda id: None)
-    app.include_router(router, prefix="/v1")
-    routes = ["POST /v1/refunds/{id}", "POST /v1/refund/{id}", "PUT /v1/refunds/{id}"]
-    app.add_middleware(IdempotencyMiddleware, policy=policy(server), routes=routes)
-    events = asyncio.Queue()
-    for event in ("startup", "shutdown"):
-        events.put_nowait({"type": f"lifespan.{event}"})
-    asyncio.run(app({"type": "lifespan"}, events.get, events.put))
-    assert [record.args[0] for record in caplog.records] == routes[1:]
-
-
-def test_fastapi_stores_handled_exceptions_only(server):
-    app = FastAPI()
-    app.middleware("http")(lambda request, inner: inner(request))
-    app.add_middleware(IdempotencyMiddleware, policy=policy(server), routes=["POST /{cents}"])
-    app.middleware("http")(lambda request, inner: inner(request))
-
-    @app.post("/{cents}")
-    def pay(cents: int):
-        raise HTTPException(402) if cents else ZeroDivisionError
-
-    responses = [call(app, f"/{cents}", key=cents) for cents in "0011"]
-    assert [response.status for response in responses] == [500, 409, 402, 402]
-    assert responses[-1].headers["idempotent-replayed"] == "true"

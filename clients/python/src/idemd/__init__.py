@@ -2,8 +2,9 @@
 
     Executor, AsyncExecutor ─┐                ┌─▶ Store: one command, never resent
                              ├─▶ Operations ──┤      ▲
-    asgi.Policy ─────────────┘                └─▶ Settler: repeats COMPLETE and ABORT in a thread
+    _http.Exchange ──────────┘                └─▶ Settler: repeats COMPLETE and ABORT in a thread
 
+`asgi`, `fastapi`, `django` and `flask` adapt `_http` to a framework.
 The rules are coroutines and exist once. `_runtime` runs them with or without an event loop.
 """
 

@@ -1,10 +1,9 @@
 """Storage keys and fingerprints. The golden vectors in http/testdata pin their bytes."""
 
 import hashlib
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple, cast
-
-from starlette.requests import HTTPConnection
+from typing import Any, NamedTuple, cast
 
 FIELD_BYTES_MAX = 8192
 OPERATION = "idemd.operation"
@@ -30,11 +29,10 @@ class OperationKey:
         return hash_fields(self.storage_key, self.fingerprint, purpose)
 
 
-def operation_key(request: HTTPConnection) -> OperationKey:
-    """Returns the request's operation. Raises `LookupError` on a route that the middleware does not cover."""
-    if OPERATION not in request.scope:
-        raise LookupError("IdempotencyMiddleware does not cover this route; add the route to `routes`")
-    return cast(OperationKey, request.scope[OPERATION])
+def operation_in(state: Mapping[str, Any]) -> OperationKey:
+    if OPERATION not in state:
+        raise LookupError("this request has no operation: its route is not covered, or it has no idempotency key")
+    return cast(OperationKey, state[OPERATION])
 
 
 def storage_key(namespace: str, principal: Principal, scope: str, key: str) -> str:

@@ -1,25 +1,24 @@
-"""The middleware's options, and the state that its requests share."""
+"""The options of covered routes, and the state that their requests share."""
 
-import asyncio
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from typing import Any, Literal, TypeAlias, TypeVar
-
-from starlette.requests import HTTPConnection, Request
+from typing import Any, ClassVar, Literal, TypeAlias, TypeVar
 
 from .. import _validate as validate
 from .._http._keys import FIELD_BYTES_MAX, Principal
 from .._operations import Operations, StoreLike
 from .._outcomes import Abandoned, Resolution
-from .._runtime import Asyncio
-from ._problems import METHODS, Problem
-from ._response import BODY_BYTES_MAX, Response
+from .._runtime import Runtime
+from ._problems import KEY_HEADER, METHODS, Problem
+from ._response import BODY_BYTES_MAX, TOKEN, Response, is_replayable
 
 T = TypeVar("T")
 MaybeAwaitable: TypeAlias = T | Awaitable[T]
 
-# The middleware would set such a header to `true` on replays, and remove it from first responses.
+REPLAY_HEADER = "Idempotent-Replayed"
+
+# An adapter would set such a header to `true` on replays, and remove it from first responses.
 _RESERVED_HEADERS = re.compile(
     r"(access-control|content|proxy)-.*|accept-ranges|age|allow|cache-control|connection|date|etag|expires"
     r"|idempotency-key|keep-alive|last-modified|link|location|pragma|referrer-policy|refresh|retry-after|server"
@@ -29,27 +28,31 @@ _RESERVED_HEADERS = re.compile(
 
 
 @dataclass(eq=False)
-class Policy:
-    """The options of `IdempotencyMiddleware`; README.md describes each. Construction opens no connection."""
+class BasePolicy:
+    """README.md describes each option. The callbacks get the framework's request. Construction opens no connection."""
+
+    _runtime_class: ClassVar[type[Runtime]]
 
     store: StoreLike = field(repr=False)  # A URL can contain a password.
     _: KW_ONLY
     namespace: str
-    principal: Callable[[HTTPConnection], MaybeAwaitable[Principal | None]]
-    scope: Callable[[HTTPConnection], MaybeAwaitable[str]]
+    principal: Callable[[Any], MaybeAwaitable[Principal | None]]
+    scope: Callable[[Any], MaybeAwaitable[str]]
     retention: validate.Duration = validate.DAY
     max_retention: validate.Duration = validate.WEEK
     hold: validate.Duration | None = None
     response_timeout: validate.Duration = 30
     retry_for: validate.Duration | None = None
     wait: validate.Duration = 0
-    resolve_abandoned: Callable[[Request, Abandoned], MaybeAwaitable[Resolution[Any]]] | None = None
+    resolve_abandoned: Callable[[Any, Abandoned], MaybeAwaitable[Resolution[Any]]] | None = None
     max_request_bytes: int = 64 * 1024
     max_response_bytes: int = 64 * 1024
-    max_detached: int = 1024
     store_status: Callable[[int], bool] | None = None
     profile: Literal["standard", "ietf"] = "standard"
-    replay_header: str | None = "Idempotent-Replayed"
+    key_header: str = KEY_HEADER
+    key_required: bool = True
+    replay_header: str | None = REPLAY_HEADER
+    replay_headers: Sequence[str] = ()
     retry_after_seconds: int = 1
     challenge: str | None = None
     problem_base: str = "urn:idem:http:problem:"
@@ -61,24 +64,22 @@ class Policy:
         self._timeout = timeout_ms / 1000
         self._retention_ms = validate.retention_ms(self.retention, validate.max_retention_ms(self.max_retention))
         self._hold_ms = validate.hold_ms(self.hold, 2 * timeout_ms + 60_000, self._retention_ms)
-        self._operations = Operations(self.store, Asyncio(), self._timeout, self.on_outcome, self.retry_for, self.wait)
-        self._in_flight: set[asyncio.Task[Response]] = set()
+        self._operations = Operations(
+            self.store, self._runtime_class(), self._timeout, self.on_outcome, self.retry_for, self.wait
+        )
+        self._marker = (self.replay_header or "").lower().encode()
+        self._extra_names = [name.lower().encode() for name in self.replay_headers]
 
     @property
     def unsettled(self) -> int:
         """The number of operations whose COMPLETE or ABORT is being repeated."""
         return len(self._operations.settler.waiting())
 
-    async def idle(self, timeout: float | None = None) -> bool:
-        """Waits for running handlers and lost replies. Returns false after `timeout` seconds."""
-        return await self._operations.idle(timeout, busy=lambda: bool(self._in_flight))
-
     def _check(self) -> None:
         for name, value, least, most in (
             ("the length of namespace", len(validate.text("namespace", self.namespace)), 1, FIELD_BYTES_MAX),
             ("max_request_bytes", self.max_request_bytes, 1, BODY_BYTES_MAX),
             ("max_response_bytes", self.max_response_bytes, 1, BODY_BYTES_MAX),
-            ("max_detached", self.max_detached, 1, 2**32 - 1),
             ("retry_after_seconds", self.retry_after_seconds, 0, 2**32 - 1),
         ):
             if not least <= value <= most:
@@ -91,6 +92,14 @@ class Policy:
             header = self.replay_header.lower()
             if not re.fullmatch(r"[a-z0-9_-]+", header) or _RESERVED_HEADERS.fullmatch(header):
                 raise ValueError(f"replay_header {header!r} is invalid or reserved; choose another name")
+        if not self.key_header.isascii() or not TOKEN.fullmatch(self.key_header.lower()):
+            raise ValueError(f"key_header {self.key_header!r} is not a valid header name")
+        if isinstance(self.replay_headers, str):
+            raise TypeError("replay_headers must be a list of names")
+        markers = (REPLAY_HEADER.lower(), (self.replay_header or "").lower())
+        for name in self.replay_headers:
+            if not name.isascii() or not is_replayable(name.lower()) or name.lower() in markers:
+                raise ValueError(f"replay_headers contains {name!r}, which cannot be replayed; remove it")
 
     def _problem_response(self, problem: Problem) -> Response:
         status = 422 if problem is Problem.REUSED and self.profile == "ietf" else problem.status
@@ -101,4 +110,4 @@ class Policy:
             headers.append((b"www-authenticate", self.challenge.encode()))
         if problem is Problem.PENDING or status == 503:
             headers.append((b"retry-after", b"%d" % self.retry_after_seconds))
-        return Response(status, headers, problem.document(status, self.problem_base))
+        return Response(status, headers, problem.document(status, self.problem_base, self.key_header))

@@ -1,9 +1,10 @@
-"""The middleware's error responses, as problem documents (RFC 9457). No document quotes the request."""
+"""The error responses, as problem documents (RFC 9457). No document quotes the request."""
 
 import json
 from enum import Enum
 
 METHODS = ("POST", "PUT", "PATCH", "DELETE")
+KEY_HEADER = "Idempotency-Key"
 
 # Python's reason phrases differ between its versions.
 _TITLES = {
@@ -71,7 +72,6 @@ class Problem(Enum):
     RESPONSE_BROKEN = 500, "The handler ran, but its response body ended in an error."
     TIMEOUT = 500, "The handler did not finish within the response timeout."
     HOLD_ENDED = 500, "The handler did not finish before the hold ended."
-    RAISED = 500, "The handler panicked."
     COMPLETION_UNKNOWN = (
         503,
         "The handler ran, but it is unclear whether its response was stored. Retry with the same key.",
@@ -92,12 +92,12 @@ class Problem(Enum):
         outcomes = {Problem.PENDING: "pending", Problem.ABANDONED: "abandoned", Problem.REUSED: "conflict"}
         return outcomes.get(self, "unavailable" if self.status == 503 else "failed")
 
-    def document(self, status: int, base: str) -> bytes:
+    def document(self, status: int, base: str, key_header: str) -> bytes:
         fields = {
             "type": base + self.type_suffix if self.type_suffix else "about:blank",
-            "title": _TITLES[self.type_suffix or status],
+            "title": _TITLES[self.type_suffix or status].replace(KEY_HEADER, key_header),
             "status": status,
-            "detail": self.detail,
+            "detail": self.detail.replace(KEY_HEADER, key_header),
         }
         return json.dumps(fields, separators=(",", ":")).encode()
 

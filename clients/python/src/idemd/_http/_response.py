@@ -1,81 +1,94 @@
 """A buffered response and its stored form, the envelope. Numbers are big-endian.
 
-version  u8    1
+version  u8    2 if there is an extra header, otherwise 1
 status   u16
-headers  u8    count; each header is a u8 (1 + its index in STORED_HEADERS), a u16 length and the value
+headers  u8    count; each header is a name, a u16 length and the value
+               a name is a u8 (1 + its index in STORED_HEADERS), or for an extra header 5, a u8 length and the text
 body     u32   length, and the bytes
 """
 
 import re
 import struct
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-
-from starlette.types import Send
 
 from .._http._keys import FIELD_BYTES_MAX
 from .._http._problems import Problem, ProblemError
 
-VERSION = 1
+EXTRA = 5
 BODY_BYTES_MAX = 1024 * 1024
 STORED_HEADERS = (b"content-type", b"content-language", b"etag", b"last-modified")
-FRAMING_HEADERS = (b"content-length", b"transfer-encoding", b"trailer")
 NO_BODY = (204, 205, 304)
+TOKEN = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]{1,255}")
+
+_REFUSED_HEADERS = re.compile(
+    r"set-cookie2?|cookie|(proxy-)?(authorization|authentication-info)|(www|proxy)-authenticate|(proxy-)?connection"
+    r"|keep-alive|te|trailer|transfer-encoding|upgrade|content-(length|encoding|range)"
+)
 
 _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 
 
+def is_replayable(name: str) -> bool:
+    return bool(TOKEN.fullmatch(name)) and not _REFUSED_HEADERS.fullmatch(name)
+
+
 @dataclass
 class Response:
+    """Header names are in lower case."""
+
     status: int
     headers: list[tuple[bytes, bytes]]
     body: bytes = b""
-    replayed: bool = False
 
-    def encode(self) -> bytes:
-        headers = [
-            (number, value)
-            for number, stored in enumerate(STORED_HEADERS, 1)
-            for name, value in self.headers
-            if name == stored
-        ]
+    def check(self) -> None:
+        """Raises `ProblemError` if the status or a header rules out a replay."""
+        if self.status < 200:
+            raise ProblemError(Problem.INFORMATIONAL)
+        for name, value in self.headers:
+            token = value.partition(b";")[0].strip().lower()
+            if name == b"content-type" and token == b"text/event-stream":
+                raise ProblemError(Problem.EVENT_STREAM)
+            if name == b"content-range" or (name == b"content-encoding" and token != b"identity"):
+                raise ProblemError(Problem.ENCODED)
+
+    def encode(self, extra_names: Iterable[bytes]) -> bytes:
+        labels = {name: bytes([number]) for number, name in enumerate(STORED_HEADERS, 1)}
+        for name in extra_names:
+            labels.setdefault(name, bytes([EXTRA, len(name)]) + name)
+        headers = [(label, value) for stored, label in labels.items() for name, value in self.headers if name == stored]
         if len(headers) > 255:
             raise ProblemError(Problem.HEADER_VALUES)
-        if sum(len(value) for _, value in headers) > FIELD_BYTES_MAX:
+        if sum(len(label[2:]) + len(value) for label, value in headers) > FIELD_BYTES_MAX:
             raise ProblemError(Problem.HEADER_BYTES)
-        parts = [struct.pack(">BHB", VERSION, self.status, len(headers))]
-        parts += [struct.pack(">BH", number, len(value)) + value for number, value in headers]
+        version = 2 if any(label[0] == EXTRA for label, _ in headers) else 1
+        parts = [struct.pack(">BHB", version, self.status, len(headers))]
+        parts += [label + struct.pack(">H", len(value)) + value for label, value in headers]
         return b"".join([*parts, struct.pack(">I", len(self.body)), self.body])
 
     @staticmethod
     def decode(envelope: bytes) -> "Response":
         """Accepts only the exact output of `encode` for a valid response."""
-        if envelope and envelope[0] != VERSION:
+        if envelope and envelope[0] not in (1, 2):
             raise ProblemError(Problem.ENVELOPE_VERSION)
         with suppress(struct.error, IndexError, ProblemError):
             status, count = struct.unpack_from(">HB", envelope, 1)
             headers, offset = [], 4
             for _ in range(count):
-                number, length = struct.unpack_from(">BH", envelope, offset)
-                offset += 3 + length
-                headers.append((STORED_HEADERS[number - 1], envelope[offset - length : offset]))
-            response = Response(status, headers, envelope[offset + 4 :], replayed=True)
+                if envelope[offset] == EXTRA:
+                    end = offset + 2 + envelope[offset + 1]
+                    name = envelope[offset + 2 : end]
+                else:
+                    name, end = STORED_HEADERS[envelope[offset] - 1], offset + 1
+                offset = end + 2 + struct.unpack_from(">H", envelope, end)[0]
+                headers.append((name, envelope[end + 2 : offset]))
+            response = Response(status, headers, envelope[offset + 4 :])
             if (
                 200 <= status <= 999
                 and len(response.body) <= (0 if status in NO_BODY else BODY_BYTES_MAX)
-                and not any(_CONTROL.search(value) for _, value in headers)
-                and response.encode() == envelope
+                and all(is_replayable(name.decode("latin-1")) and not _CONTROL.search(value) for name, value in headers)
+                and response.encode(name for name, _ in headers) == envelope
             ):
                 return response
         raise ProblemError(Problem.ENVELOPE_MALFORMED)
-
-    async def send(self, send: Send, replay_header: str | None) -> None:
-        marker = replay_header.lower().encode() if replay_header else None
-        # A handler must not be able to mark a first response as a replay.
-        headers = [(name, value) for name, value in self.headers if name not in (*FRAMING_HEADERS, marker)]
-        if marker and self.replayed:
-            headers.append((marker, b"true"))
-        if self.status not in NO_BODY:
-            headers.append((b"content-length", b"%d" % len(self.body)))
-        await send({"type": "http.response.start", "status": self.status, "headers": headers})
-        await send({"type": "http.response.body", "body": self.body})

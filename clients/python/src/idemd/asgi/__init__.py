@@ -1,10 +1,8 @@
-"""`Idempotency-Key` middleware for FastAPI and Starlette.
+"""Covers a Starlette route. `idemd.fastapi` builds on this package."""
 
-Storage keys, fingerprints, envelopes and problem documents have the same bytes as those of the Rust layer.
-"""
-
-from .._http._keys import OperationKey, Principal, operation_key, storage_key
-from .._http._policy import Policy
+from .._http._keys import OperationKey, Principal, storage_key
 from ._middleware import IdempotencyMiddleware
+from ._policy import Policy
+from ._request import operation_key
 
 __all__ = ["IdempotencyMiddleware", "OperationKey", "Policy", "Principal", "operation_key", "storage_key"]

@@ -1,8 +1,10 @@
-"""Runs an ASGI application in its own task and buffers its response."""
+"""Buffers the response of an ASGI application."""
 
 import asyncio
+from collections.abc import Awaitable
+from typing import Any
 
-from starlette.types import ASGIApp, Message, Scope
+from starlette.types import Message
 
 from .._http._problems import Problem, ProblemError
 from .._http._response import NO_BODY, Response
@@ -11,89 +13,75 @@ from .._http._response import NO_BODY, Response
 _tasks: set[asyncio.Future[None]] = set()
 
 
-class Capture:
-    """One call of an application. The call can outlast its response, because it also runs the background tasks."""
+def detach(call: Awaitable[None]) -> asyncio.Future[None]:
+    task = asyncio.ensure_future(call)
+    _tasks.add(task)
+    task.add_done_callback(_tasks.discard)
+    return task
 
-    def __init__(self, scope: Scope, request_body: bytes, limit: int) -> None:
-        self._scope = scope
-        self._unread: bytes | None = request_body
+
+class Capture:
+    def __init__(self, limit: int) -> None:
         self._limit = limit
-        self._task: asyncio.Future[None] | None = None
         self._response: Response | None = None
         self._body = bytearray()
-        self._result: Response | Problem | None = None
-        self._ended = asyncio.Event()
+        self._complete = asyncio.Event()
+        self._problem: asyncio.Future[Problem] = asyncio.get_running_loop().create_future()
+        self._timer: asyncio.TimerHandle | None = None
 
-    async def run(self, app: ASGIApp, timeout: float, too_slow: Problem = Problem.TIMEOUT) -> Response:
-        """Returns as soon as the response is complete. Raises `ProblemError` if it cannot be stored."""
-        self._task = task = asyncio.ensure_future(app(self._scope, self.receive, self._send))
-        _tasks.add(task)
-        task.add_done_callback(_tasks.discard)
-        task.add_done_callback(lambda _: self._end(Problem.RESPONSE_BROKEN if self._response else Problem.RAISED))
-        timer = asyncio.get_running_loop().call_later(timeout, self._end, too_slow)
-        await self._ended.wait()
-        timer.cancel()
-        if isinstance(self._result, Problem):
+    def limit_time(self, timeout: float, too_slow: Problem = Problem.TIMEOUT) -> None:
+        self._timer = asyncio.get_running_loop().call_later(timeout, self._fail, too_slow)
+
+    async def wait(self, task: asyncio.Future[None]) -> None:
+        """Waits until the application has returned, because it may commit a transaction after its response.
+
+        Raises the application's exception, or cancels the application and raises `ProblemError`.
+        """
+        endings: list[asyncio.Future[Any]] = [task, self._problem]
+        await asyncio.wait(endings, return_when=asyncio.FIRST_COMPLETED)
+        if self._timer:
+            self._timer.cancel()
+        if self._problem.done():
             task.cancel()
-            raise ProblemError(self._result)
-        assert self._result is not None
-        # A mounted Starlette application sends its own 500 for an exception, and then raises it.
-        if self._result.status == 500 and task.done() and (task.cancelled() or task.exception()):
-            raise ProblemError(Problem.RAISED)
-        return self._result
+            raise ProblemError(self._problem.result())
+        task.result()
 
-    async def join(self) -> None:
-        """Waits for the background tasks, and raises the application's exception so that the server logs it."""
-        if self._task:
-            await asyncio.wait([self._task])
-            if not self._task.cancelled():
-                self._task.result()
+    def response(self) -> Response:
+        if self._response is None or not self._complete.is_set():
+            raise ProblemError(Problem.RESPONSE_BROKEN)
+        return self._response
 
     async def receive(self) -> Message:
-        if self._unread is not None:
-            body, self._unread = self._unread, None
-            return {"type": "http.request", "body": body, "more_body": False}
         # The real disconnect stays hidden, because Starlette would cancel a streamed response.
-        await self._ended.wait()
+        await self._complete.wait()
         return {"type": "http.disconnect"}
 
-    async def _send(self, message: Message) -> None:
-        if message["type"] == "http.response.start" and self._response is None:
-            headers = [(name.lower(), value) for name, value in message.get("headers", ())]
-            self._response = Response(message["status"], headers)
-            if problem := Problem.TRAILERS if message.get("trailers") else _unstorable(self._response):
-                self._end(problem)
-        elif message["type"] != "http.response.body" or self._response is None:
-            self._end(Problem.RESPONSE_BROKEN)
-        elif self._result is None:
-            self._append(self._response, message)
+    async def send(self, message: Message) -> None:
+        try:
+            self._add(message)
+        except ProblemError as error:
+            self._fail(error.problem)
         if message.get("more_body"):
             # An endless stream that never suspends could not be cancelled.
             await asyncio.sleep(0)
 
-    def _append(self, response: Response, message: Message) -> None:
-        chunk = b"" if response.status in NO_BODY else message.get("body", b"")
+    def _add(self, message: Message) -> None:
+        if message["type"] == "http.response.start" and self._response is None:
+            if message.get("trailers"):
+                raise ProblemError(Problem.TRAILERS)
+            headers = [(name.lower(), value) for name, value in message.get("headers", ())]
+            self._response = Response(message["status"], headers)
+            return self._response.check()
+        if message["type"] != "http.response.body" or self._response is None or self._complete.is_set():
+            raise ProblemError(Problem.RESPONSE_BROKEN)
+        chunk = b"" if self._response.status in NO_BODY else message.get("body", b"")
         if len(self._body) + len(chunk) > self._limit:
-            self._end(Problem.RESPONSE_TOO_LARGE)
-            return
+            raise ProblemError(Problem.RESPONSE_TOO_LARGE)
         self._body += chunk
         if not message.get("more_body"):
-            response.body = bytes(self._body)
-            self._end(response)
+            self._response.body = bytes(self._body)
+            self._complete.set()
 
-    def _end(self, result: Response | Problem) -> None:
-        if self._result is None:
-            self._result = result
-            self._ended.set()
-
-
-def _unstorable(response: Response) -> Problem | None:
-    if response.status < 200:
-        return Problem.INFORMATIONAL
-    for name, value in response.headers:
-        token = value.partition(b";")[0].strip().lower()
-        if name == b"content-type" and token == b"text/event-stream":
-            return Problem.EVENT_STREAM
-        if name == b"content-range" or (name == b"content-encoding" and token != b"identity"):
-            return Problem.ENCODED
-    return None
+    def _fail(self, problem: Problem) -> None:
+        if not self._problem.done():
+            self._problem.set_result(problem)

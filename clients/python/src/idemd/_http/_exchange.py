@@ -1,0 +1,145 @@
+"""The decisions about one request. An adapter calls `accept`, `begin`, the handler and `complete`, in this order.
+
+A step that returns a response ends the request with that response. A response is stored before it is sent.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable
+from functools import partial
+from time import monotonic
+from typing import Any
+
+from .._errors import NotCompleted, StoreError
+from .._operations import Attempt
+from .._outcomes import Abandoned, Acquired, Completed, Conflict, Pending, Resolution
+from ._keys import FIELD_BYTES_MAX, OPERATION, OperationKey, Principal, hash_fields, storage_key
+from ._policy import BasePolicy
+from ._problems import METHODS, Problem, ProblemError
+from ._request import Head
+from ._response import Response
+
+log = logging.getLogger("idemd")
+
+Buffer = Callable[[Any], Awaitable[Response]]
+"""Reads a response of the framework. Raises `ProblemError`."""
+
+
+def passes_through(policy: BasePolicy, head: Head) -> bool:
+    return not policy.key_required and not head.values(policy.key_header.lower())
+
+
+class Exchange:
+    _attempt: Attempt
+
+    def __init__(self, policy: BasePolicy, head: Head) -> None:
+        self._policy = policy
+        self._operations = policy._operations
+        self._head = head
+
+    async def accept(self, request: Any, read_body: Callable[[], Awaitable[bytes]]) -> Response | None:
+        """Checks the method, the login, the key and the body, in this order."""
+        policy, head = self._policy, self._head
+        try:
+            if head.method not in METHODS:
+                raise ProblemError(Problem.METHOD)
+            principal, tenant = await self._caller(request)
+            key = storage_key(policy.namespace, principal, tenant, head.key(policy.key_header))
+            fields = head.hashed_fields()
+            fingerprint = hash_fields(head.method, *fields, await read_body(), policy.namespace, *principal, tenant)
+            # An inner BEGIN would get `pending`, and the outer adapter would store that 409.
+            if OPERATION in head.state and head.state[OPERATION].storage_key == key:
+                raise ProblemError(Problem.NESTED)
+        except ProblemError as error:
+            return self.problem(error.problem, "refused")
+        head.state[OPERATION] = OperationKey(key, fingerprint)
+        self._attempt = Attempt(key.encode(), fingerprint.encode(), policy._retention_ms, policy._hold_ms)
+        return None
+
+    async def begin(self, request: Any, buffer: Buffer) -> Response | None:
+        """The arguments serve `resolve_abandoned`."""
+        try:
+            match await self._operations.begin(self._attempt, partial(self._resolve, request, buffer)):
+                case Acquired():
+                    return None
+                case Completed(envelope):
+                    return self._replay(Response.decode(envelope))
+                case Pending():
+                    return self.problem(Problem.PENDING)
+                case Abandoned():
+                    return self.problem(Problem.ABANDONED)
+                case Conflict():
+                    return self.problem(Problem.REUSED)
+        except ProblemError as error:
+            return self.problem(error.problem)
+        except NotCompleted as error:
+            log.warning("Replying 503: %s", error)
+            return self.problem(Problem.STORE_UNAVAILABLE)
+
+    def time_limit(self) -> tuple[float, Problem]:
+        """Returns the seconds that the handler may take from now, and the problem after them."""
+        attempt = self._attempt
+        left = attempt.hold_until - monotonic()
+        # A record that is held for its whole retention expires without being abandoned.
+        if attempt.hold_ms < attempt.retention_ms and left < self._policy._timeout:
+            return left, Problem.HOLD_ENDED
+        return self._policy._timeout, Problem.TIMEOUT
+
+    async def complete(self, response: Response) -> Response | None:
+        """Returns `None` if the adapter may send the handler's response."""
+        if self._policy.store_status and not self._policy.store_status(response.status):
+            await self._operations.abort(self._attempt)
+            self._operations.count("not_stored")
+            return None
+        try:
+            stored = await self._operations.complete(self._attempt, response.encode(self._policy._extra_names))
+        except ProblemError as error:
+            return self.problem(error.problem)
+        except StoreError as error:
+            log.warning("Replying 503: the handler ran, but %s", error)
+            return self.problem(Problem.COMPLETION_UNKNOWN)
+        if not stored:
+            return self.problem(Problem.COMPLETION_REFUSED)
+        self._operations.count("executed")
+        return None
+
+    def fail(self) -> None:
+        """The handler raised. Its record stays pending, and the application's error handling answers."""
+        self._operations.count("failed")
+
+    def problem(self, problem: Problem, outcome: str | None = None) -> Response:
+        self._operations.count(outcome or problem.outcome)
+        return self._policy._problem_response(problem)
+
+    async def _caller(self, request: Any) -> tuple[Principal, str]:
+        policy, call = self._policy, self._operations.runtime.call
+        principal = await call(lambda: policy.principal(request))
+        if not isinstance(principal, Principal | None):
+            raise TypeError("the principal function must return a Principal or None")
+        if principal is None or not principal.subject:
+            raise ProblemError(Problem.UNAUTHENTICATED)
+        if any(len(field.encode()) > FIELD_BYTES_MAX for field in principal):
+            raise ProblemError(Problem.PRINCIPAL)
+        tenant = await call(lambda: policy.scope(request))
+        if not tenant or len(tenant.encode()) > FIELD_BYTES_MAX:
+            raise ProblemError(Problem.SCOPE)
+        return principal, tenant
+
+    def _replay(self, response: Response) -> Response:
+        if marker := self._policy._marker:
+            response.headers = [*(each for each in response.headers if each[0] != marker), (marker, b"true")]
+        self._operations.count("replayed")
+        return response
+
+    async def _resolve(self, request: Any, buffer: Buffer, abandoned: Abandoned) -> Resolution[bytes]:
+        policy = self._policy
+        if policy.resolve_abandoned is None:
+            return None
+        resolve = partial(policy.resolve_abandoned, request, abandoned)
+        try:
+            resolution: Resolution[Any] = await self._operations.runtime.call(resolve, monotonic() + policy._timeout)
+        except Exception:
+            log.exception("The resolve_abandoned callback failed, so the operation stays abandoned.")
+            return None
+        if isinstance(resolution, Completed):
+            return Completed((await buffer(resolution.value)).encode(policy._extra_names))
+        return resolution

@@ -1,0 +1,132 @@
+"""Runs one request through a route's application."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Any
+
+from starlette import responses
+from starlette.requests import HTTPConnection, Request
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from .._http._exchange import Exchange
+from .._http._problems import Problem, ProblemError
+from .._http._response import NO_BODY, Response
+from ._capture import Capture, detach
+from ._policy import Policy
+from ._request import read_body, read_head
+
+FRAMING_HEADERS = (b"content-length", b"transfer-encoding", b"trailer")
+
+
+class Call:
+    """The application calls `enter` just before its handler. Until then, its responses pass through unstored."""
+
+    def __init__(self, policy: Policy, scope: Scope, receive: Receive, send: Send) -> None:
+        self.head = read_head(scope)
+        self.exchange = Exchange(policy, self.head)
+        self.acquired = False
+        self.background: Callable[[], Awaitable[None]] | None = None
+        """Runs after the handler's response was stored and sent."""
+        self._policy, self._scope, self._client_receive, self._client_send = policy, scope, receive, send
+        self._capture = Capture(policy.max_response_bytes)
+        self._body: bytes | None = None
+        self._body_delivered = self._cancelled = False
+        self._hidden: dict[str, Any] = {}
+
+    async def serve(self, app: ASGIApp) -> None:
+        task = detach(app(self._scope, self._receive, self._send))
+        try:
+            await asyncio.shield(detach(self._finish(task)))
+        except asyncio.CancelledError:
+            # Some servers cancel a request when its client disconnects. An attempt must still reach COMPLETE.
+            self._cancelled = True
+            if not self.acquired and self not in self._policy._in_flight:
+                task.cancel()
+            raise
+
+    async def body(self) -> bytes:
+        if self._body is None:
+            self._body = await read_body(self.head, self._client_receive, self._policy.max_request_bytes)
+        return self._body
+
+    async def enter(self) -> responses.Response | None:
+        """Returns `None` if the handler may run, and otherwise the response to send instead."""
+        policy, exchange = self._policy, self.exchange
+        if refusal := await exchange.accept(HTTPConnection(self._scope), self.body):
+            return native(refusal)
+        if len(policy._in_flight) >= policy.max_detached:
+            return native(exchange.problem(Problem.TOO_MANY_IN_FLIGHT))
+        policy._in_flight.add(self)
+        if answer := await exchange.begin(Request(self._scope, self._body_message), self._buffer):
+            policy._in_flight.discard(self)
+            return native(answer)
+        self.acquired = True
+        self._capture.limit_time(*exchange.time_limit())
+        self._ask_for_plain_bytes()
+        return None
+
+    def _ask_for_plain_bytes(self) -> None:
+        """A retry may accept other encodings, and `pathsend` sends no body.
+
+        The scope is not copied, because outer middleware reads what the route writes into it.
+        """
+        scope = self._scope
+        headers, extensions = scope["headers"], scope.get("extensions") or {}
+        self._hidden = {"headers": headers, "extensions": extensions}
+        scope["headers"] = [(name, value) for name, value in headers if name.lower() != b"accept-encoding"]
+        scope["extensions"] = {name: value for name, value in extensions.items() if "http.response." not in name}
+
+    async def _finish(self, task: asyncio.Future[None]) -> None:
+        try:
+            await self._capture.wait(task)
+            if not self.acquired:
+                return
+            response = self._capture.response()
+            problem = await self.exchange.complete(response)
+        except ProblemError as error:
+            problem = self.exchange.problem(error.problem)
+        except Exception:
+            if self.acquired:
+                self.exchange.fail()
+            raise
+        finally:
+            self._policy._in_flight.discard(self)
+            self._scope.update(self._hidden)
+        if not self._cancelled:
+            await native(problem or self._unmarked(response))(self._scope, self._client_receive, self._client_send)
+        if self.background and not problem:
+            await self.background()
+
+    def _unmarked(self, response: Response) -> Response:
+        """A handler must not be able to mark a first response as a replay."""
+        return replace(response, headers=[each for each in response.headers if each[0] != self._policy._marker])
+
+    async def _buffer(self, response: ASGIApp) -> Response:
+        capture = Capture(self._policy.max_response_bytes)
+        capture.limit_time(self._policy._timeout)
+        await capture.wait(detach(response({**self._scope, "extensions": {}}, capture.receive, capture.send)))
+        return capture.response()
+
+    async def _body_message(self) -> Message:
+        return {"type": "http.request", "body": await self.body(), "more_body": False}
+
+    async def _receive(self) -> Message:
+        if not self._body_delivered:
+            self._body_delivered = True
+            return await self._body_message()
+        return await (self._capture.receive if self.acquired else self._client_receive)()
+
+    async def _send(self, message: Message) -> None:
+        if self.acquired:
+            await self._capture.send(message)
+        elif not self._cancelled:
+            await self._client_send(message)
+
+
+def native(response: Response) -> responses.Response:
+    result = responses.Response(response.body, response.status)
+    result.raw_headers = [each for each in response.headers if each[0] not in FRAMING_HEADERS]
+    if response.status not in NO_BODY:
+        result.raw_headers.append((b"content-length", b"%d" % len(response.body)))
+    return result

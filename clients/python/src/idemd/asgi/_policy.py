@@ -1,0 +1,25 @@
+"""The policy for an event loop."""
+
+from dataclasses import dataclass
+
+from .._http._policy import BasePolicy
+from .._runtime import Asyncio
+
+
+@dataclass(eq=False, kw_only=True)
+class Policy(BasePolicy):
+    """The options of Starlette and FastAPI routes; README.md describes each. Construction opens no connection."""
+
+    _runtime_class = Asyncio
+
+    max_detached: int = 1024
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.max_detached < 1:
+            raise ValueError(f"max_detached is {self.max_detached}, expected at least 1")
+        self._in_flight: set[object] = set()
+
+    async def idle(self, timeout: float | None = None) -> bool:
+        """Waits for running handlers and lost replies. Returns false after `timeout` seconds."""
+        return await self._operations.idle(timeout, busy=lambda: bool(self._in_flight))

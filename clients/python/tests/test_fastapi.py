@@ -1,0 +1,134 @@
+"""The route class, with FastAPI's dependencies, transactions and background tasks."""
+
+import asyncio
+import sqlite3
+from typing import Annotated
+
+import pytest
+from asgi_client import ADA, KEY, call, check, policy, request
+from fastapi import APIRouter, BackgroundTasks, Depends, FastAPI, Header, HTTPException, Request
+from support import PATIENCE, fail
+
+from idemd._http._problems import Problem
+from idemd.fastapi import idempotent_route
+
+
+def application(server, endpoint, *dependencies, **options):
+    app, router = FastAPI(), APIRouter(route_class=idempotent_route(policy(server, **options)))
+    router.post("/payments", status_code=201)(endpoint)
+    router.get("/balance")(lambda: 7)
+    app.include_router(router, dependencies=[Depends(each) for each in dependencies])
+    app.include_router(router, prefix="/v2")
+    app.middleware("http")(lambda request, inner: inner(request))
+    return app
+
+
+def test_every_dependency_runs_before_a_replay(server):
+    tokens, rights, runs = {"t": "ada"}, set(), []
+
+    def login(request: Request, authorization: Annotated[str, Header()]):
+        request.state.user = tokens.get(authorization) or fail(HTTPException(401))
+
+    async def may_pay(request: Request, second_factor: Annotated[str, Header()]):
+        return request.state.user in rights or fail(HTTPException(403))
+
+    def pay(allowed: Annotated[bool, Depends(may_pay)]):
+        runs.append(allowed)
+
+    app = application(server, pay, login, principal=lambda request: ADA._replace(subject=request.state.user))
+    headers = [("authorization", "t"), ("second-factor", "1")]
+    assert (call(app, headers=headers).status, server.redis.dbsize()) == (403, 0)
+    rights.add("ada")
+    assert [call(app, headers=headers).headers.get("idempotent-replayed") for _ in range(2)] == [None, "true"]
+    assert call(app, headers=headers[:1]).status == 422
+    rights.clear()
+    assert call(app, headers=headers).status == 403
+    tokens.clear()
+    assert (call(app, headers=headers).status, runs) == (401, [True])
+
+
+def test_the_router_decides(server):
+    async def pay(order: dict):
+        return order
+
+    app, body = application(server, pay), {"headers": [("content-type", "application/json")], "chunks": [b"{", b"}"]}
+    assert [call(app, **body).body for _ in range(2)] == [b"{}"] * 2
+    check(call(app, "/v2/payments", **body), Problem.REUSED)
+    check(call(app, key=None, **body), Problem.KEY_MISSING)
+    check(call(app, chunks=[bytes(65537)]), Problem.REQUEST_TOO_LARGE)
+    assert (call(app, "/balance", "GET", None).body, call(app, method="PUT").headers["allow"]) == (b"7", "POST")
+    assert "requestBody" in app.openapi()["paths"]["/payments"]["post"]
+    assert call(application(server, pay, key_required=False), key=None, **body).status == 201
+    with pytest.raises(TypeError, match="generator"):
+        application(server, lambda: (yield))
+
+
+def test_only_handled_exceptions_are_stored(server):
+    def pay(cents: int):
+        raise HTTPException(402) if cents else ZeroDivisionError
+
+    responses = [call(application(server, pay), f"/payments?cents={cents}", key=cents) for cents in "0011"]
+    assert [response.status for response in responses] == [500, 409, 402, 402]
+    assert responses[-1].headers["idempotent-replayed"] == "true"
+
+
+@pytest.mark.parametrize(("customer", "status", "state"), [(1, 201, "completed"), (2, 500, "pending")])
+def test_the_commit_precedes_complete_and_background_tasks_follow_it(server, customer, status, state):
+    database, events = sqlite3.connect(":memory:"), []
+    database.executescript("""
+        PRAGMA foreign_keys = ON;
+        CREATE TABLE customer (id PRIMARY KEY); INSERT INTO customer VALUES (1);
+        CREATE TABLE payment (customer REFERENCES customer DEFERRABLE INITIALLY DEFERRED);
+    """)
+
+    async def transaction():
+        yield
+        await asyncio.sleep(0.01)
+        events.append(("commit", server.state(KEY)))
+        try:
+            database.commit()
+        except sqlite3.IntegrityError:
+            raise ZeroDivisionError from None
+
+    async def pay(tasks: BackgroundTasks):
+        database.execute("INSERT INTO payment VALUES (?)", [customer])
+        tasks.add_task(lambda: events.append(("task", server.state(KEY))))
+
+    app = application(server, pay, transaction)
+    assert (call(app).status, server.state(KEY)) == (status, state)
+    assert events == [("commit", "pending"), ("task", "completed")][: 2 if status == 201 else 1]
+
+
+def test_a_background_task_does_not_delay_or_fail_the_response(server):
+    sent = asyncio.Event()
+
+    async def background():
+        await sent.wait()
+        raise ZeroDivisionError
+
+    def pay(tasks: BackgroundTasks):
+        tasks.add_task(background)
+
+    app = application(server, pay)
+    first, replay = call(app, sent=sent.set), call(app)
+    assert (first.status, bool(first.error), replay.status, replay.error) == (201, True, 201, None)
+
+
+def test_a_request_that_is_cancelled_in_a_dependency_does_not_begin(server):
+    started, ended = asyncio.Event(), asyncio.Event()
+
+    async def slow():
+        started.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            ended.set()
+
+    async def main():
+        first = asyncio.create_task(request(application(server, lambda: 1, slow)))
+        await asyncio.wait_for(started.wait(), PATIENCE)
+        first.cancel()
+        await asyncio.wait_for(ended.wait(), PATIENCE)
+
+    asyncio.run(main())
+    assert server.redis.dbsize() == 0
