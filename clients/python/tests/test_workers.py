@@ -3,9 +3,11 @@
 import asyncio
 import http.client
 import runpy
+import shutil
 import signal
 import sys
 import time
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -15,28 +17,11 @@ from support import PATIENCE, example, free_port, lose_command, lose_reply, neve
 
 from idemd import ConflictError, NotStoredError, PendingError
 
-SHOP = """
-import datetime, decimal, idemd, uuid
-
-RICH = [decimal.Decimal("0.10"), uuid.UUID(int=1), datetime.datetime(2030, 1, 2, tzinfo=datetime.UTC), b"\\xff"]
-
-def charge(order, cents):
-    with open("charges", "a") as file:
-        print(order, file=file)
-    return {"rich": RICH, "unstorable": object()}.get(order, {"cents": cents})
-
-def ask_provider(key, abandoned):
-    return idemd.RunAgain()
-
-async def verify_token(header):
-    return header
-"""
-
 
 @pytest.fixture
 def charges(tmp_path, monkeypatch):
     """Provides the examples' `shop` module, and returns a function that lists the charged orders."""
-    (tmp_path / "shop.py").write_text(SHOP)
+    shutil.copy(Path(__file__).parent / "sites/shop.py", tmp_path)
     (tmp_path / "charges").touch()
     monkeypatch.syspath_prepend(tmp_path)
     return lambda: sorted((tmp_path / "charges").read_text().split())

@@ -1,0 +1,114 @@
+"""What the Django and Flask decorators share."""
+
+from collections.abc import Callable, Iterable, MutableMapping
+from time import monotonic
+from typing import Any
+
+from .._runtime import Blocking
+from ._exchange import Exchange
+from ._policy import BasePolicy
+from ._problems import Problem, ProblemError
+from ._request import Head, encode_path
+from ._response import NO_BODY, Response
+
+
+class Policy(BasePolicy):
+    """The options of Django and Flask views; README.md describes each. Construction opens no connection."""
+
+    _runtime_class = Blocking
+
+    def idle(self, timeout: float | None = None) -> bool:
+        """Waits until all lost replies are settled. Returns false after `timeout` seconds."""
+        return self._operations.settler.idle(timeout)
+
+
+def read_head(policy: Policy, environ: MutableMapping[str, Any], path: str, raw_path: bytes | None = None) -> Head:
+    def values(name: str) -> list[bytes]:
+        variable = name.upper().replace("-", "_")
+        if variable in ("CONTENT_TYPE", "CONTENT_LENGTH"):
+            text = environ.get(variable) or None
+        else:
+            text = environ.get(f"HTTP_{variable}")
+        if text is None:
+            return []
+        value = str(text).encode("latin-1")
+        # The server joins repeated headers with commas. The joined text must not count as a new key.
+        return value.split(b",") if name == policy.key_header.lower() and not value.startswith(b'"') else [value]
+
+    target = raw_path or (environ.get("RAW_URI") or environ.get("REQUEST_URI") or "").encode("latin-1")
+    query = environ.get("QUERY_STRING", "").encode("latin-1", "backslashreplace")
+    return Head(environ["REQUEST_METHOD"], target or encode_path(path), query, values, environ)
+
+
+def describe_form(fields: object, files: Iterable[tuple[str, list[Any]]]) -> bytes:
+    """Replaces a body in the fingerprint if the framework has already parsed and dropped it, as for a CSRF check."""
+    uploads = []
+    for name, same_name in files:
+        for file in same_name:
+            position = file.tell()
+            file.seek(0)
+            uploads.append((name, getattr(file, "filename", file.name), file.content_type, file.read()))
+            file.seek(position)
+    return repr((fields, uploads)).encode()
+
+
+class ResponseReader:
+    """Collects the chunks of a response. Raises `ProblemError` if the response cannot be stored."""
+
+    def __init__(self, policy: Policy, status: int, headers: Iterable[tuple[str, str]]) -> None:
+        self._response = Response(status, [(name.lower().encode(), value.encode("latin-1")) for name, value in headers])
+        self._response.check()
+        self._limit, self._until = policy.max_response_bytes, monotonic() + policy._timeout
+        self._body = bytearray()
+
+    def add(self, chunk: bytes) -> None:
+        if self._response.status not in NO_BODY:
+            if len(self._body) + len(chunk) > self._limit:
+                raise ProblemError(Problem.RESPONSE_TOO_LARGE)
+            self._body += chunk
+
+    def add_streamed(self, chunk: bytes) -> None:
+        self.add(chunk)
+        if monotonic() > self._until:
+            raise ProblemError(Problem.TIMEOUT)
+
+    def result(self) -> Response:
+        self._response.body = bytes(self._body)
+        return self._response
+
+
+class BlockingExchange:
+    """`Exchange` for a view that runs in the calling thread. `read` converts a response of the framework."""
+
+    def __init__(self, policy: Policy, head: Head, read: Callable[[Policy, Any], Response]) -> None:
+        self._policy, self._head, self._read = policy, head, read
+        self._exchange = Exchange(policy, head)
+        self.fail = self._exchange.fail
+
+    def begin(self, request: Any, read_body: Callable[[Any, Head, int], bytes]) -> Response | None:
+        """Returns `None` if the view may run."""
+
+        async def body() -> bytes:
+            if (self._head.content_length() or 0) > self._policy.max_request_bytes:
+                raise ProblemError(Problem.REQUEST_TOO_LARGE)
+            return read_body(request, self._head, self._policy.max_request_bytes)
+
+        async def buffer(response: Any) -> Response:
+            return self._read(self._policy, response)
+
+        exchange = self._exchange
+        return Blocking.run(exchange.accept(request, body)) or Blocking.run(exchange.begin(request, buffer))
+
+    def complete(self, response: Any) -> Response | bytes:
+        """Returns the body if the view's response may be sent, and otherwise the response to send instead."""
+        # A view must not be able to mark a first response as a replay.
+        if self._policy.replay_header and self._policy.replay_header in response.headers:
+            del response.headers[self._policy.replay_header]
+        try:
+            buffered = self._read(self._policy, response)
+        except ProblemError as error:
+            return self._exchange.problem(error.problem)
+        except Exception:
+            self.fail()
+            raise
+        return Blocking.run(self._exchange.complete(buffered)) or buffered.body

@@ -1,0 +1,28 @@
+"""The `shop` module of the README's examples. Its files are in the working directory."""
+
+import datetime
+import decimal
+import uuid
+from pathlib import Path
+
+import idemd
+
+RICH = [decimal.Decimal("0.10"), uuid.UUID(int=1), datetime.datetime(2030, 1, 2, tzinfo=datetime.UTC), b"\xff"]
+
+
+def charge(order, cents=5):
+    with open("charges", "a") as file:
+        print(order, file=file)
+    return {"rich": RICH, "unstorable": object()}.get(order, {"cents": cents})
+
+
+def ask_provider(key, abandoned):
+    return idemd.RunAgain()
+
+
+def find_user(header):
+    return None if Path(f"revoked-{header}").exists() else header
+
+
+async def verify_token(header):
+    return find_user(header)
