@@ -14,7 +14,7 @@ from starlette.middleware.base import BaseHTTPMiddleware
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.responses import FileResponse, JSONResponse, Response, StreamingResponse
 from starlette.routing import Mount, Route
-from support import PATIENCE, ROOT, VECTORS, lose_command, never, until
+from support import PATIENCE, ROOT, VECTORS, example, lose_command, never, until
 
 from idemd import Completed, RunAgain
 from idemd._http._keys import hash_fields
@@ -262,6 +262,12 @@ def test_files_streams_and_compression(server, tmp_path):
 def test_an_exception_passes_through_even_after_the_response(server, app):
     response = call(layer(server, app))
     assert (response.status, bool(response.error), server.state(KEY)) == (None, True, "pending")
+
+
+def test_the_readme(server):
+    module = {"pay": lambda request: Response(operation_key(request).storage_key), "policy": policy(server)}
+    exec(example("routes.py", server.url), module)
+    assert call(Starlette(routes=module["routes"])).body.decode() == KEY
 
 
 def test_the_router_decides_and_outer_middleware_works(server):

@@ -1,4 +1,4 @@
-"""The rules for BEGIN, COMPLETE and ABORT that the executors and the middleware share.
+"""The rules for BEGIN, COMPLETE and ABORT that the executors and the HTTP adapters share.
 
 * Only a RETRYABLE BEGIN is repeated after a lost reply. No BEGIN follows the ABORT of its owner token.
 * An owner token that is given up after a lost reply gets ABORT.
