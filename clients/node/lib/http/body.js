@@ -61,8 +61,6 @@ function peek(req, res, limit) {
       resolve(body);
     };
     if (Number(req.headers["content-length"]) > limit) drainTimer = setTimeout(fail, DRAIN_MS_MAX);
-    // A listener on an idle stream would schedule a read, which can end an empty body.
-    if (!req._readableState.ended) req.read(0);
     if (req._readableState.ended) take();
     else req.on("readable", take).on("close", fail);
   });
