@@ -1,0 +1,72 @@
+// Charges each order once, with StackExchange.Redis. ../README.md describes the input and the environment.
+using System.Diagnostics;
+using System.Security.Cryptography;
+using System.Text;
+using System.Text.RegularExpressions;
+using StackExchange.Redis;
+using static System.Environment;
+
+TimeSpan retention = TimeSpan.FromDays(1), hold = TimeSpan.FromMinutes(1), retryFor = TimeSpan.FromSeconds(15);
+
+// The library asks each node for its role, so it needs no cluster name. The disabled commands are probes that idemd does not need.
+var options = ConfigurationOptions.Parse((GetEnvironmentVariable("IDEMD_NODES") ?? "127.0.0.1:6379")
+    + ",abortConnect=false,connectTimeout=1000,asyncTimeout=1000,tiebreaker=,$CLUSTER=,$CONFIG=,$ECHO=,$SELECT=");
+(options.User, options.Password) = (GetEnvironmentVariable("IDEMD_USER"), GetEnvironmentVariable("IDEMD_PASSWORD"));
+options.BacklogPolicy = BacklogPolicy.FailFast; // A queued command would wait for the old primary.
+using var server = await ConnectionMultiplexer.ConnectAsync(options);
+
+while (Console.ReadLine()?.Split(' ') is [var order, var amount])
+{
+    try
+    {
+        var fingerprint = Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(amount)));
+        Console.WriteLine($"{order} " + await RunOnce($"payments:{order}", fingerprint, () =>
+        {
+            Console.WriteLine($"charged {order}");
+            return Task.FromResult(Guid.NewGuid().ToString());
+        }));
+    }
+    catch (Exception error)
+    {
+        Console.WriteLine($"{order} error: {error.Message.ReplaceLineEndings(" ")}");
+    }
+}
+
+// Returns the result of the work, which runs now or has run before. Failed work leaves the key pending.
+async Task<string> RunOnce(RedisKey key, string fingerprint, Func<Task<string>> work)
+{
+    var (owner, began) = (RandomNumberGenerator.GetHexString(32), Stopwatch.StartNew());
+    var reply = (string[])(await Idem(key, "BEGIN", fingerprint, owner, (long)retention.TotalMilliseconds,
+        "HOLD", (long)hold.TotalMilliseconds, "RETRYABLE"))!;
+    if (reply[0] == "completed") return reply[1];
+    if (reply[0] == "pending") throw new PendingException();
+    if (reply[0] == "conflict") throw new ConflictException();
+    // After the hold, another caller may already be resolving the operation.
+    if (reply[0] != "acquired" || began.Elapsed >= hold) throw new AbandonedException();
+    var result = await work();
+    Exception? cause = null;
+    try { if ((bool)await Idem(key, "COMPLETE", fingerprint, owner, result)) return result; }
+    catch (Exception error) { cause = error; }
+    throw new InvalidOperationException("the work ran, but its result may not be stored", cause);
+}
+
+// Repeats a command through a failover. BEGIN with RETRYABLE and COMPLETE are safe to repeat.
+async Task<RedisResult> Idem(params object[] arguments)
+{
+    for (var began = Stopwatch.StartNew(); ; await Task.Delay(100))
+    {
+        try
+        {
+            return await server.GetDatabase().ExecuteAsync("IDEM", arguments, CommandFlags.DemandMaster);
+        }
+        catch (Exception error) when (began.Elapsed < retryFor && (error is RedisConnectionException or RedisTimeoutException
+            || Regex.IsMatch(error.Message, "^(READONLY|NOREPLICAS|MISCONF|LOADING) ")))
+        {
+            _ = server.ConfigureAsync(); // The library would otherwise reread the roles only once a minute.
+        }
+    }
+}
+
+class PendingException() : Exception("pending");
+class AbandonedException() : Exception("abandoned");
+class ConflictException() : Exception("conflict");

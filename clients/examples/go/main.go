@@ -1,0 +1,87 @@
+// Charges each order once, with go-redis. ../README.md describes the input and the environment.
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+const retention, hold, retryFor = 24 * time.Hour, time.Minute, 15 * time.Second
+
+var ErrPending, ErrAbandoned, ErrConflict = errors.New("pending"), errors.New("abandoned"), errors.New("conflict")
+var temporary = regexp.MustCompile(`^(READONLY|NOREPLICAS|MISCONF|LOADING) `)
+
+// The client asks for the primary again after a timeout. Its own retries are off, because send repeats commands.
+var server = redis.NewUniversalClient(&redis.UniversalOptions{
+	Addrs: strings.Split(cmp.Or(os.Getenv("IDEMD_NODES"), "127.0.0.1:6379"), ","), MasterName: os.Getenv("IDEMD_CLUSTER"),
+	Username: os.Getenv("IDEMD_USER"), Password: os.Getenv("IDEMD_PASSWORD"),
+	SentinelUsername: os.Getenv("IDEMD_USER"), SentinelPassword: os.Getenv("IDEMD_PASSWORD"),
+	ReadTimeout: time.Second, MaxRetries: -1, DialerRetries: 1,
+	// A short DialTimeout would end each search for the primary at a silent node. For TLS, use a tls.Dialer here.
+	Dialer: (&net.Dialer{Timeout: time.Second}).DialContext,
+})
+
+// runOnce returns the result of work, which runs now or has run before. Failed work leaves the key pending.
+func runOnce(key, fingerprint string, work func() (string, error)) (string, error) {
+	owner, began := rand.Text(), time.Now()
+	reply, err := send("IDEM", key, "BEGIN", fingerprint, owner, retention.Milliseconds(),
+		"HOLD", hold.Milliseconds(), "RETRYABLE").StringSlice()
+	switch {
+	case err != nil:
+		return "", err
+	case reply[0] == "completed":
+		return reply[1], nil
+	case reply[0] == "pending":
+		return "", ErrPending
+	case reply[0] == "conflict":
+		return "", ErrConflict
+	case reply[0] != "acquired" || time.Since(began) >= hold: // After the hold, another caller may resolve the operation.
+		return "", ErrAbandoned
+	}
+	result, err := work()
+	if err != nil {
+		return "", err
+	}
+	if stored, err := send("IDEM", key, "COMPLETE", fingerprint, owner, result).Bool(); !stored {
+		return result, errors.Join(errors.New("the work ran, but its result may not be stored"), err)
+	}
+	return result, nil
+}
+
+// send repeats a command through a failover. BEGIN with RETRYABLE and COMPLETE are safe to repeat.
+func send(command ...any) *redis.Cmd {
+	for end := time.Now().Add(retryFor); ; time.Sleep(100 * time.Millisecond) {
+		reply := server.Do(context.Background(), command...)
+		var rejection redis.Error // Nil comes from a node that knows no primary.
+		isFinal := errors.As(reply.Err(), &rejection) && rejection != redis.Nil && !temporary.MatchString(rejection.Error())
+		if reply.Err() == nil || isFinal || time.Now().After(end) {
+			return reply
+		}
+	}
+}
+
+func main() {
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		order, amount, _ := strings.Cut(lines.Text(), " ")
+		receipt, err := runOnce("payments:"+order, fmt.Sprintf("%x", sha256.Sum256([]byte(amount))), func() (string, error) {
+			fmt.Println("charged", order)
+			return rand.Text(), nil
+		})
+		if err != nil {
+			receipt = "error: " + strings.ReplaceAll(err.Error(), "\n", "; ")
+		}
+		fmt.Println(order, receipt)
+	}
+}
