@@ -12,6 +12,8 @@ pub(super) struct Announcer {
     /// The last living primary.
     last: Option<(NodeId, Address)>,
     is_down: bool,
+    /// This node is the living primary.
+    pub(super) is_serving: bool,
 }
 
 impl Announcer {

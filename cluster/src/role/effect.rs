@@ -76,8 +76,8 @@ pub enum Effect {
     DropWaitingClients(Progress),
     /// Close the connections of libraries that would not look for another primary.
     DropStrandedClients {
-        /// The node is still the primary, but cannot commit.
-        is_timed_out: bool,
+        /// What has happened to this node.
+        cause: Stranding,
         /// These clients still get an [`Effect::Answer`].
         except: Vec<u64>,
     },
@@ -217,4 +217,15 @@ impl ControlChange {
             ControlChange::ClockOffset(ms) => control.clock_offset_ms = *ms,
         }
     }
+}
+
+/// A change of this node that some client libraries notice only when their connection closes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stranding {
+    /// The node is no longer the primary.
+    Replaced,
+    /// The node is still the primary, but cannot commit.
+    TimedOut,
+    /// The node has begun or ceased to name itself as the living primary.
+    ServingChanged,
 }

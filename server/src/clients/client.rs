@@ -79,7 +79,7 @@ impl fmt::Display for DropReason {
             DropReason::NotCommitted => {
                 "the members of the cluster did not confirm a reply; the command's outcome is unknown"
             }
-            DropReason::PrimaryLost => "this node no longer serves as the primary; the client must reconnect",
+            DropReason::PrimaryLost => "the primary has changed; the client must reconnect",
             DropReason::NoLogin => "no login within 10 seconds",
             DropReason::Displaced => "maxclients is reached, and this client had not logged in",
             DropReason::Revoked => "the client's user was deleted or lost a subscribed channel",

@@ -2,18 +2,21 @@
 //!
 //! Fields for missing features, such as scripts and tracking, are omitted. `core/figures` declares the fields.
 
+use idem_cluster::role::Overview;
 use idem_engine::{Node, Request, limits};
 use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;
 
+use super::context::Context;
 use super::reply::CommandResult;
-use crate::core::State;
+use crate::core::discovery::STACKEXCHANGE_REDIS;
 use crate::core::figures::SECTIONS;
 use crate::stats::Page;
 
 /// `INFO [section …]`. Unknown names are ignored. `all` and `everything` select all sections. As in Redis, no name and
 /// `default` omit Commandstats.
-pub(super) fn execute<'a>(request: Request<'a>, state: &State, node: &Node) -> CommandResult<'a> {
+pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &Node) -> CommandResult<'a> {
+    let state = &*context.state;
     let names = limits::names(request.args.tail(1))?;
     let is_named = |section: &str| names.iter().any(|name| is(name, section));
     let all = is_named("all") || is_named("everything");
@@ -30,9 +33,34 @@ pub(super) fn execute<'a>(request: Request<'a>, state: &State, node: &Node) -> C
             let gap = if text.is_empty() { "" } else { "\r\n" };
             text.extend([gap, "# ", section, "\r\n"]);
             for (name, value) in page.fields() {
+                let value = if name == "role" && hides_role(context) {
+                    "slave"
+                } else {
+                    value
+                };
                 text.extend([name, ":", value, "\r\n"]);
             }
         }
     }
     Ok(Reply::Verbatim("txt", text.into()))
+}
+
+/// Of two nodes with the role `master`, StackExchange.Redis keeps the first one, even if that one cannot commit.
+fn hides_role(context: &Context<'_>) -> bool {
+    let is_serving = |cluster: Overview<'_>| {
+        cluster
+            .living_primary()
+            .is_some_and(|primary| primary.id == cluster.own_id())
+    };
+    context
+        .client
+        .state
+        .borrow()
+        .library_name
+        .starts_with(STACKEXCHANGE_REDIS)
+        && context
+            .state
+            .role
+            .cluster()
+            .is_some_and(|cluster| !is_serving(cluster))
 }

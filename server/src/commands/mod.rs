@@ -149,7 +149,7 @@ fn dispatch<'a>(
         CommandId::Failover => nodes::failover(request, context),
         CommandId::Hello => connection::hello(request, context, session, node.is_replica()),
         CommandId::Idemrepl => replication::idemrepl(request, context),
-        CommandId::Info => info::execute(request, context.state, node),
+        CommandId::Info => info::execute(request, context, node),
         CommandId::Lastsave => Ok(int(context.state.snapshots.last_saved_seconds())),
         CommandId::Latency => latency::execute(request, context.state.monitoring.latency_mut()),
         CommandId::Nodes => nodes::execute(request, context),

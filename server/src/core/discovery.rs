@@ -1,12 +1,15 @@
 //! Moves Sentinel clients to the current primary, by Sentinel's events and by closing connections.
 
-use idem_cluster::role::Announcement;
+use idem_cluster::role::{Announcement, Stranding};
 use idem_protocol::Lsn;
 use idem_replica::Address;
 
 use super::state::State;
 use crate::clients::{Clients, DropReason};
 use crate::pubsub::Publication;
+
+/// The `lib-name` of StackExchange.Redis.
+pub(crate) const STACKEXCHANGE_REDIS: &str = "SE.Redis";
 
 /// Publishes Sentinel's events.
 ///
@@ -26,6 +29,8 @@ pub(super) fn announce(state: &mut State, announcement: &Announcement) {
             publish(state, "+slave", |name| {
                 format!("slave {old} {from} @ {name} {to}")
             });
+            // With RESP2, StackExchange.Redis then reads the roles of all nodes again.
+            publish(state, "__Booksleeve_MasterChanged", |_| "*".to_owned());
         }
     }
 }
@@ -44,17 +49,20 @@ fn publish(state: &mut State, channel: &str, message: impl Fn(&str) -> String) {
 /// Closes the connections that would otherwise stay on a node that no longer serves as the primary.
 ///
 /// A real Sentinel closes all connections of a replaced primary. Here, other clients get an error that is safe to retry.
-pub(super) fn drop_stranded_clients(clients: &Clients, is_timed_out: bool, except: &[u64]) {
-    // These libraries do not look for another primary after NOREPLICAS, or after READONLY.
-    let libraries: &[&str] = if is_timed_out {
-        &["ioredis", "redis-py"]
-    } else {
-        &["ioredis"]
+pub(super) fn drop_stranded_clients(clients: &Clients, cause: Stranding, except: &[u64]) {
+    let libraries: &[&str] = match cause {
+        // These libraries do not look for another primary after READONLY.
+        Stranding::Replaced => &["ioredis", "Lettuce"],
+        // Nor do these after NOREPLICAS.
+        Stranding::TimedOut => &["go-redis", "ioredis", "Lettuce", "redis-py"],
+        // This library connects to every node, and reads a node's role only when it connects.
+        Stranding::ServingChanged => &[STACKEXCHANGE_REDIS],
     };
-    // A subscriber may wait for the events.
+    // A subscriber may wait for the events. StackExchange.Redis can subscribe on its command connection.
+    let keeps_subscribers = cause != Stranding::ServingChanged;
     for client in clients
         .active(None)
-        .filter(|client| !client.is_subscribed() && !except.contains(&client.id))
+        .filter(|client| !(keeps_subscribers && client.is_subscribed()) && !except.contains(&client.id))
     {
         let library = &client.state.borrow().library_name;
         if libraries.iter().any(|name| library.starts_with(name)) {

@@ -150,8 +150,8 @@ impl Serving<'_> {
             Effect::WakeReplicaWaiters => state.clients.waits.wake(Wait::Replicas),
             Effect::ResumeClients => state.clients.waits.wake(Wait::Pause),
             Effect::DropWaitingClients(released) => self.drop_waiting_clients(released),
-            Effect::DropStrandedClients { is_timed_out, except } => {
-                discovery::drop_stranded_clients(&state.clients, is_timed_out, &except);
+            Effect::DropStrandedClients { cause, except } => {
+                discovery::drop_stranded_clients(&state.clients, cause, &except);
             }
             Effect::Announce(announcement) => discovery::announce(state, &announcement),
             Effect::Answer { client, result } => state.clients.finish_background(client, result),

@@ -21,7 +21,7 @@ mod commit;
 mod configure;
 mod core_loop;
 mod damage;
-mod discovery;
+pub(crate) mod discovery;
 mod effects;
 mod events;
 pub(crate) mod figures;

@@ -174,13 +174,26 @@ fn every_node_describes_the_cluster_and_announces_a_switchover() {
     let mut greedy = connect_with(new, "PSUBSCRIBE +sw* +swi*");
     receive(&mut greedy, 1);
     let mut modest = connect_with(new, "PSUBSCRIBE +swi*");
-    let mut ioredis = connect_with(old, "CLIENT SETINFO LIB-NAME ioredis");
+    let stranded = [
+        (old, "ioredis"),
+        (old, "Lettuce"),
+        (old, "SE.Redis"),
+        (new, "SE.Redis"),
+    ]
+    .map(|(node, library)| connect_with(node, &format!("CLIENT SETINFO LIB-NAME {library}")));
+    let mut booksleeve = connect_with(witness, "SUBSCRIBE __Booksleeve_MasterChanged");
     assert_contains(
         &old.ask(&format!("SET k 1; FAILOVER TO {to}; SET k 2")),
         "OK; OK; -READONLY",
     );
     assert_eq!(new.ask("INCR k"), ":2");
-    assert_closed(&mut ioredis);
+    stranded
+        .into_iter()
+        .for_each(|mut client| assert_closed(&mut client));
+    assert_eq!(
+        receive(&mut booksleeve, 1),
+        "[message __Booksleeve_MasterChanged *]"
+    );
     for mut subscriber in subscribers {
         assert_eq!(
             receive(&mut subscriber, 1),
@@ -199,14 +212,21 @@ fn an_isolated_node_sends_clients_away() {
     let index = cluster.settle();
     let (primary, member) = (&cluster[index], &cluster[cluster.others(index)[0]]);
     let mut subscriber = connect_with(primary, "SUBSCRIBE +sdown");
-    let mut redis_py = connect_with(primary, "CLIENT SETINFO LIB-NAME redis-py");
+    let stranded = ["redis-py", "go-redis(,go1.26)", "Lettuce", "SE.Redis"]
+        .map(|library| connect_with(primary, &format!("CLIENT SETINFO LIB-NAME {library}")));
+    let role_for = |library| primary.ask(&format!("CLIENT SETINFO LIB-NAME {library}; INFO replication"));
+    assert_contains(&role_for("SE.Redis"), "role:master");
     (0..3).for_each(|node| network.isolate(node, Traffic::All));
 
     // The switchover times out. On a slow machine, it already finds no target.
     let reply = primary.ask("CONFIG SET member-timeout-ms 1000 failover-timeout-ms 1100; FAILOVER");
     assert_contains(&reply, "OK; -ERR the ");
     assert_contains(&receive(&mut subscriber, 1), "+sdown master idem");
-    assert_closed(&mut redis_py);
+    stranded
+        .into_iter()
+        .for_each(|mut client| assert_closed(&mut client));
+    assert_contains(&role_for("SE.Redis"), "role:slave");
+    assert_contains(&role_for("other"), "role:master");
     Timeouts::QUICK.set_on(member);
     for (node, state) in [(primary, "noreplicas"), (member, "electing")] {
         node.wait_for("cluster_state", state);

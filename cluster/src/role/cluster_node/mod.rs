@@ -18,7 +18,7 @@ pub use self::overview::{ClusterState, NodeRow, NodeState, Overview};
 use super::announcer::Announcer;
 use super::changes::PendingChanges;
 use super::downstream::{Downstream, Peer};
-use super::effect::{ControlChange, Effect, Level, Terms};
+use super::effect::{ControlChange, Effect, Level, Stranding, Terms};
 use super::event::Event;
 use super::local::Local;
 use super::upstream::{LinkState, Upstream};
@@ -210,7 +210,7 @@ impl ClusterNode {
     pub(super) fn tick(&mut self, downstream: &mut Downstream, local: &mut Local) {
         if let ClusterRole::Conflict = self.role {
             self.changes.check(&self.topology, None, local);
-            return self.announcer.check(&self.topology, false, local);
+            return self.announce(None, local);
         }
         self.coordinator.set_timeouts(local.inputs.timeouts);
         let can_act = self.store_epoch(local) && !local.is_closing;
@@ -245,7 +245,16 @@ impl ClusterNode {
         self.update_write_limit(local);
         let primary = self.overview(local).living_primary().map(|voter| voter.id);
         self.changes.check(&self.topology, primary, local);
-        self.announcer.check(&self.topology, primary.is_some(), local);
+        self.announce(primary, local);
+    }
+
+    fn announce(&mut self, living_primary: Option<NodeId>, local: &mut Local) {
+        self.announcer
+            .check(&self.topology, living_primary.is_some(), local);
+        let is_serving = living_primary == Some(self.overview(local).own_id());
+        if std::mem::replace(&mut self.announcer.is_serving, is_serving) != is_serving {
+            self.drop_stranded_clients(Stranding::ServingChanged, local);
+        }
     }
 
     fn log_condition(&mut self, local: &mut Local) {

@@ -5,7 +5,7 @@ use idem_replica::Progress;
 use super::{ClusterNode, ClusterRole};
 use crate::failover::Service;
 use crate::role::downstream::{Downstream, Link, Peer};
-use crate::role::effect::{Effect, Level};
+use crate::role::effect::{Effect, Level, Stranding};
 use crate::role::local::Local;
 
 impl ClusterNode {
@@ -18,7 +18,7 @@ impl ClusterNode {
         local.emit(Effect::Demote);
         local.emit(Effect::WakeReplicaWaiters);
         local.emit(Effect::ResumeClients);
-        self.drop_stranded_clients(false, local);
+        self.drop_stranded_clients(Stranding::Replaced, local);
         local.log(
             Level::Warn,
             format!("this node is no longer the primary; its log ends at lsn {end}"),
@@ -80,7 +80,7 @@ impl ClusterNode {
                      that wait. Commands get NOREPLICAS",
                 );
                 self.drop_waiting_clients(local);
-                self.drop_stranded_clients(true, local);
+                self.drop_stranded_clients(Stranding::TimedOut, local);
                 // A proxy can deliver heartbeats while it loses the acks. The members would then keep a primary that
                 // cannot commit. External replicas search for the primary again.
                 let (now, timeout) = (local.inputs.now, local.inputs.timeouts.member);
@@ -103,9 +103,9 @@ impl ClusterNode {
         }));
     }
 
-    fn drop_stranded_clients(&self, is_timed_out: bool, local: &mut Local) {
+    pub(super) fn drop_stranded_clients(&self, cause: Stranding, local: &mut Local) {
         let except = self.changes.clients().collect();
-        local.emit(Effect::DropStrandedClients { is_timed_out, except });
+        local.emit(Effect::DropStrandedClients { cause, except });
     }
 
     pub(super) fn update_write_limit(&mut self, local: &mut Local) {
