@@ -9,6 +9,7 @@ import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 import redis
@@ -88,6 +89,10 @@ def test_callers_see_no_error_during_failovers(cluster):
     def primary(nodes):
         return until(lambda: [node for node in nodes if node.redis.info().get("role") == "master"], redis.RedisError)[0]
 
+    def step_down(node):
+        """A busy machine can make one FAILOVER time out."""
+        return node.redis.info()["role"] != "master" or not node.redis.execute_command("FAILOVER")
+
     def healthy():
         infos = [node.redis.info() for node in cluster]
         roles = sorted(info.get("role", "") for info in infos)
@@ -101,7 +106,7 @@ def test_callers_see_no_error_during_failovers(cluster):
                 make_progress()
                 old = primary(cluster)
                 if how == "FAILOVER":
-                    until(lambda old=old: old.redis.execute_command("FAILOVER"), redis.ResponseError)
+                    until(partial(step_down, old), redis.RedisError)
                 elif how == "SIGKILL":
                     old.stop()
                 else:
