@@ -59,8 +59,10 @@ async Task<RedisResult> Idem(params object[] arguments)
         {
             return await server.GetDatabase().ExecuteAsync("IDEM", arguments, CommandFlags.DemandMaster);
         }
-        catch (Exception error) when (began.Elapsed < retryFor && (error is RedisConnectionException or RedisTimeoutException
-            || Regex.IsMatch(error.Message, "^(READONLY|NOREPLICAS|MISCONF|LOADING) ")))
+        // The library cancels a command whose connection closes before the write.
+        catch (Exception error) when (began.Elapsed < retryFor
+            && (error is RedisConnectionException or RedisTimeoutException or TaskCanceledException
+                || Regex.IsMatch(error.Message, "^(READONLY|NOREPLICAS|MISCONF|LOADING) ")))
         {
             _ = server.ConfigureAsync(); // The library would otherwise reread the roles only once a minute.
         }
