@@ -82,7 +82,6 @@ fn the_reply_to_a_pending_record_matches_its_table() {
         .filter(|record| record.state.is_pending())
     {
         for ((_, owner, _), (has_hold, is_retryable), now_ms) in arguments()
-            .into_iter()
             .flat_map(|arguments| flags.map(|flags| (arguments, flags)))
             .flat_map(|(arguments, flags)| [0, 99, 100, u64::MAX].map(|now_ms| (arguments, flags, now_ms)))
         {
@@ -95,7 +94,7 @@ fn the_reply_to_a_pending_record_matches_its_table() {
                     has_ended && !has_hold && is_own,
                     Pending::TooLate { since_ms: 100 },
                 ),
-                (!is_own && !(has_ended && has_hold), Pending::Running),
+                (!(is_own || has_ended && has_hold), Pending::Running),
             ];
             let flags = BeginFlags {
                 has_hold,

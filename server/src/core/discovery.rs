@@ -62,7 +62,8 @@ pub(super) fn drop_stranded_clients(clients: &Clients, cause: Stranding, except:
     let keeps_subscribers = cause != Stranding::ServingChanged;
     for client in clients
         .active(None)
-        .filter(|client| !(keeps_subscribers && client.is_subscribed()) && !except.contains(&client.id))
+        .filter(|client| !(keeps_subscribers && client.is_subscribed()))
+        .filter(|client| !except.contains(&client.id))
     {
         let library = &client.state.borrow().library_name;
         if libraries.iter().any(|name| library.starts_with(name)) {
