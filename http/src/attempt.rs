@@ -262,14 +262,14 @@ async fn store_response<S: Store, B>(
     }
 }
 
-/// Logs only the error kind, because the message of a custom store could contain a key.
+/// The message names the store's address. [`Error`] forbids keys and values in it.
 fn log_store_error(settings: &Settings, command: &'static str, error: &Error) {
     if settings.instrumented {
         tracing::warn!(
             command,
             kind = ?error.kind(),
             may_have_run = error.may_have_run(),
-            "a command to the idempotency store failed"
+            "a command to the idempotency store failed: {error}"
         );
     }
 }
