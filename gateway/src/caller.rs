@@ -1,0 +1,157 @@
+//! Finds the principal and the scope of a covered request.
+
+use std::fmt::Write;
+use std::time::Duration;
+
+use http::header::{CONTENT_LENGTH, EXPECT};
+use http::request::Parts;
+use http::uri::Authority;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
+use idem_http::Principal;
+use sha2::{Digest, Sha256};
+use tokio::time::timeout;
+
+use crate::config::{Options, PrincipalSource, Scope};
+use crate::headers::{self, Peer};
+use crate::reply::{Problem, Reply, full};
+use crate::upstream::{Upstream, relay};
+
+const ORIGINAL_METHOD: HeaderName = HeaderName::from_static("x-original-method");
+const ORIGINAL_URI: HeaderName = HeaderName::from_static("x-original-uri");
+
+/// A request extension for the layer. It replies 401 without a principal, and 500 for an empty scope.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub(crate) principal: Option<Principal>,
+    pub(crate) scope: String,
+}
+
+enum Source {
+    AuthUrl(Box<Upstream>, HeaderName),
+    Header(HeaderName),
+    Credential(HeaderName),
+}
+
+pub(crate) struct Callers {
+    source: Source,
+    scope: Scope,
+    response_timeout: Duration,
+}
+
+impl Callers {
+    pub(crate) fn new(options: &Options) -> Result<Callers, String> {
+        let source = match &options.principal {
+            PrincipalSource::AuthUrl(url) => Source::AuthUrl(
+                Box::new(Upstream::new(url, options)?),
+                options.principal_header.clone(),
+            ),
+            PrincipalSource::Header(name) => Source::Header(name.clone()),
+            PrincipalSource::Credential(name) => Source::Credential(name.clone()),
+        };
+        Ok(Callers {
+            source,
+            scope: options.scope.clone(),
+            response_timeout: options.response_timeout,
+        })
+    }
+
+    /// The error is the response for the client.
+    pub(crate) async fn identify(
+        &self,
+        request: &Parts,
+        host: &Authority,
+        peer: &Peer,
+    ) -> Result<Caller, Box<Reply>> {
+        let mut answer = HeaderMap::new();
+        let named = |subject: String| Principal::new("gateway", "", subject);
+        let principal = match &self.source {
+            Source::AuthUrl(server, name) => {
+                answer = self.authorize(server, name, request, host).await?;
+                let subject = text(&answer, name);
+                if subject.is_none() {
+                    tracing::warn!(
+                        "the auth-url has accepted a request, but its answer lacks one {name} header"
+                    );
+                }
+                subject.map(named)
+            }
+            Source::Header(name) => text(&request.headers, name)
+                .filter(|_| peer.is_trusted)
+                .map(named),
+            Source::Credential(name) => headers::only(&request.headers, name)
+                .filter(|credential| !credential.is_empty())
+                .map(|credential| Principal::new("credential", "", sha256_hex(credential.as_bytes()))),
+        };
+        let scope = match &self.scope {
+            // A retry through another port, or with another spelling of the host, must find the same record.
+            Scope::Host => host.host().trim_end_matches('.').to_ascii_lowercase(),
+            Scope::Header(name) => text(&answer, name).unwrap_or_default(),
+            Scope::Fixed(text) => text.clone(),
+        };
+        Ok(Caller { principal, scope })
+    }
+
+    /// Returns the headers of the auth-url's 2xx answer.
+    async fn authorize(
+        &self,
+        server: &Upstream,
+        principal: &HeaderName,
+        request: &Parts,
+        host: &Authority,
+    ) -> Result<HeaderMap, Box<Reply>> {
+        let mut question = Request::new(full(""));
+        *question.uri_mut() = server.url().clone();
+        let headers = question.headers_mut();
+        headers.clone_from(&request.headers);
+        // A server that echoes headers must not return a client's claim as its answer.
+        let scope = if let Scope::Header(name) = &self.scope {
+            name
+        } else {
+            principal
+        };
+        let removed = [
+            &CONTENT_LENGTH,
+            &EXPECT,
+            &ORIGINAL_METHOD,
+            &ORIGINAL_URI,
+            principal,
+            scope,
+        ];
+        headers::remove_if(headers, |name| {
+            removed.iter().any(|other| headers::is_spelling_of(name, other))
+        });
+        let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
+        for (name, value) in [(ORIGINAL_METHOD, request.method.as_str()), (ORIGINAL_URI, target)] {
+            headers.insert(
+                name,
+                HeaderValue::from_str(value).expect("a method or URI has no control characters"),
+            );
+        }
+        match timeout(self.response_timeout, server.send(question, host.clone())).await {
+            Ok(Ok(answer)) if answer.status().is_success() => return Ok(answer.into_parts().0.headers),
+            Ok(Ok(answer)) if matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
+                return Err(Box::new(relay(answer)));
+            }
+            Ok(Ok(answer)) => tracing::warn!(
+                "the auth-url answered {}; expected 2xx, 401 or 403",
+                answer.status()
+            ),
+            Ok(Err(_)) => {}
+            Err(_) => tracing::warn!("the auth-url did not answer in time"),
+        }
+        Err(Box::new(Problem::AuthFailed.reply()))
+    }
+}
+
+/// Rejects invalid UTF-8, because replacing its bytes could give two callers one name.
+fn text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
+    let text = str::from_utf8(headers::only(headers, name)?.as_bytes()).ok()?;
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
+fn sha256_hex(bytes: &[u8]) -> String {
+    Sha256::digest(bytes).iter().fold(String::new(), |mut hex, byte| {
+        let _ = write!(hex, "{byte:02x}");
+        hex
+    })
+}

@@ -1,0 +1,165 @@
+//! The options. Flags, the TOML file, `--help`, the man page and completions all come from this definition.
+
+use std::net::SocketAddr;
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{ArgAction, Parser, value_parser};
+use http::{HeaderName, StatusCode, Uri};
+use idem_http::Profile;
+use ipnet::IpNet;
+
+use super::values::{self, PrincipalSource, Scope};
+
+/// A reverse proxy that runs each request with an Idempotency-Key once, and replays its response to retries
+#[derive(Parser)]
+#[command(name = "idem-gateway", version)]
+pub(crate) struct Options {
+    /// Read options from this TOML file; flags override the file
+    #[arg(long, value_name = "FILE")]
+    pub(super) config: Option<PathBuf>,
+    /// Accept requests at this address
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8080")]
+    pub(crate) listen: SocketAddr,
+    /// The backend: http://HOST:PORT or https://HOST:PORT
+    #[arg(long, value_name = "URL", value_parser = values::origin)]
+    pub(crate) upstream: Uri,
+    /// The idemd server: redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS. Repeat it for each node of a cluster
+    // This stays a string, because clap quotes a value that it rejects.
+    #[arg(long, value_name = "URL", required = true)]
+    pub(crate) store: Vec<String>,
+    /// The store is the cluster with this name
+    #[arg(long, value_name = "NAME")]
+    pub(crate) cluster_name: Option<String>,
+    /// The name of this deployment. After a change, every request can run again
+    #[arg(long, value_name = "NAME")]
+    pub(crate) namespace: String,
+    /// The source of the caller's identity: auth-url=URL, header=NAME or credential=NAME
+    #[arg(long, value_name = "SOURCE", value_parser = values::principal)]
+    pub(crate) principal: PrincipalSource,
+    /// The header of the auth-url's answer that has the principal
+    #[arg(long, value_name = "NAME", default_value = "X-Principal")]
+    pub(crate) principal_header: HeaderName,
+    /// The proxies that may set the principal and X-Forwarded-* headers: addresses or CIDR ranges
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = values::network)]
+    pub(crate) trusted_proxies: Vec<IpNet>,
+    /// The tenant: host, header=NAME of the auth-url's answer, or a fixed text
+    #[arg(long, value_name = "SOURCE", default_value = "host", value_parser = values::scope)]
+    pub(crate) scope: Scope,
+    /// Reply 400 to a POST, PUT, PATCH or DELETE without a key
+    #[arg(long, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
+          default_missing_value = "yes", value_parser = values::switch)]
+    pub(crate) require_key: bool,
+    /// Pass requests for these paths through, with or without a key. `*` matches any text. May be repeated
+    #[arg(long, value_name = "PATTERN", value_parser = values::pattern)]
+    pub(crate) skip: Vec<String>,
+    /// Free the key after these statuses of the backend, which must mean that the request had no effect; `none` for no status
+    #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "401,403,429", value_parser = values::release_status)]
+    pub(crate) release_status: Vec<Option<StatusCode>>,
+    /// Ask this URL about the outcome of an abandoned operation
+    #[arg(long, value_name = "URL", value_parser = values::url)]
+    pub(crate) resolve_url: Option<Uri>,
+    /// The request header that has the key
+    #[arg(long, value_name = "NAME", default_value = "Idempotency-Key")]
+    pub(crate) key_header: HeaderName,
+    /// Also store and replay these response headers, typically Location
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    pub(crate) replay_headers: Vec<HeaderName>,
+    /// A key that is reused for another request gets 409 (standard) or 422 (ietf)
+    #[arg(long, value_name = "NAME", default_value = "standard", value_parser = profile())]
+    pub(crate) profile: Profile,
+    /// Keep each response this long. More than 7 days needs idemd's idem-max-ttl-ms
+    #[arg(long = "retention-ms", value_name = "MS", default_value = "86400000", value_parser = milliseconds(1))]
+    pub(crate) retention: Duration,
+    /// An unfinished operation is abandoned after this time [default: twice response-timeout-ms plus 60000]
+    #[arg(long = "hold-ms", value_name = "MS", value_parser = milliseconds(1))]
+    pub(crate) hold: Option<Duration>,
+    /// A duplicate waits this long for the first request's response before it gets 409
+    #[arg(long = "wait-ms", value_name = "MS", default_value = "0", value_parser = milliseconds(0))]
+    pub(crate) wait: Duration,
+    /// A request waits this long for the store before it gets 503 [default: 15000 for a cluster, otherwise 0]
+    #[arg(long = "retry-for-ms", value_name = "MS", value_parser = milliseconds(0))]
+    pub(crate) retry_for: Option<Duration>,
+    /// The backend has this long for a whole covered response, and for the headers of any other
+    #[arg(long = "response-timeout-ms", value_name = "MS", default_value = "30000", value_parser = milliseconds(1))]
+    pub(crate) response_timeout: Duration,
+    /// Connecting may take this long, and at most half of response-timeout-ms and of hold-ms
+    #[arg(long = "connect-timeout-ms", value_name = "MS", default_value = "5000", value_parser = milliseconds(1))]
+    connect_timeout: Duration,
+    /// Close idle connections to the backend after this time. It must be shorter than the backend's own
+    #[arg(long = "upstream-idle-ms", value_name = "MS", default_value = "1000", value_parser = milliseconds(0))]
+    pub(crate) upstream_idle: Duration,
+    /// A client has this long to send headers or a covered body, and may be idle this long
+    #[arg(long = "client-timeout-ms", value_name = "MS", default_value = "75000", value_parser = milliseconds(1))]
+    pub(crate) client_timeout: Duration,
+    /// After SIGTERM, wait this long for running requests
+    #[arg(long = "shutdown-timeout-ms", value_name = "MS", default_value = "60000", value_parser = milliseconds(0))]
+    pub(crate) shutdown_timeout: Duration,
+    /// The largest covered request body: 1 to 1048576
+    #[arg(long, value_name = "BYTES", default_value = "65536")]
+    pub(crate) max_request_bytes: usize,
+    /// The largest covered response body: 1 to 1048576
+    #[arg(long, value_name = "BYTES", default_value = "65536")]
+    pub(crate) max_response_bytes: usize,
+    /// The most covered requests in flight; further ones get 503
+    #[arg(long, value_name = "N", default_value = "1024")]
+    pub(crate) max_detached: usize,
+    /// The most client connections; further ones wait
+    #[arg(long, value_name = "N", default_value = "10000", value_parser = value_parser!(u32).range(1..=1_000_000))]
+    pub(crate) max_connections: u32,
+    /// The number of threads that serve requests [default: one per core]
+    #[arg(long, value_name = "N")]
+    pub(crate) threads: Option<NonZeroUsize>,
+    /// Serve /metrics, /healthz and /readyz on this port, at the IP address of --listen
+    #[arg(long, value_name = "PORT")]
+    pub(crate) metrics_port: Option<u16>,
+    /// Serve clients over TLS with this certificate chain (PEM)
+    #[arg(long, value_name = "FILE", requires = "tls_key_file")]
+    pub(crate) tls_cert_file: Option<PathBuf>,
+    /// The private key of --tls-cert-file (PEM)
+    #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
+    pub(crate) tls_key_file: Option<PathBuf>,
+    /// Trust these CAs (PEM) for https:// URLs [default: those of the system]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) upstream_ca_cert_file: Option<PathBuf>,
+    /// Trust these CAs (PEM) for rediss:// URLs [default: those of the system]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) store_ca_cert_file: Option<PathBuf>,
+    /// Present this certificate chain (PEM) to the store
+    #[arg(long, value_name = "FILE", requires = "store_key_file")]
+    pub(crate) store_cert_file: Option<PathBuf>,
+    /// The private key of --store-cert-file (PEM)
+    #[arg(long, value_name = "FILE", requires = "store_cert_file")]
+    pub(crate) store_key_file: Option<PathBuf>,
+    /// Print the man page or a completion script, and exit
+    #[arg(long, value_name = "WHAT", exclusive = true,
+          value_parser = ["man", "completions-bash", "completions-fish", "completions-zsh"])]
+    generate: Option<String>,
+}
+
+impl Options {
+    /// A connect must fail before the layer gives up. Otherwise a request that was never sent would stay pending.
+    pub(crate) fn connect_timeout(&self) -> Duration {
+        let limit = self.response_timeout.min(self.hold.unwrap_or(Duration::MAX));
+        self.connect_timeout.min(limit / 2)
+    }
+}
+
+/// Up to 90 days, which is the longest retention.
+fn milliseconds(min: u64) -> impl TypedValueParser<Value = Duration> {
+    value_parser!(u64)
+        .range(min..=7_776_000_000)
+        .map(Duration::from_millis)
+}
+
+fn profile() -> impl TypedValueParser<Value = Profile> {
+    PossibleValuesParser::new(["standard", "ietf"]).map(|name| {
+        if name == "ietf" {
+            Profile::Ietf
+        } else {
+            Profile::Standard
+        }
+    })
+}

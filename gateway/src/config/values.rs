@@ -1,0 +1,94 @@
+//! Parses the values of options. clap adds the option's name to each error.
+
+use std::net::IpAddr;
+
+use http::{HeaderName, StatusCode, Uri};
+use ipnet::IpNet;
+
+/// `--principal`
+#[derive(Clone)]
+pub(crate) enum PrincipalSource {
+    AuthUrl(Uri),
+    Header(HeaderName),
+    Credential(HeaderName),
+}
+
+/// `--scope`
+#[derive(Clone)]
+pub(crate) enum Scope {
+    Host,
+    /// A header of the auth-url's answer.
+    Header(HeaderName),
+    Fixed(String),
+}
+
+pub(super) fn principal(text: &str) -> Result<PrincipalSource, String> {
+    match text.split_once('=') {
+        Some(("auth-url", text)) => url(text).map(PrincipalSource::AuthUrl),
+        Some(("header", name)) => header(name).map(PrincipalSource::Header),
+        Some(("credential", name)) => header(name).map(PrincipalSource::Credential),
+        _ => Err("expected auth-url=URL, header=NAME or credential=NAME".to_owned()),
+    }
+}
+
+pub(super) fn scope(text: &str) -> Result<Scope, String> {
+    match text.strip_prefix("header=") {
+        Some(name) => header(name).map(Scope::Header),
+        None if text == "host" => Ok(Scope::Host),
+        None if (1..=idem_http::FIELD_BYTES_MAX).contains(&text.len()) => Ok(Scope::Fixed(text.to_owned())),
+        None => Err("expected host, header=NAME, or a text of 1 to 8192 bytes".to_owned()),
+    }
+}
+
+fn header(name: &str) -> Result<HeaderName, String> {
+    name.parse().map_err(|_| format!("`{name}` is not a header name"))
+}
+
+pub(super) fn url(text: &str) -> Result<Uri, String> {
+    let is_valid = |url: &Uri| {
+        let has_valid_port = |authority: &http::uri::Authority| {
+            authority.port().is_some() || authority.as_str() == authority.host()
+        };
+        matches!(url.scheme_str(), Some("http" | "https"))
+            && url.authority().is_some_and(|authority| {
+                !authority.host().is_empty() && !authority.as_str().contains('@') && has_valid_port(authority)
+            })
+    };
+    let url = text.parse().ok().filter(is_valid);
+    url.ok_or_else(|| "expected http://HOST:PORT or https://HOST:PORT, without a user".to_owned())
+}
+
+pub(super) fn origin(text: &str) -> Result<Uri, String> {
+    let url = Some(url(text)?).filter(|url| url.path() == "/" && url.query().is_none());
+    url.ok_or_else(|| "the gateway does not rewrite paths; remove the path and the query".to_owned())
+}
+
+pub(super) fn network(text: &str) -> Result<IpNet, String> {
+    let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    network.map_err(|_| "expected an IP address or a range such as 10.0.0.0/8".to_owned())
+}
+
+pub(super) fn switch(text: &str) -> Result<bool, String> {
+    match text {
+        "yes" | "true" => Ok(true),
+        "no" | "false" => Ok(false),
+        _ => Err("expected yes or no".to_owned()),
+    }
+}
+
+pub(super) fn pattern(text: &str) -> Result<String, String> {
+    let pattern = text.starts_with(['/', '*']).then(|| text.to_owned());
+    pattern.ok_or_else(|| "expected a path such as /webhooks/*".to_owned())
+}
+
+/// Any other 5xx can follow a request that has taken effect, and a success has taken effect.
+pub(super) fn release_status(text: &str) -> Result<Option<StatusCode>, String> {
+    match text.parse::<StatusCode>() {
+        Ok(status) if matches!(status.as_u16(), 300..=499 | 503) => Ok(Some(status)),
+        _ if text == "none" => Ok(None),
+        _ => Err(
+            "expected 300 to 499, 503 or none; after another status, the request may have taken effect"
+                .to_owned(),
+        ),
+    }
+}

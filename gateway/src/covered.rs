@@ -1,0 +1,165 @@
+//! Runs a covered request through the layer, and decides what the backend's behaviour means for its key.
+//!
+//! | the backend | the client gets | the key |
+//! |---|---|---|
+//! | accepts no connection | 502 | is freed |
+//! | resets, times out, sends half a response, or replies 502 or 504 | 502 or 504 | stays pending |
+//! | replies with a status of `--release-status` | that response | is freed |
+//! | replies with any other status | that response | is completed |
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::header::EXPECT;
+use http::uri::Authority;
+use http::{HeaderValue, Request, StatusCode};
+use idem_client::RedisStore;
+use idem_http::{Effect, IdempotencyLayer, LayerBody, RETENTION_CEILING, Unfinished};
+use tokio::time::timeout;
+use tower::{Layer, ServiceExt};
+
+use crate::caller::{Caller, Callers};
+use crate::config::Options;
+use crate::headers::{OPERATION, Peer, operation_id};
+use crate::reply::{Problem, Reply, boxed};
+use crate::resolver::Resolver;
+use crate::upload::Upload;
+use crate::upstream::{Upstream, relay};
+
+pub(crate) struct Covered {
+    callers: Callers,
+    layer: IdempotencyLayer<RedisStore>,
+    backend: Arc<Backend>,
+    client_timeout: Duration,
+}
+
+struct Backend {
+    upstream: Arc<Upstream>,
+    release_status: Vec<StatusCode>,
+}
+
+impl Covered {
+    pub(crate) fn new(
+        upstream: Arc<Upstream>,
+        store: RedisStore,
+        options: &Options,
+    ) -> Result<Covered, String> {
+        let mut builder = IdempotencyLayer::builder(
+            store,
+            &options.namespace,
+            |request| request.extensions.get::<Caller>()?.principal.clone(),
+            |request| {
+                request
+                    .extensions
+                    .get::<Caller>()
+                    .map(|caller| caller.scope.clone())
+                    .unwrap_or_default()
+            },
+        )
+        .key_header(options.key_header.clone())
+        .replay_headers(options.replay_headers.iter().cloned())
+        .profile(options.profile)
+        .max_retention(RETENTION_CEILING)
+        .retention(options.retention)
+        .wait(options.wait)
+        .response_timeout(options.response_timeout)
+        .max_request_bytes(options.max_request_bytes)
+        .max_response_bytes(options.max_response_bytes)
+        .max_detached(options.max_detached)
+        .instrument(true);
+        if let Some(hold) = options.hold {
+            builder = builder.hold(hold);
+        }
+        if let Some(retry_for) = options.retry_for {
+            builder = builder.retry_for(retry_for);
+        }
+        if let Some(url) = &options.resolve_url {
+            let resolver = Arc::new(Resolver::new(url, options)?);
+            builder = builder.resolve_abandoned(move |abandoned| Arc::clone(&resolver).resolve(abandoned));
+        }
+        let release_status = options.release_status.iter().flatten().copied().collect();
+        Ok(Covered {
+            callers: Callers::new(options)?,
+            layer: builder
+                .build()
+                .map_err(|error| error.to_string().replace('_', "-"))?,
+            backend: Arc::new(Backend {
+                upstream,
+                release_status,
+            }),
+            client_timeout: options.client_timeout,
+        })
+    }
+
+    pub(crate) async fn handle(
+        &self,
+        request: Request<Upload>,
+        host: Authority,
+        peer: &Peer,
+    ) -> Result<Reply, Problem> {
+        let (mut parts, body) = request.into_parts();
+        match self.callers.identify(&parts, &host, peer).await {
+            Ok(caller) => parts.extensions.insert(caller),
+            Err(refusal) => return Ok(*refusal),
+        };
+        let (backend, progress) = (Arc::clone(&self.backend), Arc::clone(&body.progress));
+        let forward = tower::service_fn(move |request| Arc::clone(&backend).forward(request, host.clone()));
+        let mut call = pin!(
+            self.layer
+                .layer(forward)
+                .oneshot(Request::from_parts(parts, body))
+        );
+        let Ok(response) = match timeout(self.client_timeout, &mut call).await {
+            Ok(response) => response,
+            // The layer sends BEGIN only after the whole body.
+            Err(_) if progress.is_waiting() => return Err(Problem::SlowClient),
+            Err(_) => call.await,
+        };
+        let Some(unfinished) = response.extensions().get::<Unfinished>() else {
+            return Ok(response.map(boxed));
+        };
+        tracing::warn!(reason = ?unfinished, "the backend did not finish a covered request; its key stays pending");
+        Err(match unfinished {
+            Unfinished::TimedOut => Problem::UpstreamTimeout,
+            Unfinished::BrokenBody => Problem::UpstreamFailed,
+        })
+    }
+
+    /// Waits for the attempts whose clients have left, and for their COMPLETEs.
+    pub(crate) async fn idle(&self) {
+        self.layer.idle().await;
+    }
+}
+
+impl Backend {
+    async fn forward(
+        self: Arc<Self>,
+        mut request: Request<LayerBody<Upload>>,
+        host: Authority,
+    ) -> Result<Reply, Infallible> {
+        let operation = request
+            .extensions()
+            .get()
+            .map(operation_id)
+            .expect("the layer adds the operation");
+        let operation =
+            HeaderValue::try_from(operation).expect("hexadecimal digits are a valid header value");
+        request.headers_mut().insert(OPERATION, operation);
+        request.headers_mut().remove(EXPECT);
+        let (mut reply, effect) = match self.upstream.send(request.map(boxed), host).await {
+            Ok(response) => match response.status() {
+                // A proxy behind the gateway does not know the outcome either.
+                StatusCode::BAD_GATEWAY => (Problem::UpstreamFailed.reply(), Effect::Unknown),
+                StatusCode::GATEWAY_TIMEOUT => (Problem::UpstreamTimeout.reply(), Effect::Unknown),
+                status if self.release_status.contains(&status) => (relay(response), Effect::None),
+                _ => return Ok(relay(response)),
+            },
+            Err(Problem::Unreachable) => (Problem::Unreachable.reply(), Effect::None),
+            Err(problem) => (problem.reply(), Effect::Unknown),
+        };
+        reply.extensions_mut().insert(effect);
+        Ok(reply)
+    }
+}

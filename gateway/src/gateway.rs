@@ -1,0 +1,71 @@
+//! Decides whether a request is covered or passes through.
+
+use std::sync::Arc;
+
+use http::request::Parts;
+use http::{HeaderName, Request};
+use hyper::body::Incoming;
+use idem_client::RedisStore;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::config::Options;
+use crate::covered::Covered;
+use crate::headers::{self, Peer};
+use crate::passthrough::{Passthrough, WebSocket};
+use crate::reply::{Problem, Reply};
+use crate::skip::SkippedPaths;
+use crate::upload::Upload;
+use crate::upstream::Upstream;
+
+pub(crate) struct Gateway {
+    pub(crate) covered: Covered,
+    passthrough: Passthrough,
+    upstream: Arc<Upstream>,
+    key_header: HeaderName,
+    require_key: bool,
+    skipped: SkippedPaths,
+}
+
+impl Gateway {
+    pub(crate) fn new(store: RedisStore, options: &Options) -> Result<Gateway, String> {
+        let upstream = Arc::new(Upstream::new(&options.upstream, options)?);
+        Ok(Gateway {
+            covered: Covered::new(Arc::clone(&upstream), store, options)?,
+            passthrough: Passthrough::new(Arc::clone(&upstream), options)?,
+            upstream,
+            key_header: options.key_header.clone(),
+            require_key: options.require_key,
+            skipped: SkippedPaths::new(&options.skip),
+        })
+    }
+
+    /// `permit` is the connection's share of `--max-connections`.
+    pub(crate) async fn handle(
+        &self,
+        request: Request<Incoming>,
+        peer: &Peer,
+        permit: &Arc<OwnedSemaphorePermit>,
+    ) -> Result<Reply, Problem> {
+        let (mut parts, body) = request.into_parts();
+        // These two come first, because `Connection` can name any header for removal.
+        let (is_covered, websocket) = (self.covers(&parts), WebSocket::requested(&mut parts, permit));
+        let host = headers::prepare(&mut parts, peer, self.upstream.authority())?;
+        let request = Request::from_parts(parts, Upload::new(body));
+        if is_covered {
+            // Without the box, every request would carry this larger future.
+            Box::pin(self.covered.handle(request, host, peer)).await
+        } else {
+            self.passthrough.forward(request, host, websocket).await
+        }
+    }
+
+    fn covers(&self, request: &Parts) -> bool {
+        // Some backends read `post` as POST. The layer replies 405 to it.
+        let method = request.method.as_str();
+        ["POST", "PUT", "PATCH", "DELETE"]
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case(method))
+            && (self.require_key || request.headers.contains_key(&self.key_header))
+            && !self.skipped.contains(request.uri.path())
+    }
+}

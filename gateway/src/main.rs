@@ -1,0 +1,66 @@
+//! `idem-gateway`: a reverse proxy that gives any backend the contract of the `idem-http` layer.
+//!
+//! ```text
+//! listener ─▶ gateway ─┬─ no key, another method, or skipped ─▶ passthrough ──────────────────▶ upstream
+//!             (headers) └─ covered ─▶ caller ─▶ idem-http layer ─▶ covered::forward, at most once ─▶ upstream
+//!                                    (auth-url)      │   └─ abandoned ─▶ resolver (resolve-url)
+//!                                                  idemd
+//! ```
+//!
+//! # Invariants
+//! * The gateway keeps no state about operations, so any number of gateways can share a store.
+//! * It frees a key only if nothing was sent, or if the status is in `release-status`.
+//! * The authorization check, the layer and the backend all see the same headers, because `headers` runs first.
+//! * A request that passes through never touches the store, and its bodies are never buffered.
+//! * Log lines contain no keys, principals, paths or passwords.
+//!
+//! # Deliberately absent
+//! Load balancing, retries, caching, rewriting of paths, and a default principal.
+#![forbid(unsafe_code)]
+
+mod caller;
+mod config;
+mod covered;
+mod gateway;
+mod headers;
+mod listener;
+mod logging;
+mod passthrough;
+mod recorder;
+mod reply;
+mod resolver;
+mod run;
+mod skip;
+mod status;
+mod store;
+mod tls;
+mod upload;
+mod upstream;
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use config::Invocation;
+use run::Failure;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    let result = match config::parse(std::env::args_os().collect()) {
+        Ok(Invocation::Run(options)) => run::run(&options),
+        Ok(Invocation::Print(text)) => {
+            // A closed pipe is not a failure.
+            let _ = std::io::stdout().write_all(&text);
+            Ok(())
+        }
+        Err(error) => error.exit(),
+    };
+    let (code, message) = match result {
+        Ok(()) => return ExitCode::SUCCESS,
+        Err(Failure::Runtime(message)) => (1, message),
+        Err(Failure::Usage(message)) => (2, message),
+    };
+    let _ = writeln!(std::io::stderr(), "idem-gateway: {message}");
+    ExitCode::from(code)
+}

@@ -1,0 +1,91 @@
+//! The gateway's response type, and its own errors as problem documents (RFC 9457).
+
+use std::error::Error;
+
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::{HeaderValue, Response, StatusCode};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full};
+
+pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
+pub(crate) type Body = UnsyncBoxBody<Bytes, BoxError>;
+pub(crate) type Reply = Response<Body>;
+
+pub(crate) fn boxed(
+    body: impl http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+) -> Body {
+    body.map_err(Into::into).boxed_unsync()
+}
+
+pub(crate) fn full(bytes: impl Into<Bytes>) -> Body {
+    boxed(Full::new(bytes.into()))
+}
+
+/// An error and its causes on one line. hyper's own message is only a category.
+pub(crate) fn explain(error: &(dyn Error + 'static)) -> String {
+    let causes = std::iter::successors(Some(error), |error| (*error).source());
+    Vec::from_iter(causes.map(ToString::to_string)).join(": ")
+}
+
+/// A response that the gateway generates. The layer has further ones.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Problem {
+    /// The detail says what is wrong with the request.
+    BadRequest(&'static str),
+    SlowClient,
+    AuthFailed,
+    /// The gateway has sent nothing.
+    Unreachable,
+    UpstreamFailed,
+    UpstreamTimeout,
+}
+
+impl Problem {
+    /// Also counts the problem.
+    pub(crate) fn reply(self) -> Reply {
+        let (status, label, detail) = match self {
+            Problem::BadRequest(detail) => (StatusCode::BAD_REQUEST, "bad_request", detail),
+            Problem::SlowClient => (
+                StatusCode::REQUEST_TIMEOUT,
+                "slow_client",
+                "The request body did not arrive in time.",
+            ),
+            Problem::AuthFailed => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "auth_failed",
+                "The authorization check failed. The request was not sent.",
+            ),
+            Problem::Unreachable => (
+                StatusCode::BAD_GATEWAY,
+                "unreachable",
+                "The backend is unreachable. The request was not sent, and can be retried.",
+            ),
+            Problem::UpstreamFailed => (
+                StatusCode::BAD_GATEWAY,
+                "upstream_failed",
+                "The backend failed after the request was sent: outcome unknown.",
+            ),
+            Problem::UpstreamTimeout => (
+                StatusCode::GATEWAY_TIMEOUT,
+                "upstream_timeout",
+                "The backend did not respond in time: outcome unknown.",
+            ),
+        };
+        metrics::counter!("idem_gateway_errors_total", "reason" => label).increment(1);
+        let document = serde_json::json!({
+            "type": "about:blank", "title": status.canonical_reason(), "status": status.as_u16(), "detail": detail,
+        });
+        let mut reply = Response::new(full(document.to_string()));
+        *reply.status_mut() = status;
+        reply
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+        if matches!(self, Problem::AuthFailed | Problem::Unreachable) {
+            reply
+                .headers_mut()
+                .insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        reply
+    }
+}

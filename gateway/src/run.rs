@@ -1,0 +1,131 @@
+//! The start and the shutdown of the process.
+
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use rustix::process::{Resource, getrlimit, setrlimit};
+use sd_notify::NotifyState;
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::runtime::Builder;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
+
+use crate::config::Options;
+use crate::gateway::Gateway;
+use crate::listener::Listener;
+use crate::recorder::Recorder;
+use crate::status::Status;
+use crate::{logging, store};
+
+const BACKLOG: u32 = 4096;
+
+/// The reason for an unsuccessful exit.
+pub(crate) enum Failure {
+    /// An option is invalid. A restart does not help.
+    Usage(String),
+    Runtime(String),
+}
+
+pub(crate) fn run(options: &Options) -> Result<(), Failure> {
+    logging::install();
+    // Each client can need two file descriptors, and the usual soft limit is 1024.
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, files) {
+        tracing::warn!("cannot raise the limit of open files: {error}");
+    }
+    let threads = options.threads.or(std::thread::available_parallelism().ok());
+    let runtime = match threads.map_or(1, NonZeroUsize::get) {
+        1 => Builder::new_current_thread().enable_all().build(),
+        threads => Builder::new_multi_thread()
+            .worker_threads(threads)
+            .enable_all()
+            .build(),
+    };
+    let runtime = runtime.map_err(failed("start the async runtime"))?;
+    let result = runtime.block_on(serve(options));
+    // A name lookup may hang in a thread.
+    runtime.shutdown_background();
+    result
+}
+
+async fn serve(options: &Options) -> Result<(), Failure> {
+    let recorder = Recorder::default();
+    let status = Arc::new(Status {
+        metrics: recorder.clone(),
+        is_ready: false.into(),
+    });
+    if options.metrics_port.is_some() {
+        metrics::set_global_recorder(recorder).expect("the process has one recorder");
+    }
+    let store = store::open(options).map_err(Failure::Usage)?;
+    let gateway = Arc::new(Gateway::new(store.clone(), options).map_err(Failure::Usage)?);
+    let listener = Arc::new(Listener::new(Arc::clone(&gateway), options).map_err(Failure::Usage)?);
+    let handle = |kind| signal(kind).map_err(failed("handle signals"));
+    let (mut terminate, mut interrupt) = (handle(SignalKind::terminate())?, handle(SignalKind::interrupt())?);
+
+    let (socket, address) = bind(options.listen)?;
+    let mut ready = format!("ready addr={address}");
+    if let Some(port) = options.metrics_port {
+        let (socket, address) = bind(SocketAddr::new(options.listen.ip(), port))?;
+        ready += &format!(" metrics={address}");
+        tokio::spawn(Arc::clone(&status).serve(socket));
+    }
+    // Neither a closed stdout nor a missing systemd stops the gateway.
+    let _ = writeln!(io::stdout(), "{ready} upstream={}", options.upstream);
+    let _ = sd_notify::notify(&[NotifyState::Ready]);
+
+    let probe = async {
+        store::wait_until_usable(&store).await;
+        status.is_ready.store(true, Relaxed);
+        std::future::pending().await
+    };
+    tokio::select! {
+        never = listener.serve(socket) => match never {},
+        () = probe => {}
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    status.is_ready.store(false, Relaxed);
+    let _ = sd_notify::notify(&[NotifyState::Stopping]);
+    tracing::info!("stopping: finishing the running requests");
+    stop(&listener, &gateway, options.shutdown_timeout).await
+}
+
+async fn stop(listener: &Listener, gateway: &Gateway, limit: Duration) -> Result<(), Failure> {
+    let finished = timeout(limit, async {
+        listener.drain().await;
+        gateway.covered.idle().await;
+    });
+    // An endless stream always outlasts the limit. Only an unfinished covered request is a failure.
+    if finished.await.is_err() && timeout(Duration::ZERO, gateway.covered.idle()).await.is_err() {
+        let message =
+            "covered requests did not finish within shutdown-timeout-ms; their keys may stay pending";
+        return Err(Failure::Runtime(message.to_owned()));
+    }
+    tracing::info!("stopped");
+    Ok(())
+}
+
+fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Failure> {
+    let listen = || {
+        let socket = if address.is_ipv4() {
+            TcpSocket::new_v4()
+        } else {
+            TcpSocket::new_v6()
+        }?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        let bound = socket.local_addr()?;
+        Ok((socket.listen(BACKLOG)?, bound))
+    };
+    listen().map_err(failed(&format!("listen on {address}")))
+}
+
+fn failed(action: &str) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::Runtime(format!("cannot {action}: {error}"))
+}

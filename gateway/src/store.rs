@@ -1,0 +1,54 @@
+//! The connection to idemd.
+
+use std::path::Path;
+use std::time::Duration;
+
+use idem_client::redis::{Client, ClientTlsConfig, TlsCertificates};
+use idem_client::{RedisStore, ServerAddress, Store};
+
+use crate::config::Options;
+use crate::tls::in_file;
+
+/// Validates the addresses and certificates. Opens no connection. No error quotes an address, which may have a password.
+pub(crate) fn open(options: &Options) -> Result<RedisStore, String> {
+    let read = |path: Option<&Path>| {
+        path.map(|path| std::fs::read(path).map_err(in_file(path)))
+            .transpose()
+    };
+    let identity = read(options.store_cert_file.as_deref())?.zip(read(options.store_key_file.as_deref())?);
+    let certificates = TlsCertificates {
+        root_cert: read(options.store_ca_cert_file.as_deref())?,
+        client_tls: identity.map(|(client_cert, client_key)| ClientTlsConfig {
+            client_cert,
+            client_key,
+        }),
+    };
+    let mut nodes = Vec::new();
+    for url in &options.store {
+        let mut client = url.into_client().map_err(|error| format!("--store: {error}"))?;
+        if certificates.root_cert.is_some() || certificates.client_tls.is_some() {
+            client = Client::build_with_tls(client.get_connection_info().clone(), certificates.clone())
+                .map_err(|error| format!("--store needs rediss:// and valid certificate files: {error}"))?;
+        }
+        nodes.push(client.get_connection_info().clone());
+    }
+    let store = match &options.cluster_name {
+        Some(name) => RedisStore::open_cluster(name, nodes),
+        None => RedisStore::open(nodes.swap_remove(0)),
+    };
+    store.map_err(|error| format!("--store: {error}"))
+}
+
+/// Returns once the store accepts the layer's commands. Logs each new reason why it does not.
+pub(crate) async fn wait_until_usable(store: &RedisStore) {
+    let (key, mut logged) = (format!("{}probe", idem_http::STORAGE_PREFIX), String::new());
+    // ABORT of a missing key writes nothing, but it needs a primary and the user's permissions.
+    while let Err(error) = store.abort(key.as_bytes(), b"-", b"-").await {
+        if logged != error.to_string() {
+            logged = error.to_string();
+            tracing::error!("the store is unusable, so covered requests get 503: {logged}");
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
+    tracing::info!("the store accepts commands");
+}

@@ -1,0 +1,167 @@
+//! The real backends of `tests/backends`, and one whose bytes a test writes.
+
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::mpsc::{Receiver, channel};
+
+use idem_testsuite::nodes::reserve_port;
+use idem_testsuite::process::binaries::target_directory;
+use idem_testsuite::process::kill::Process;
+use idem_testsuite::require::skip;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+use rustix::process::{Pid, Signal, kill_process_group};
+use socket2::Socket;
+use tempfile::TempDir;
+
+use crate::wire::{Connection, Message};
+
+pub(crate) struct Backend {
+    program: PathBuf,
+    process: Option<Process>,
+    pub(crate) address: SocketAddr,
+    _port: Socket,
+    state: TempDir,
+}
+
+impl Backend {
+    /// Returns `None` if the backend is not installed.
+    pub(crate) fn start(name: &str) -> Option<Backend> {
+        let dir = target_directory().join("backends").join(name);
+        if !dir.join("built").exists() {
+            skip(
+                &format!("the gateway before {name}"),
+                "run gateway/tests/backends/install",
+            );
+            return None;
+        }
+        let ((_port, address), state) = (reserve_port(), TempDir::new().unwrap());
+        let mut backend = Backend {
+            program: dir.join("run"),
+            process: None,
+            address,
+            _port,
+            state,
+        };
+        backend.restart();
+        Some(backend)
+    }
+
+    pub(crate) fn restart(&mut self) {
+        let mut command = Command::new(&self.program);
+        command
+            .env("PORT", self.address.port().to_string())
+            .env("STATE", self.state.path());
+        let process = self
+            .process
+            .insert(Process::new(command.process_group(0).spawn().unwrap()));
+        // A JVM can start slowly on a busy machine, so this wait has only the test's time limit.
+        while TcpStream::connect(self.address).is_err() {
+            assert_eq!(process.wait_exit(std::time::Duration::from_millis(20)), None);
+        }
+    }
+
+    /// Also kills the workers of gunicorn.
+    pub(crate) fn kill(&mut self) {
+        if let Some(process) = self.process.take() {
+            let _ = kill_process_group(Pid::from_raw(process.pid().cast_signed()).unwrap(), Signal::KILL);
+        }
+    }
+
+    pub(crate) fn create(&self, file: &str) {
+        std::fs::write(self.state.path().join(file), "").unwrap();
+    }
+
+    /// The `Idempotency-Operation` and the body of each run.
+    pub(crate) fn all_runs(&self) -> Vec<(String, String)> {
+        let runs = std::fs::read_to_string(self.state.path().join("runs")).unwrap_or_default();
+        let runs = runs.lines().filter_map(|line| line.split_once(' '));
+        runs.map(|(operation, body)| (operation.to_owned(), body.to_owned()))
+            .collect()
+    }
+
+    /// The number of runs with this body.
+    pub(crate) fn runs(&self, body: &str) -> usize {
+        self.all_runs().iter().filter(|run| run.1 == body).count()
+    }
+
+    pub(crate) fn wait_for_run(&self, body: &str) {
+        wait_until("the backend has the request", || self.runs(body) > 0);
+    }
+}
+
+impl Drop for Backend {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// A complete response that ends its connection.
+pub(crate) fn response(status: u16, headers: &str, body: &str) -> String {
+    format!(
+        "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n{headers}\r\n{body}",
+        body.len()
+    )
+}
+
+/// A backend whose connections the test serves itself.
+pub(crate) struct Scripted {
+    pub(crate) address: SocketAddr,
+    connections: Receiver<Connection>,
+}
+
+impl Scripted {
+    pub(crate) fn start() -> Scripted {
+        Scripted::on(TcpListener::bind("127.0.0.1:0").unwrap())
+    }
+
+    pub(crate) fn on(listener: TcpListener) -> Scripted {
+        let ((sender, connections), address) = (channel(), listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            listener
+                .incoming()
+                .flatten()
+                .try_for_each(|socket| sender.send(Connection::new(socket)))
+        });
+        Scripted { address, connections }
+    }
+
+    #[track_caller]
+    pub(crate) fn accept(&self) -> Connection {
+        self.connections
+            .recv_timeout(TIMEOUT)
+            .expect("the gateway connects")
+    }
+
+    /// Reads the request of the next connection, writes `bytes`, and closes.
+    #[track_caller]
+    pub(crate) fn answer(&self, bytes: &str) -> Message {
+        let mut connection = self.accept();
+        let request = connection.read().unwrap();
+        // The gateway may stop reading.
+        let _ = connection.write(bytes);
+        request
+    }
+
+    /// Sends `request` to the gateway and answers it. Returns what the backend and the client have received.
+    #[track_caller]
+    pub(crate) fn exchange(
+        &self,
+        gateway: &crate::support::Gateway,
+        request: &Message,
+        bytes: &str,
+    ) -> (Message, Message) {
+        let mut client = gateway.connect();
+        client.write(request.encode()).unwrap();
+        (self.answer(bytes), client.read().unwrap())
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_idle(&self) {
+        assert!(
+            self.connections.try_recv().is_err(),
+            "the gateway has sent a request"
+        );
+    }
+}

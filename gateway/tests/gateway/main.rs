@@ -1,0 +1,14 @@
+//! Tests the `idem-gateway` binary from outside, with a real idemd.
+#![allow(clippy::unwrap_used)]
+
+mod backend;
+mod callers;
+mod contract;
+mod hostile;
+mod kills;
+mod outcomes;
+mod process;
+mod streams;
+mod support;
+mod tls;
+mod wire;

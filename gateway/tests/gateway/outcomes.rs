@@ -1,0 +1,251 @@
+//! What each failure of the backend means for the key, and how `--resolve-url` settles it.
+
+use idem_testsuite::nodes::reserve_port;
+use idem_testsuite::wait::wait_until;
+use serde_json::{Value, json};
+
+use crate::backend::{Scripted, response};
+use crate::support::{Gateway, store};
+use crate::wire::Message;
+
+#[test]
+fn a_refused_connection_frees_the_key() {
+    let ((port, address), store) = (reserve_port(), store());
+    let (gateway, request) = (
+        Gateway::start(&store, address, ""),
+        Message::post("/", "k", "pay"),
+    );
+    for request in [&request, &request, &request.clone().method("GET")] {
+        gateway.call(request).assert_problem(502, "was not sent");
+    }
+    port.listen(8).unwrap();
+    let (_, first) = Scripted::on(port.into()).exchange(&gateway, &request, &response(201, "", "paid"));
+    assert_eq!(
+        (first.body.as_str(), gateway.call(&request).is_replay()),
+        ("paid", true)
+    );
+}
+
+#[test]
+fn a_connect_that_hangs_frees_the_key() {
+    // The server never answers the TLS handshake.
+    let (backend, store, site) = (Scripted::start(), store(), idem_testsuite::site::Site::create());
+    let gateway = Gateway::with_flags(&format!(
+        "--store redis://{} --upstream https://{} --connect-timeout-ms 200 --upstream-ca-cert-file {}",
+        store.address,
+        backend.address,
+        site.identity.ca.display()
+    ));
+    for _ in 0..2 {
+        gateway
+            .call(&Message::post("/", "k", ""))
+            .assert_problem(502, "was not sent");
+    }
+}
+
+#[test]
+fn a_failure_after_the_request_was_sent_leaves_the_key_pending() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "");
+    let chunked = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n";
+    for (key, (bytes, status, words)) in [
+        ("", 502, "outcome unknown"),
+        ("HTTP/1.1 20", 502, "outcome unknown"),
+        ("nonsense\r\n\r\n", 502, "outcome unknown"),
+        (
+            "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf",
+            502,
+            "outcome unknown",
+        ),
+        (
+            "HTTP/1.1 200 OK\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab",
+            502,
+            "outcome unknown",
+        ),
+        (&format!("{chunked}\r\n4\r\nhalf\r\n"), 502, "outcome unknown"),
+        (
+            &format!("HTTP/1.1 200 OK\r\nx: {}", "x".repeat(1 << 20)),
+            502,
+            "outcome unknown",
+        ),
+        (
+            &format!("{chunked}\r\n0\r\ngrpc-status: 0\r\n\r\n"),
+            500,
+            "trailers",
+        ),
+        (
+            &response(200, "content-type: text/event-stream\r\n", ""),
+            500,
+            "event-stream",
+        ),
+        (
+            &response(200, "content-encoding: gzip\r\n", "x"),
+            500,
+            "Content-Encoding",
+        ),
+        (
+            "HTTP/1.1 101 X\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n",
+            500,
+            "switched protocols",
+        ),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let request = Message::post("/", &key.to_string(), "pay");
+        backend
+            .exchange(&gateway, &request, bytes)
+            .1
+            .assert_problem(status, words);
+        gateway.call(&request).assert_problem(409, "in-progress");
+        backend.assert_idle();
+    }
+}
+
+#[test]
+fn a_silent_backend_gives_504() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "--response-timeout-ms 4000");
+    let half = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nhalf";
+    let calls = [
+        ("POST", "head", ""),
+        ("POST", "body", half),
+        ("GET", "uncovered", ""),
+    ]
+    .map(|(method, key, bytes)| {
+        let mut client = gateway.connect();
+        client
+            .write(Message::post("/", key, "").method(method).encode())
+            .unwrap();
+        let mut server = backend.accept();
+        server.read().and_then(|_| server.write(bytes)).unwrap();
+        (client, server)
+    });
+    for (mut client, mut server) in calls {
+        client.read().unwrap().assert_problem(504, "outcome unknown");
+        server.read_until_closed();
+    }
+    gateway
+        .call(&Message::post("/", "head", ""))
+        .assert_problem(409, "in-progress");
+}
+
+/// Many HTTP clients resend a request if a reused connection closes without a response.
+#[test]
+fn a_reused_connection_that_closes_causes_no_second_request() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "--upstream-idle-ms 600000 --threads 1");
+    let mut client = gateway.connect();
+    client.write(Message::post("/", "first", "").encode()).unwrap();
+    let mut server = backend.accept();
+    server
+        .read()
+        .and_then(|_| server.write("HTTP/1.1 204 X\r\n\r\n"))
+        .unwrap();
+    assert_eq!(client.read().unwrap().status(), 204);
+    client
+        .write(Message::post("/", "second", "").method("DELETE").encode())
+        .unwrap();
+    server.read().unwrap();
+    drop(server);
+    client.read().unwrap().assert_problem(502, "outcome unknown");
+    backend.assert_idle();
+}
+
+#[test]
+fn an_idle_connection_to_the_backend_closes() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "");
+    let mut client = gateway.connect();
+    client.write(Message::post("/", "k", "").encode()).unwrap();
+    let mut server = backend.accept();
+    server
+        .read()
+        .and_then(|_| server.write("HTTP/1.1 204 X\r\n\r\n"))
+        .unwrap();
+    assert_eq!(server.read_until_closed(), b"");
+}
+
+#[test]
+fn release_status_replaces_the_default_list() {
+    let (backend, store) = (Scripted::start(), store());
+    let (gateway, request) = (
+        Gateway::start(&store, backend.address, "--release-status 503,400"),
+        Message::post("/", "k", ""),
+    );
+    for status in [503, 400, 429] {
+        assert_eq!(
+            backend
+                .exchange(&gateway, &request, &response(status, "", ""))
+                .1
+                .status(),
+            status
+        );
+    }
+    assert!(gateway.call(&request).is_replay());
+}
+
+#[test]
+fn the_resolve_url_decides_about_an_abandoned_operation() {
+    let (backend, resolver, store) = (Scripted::start(), Scripted::start(), store());
+    let first = Gateway::start(&store, backend.address, "--hold-ms 4000");
+    let flags = format!(
+        "--resolve-url http://{}/resolve?v=1 --replay-headers location",
+        resolver.address
+    );
+    let gateway = Gateway::start(&store, backend.address, &flags);
+    let [done, lost] = ["done", "lost"].map(|key| Message::post("/pay?a=1", key, "").method("PUT"));
+    let operations = [&done, &lost].map(|request| {
+        backend
+            .exchange(&first, request, "")
+            .0
+            .header("idempotency-operation")
+            .unwrap()
+    });
+    wait_until("both are abandoned", || {
+        first.call(&lost).body.contains("problem:abandoned")
+    });
+
+    let completed = |status: Value, headers: Value| {
+        json!({"outcome": "completed", "status": status, "headers": headers, "body": "paid"}).to_string()
+    };
+    for unknown in [
+        String::new(),
+        response(500, "", r#"{"outcome": "not_run"}"#),
+        response(200, "", "not_run"),
+        response(200, "", r#"{"outcome": "unknown"}"#),
+        response(200, "", r#"{"outcome": "completed"}"#),
+        response(200, "", &completed(json!(101), json!({}))),
+        response(200, "", &completed(json!(201), json!({"a b": "c"}))),
+        response(200, "", &(" ".repeat(1 << 20) + r#"{"outcome": "not_run"}"#)),
+    ] {
+        resolver
+            .exchange(&gateway, &done, &unknown)
+            .1
+            .assert_problem(409, "problem:abandoned");
+    }
+    let answer = completed(json!(201), json!({"Location": "/pay/1", "Set-Cookie": "a=1"}));
+    let (question, resolved) = resolver.exchange(&gateway, &done, &response(200, "", &answer));
+    let mut fields: Value = serde_json::from_str(&question.body).unwrap();
+    assert_eq!(fields["principal"].take().as_str().unwrap().len(), 64);
+    assert_eq!(
+        fields,
+        json!({"operation": operations[0], "principal": null, "method": "PUT", "uri": "/pay?a=1"})
+    );
+    assert_eq!(question.start, "POST /resolve?v=1 HTTP/1.1");
+    for replay in [resolved, first.call(&done)] {
+        assert_eq!(
+            (replay.status(), replay.body.as_str(), replay.header("set-cookie")),
+            (201, "paid", None)
+        );
+        assert_eq!(replay.header("location").unwrap(), "/pay/1");
+    }
+    backend.assert_idle();
+
+    let mut client = gateway.connect();
+    client.write(lost.encode()).unwrap();
+    resolver.answer(&response(200, "", r#"{"outcome": "not_run"}"#));
+    let again = backend.answer(&response(201, "", "paid now"));
+    assert_eq!(again.header("idempotency-operation").unwrap(), operations[1]);
+    assert_eq!(client.read().unwrap().body, "paid now");
+}

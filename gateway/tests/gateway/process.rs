@@ -1,0 +1,234 @@
+//! Options, the metrics port and the shutdown.
+
+use std::process::Command;
+
+use idem_testsuite::nodes::reserve_port;
+use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+use rustix::process::Signal;
+
+use crate::backend::{Scripted, response};
+use crate::support::{Gateway, command, store};
+use crate::wire::{Connection, Message};
+
+#[track_caller]
+fn assert_refused(flags: &str, words: &str) {
+    let output = command(flags).output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(
+        output.status.code() == Some(2) && error.contains(words),
+        "{flags}: {error}"
+    );
+    assert!(!error.contains("Zq9x"), "{error}");
+}
+
+#[test]
+fn an_invalid_option_is_named() {
+    let valid = [
+        "--upstream http://a",
+        "--store redis://app:Zq9x@a",
+        "--namespace n",
+        "--principal credential=a",
+    ];
+    for (change, words) in [
+        ("--principal", "--principal"),
+        ("--namespace", "--namespace"),
+        (
+            "--principal cookie=a",
+            "auth-url=URL, header=NAME or credential=NAME",
+        ),
+        ("--principal header=X-User", "--trusted-proxies"),
+        ("--scope header=X-Tenant", "auth-url"),
+        ("--upstream a:80", "http://HOST:PORT"),
+        ("--upstream http://a:99999", "http://HOST:PORT"),
+        ("--upstream http://a/api", "remove the path"),
+        ("--store redis://app:Zq9x/Kp2w@a", "percent-encode"),
+        ("--store redis://a --store redis://b", "--cluster-name"),
+        ("--release-status 500", "may have taken effect"),
+        ("--release-status 429,201", "may have taken effect"),
+        (
+            "--replay-headers Set-Cookie",
+            "replay-headers cannot store `set-cookie`",
+        ),
+        (
+            "--max-request-bytes 0",
+            "max-request-bytes is 0, expected 1 to 1048576",
+        ),
+        ("--retention-ms 5 --hold-ms 6", "hold is 6ms"),
+        ("--response-timeout-ms 0", "--response-timeout-ms"),
+        ("--skip hooks", "a path such as"),
+        ("--tls-cert-file a.pem", "--tls-key-file"),
+        ("--tls-cert-file a.pem --tls-key-file missing.pem", "missing.pem"),
+    ] {
+        let name = change.split(' ').next().unwrap();
+        let others = Vec::from_iter(valid.into_iter().filter(|flag| !flag.starts_with(name)));
+        assert_refused(
+            &format!(
+                "{} {}",
+                others.join(" "),
+                if change == name { "" } else { change }
+            ),
+            words,
+        );
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (text, words) in [
+        ("\nstore = \"redis://app:Zq9x@a", "line 2"),
+        ("listen_on = 1", "`listen_on` is not an option"),
+        ("[skip]", "`skip` must be"),
+    ] {
+        std::fs::write(file.path(), text).unwrap();
+        assert_refused(&format!("--config {}", file.path().display()), words);
+    }
+}
+
+#[test]
+fn flags_override_the_example_file() {
+    let (backend, store) = (Scripted::start(), store());
+    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/examples/gateway.toml");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let added = "skip = [\"/a\", \"/b\"]\nrequire-key = true\nrelease-status = []\n";
+    std::fs::write(file.path(), std::fs::read_to_string(example).unwrap() + added).unwrap();
+    let gateway = Gateway::start(
+        &store,
+        backend.address,
+        &format!("--config {} --skip /c", file.path().display()),
+    );
+    let keyless = |path| Message::post(path, "", "").without("idempotency-key");
+    assert_eq!(gateway.call(&keyless("/a")).status(), 400);
+    backend.exchange(&gateway, &keyless("/c"), "");
+    backend.exchange(&gateway, &Message::post("/", "k", ""), &response(429, "", ""));
+    assert!(gateway.call(&Message::post("/", "k", "")).is_replay());
+}
+
+#[test]
+fn the_docs_name_every_option() {
+    let (docs, output) = (include_str!("../../../docs/gateway.md"), |flags| {
+        String::from_utf8(command(flags).output().unwrap().stdout).unwrap()
+    });
+    let help = output("--help");
+    let options = Vec::from_iter(
+        help.lines()
+            .filter_map(|line| line.trim().strip_prefix("--")?.split(' ').next()),
+    );
+    assert!(options.len() > 30, "{help}");
+    for name in options {
+        assert!(
+            docs.contains(&format!("`{name}`")) || docs.contains(&format!("--{name}")),
+            "docs/gateway.md lacks {name}"
+        );
+    }
+    assert!(output("--generate man").contains(".TH idem-gateway 1"));
+    assert!(output("--generate completions-bash").contains("--resolve-url"));
+}
+
+#[test]
+fn the_metrics_port_reports_readiness_and_outcomes() {
+    let (backend, mut store) = (Scripted::start(), store());
+    store.kill();
+    let gateway = Gateway::start(&store, backend.address, "");
+    assert_eq!(
+        ["/healthz", "/readyz", "/"].map(|path| gateway.page(path).status()),
+        [200, 503, 404]
+    );
+    store.start();
+    wait_until("the gateway is ready", || gateway.page("/readyz").status() == 200);
+    let request = Message::post("/secret", "secret", "secret");
+    backend.exchange(&gateway, &request, &response(201, "", ""));
+    gateway.call(&request);
+    backend.exchange(&gateway, &request.method("GET"), "");
+    let metrics = gateway.page("/metrics").body;
+    for line in [
+        "# TYPE idem_http_outcomes_total counter\nidem_http_outcomes_total{outcome=\"executed\"} 1\nidem_http_outcomes_total{outcome=\"replayed\"} 1\n",
+        "idem_gateway_errors_total{reason=\"upstream_failed\"} 1\n",
+        "idem_gateway_passed_total 1\n",
+    ] {
+        assert!(metrics.contains(line), "{metrics}");
+    }
+    assert!(!(metrics + &gateway.log()).contains("secret"));
+}
+
+/// The store is down when the backend responds, and one of the two clients has left.
+#[test]
+fn sigterm_finishes_running_requests_and_stores_their_responses() {
+    let (backend, mut store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "");
+    let mut idle = gateway.connect();
+    let [(mut waiting, mut first), (left, mut second)] = ["waiting", "left"].map(|key| {
+        let mut client = gateway.connect();
+        client.write(Message::post("/", key, "").encode()).unwrap();
+        let mut server = backend.accept();
+        server.read().unwrap();
+        (client, server)
+    });
+    drop(left);
+    gateway.process.signal(Signal::TERM);
+    idle.read_until_closed();
+    assert!(Connection::open(gateway.address).is_err());
+    assert_eq!(gateway.page("/readyz").status(), 503);
+    first.write(response(201, "", "paid")).unwrap();
+    assert_eq!(waiting.read().unwrap().body, "paid");
+    store.kill();
+    second.write(response(201, "", "paid")).unwrap();
+    wait_until("COMPLETE has failed", || {
+        gateway.log().contains("COMPLETE failed")
+    });
+    store.start();
+    assert_eq!(gateway.process.wait_exit(TIMEOUT).unwrap().code(), Some(0));
+    assert!(
+        Gateway::start(&store, backend.address, "")
+            .call(&Message::post("/", "left", ""))
+            .is_replay()
+    );
+}
+
+#[test]
+fn only_an_unfinished_covered_request_fails_the_shutdown() {
+    let (backend, store) = (Scripted::start(), store());
+    for (method, code) in [("GET", 0), ("POST", 1)] {
+        let gateway = Gateway::start(&store, backend.address, "--shutdown-timeout-ms 100");
+        let mut client = gateway.connect();
+        client
+            .write(Message::post("/", "k", "").method(method).encode())
+            .unwrap();
+        let _server = backend.accept();
+        gateway.process.signal(Signal::TERM);
+        assert_eq!(gateway.process.wait_exit(TIMEOUT).unwrap().code(), Some(code));
+    }
+}
+
+#[test]
+fn the_lines_in_the_readme_show_a_replay() {
+    if !is_installed("curl") {
+        return skip("the README's gateway", "curl is missing");
+    }
+    let (backend, store, (_port, address)) = (Scripted::start(), store(), reserve_port());
+    let (_, block) = include_str!("../../../README.md")
+        .split_once("cargo build -p idem-gateway\n")
+        .unwrap();
+    let script = block
+        .split("```")
+        .next()
+        .unwrap()
+        .replace("target/debug/idem-gateway", env!("CARGO_BIN_EXE_idem-gateway"))
+        .replace("127.0.0.1:8080", &address.to_string())
+        .replace("127.0.0.1:3000", &backend.address.to_string())
+        .replace("127.0.0.1:7379", &store.address.to_string())
+        .replace("--retry 3", "--retry 6 --noproxy '*'");
+    let shell = std::thread::spawn(move || {
+        Command::new("sh")
+            .args(["-c", &(script + "kill $!")])
+            .output()
+            .unwrap()
+    });
+    backend.answer(&response(201, "", "paid"));
+    let output = String::from_utf8(shell.join().unwrap().stdout).unwrap();
+    assert_eq!(
+        (
+            output.matches("paid").count(),
+            output.matches("idempotent-replayed: true").count()
+        ),
+        (2, 1),
+        "{output}"
+    );
+}

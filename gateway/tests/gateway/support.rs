@@ -1,0 +1,127 @@
+//! Starts the gateway.
+
+use std::fs::File;
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::kill::{Process, read_lines};
+use idem_testsuite::wait::{TIMEOUT, wait_until};
+use tempfile::NamedTempFile;
+
+use crate::wire::{Connection, Message};
+
+pub(crate) fn store() -> Node {
+    Node::primary(options())
+}
+
+pub(crate) fn command(flags: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_idem-gateway"));
+    command.args(flags.split_whitespace());
+    command
+}
+
+pub(crate) struct Gateway {
+    pub(crate) process: Process,
+    pub(crate) address: SocketAddr,
+    metrics: SocketAddr,
+    log: NamedTempFile,
+}
+
+impl Gateway {
+    pub(crate) fn start(store: &Node, upstream: SocketAddr, flags: &str) -> Gateway {
+        Gateway::with_flags(&format!(
+            "--store redis://{} --upstream http://{upstream} {flags}",
+            store.address
+        ))
+    }
+
+    /// Adds the defaults that `flags` do not name. A busy machine then causes no error of the store.
+    pub(crate) fn with_flags(flags: &str) -> Gateway {
+        let mut command = command(flags);
+        for (name, value) in [
+            ("--listen", "127.0.0.1:0"),
+            ("--metrics-port", "0"),
+            ("--namespace", "shop"),
+            ("--principal", "credential=Authorization"),
+            ("--retry-for-ms", "60000"),
+        ] {
+            if !flags.split_whitespace().any(|flag| flag == name) {
+                command.args([name, value]);
+            }
+        }
+        Gateway::spawn(command)
+    }
+
+    pub(crate) fn spawn(mut command: Command) -> Gateway {
+        let log = NamedTempFile::new().unwrap();
+        let mut child = command
+            .stdout(Stdio::piped())
+            .stderr(File::create(log.path()).unwrap())
+            .spawn()
+            .unwrap();
+        let (lines, process) = (read_lines(child.stdout.take().unwrap()), Process::new(child));
+        let ready = lines
+            .recv_timeout(TIMEOUT)
+            .unwrap_or_else(|_| panic!("{:?}", std::fs::read_to_string(log.path())));
+        let field = |name| {
+            ready
+                .strip_prefix("ready ")?
+                .split(' ')
+                .find_map(|field| field.strip_prefix(name))?
+                .parse()
+                .ok()
+        };
+        Gateway {
+            address: field("addr=").unwrap(),
+            metrics: field("metrics=").unwrap(),
+            process,
+            log,
+        }
+    }
+
+    pub(crate) fn connect(&self) -> Connection {
+        Connection::open(self.address).unwrap()
+    }
+
+    #[track_caller]
+    pub(crate) fn call(&self, request: &Message) -> Message {
+        self.connect().call(request).unwrap()
+    }
+
+    /// Repeats the request while its operation is in progress.
+    #[track_caller]
+    pub(crate) fn call_until_settled(&self, request: &Message) -> Message {
+        let mut response = Message::default();
+        wait_until("the operation is no longer in progress", || {
+            response = self.call(request);
+            !response.body.contains("problem:in-progress")
+        });
+        response
+    }
+
+    /// A page of the metrics port.
+    pub(crate) fn page(&self, path: &str) -> Message {
+        Connection::open(self.metrics)
+            .unwrap()
+            .call(&Message::post(path, "k", "").method("GET"))
+            .unwrap()
+    }
+
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(self.log.path()).unwrap()
+    }
+
+    /// The peak of the resident memory.
+    pub(crate) fn peak_bytes(&self) -> u64 {
+        idem_testsuite::hostile::Probe::new(self.process.pid()).peak_bytes()
+    }
+}
+
+impl Drop for Gateway {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("the log of the gateway {}:\n{}", self.address, self.log());
+        }
+    }
+}
