@@ -9,8 +9,8 @@ installation() {
     on 1 "$(block install)"
     unit_has ActiveState=inactive
     # Unknown settings are only warnings, so the output must be empty too.
-    on 1 'systemd-analyze verify /usr/lib/systemd/system/idemd* 2>&1 | tee warnings; test ! -s warnings'
-    on 1 'man -w idemd walctl walctl-restore; source /usr/share/bash-completion/completions/walctl'
+    on 1 'systemd-analyze verify /usr/lib/systemd/system/idem* 2>&1 | tee warnings; test ! -s warnings'
+    on 1 'man -w idemd idem-gateway walctl walctl-restore; source /usr/share/bash-completion/completions/walctl'
     prints /etc/idemd/idemd.toml on 1 cat /var/lib/dpkg/info/idemd.conffiles
     on 1 "$(block single)"
     unit_has "StatusText=Listening on 127.0.0.1:6379"
@@ -30,6 +30,20 @@ hardening() {
     on 1 "echo '10.0.0.2 primary.test' >>/etc/hosts; redis-cli -e REPLICAOF primary.test 1"
     wait_until prints "Connection refused" on 1 redis-cli INFO replication
     on 1 redis-cli -e REPLICAOF NO ONE
+}
+
+# The server's metrics port is the backend. It rejects a POST, and the gateway replays that response.
+gateway() {
+    local pay=(in_network curl --noproxy '*' -si -H 'Authorization: a' -H 'Idempotency-Key: k' -d x http://127.0.0.1:8080/)
+    prints 600 on 1 stat -c %a /etc/idem-gateway/gateway.toml
+    on 1 "sed -i 's/auth-url=[^\"]*/credential=Authorization/; s/:3000/:9379/' /etc/idem-gateway/gateway.toml; $(block gateway)"
+    on 1 'systemd-analyze security --threshold=20 idem-gateway | tail -1'
+    wait_until in_network curl --noproxy '*' -sSf http://127.0.0.1:9122/readyz
+    "${pay[@]}"
+    on 1 systemctl restart idem-gateway
+    prints "idempotent-replayed: true" "${pay[@]}"
+    on 1 'systemctl disable --now idem-gateway'
+    prints Result=success on 1 systemctl show idem-gateway --property Result
 }
 
 # The server must start with every commented option of the default file.
@@ -151,4 +165,5 @@ static_binaries() {
     wait_until prints hello on 1 redis-cli -p 7002 GET greeting
     on 1 'redis-cli -p 7002 SHUTDOWN; redis-cli -p 7001 SHUTDOWN'
     prints "CLEAN (row A)" "${run[@]}" /walctl verify /data/b
+    prints idem-gateway "${run[@]}" /idem-gateway --version
 }

@@ -67,7 +67,7 @@ on() {
 
 # Prints the code block of docs/deployment.md that follows `<!-- check: NAME -->`.
 block() {
-    sed -n "/^<!-- check: $1 -->/,/^\`\`\`\$/p" "$here/../../docs/deployment.md" | sed '1,2d;$d' | grep . ||
+    sed -n "/^<!-- check: $1 -->/,/^\`\`\`\$/p" "$here/../../docs/"{deployment,gateway}.md | sed '1,2d;$d' | grep . ||
         echo "echo 'the block $1 is missing'; false"
 }
 

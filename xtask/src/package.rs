@@ -11,7 +11,7 @@ use crate::binaries::{build, workspace};
 use crate::failure::Failure;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const PROGRAMS: [&str; 2] = ["idemd", "walctl"];
+const PROGRAMS: [&str; 3] = ["idemd", "walctl", "idem-gateway"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Artifact {
@@ -96,11 +96,13 @@ fn static_archive(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, 
 
 /// Builds the programs, and puts them into `dir` with their man pages and completions.
 fn stage(flags: &[&str], dir: &Path) -> Result<(), Failure> {
-    let binaries = build(flags, &["idem-server", "walctl"], PROGRAMS)?;
+    let [idemd, walctl] = build(flags, &["idem-server", "walctl"], ["idemd", "walctl"])?;
+    // Cargo unifies features per invocation. A separate build keeps the gateway's features out of the server.
+    let [gateway] = build(flags, &["idem-gateway"], ["idem-gateway"])?;
     for child in ["man", "completions"] {
         fs::create_dir_all(dir.join(child)).map_err(Failure::io(dir.display()))?;
     }
-    for (name, binary) in PROGRAMS.into_iter().zip(binaries) {
+    for (name, binary) in PROGRAMS.into_iter().zip([idemd, walctl, gateway]) {
         // The symbols stay, so that backtraces and profiles name functions.
         stdout_of(
             Command::new("strip")
