@@ -29,6 +29,7 @@
 #![forbid(unsafe_code)]
 
 pub mod bench;
+pub mod callers;
 pub mod certificates;
 pub mod clients;
 pub mod cluster;

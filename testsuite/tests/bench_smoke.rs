@@ -56,6 +56,9 @@ fn every_part_of_the_comparison_runs_on_both_servers() {
     ] {
         assert!(report.contains(part), "no `{part}` in\n{report}");
     }
+    if !report.contains("### Gateway") {
+        require::skip("the part gateway", "nginx is not installed");
+    }
     // A quick run is too short to compare with the targets.
     assert!(!report.contains("### Targets"), "{report}");
 }

@@ -27,6 +27,7 @@ mod convert;
 pub mod disk;
 pub mod drive;
 mod failure;
+pub mod gateway;
 pub mod latency;
 pub mod load;
 pub mod machine;
@@ -59,6 +60,13 @@ pub fn run(
     if options.only.names("outages") {
         results.write_gaps = cluster::gaps::measure(testbed, options);
     }
+    if options.only.names("clients") {
+        results.caller_gaps = cluster::callers::measure(testbed, options);
+    }
+    let has_gateway = options.only.part("gateway") && gateway::has_nginx();
+    if options.only.part("gateway") && !has_gateway {
+        eprintln!("skipping the part gateway: nginx is missing; on Debian and Ubuntu: apt-get install nginx");
+    }
     if let Some(cores) = testbed.cores {
         pin::pin_to(cores.generator)?;
     }
@@ -85,6 +93,9 @@ pub fn run(
             results
                 .cluster_rates
                 .extend(cluster::rates::round(testbed, options, round)?);
+        }
+        if has_gateway {
+            results.proxyings.push(gateway::round(testbed, options, round)?);
         }
         if options.only.names("capacity") {
             results.capacities.push(capacity::round(testbed, options, round)?);

@@ -8,13 +8,15 @@ use super::wire::Phase;
 use crate::process::Policy;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 18] = [
+const WORDS: [(&str, Kind); 20] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
     ("snapshot", Kind::Part),
     ("replication", Kind::Part),
     ("cluster", Kind::Part),
+    ("gateway", Kind::Part),
+    ("clients", Kind::Part),
     ("capacity", Kind::Part),
     ("outages", Kind::Part),
     ("always", Kind::Policy),
@@ -57,12 +59,13 @@ impl Filter {
         Ok(Filter(chosen))
     }
 
-    /// Whether the part `rates`, `latency`, `insert`, `snapshot`, `replication` or `cluster` is selected.
+    /// Whether the part `rates`, `latency`, `insert`, `snapshot`, `replication`, `cluster` or `gateway` is selected.
     pub fn part(&self, word: &str) -> bool {
         self.has(Kind::Part, word)
     }
 
-    /// Whether the filter has this word. Only then do `capacity` and `outages` run. They need gigabytes of disk, and mounts.
+    /// Whether the filter has this word. Only then do `capacity`, `outages` and `clients` run. They need gigabytes of disk,
+    /// mounts, and other languages.
     pub fn names(&self, word: &str) -> bool {
         self.0.contains(&word)
     }

@@ -1,8 +1,10 @@
 //! The results of a benchmark run.
 
 use super::capacity::Capacity;
+use super::cluster::callers::CallerGap;
 use super::cluster::gaps::Gap;
 use super::cluster::rates::Rate;
+use super::gateway::Proxying;
 use super::latency::Latency;
 use super::million::{Insert, Snapshot};
 use super::rates::Run;
@@ -25,6 +27,10 @@ pub struct Results {
     pub cluster_rates: Vec<Rate>,
     /// Part `cluster`: interruptions.
     pub write_gaps: Vec<Gap>,
+    /// Part `clients`.
+    pub caller_gaps: Vec<CallerGap>,
+    /// Part `gateway`.
+    pub proxyings: Vec<Proxying>,
     /// Part `capacity`.
     pub capacities: Vec<Capacity>,
 }

@@ -64,6 +64,8 @@ pub struct Testbed {
     pub idemd: PathBuf,
     /// `walctl`.
     pub walctl: PathBuf,
+    /// `idem-gateway`.
+    pub gateway: PathBuf,
     /// `redis-server`.
     pub redis: PathBuf,
     /// The parent of the servers' data directories.

@@ -19,7 +19,7 @@ use idem_testsuite::require::is_installed;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask bench                                        all parts except capacity
+  cargo xtask bench                                        all parts except capacity, outages and clients
   cargo xtask bench --only capacity                        results on disk, beside PostgreSQL
   cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections
   cargo xtask bench --load begin --conns 50 --depth 16 --seconds 10 --addr 127.0.0.1:6379
@@ -44,7 +44,7 @@ struct Flags {
     /// Run a few hundred operations, only to check that the benchmark works.
     #[arg(long, conflicts_with_all = ["strict", "write_docs"])]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, capacity, outages; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, gateway, clients, capacity, outages; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -69,6 +69,9 @@ struct Flags {
     /// The walctl executable [default: next to this program].
     #[arg(long, value_name = "FILE")]
     walctl: Option<PathBuf>,
+    /// The idem-gateway executable [default: next to idemd].
+    #[arg(long, value_name = "FILE")]
+    gateway: Option<PathBuf>,
     /// The Redis executable.
     #[arg(long, value_name = "FILE", default_value = "redis-server")]
     redis: PathBuf,
@@ -121,6 +124,10 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
     let testbed = Testbed {
         idemd: beside(&flags.idemd, "idemd"),
         walctl: beside(&flags.walctl, "walctl"),
+        gateway: flags
+            .gateway
+            .clone()
+            .unwrap_or_else(|| beside(&flags.idemd, "idemd").with_file_name("idem-gateway")),
         redis: flags.redis.clone(),
         root: root.path().to_owned(),
         cores: Cores::choose()?,
@@ -221,7 +228,7 @@ fn without_paths(arguments: &[String]) -> Vec<&str> {
     let mut words = arguments.iter().map(String::as_str);
     while let Some(word) = words.next() {
         match word.split_once('=').map_or(word, |(name, _)| name) {
-            "--idemd" | "--walctl" | "--out" | "--dir" | "--redis" => {
+            "--idemd" | "--walctl" | "--gateway" | "--out" | "--dir" | "--redis" => {
                 if !word.contains('=') {
                     words.next();
                 }

@@ -25,6 +25,7 @@ pub use deployment::{Cluster, WITNESS};
 pub use history::{Action, Call, History, Outcome};
 pub use lan::Lan;
 pub use network::{Network, Traffic};
+pub use scripted::Failover;
 pub use timeouts::Timeouts;
 pub use writers::Writers;
 

@@ -6,6 +6,22 @@ use crate::env::quick_or_long;
 use crate::nodes::options;
 use crate::wait::wait_until;
 
+/// The cause of a failover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failover {
+    /// SIGKILL.
+    Kill,
+    /// SIGSTOP.
+    Pause,
+    /// The command FAILOVER.
+    Command,
+}
+
+impl Failover {
+    /// All causes.
+    pub const ALL: [Failover; 3] = [Failover::Kill, Failover::Pause, Failover::Command];
+}
+
 impl Cluster {
     /// Three data nodes that begin no failover on their own.
     pub fn patient() -> Cluster {
@@ -44,6 +60,26 @@ impl Cluster {
         self.successor_of(old)
     }
 
+    /// Begins a failover away from the primary `old`.
+    #[track_caller]
+    pub fn interrupt(&mut self, old: usize, failover: Failover) {
+        match failover {
+            Failover::Kill => self[old].kill(),
+            Failover::Pause => self.pause(old),
+            Failover::Command => _ = self.move_primary(),
+        }
+    }
+
+    /// Undoes [`Cluster::interrupt`].
+    #[track_caller]
+    pub fn restore(&mut self, old: usize, failover: Failover) {
+        match failover {
+            Failover::Kill => self[old].start(),
+            Failover::Pause => self.resume(old),
+            Failover::Command => {}
+        }
+    }
+
     /// Replaces the primary of a [patient](Cluster::patient) cluster in turn by SIGKILL, SIGSTOP and FAILOVER: once each,
     /// or ten times in a long run. `wait_for_progress` runs before each fault, and again while the fault lasts.
     #[track_caller]
@@ -51,21 +87,13 @@ impl Cluster {
         for round in 0..quick_or_long(3, 10) {
             let old = self.wait_until_whole();
             wait_for_progress();
-            match round % 3 {
-                0 => {
-                    self[old].kill();
-                    self.allow_failover(old);
-                    wait_for_progress();
-                    self[old].start();
-                }
-                1 => {
-                    self.pause(old);
-                    self.allow_failover(old);
-                    wait_for_progress();
-                    self.resume(old);
-                }
-                _ => _ = self.move_primary(),
+            let failover = Failover::ALL[round % 3];
+            self.interrupt(old, failover);
+            if failover != Failover::Command {
+                self.allow_failover(old);
             }
+            wait_for_progress();
+            self.restore(old, failover);
         }
         wait_for_progress();
     }

@@ -68,7 +68,7 @@ pub fn target_directory() -> PathBuf {
 
 fn located(name: &str) -> PathBuf {
     static BUILT: OnceLock<()> = OnceLock::new();
-    BUILT.get_or_init(|| build(&["--bin", "idemd", "--bin", "walctl"]));
+    BUILT.get_or_init(|| build(&["--bin", "idemd", "--bin", "walctl", "--bin", "idem-gateway"]));
     existing(profile_directory().join(executable_name(name)))
 }
 

@@ -6,6 +6,7 @@
 //!
 //! These tests cover compatibility only. The cases in `protocol/testdata` cover the semantics of commands.
 
+mod examples;
 mod handshakes;
 mod libraries;
 mod program;

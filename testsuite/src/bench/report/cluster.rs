@@ -1,10 +1,12 @@
-//! The tables of the parts `cluster` and `outages`.
+//! The tables of the parts `cluster`, `outages` and `clients`.
 
 use super::numbers::{digits, median};
 use super::table::table;
+use crate::bench::cluster::callers::{CallerGap, PROGRAMS};
 use crate::bench::cluster::gaps::{Gap, milliseconds};
 use crate::bench::cluster::rates::{Rate, SHAPES, Setup, ratios};
 use crate::bench::wire::Phase;
+use crate::cluster::Failover;
 use crate::cluster::outage::Outage;
 
 pub(super) fn render(rates: &[Rate], gaps: &[Gap]) -> String {
@@ -35,6 +37,29 @@ pub(super) fn render(rates: &[Rate], gaps: &[Gap]) -> String {
         );
     }
     text
+}
+
+pub(super) fn callers(gaps: &[CallerGap]) -> String {
+    if gaps.is_empty() {
+        return String::new();
+    }
+    let rows = PROGRAMS.map(|(label, program)| {
+        let [kill, pause, command] = Failover::ALL.map(|failover| {
+            let seconds = || {
+                gaps.iter()
+                    .filter(|gap| (gap.program, gap.failover) == (program, failover))
+                    .map(|gap| gap.seconds)
+            };
+            format!(
+                "{} ({})",
+                cell(median(seconds()), 2),
+                cell(seconds().max_by(f64::total_cmp), 2)
+            )
+        });
+        [label.to_owned(), kill, pause, command]
+    });
+    "### Clients\n\nThe longest time without a result, in seconds: the median, and the maximum in brackets.\n\n".to_owned()
+        + &table(["client", "`kill -9`", "paused", "`FAILOVER`"], &rows)
 }
 
 fn rate_table(rates: &[Rate], phase: Phase) -> String {

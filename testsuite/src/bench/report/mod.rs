@@ -3,6 +3,7 @@
 mod capacity;
 mod cluster;
 pub mod docs;
+mod gateway;
 mod numbers;
 mod parts;
 pub mod phases;
@@ -42,6 +43,8 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         parts::snapshots(&results.snapshots),
         replication::render(&results.replications),
         cluster::render(&results.cluster_rates, &results.write_gaps),
+        cluster::callers(&results.caller_gaps),
+        gateway::render(&results.proxyings),
         capacity::render(&results.capacities),
     ]
     .concat()

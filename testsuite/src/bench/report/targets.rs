@@ -59,6 +59,7 @@ pub fn all(results: &Results) -> Vec<Target> {
         targets.extend(slow_replica(label, &results.replications, case));
     }
     targets.push(scrubbing(&results.cluster_rates));
+    targets.extend(super::gateway::targets(&results.proxyings));
     // A run of one of these parts lists no other targets.
     if !results.write_gaps.is_empty() {
         targets.retain(|target| target.ok.is_some());

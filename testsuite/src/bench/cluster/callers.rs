@@ -1,0 +1,69 @@
+//! The longest time without a result for one caller of each library, after each fault of the primary.
+//!
+//! The nodes and the callers have their default timeouts. An error or a second run fails the benchmark.
+
+use std::time::Instant;
+
+use crate::bench::options::Options;
+use crate::bench::server::{Testbed, idemd_options};
+use crate::callers::{Callers, Program};
+use crate::clients::Library;
+use crate::cluster::{Cluster, Failover};
+use crate::process::Policy;
+
+/// The label of each program. `clients/examples/build` does not build the last one.
+pub const PROGRAMS: [(&str, Program); 8] = [
+    ("Rust package", Program::Rust),
+    ("Python package", Program::Package(Library::RedisPy)),
+    ("Node package, ioredis", Program::Package(Library::Ioredis)),
+    ("Node package, node-redis", Program::Package(Library::NodeRedis)),
+    ("Go, go-redis", Program::Example("go-redis")),
+    ("Java, Jedis", Program::Example("jedis")),
+    ("Java, Lettuce", Program::Example("lettuce")),
+    ("C#, StackExchange.Redis", Program::Example("dotnet")),
+];
+
+/// One trial.
+#[derive(Clone, Copy, Debug)]
+pub struct CallerGap {
+    /// The caller.
+    pub program: Program,
+    /// The fault.
+    pub failover: Failover,
+    /// The longest time without a result.
+    pub seconds: f64,
+}
+
+/// Causes each fault once per round. Skips the programs that are not installed.
+pub fn measure(testbed: &Testbed, options: &Options) -> Vec<CallerGap> {
+    let mut gaps = Vec::new();
+    for (label, program) in PROGRAMS {
+        let mut cluster =
+            Cluster::three(&idemd_options(testbed, Policy::Always).option("wal-segment-bytes", "1mb"));
+        let callers = match program.command(&cluster.addresses()) {
+            Ok(command) => Callers::start(command, 1),
+            Err(reason) => {
+                eprintln!("skipping {label}: {reason}");
+                continue;
+            }
+        };
+        for failover in Failover::ALL.repeat(options.rounds) {
+            let old = cluster.wait_until_whole();
+            callers.wait_for_progress();
+            let start = Instant::now();
+            cluster.interrupt(old, failover);
+            cluster.successor_of(old);
+            callers.wait_for_progress();
+            let seconds = callers.longest_gap(start).as_secs_f64();
+            eprintln!("{label}: {failover:?}: no result for {seconds:.2} s");
+            gaps.push(CallerGap {
+                program,
+                failover,
+                seconds,
+            });
+            cluster.restore(old, failover);
+        }
+        callers.check(&cluster[cluster.wait_until_whole()]);
+    }
+    gaps
+}

@@ -1,0 +1,180 @@
+//! Load from the programs in `clients/examples`, and from the three packages behind the same command line.
+//!
+//! A program reads lines `ORDER AMOUNT`. It prints `charged ORDER` if it runs the work, and then `ORDER RECEIPT` or
+//! `ORDER error: …`. All processes of a [`Callers`] get the same orders, so they send each other's duplicates.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use crate::clients::Library;
+use crate::nodes::Node;
+use crate::process::binaries::target_directory;
+use crate::process::kill::{Process, read_lines};
+use crate::wait::{TIMEOUT, wait_until};
+
+/// A program that charges each order once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Program {
+    /// The Rust package.
+    Rust,
+    /// The Python or Node package on this library.
+    Package(Library),
+    /// The executable with this name that `clients/examples/build` has left.
+    Example(&'static str),
+}
+
+impl Program {
+    /// The command for these nodes, or the reason why the program cannot run. Several nodes form the cluster `idem`.
+    pub fn command(self, nodes: &[SocketAddr]) -> Result<Command, String> {
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let mut command = match self {
+            Program::Rust => Command::new(target_directory().join("debug/examples/orders")),
+            Program::Package(library) => {
+                let mut command = library.missing().map_or_else(|| Ok(library.interpreter()), Err)?;
+                let script = if library == Library::RedisPy {
+                    "clients/orders.py"
+                } else {
+                    "clients/orders.cjs"
+                };
+                command.arg(sources.join(script)).arg(format!("{library:?}"));
+                command
+            }
+            Program::Example(name) => Command::new(target_directory().join("examples").join(name)),
+        };
+        let path = Path::new(command.get_program());
+        if path.is_absolute() && !path.exists() {
+            return Err(format!(
+                "{} is missing; run `clients/examples/build` and `cargo build --examples`",
+                path.display()
+            ));
+        }
+        command.env(
+            "IDEMD_NODES",
+            Vec::from_iter(nodes.iter().map(ToString::to_string)).join(","),
+        );
+        if nodes.len() > 1 {
+            command.env("IDEMD_CLUSTER", "idem");
+        }
+        Ok(command)
+    }
+}
+
+#[derive(Default)]
+struct Ledger {
+    charges: BTreeMap<String, u32>,
+    receipts: BTreeMap<u64, String>,
+    /// For each process, the times of its results.
+    results: Vec<Vec<Instant>>,
+    is_stopping: bool,
+}
+
+fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
+    ledger.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Processes that send one order after another.
+pub struct Callers {
+    ledger: Arc<Mutex<Ledger>>,
+    threads: Vec<JoinHandle<()>>,
+    processes: Vec<Process>,
+}
+
+impl Callers {
+    /// Starts `count` processes.
+    pub fn start(mut command: Command, count: usize) -> Callers {
+        let ledger = Arc::new(Mutex::new(Ledger {
+            results: vec![Vec::new(); count],
+            ..Ledger::default()
+        }));
+        let start = |index: usize| {
+            let mut child = command
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .expect("the program starts");
+            let (mut input, ledger) = (child.stdin.take().expect("stdin is a pipe"), Arc::clone(&ledger));
+            let lines = read_lines(child.stdout.take().expect("stdout is a pipe"));
+            let thread = std::thread::spawn(move || {
+                let mut order = 0;
+                // The last order may be the twin's, and may still be pending.
+                while !lock(&ledger).is_stopping {
+                    writeln!(input, "{order} 20").expect("the program reads");
+                    let mut line = lines.recv_timeout(TIMEOUT).expect("the program answers");
+                    if let Some(charged) = line.strip_prefix("charged ") {
+                        *lock(&ledger).charges.entry(charged.to_owned()).or_default() += 1;
+                        line = lines.recv_timeout(TIMEOUT).expect("the program answers");
+                    }
+                    let receipt = line
+                        .strip_prefix(&format!("{order} "))
+                        .expect("the answer names its order");
+                    if count == 1 || receipt != "error: pending" {
+                        assert!(!receipt.starts_with("error"), "{line}");
+                        let mut ledger = lock(&ledger);
+                        assert_eq!(
+                            ledger.receipts.entry(order).or_insert_with(|| receipt.to_owned()),
+                            receipt
+                        );
+                        ledger.results[index].push(Instant::now());
+                        order += 1;
+                    }
+                    std::thread::sleep(Duration::from_millis(2));
+                }
+            });
+            (thread, Process::new(child))
+        };
+        let (threads, processes) = (0..count).map(start).unzip();
+        Callers {
+            ledger,
+            threads,
+            processes,
+        }
+    }
+
+    /// Waits until every process has the results of new orders.
+    #[track_caller]
+    pub fn wait_for_progress(&self) {
+        let goal = lock(&self.ledger).receipts.len() + 10;
+        wait_until("every caller gets results", || {
+            assert!(
+                !self.threads.iter().any(JoinHandle::is_finished),
+                "a caller has failed"
+            );
+            lock(&self.ledger)
+                .results
+                .iter()
+                .all(|results| results.len() >= goal)
+        });
+    }
+
+    /// The longest time between two results of one process, the second of which came after `start`.
+    pub fn longest_gap(&self, start: Instant) -> Duration {
+        let ledger = lock(&self.ledger);
+        let pairs = ledger.results.iter().flat_map(|results| results.windows(2));
+        pairs
+            .filter(|pair| pair[1] > start)
+            .map(|pair| pair[1] - pair[0])
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Stops the load. Asserts that each order was charged once, and that no key is pending on `primary`.
+    #[track_caller]
+    pub fn check(mut self, primary: &Node) {
+        lock(&self.ledger).is_stopping = true;
+        self.threads
+            .drain(..)
+            .for_each(|thread| thread.join().expect("no caller has failed"));
+        self.processes.clear();
+        let ledger = lock(&self.ledger);
+        assert_eq!(ledger.charges.iter().find(|(_, count)| **count != 1), None);
+        assert_eq!(ledger.charges.len(), ledger.receipts.len());
+        let records = ["idem_records", "idem_pending_records"].map(|field| primary.number(field));
+        assert_eq!(records, [ledger.receipts.len() as u64, 0]);
+    }
+}

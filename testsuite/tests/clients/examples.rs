@@ -1,0 +1,84 @@
+//! The Go and Java programs of `clients/examples`, as the documented user `payments`.
+
+use std::io::Write;
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+
+use idem_testsuite::callers::{Callers, Program};
+use idem_testsuite::cluster::{Cluster, Timeouts};
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::require::skip;
+use idem_testsuite::site::Site;
+
+#[test]
+fn go_redis() {
+    check("go-redis");
+}
+
+#[test]
+fn jedis() {
+    check("jedis");
+}
+
+#[test]
+fn lettuce() {
+    check("lettuce");
+}
+
+fn check(name: &'static str) {
+    if let Err(reason) = Program::Example(name).command(&[]) {
+        return skip(name, &reason);
+    }
+    let command = |nodes: &[SocketAddr]| {
+        let mut command = Program::Example(name).command(nodes).unwrap();
+        command
+            .env("IDEMD_USER", "payments")
+            .env("IDEMD_PASSWORD", "CHANGE-payments");
+        command
+    };
+    let site = Site::create();
+    let node = Node::primary(site.with_users(options()));
+    each_reply_has_its_outcome(command(&[node.address]), &node);
+
+    let mut cluster = Cluster::three(&Timeouts::PATIENT.add_to(site.with_users(options())));
+    let callers = Callers::start(command(&cluster.addresses()), 2);
+    cluster.replace_primaries(|| callers.wait_for_progress());
+    callers.check(&cluster[cluster.wait_until_whole()]);
+    for node in cluster.nodes.iter().chain([&node]) {
+        assert_eq!(node.ask("ACL LOG"), "[]");
+    }
+}
+
+fn each_reply_has_its_outcome(mut command: Command, node: &Node) {
+    const SHA256_OF_20: &str = "f5ca38f748a1d6eaf726b8a42fb575c3c71f1864a8143301782de13da2d9202b";
+    node.ask(&format!("IDEM payments:running BEGIN {SHA256_OF_20} o 600000; IDEM payments:dead BEGIN {SHA256_OF_20} o 600000 HOLD 1"));
+    node.ask("HSET payments:hash f v");
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    child
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(b"a 20\na 20\na 30\nrunning 20\ndead 20\nhash 20\n")
+        .unwrap();
+    let output = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
+    let [
+        "charged a",
+        first,
+        replay,
+        "a error: conflict",
+        "running error: pending",
+        "dead error: abandoned",
+        wrong_type,
+    ] = Vec::from_iter(output.lines())[..]
+    else {
+        panic!("{output}");
+    };
+    assert!(
+        first == replay && !first.contains("error") && wrong_type.contains("WRONGTYPE"),
+        "{output}"
+    );
+}
