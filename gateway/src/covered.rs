@@ -9,14 +9,15 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use http::header::EXPECT;
 use http::uri::Authority;
 use http::{HeaderValue, Request, StatusCode};
 use idem_client::RedisStore;
-use idem_http::{Effect, IdempotencyLayer, LayerBody, RETENTION_CEILING, Unfinished};
+use idem_http::{ConfigError, Effect, IdempotencyLayer, LayerBody, RETENTION_CEILING, Unfinished};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::{Layer, ServiceExt};
 
@@ -33,11 +34,16 @@ pub(crate) struct Covered {
     layer: IdempotencyLayer<RedisStore>,
     backend: Arc<Backend>,
     client_timeout: Duration,
+    response_timeout: Duration,
+    /// The layer counts a request only after its body. HTTP/2 could otherwise leave 100 half-read bodies per connection.
+    requests: Semaphore,
 }
 
 struct Backend {
     upstream: Arc<Upstream>,
     release_status: Vec<StatusCode>,
+    /// During a shutdown: a request that is sent later might not finish before the exit.
+    send_until: OnceLock<Instant>,
 }
 
 impl Covered {
@@ -82,14 +88,15 @@ impl Covered {
         let release_status = options.release_status.iter().flatten().copied().collect();
         Ok(Covered {
             callers: Callers::new(options)?,
-            layer: builder
-                .build()
-                .map_err(|error| error.to_string().replace('_', "-"))?,
+            layer: builder.build().map_err(|error| explain(&error))?,
             backend: Arc::new(Backend {
                 upstream,
                 release_status,
+                send_until: OnceLock::new(),
             }),
             client_timeout: options.client_timeout,
+            response_timeout: options.response_timeout,
+            requests: Semaphore::new(options.max_detached.max(options.max_connections as usize)),
         })
     }
 
@@ -99,6 +106,7 @@ impl Covered {
         host: Authority,
         peer: &Peer,
     ) -> Result<Reply, Problem> {
+        let _permit = self.requests.try_acquire().map_err(|_| Problem::Overloaded)?;
         let (mut parts, body) = request.into_parts();
         match self.callers.identify(&parts, &host, peer).await {
             Ok(caller) => parts.extensions.insert(caller),
@@ -127,10 +135,30 @@ impl Covered {
         })
     }
 
+    /// The process exits after `limit`.
+    pub(crate) fn begin_shutdown(&self, limit: Duration) {
+        self.backend
+            .send_until
+            .get_or_init(|| Instant::now() + limit.saturating_sub(self.response_timeout));
+    }
+
     /// Waits for the attempts whose clients have left, and for their COMPLETEs.
     pub(crate) async fn idle(&self) {
         self.layer.idle().await;
     }
+}
+
+/// Names the option that has the layer's invalid setting.
+fn explain(error: &ConfigError) -> String {
+    let option = match error {
+        ConfigError::Hold(_) => "hold-ms",
+        ConfigError::MaxRequestBytes(_) => "max-request-bytes",
+        ConfigError::MaxResponseBytes(_) => "max-response-bytes",
+        ConfigError::MaxDetached(_) => "max-detached",
+        ConfigError::ReplayHeaders(_) => "replay-headers",
+        _ => return error.to_string(),
+    };
+    format!("--{option}: {error}")
 }
 
 impl Backend {
@@ -148,7 +176,11 @@ impl Backend {
             HeaderValue::try_from(operation).expect("hexadecimal digits are a valid header value");
         request.headers_mut().insert(OPERATION, operation);
         request.headers_mut().remove(EXPECT);
-        let (mut reply, effect) = match self.upstream.send(request.map(boxed), host).await {
+        let response = match self.send_until.get() {
+            Some(end) if Instant::now() >= *end => Err(Problem::Stopping),
+            _ => self.upstream.send(request.map(boxed), host).await,
+        };
+        let (mut reply, effect) = match response {
             Ok(response) => match response.status() {
                 // A proxy behind the gateway does not know the outcome either.
                 StatusCode::BAD_GATEWAY => (Problem::UpstreamFailed.reply(), Effect::Unknown),
@@ -156,7 +188,7 @@ impl Backend {
                 status if self.release_status.contains(&status) => (relay(response), Effect::None),
                 _ => return Ok(relay(response)),
             },
-            Err(Problem::Unreachable) => (Problem::Unreachable.reply(), Effect::None),
+            Err(unsent @ (Problem::Unreachable | Problem::Stopping)) => (unsent.reply(), Effect::None),
             Err(problem) => (problem.reply(), Effect::Unknown),
         };
         reply.extensions_mut().insert(effect);

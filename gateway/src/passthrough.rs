@@ -12,7 +12,7 @@ use http_body::Body;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::timeout;
+use tokio::time::timeout_at;
 
 use crate::config::Options;
 use crate::headers;
@@ -102,12 +102,13 @@ impl Passthrough {
             &self.upstream
         };
         let progress = Arc::clone(&request.body().progress);
-        let (mut sending, mut frames) = (pin!(upstream.send(request.map(boxed), host)), 0);
+        let mut sending = pin!(upstream.send(request.map(boxed), host));
         // An upload may take any time, as long as it advances.
         let mut response = loop {
-            match timeout(self.response_timeout, &mut sending).await {
+            let last_frame = progress.last_frame();
+            match timeout_at(last_frame + self.response_timeout, &mut sending).await {
                 Ok(response) => break response?,
-                Err(_) if std::mem::replace(&mut frames, progress.frames()) != frames => {}
+                Err(_) if progress.last_frame() > last_frame => {}
                 Err(_) if progress.is_waiting() => return Err(Problem::SlowClient),
                 Err(_) => return Err(Problem::UpstreamTimeout),
             }

@@ -35,6 +35,8 @@ pub(crate) enum Problem {
     BadRequest(&'static str),
     SlowClient,
     AuthFailed,
+    Overloaded,
+    Stopping,
     /// The gateway has sent nothing.
     Unreachable,
     UpstreamFailed,
@@ -55,6 +57,16 @@ impl Problem {
                 StatusCode::SERVICE_UNAVAILABLE,
                 "auth_failed",
                 "The authorization check failed. The request was not sent.",
+            ),
+            Problem::Overloaded => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "overloaded",
+                "Too many requests are in flight. The request was not sent.",
+            ),
+            Problem::Stopping => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "stopping",
+                "The gateway is stopping. The request was not sent.",
             ),
             Problem::Unreachable => (
                 StatusCode::BAD_GATEWAY,
@@ -81,7 +93,7 @@ impl Problem {
         reply
             .headers_mut()
             .insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-        if matches!(self, Problem::AuthFailed | Problem::Unreachable) {
+        if status == StatusCode::SERVICE_UNAVAILABLE || matches!(self, Problem::Unreachable) {
             reply
                 .headers_mut()
                 .insert(RETRY_AFTER, HeaderValue::from_static("1"));

@@ -97,6 +97,7 @@ async fn serve(options: &Options) -> Result<(), Failure> {
 }
 
 async fn stop(listener: &Listener, gateway: &Gateway, limit: Duration) -> Result<(), Failure> {
+    gateway.covered.begin_shutdown(limit);
     let finished = timeout(limit, async {
         listener.drain().await;
         gateway.covered.idle().await;

@@ -1,29 +1,28 @@
 //! A request body that reports its progress, so that a timeout can tell a slow client from a slow backend.
 
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
+use tokio::time::Instant;
 
-#[derive(Default)]
-pub(crate) struct Progress {
-    frames: AtomicU64,
-    is_waiting: AtomicBool,
-}
+/// The time of the last frame, and whether the body's reader waits for the client.
+pub(crate) struct Progress(Mutex<(Instant, bool)>);
 
 impl Progress {
-    pub(crate) fn frames(&self) -> u64 {
-        self.frames.load(Relaxed)
+    pub(crate) fn last_frame(&self) -> Instant {
+        self.lock().0
     }
 
-    /// Whether the body's reader waits for the client.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.is_waiting.load(Relaxed)
+        self.lock().1
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (Instant, bool)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -36,7 +35,7 @@ impl Upload {
     pub(crate) fn new(body: Incoming) -> Upload {
         Upload {
             body,
-            progress: Arc::default(),
+            progress: Arc::new(Progress(Mutex::new((Instant::now(), false)))),
         }
     }
 }
@@ -50,8 +49,12 @@ impl Body for Upload {
         context: &mut Context<'_>,
     ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        self.progress.frames.fetch_add(frame.is_ready().into(), Relaxed);
-        self.progress.is_waiting.store(frame.is_pending(), Relaxed);
+        let mut progress = self.progress.lock();
+        *progress = if frame.is_ready() {
+            (Instant::now(), false)
+        } else {
+            (progress.0, true)
+        };
         frame
     }
 

@@ -60,7 +60,7 @@ impl<B> Finished<B> {
     }
 }
 
-/// What the handler has returned.
+/// The handler's response.
 enum Handled<B> {
     Captured(response::Parts, Bytes),
     Excluded(Effect, Response<B>),

@@ -110,7 +110,8 @@ class Settler {
         const leftMs = retryEnd - performance.now();
         if (!error.allowsRetry || leftMs <= 0) return { error };
         await sleep(Math.min(beginPauseMs(pauses), leftMs));
-        if (leftMs <= beginPauseMs(pauses) || performance.now() >= retryEnd) return { error };
+        // A timer can fire early, so the clock cannot show that the next BEGIN is the last one.
+        if (leftMs <= beginPauseMs(pauses)) retryEnd = 0;
       }
     }
   }

@@ -56,12 +56,12 @@ def test_other_errors_end_the_call(executor, proxy, error):
     assert (once.idle(0), proxy.actions) == (True, ["BEGIN"])
 
 
-def test_no_begin_starts_after_retry_for(executor, proxy, pauses):
+def test_the_last_begin_goes_out_at_the_end_of_retry_for(executor, proxy, pauses):
     proxy.faults["BEGIN"] = refuse("READONLY replica")
     with pytest.raises(StoreError, match="replica"):
         executor(proxy.url, retry_for=1).run_once("k", never)
     assert pauses == pytest.approx([*VECTORS["retry"]["pauses_ms"], 250, 190])
-    assert proxy.actions == ["BEGIN"] * len(pauses)
+    assert proxy.actions == ["BEGIN"] * (len(pauses) + 1)
 
 
 def test_the_last_begin_goes_out_at_the_end_of_wait(executor, proxy, server, pauses):

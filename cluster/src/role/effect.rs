@@ -76,7 +76,7 @@ pub enum Effect {
     DropWaitingClients(Progress),
     /// Close the connections of libraries that would not look for another primary.
     DropStrandedClients {
-        /// What has happened to this node.
+        /// The change of this node.
         cause: Stranding,
         /// These clients still get an [`Effect::Answer`].
         except: Vec<u64>,

@@ -6,7 +6,7 @@ mod values;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command, CommandFactory, Parser};
 use toml_edit::{Document, Value};
@@ -21,7 +21,19 @@ pub(crate) enum Invocation {
 }
 
 /// `arguments` begin with the program's name. clap also reports `--help` and `--version` as errors.
-pub(crate) fn parse(mut arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
+pub(crate) fn parse(arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
+    read(arguments).map_err(|mut error| {
+        // clap quotes what it rejects, and a URL may have a password.
+        for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue] {
+            if error.get(kind).is_some_and(|text| text.to_string().contains('@')) {
+                error.insert(kind, ContextValue::String("(not shown)".to_owned()));
+            }
+        }
+        error
+    })
+}
+
+fn read(mut arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
     let invalid = |message: String| Options::command().error(ErrorKind::ValueValidation, message);
     // The file may have the required options.
     let flags =

@@ -27,7 +27,6 @@ pub(crate) struct Options {
     #[arg(long, value_name = "URL", value_parser = values::origin)]
     pub(crate) upstream: Uri,
     /// The idemd server: redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS. Repeat it for each node of a cluster
-    // This stays a string, because clap quotes a value that it rejects.
     #[arg(long, value_name = "URL", required = true)]
     pub(crate) store: Vec<String>,
     /// The store is the cluster with this name

@@ -76,9 +76,12 @@ pub(super) fn switch(text: &str) -> Result<bool, String> {
     }
 }
 
+/// The matcher has further wildcards, which could skip more paths than the operator expects.
 pub(super) fn pattern(text: &str) -> Result<String, String> {
-    let pattern = text.starts_with(['/', '*']).then(|| text.to_owned());
-    pattern.ok_or_else(|| "expected a path such as /webhooks/*".to_owned())
+    let is_valid = text.starts_with(['/', '*']) && !text.contains(['?', '[', '\\']);
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or_else(|| "expected a path such as /webhooks/*, without ?, [ or \\".to_owned())
 }
 
 /// Any other 5xx can follow a request that has taken effect, and a success has taken effect.

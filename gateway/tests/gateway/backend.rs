@@ -159,9 +159,12 @@ impl Scripted {
 
     #[track_caller]
     pub(crate) fn assert_idle(&self) {
-        assert!(
-            self.connections.try_recv().is_err(),
-            "the gateway has sent a request"
+        // Connections are accepted in order, so an earlier one of the gateway would come before this one.
+        let marker = TcpStream::connect(self.address).unwrap();
+        assert_eq!(
+            self.accept().0.get_ref().peer_addr().ok(),
+            marker.local_addr().ok(),
+            "the gateway has connected"
         );
     }
 }

@@ -208,12 +208,11 @@ fn slow_clients_lose_their_connections_and_begin_nothing() {
         "{}content-length: 60000\r\n\r\n",
         Message::post("/", "k", "").head()
     ));
-    for _ in 0..6000 {
-        if dripping.write("x").is_err() {
-            break;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    let is_cut_off = (0..3000).any(|_| {
+        std::thread::sleep(Duration::from_millis(20));
+        dripping.write("x").is_err()
+    });
+    assert!(is_cut_off);
     for mut client in bodies {
         client
             .read()
@@ -264,10 +263,14 @@ fn endless_bodies_take_bounded_memory() {
             client.read().unwrap().assert_problem(500, "over the limit");
         }
     }
+    let (mut client, head) = (
+        gateway.connect(),
+        Message::post("/", "other", "").head() + "transfer-encoding: chunked\r\n\r\n",
+    );
+    client.write(format!("{head}{chunk}{chunk}0\r\n\r\n")).unwrap();
+    client.read().unwrap().assert_problem(413, "over the limit");
     let mut client = gateway.connect();
-    client
-        .write(Message::post("/", "other", "").head() + "transfer-encoding: chunked\r\n\r\n")
-        .unwrap();
+    client.write(head).unwrap();
     while client.write(&chunk).is_ok() {}
     assert!(
         gateway.peak_bytes() < before + (32 << 20),

@@ -39,6 +39,10 @@ fn an_invalid_option_is_named() {
         ),
         ("--principal header=X-User", "--trusted-proxies"),
         ("--scope header=X-Tenant", "auth-url"),
+        ("--upstream http://app:Zq9x@a", "without a user"),
+        ("--principal auth-url=http://app:Zq9x@a", "without a user"),
+        ("--store redis://a redis://app:Zq9x@b", "unexpected argument"),
+        ("--skip /a?b", "without ?"),
         ("--upstream a:80", "http://HOST:PORT"),
         ("--upstream http://a:99999", "http://HOST:PORT"),
         ("--upstream http://a/api", "remove the path"),
@@ -48,13 +52,13 @@ fn an_invalid_option_is_named() {
         ("--release-status 429,201", "may have taken effect"),
         (
             "--replay-headers Set-Cookie",
-            "replay-headers cannot store `set-cookie`",
+            "--replay-headers: replay_headers cannot store `set-cookie`",
         ),
         (
             "--max-request-bytes 0",
-            "max-request-bytes is 0, expected 1 to 1048576",
+            "--max-request-bytes: max_request_bytes is 0, expected 1 to 1048576",
         ),
-        ("--retention-ms 5 --hold-ms 6", "hold is 6ms"),
+        ("--retention-ms 5 --hold-ms 6", "--hold-ms: hold is 6ms"),
         ("--response-timeout-ms 0", "--response-timeout-ms"),
         ("--skip hooks", "a path such as"),
         ("--tls-cert-file a.pem", "--tls-key-file"),
@@ -180,6 +184,26 @@ fn sigterm_finishes_running_requests_and_stores_their_responses() {
             .call(&Message::post("/", "left", ""))
             .is_replay()
     );
+}
+
+#[test]
+fn a_request_that_could_outlast_the_shutdown_is_not_sent() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "--response-timeout-ms 60000");
+    let (mut idle, mut client) = (gateway.connect(), gateway.connect());
+    client
+        .write(Message::post("/", "k", "").head() + "expect: 100-continue\r\ncontent-length: 1\r\n\r\n")
+        .unwrap();
+    assert_eq!(client.read_head().unwrap().status(), 100);
+    gateway.process.signal(Signal::TERM);
+    idle.read_until_closed();
+    client
+        .write("x")
+        .and_then(|()| client.read())
+        .unwrap()
+        .assert_problem(503, "was not sent");
+    assert_eq!(gateway.process.wait_exit(TIMEOUT).unwrap().code(), Some(0));
+    assert_eq!(store.ask("DBSIZE"), ":0");
 }
 
 #[test]

@@ -71,6 +71,15 @@ fn each_event_arrives_before_the_next_one_is_sent() {
         server.write(format!("{:x}\r\n{event}\r\n", event.len())).unwrap();
         assert_eq!(client.read_chunk().unwrap(), event);
     }
+    let (before, event) = (gateway.peak_bytes(), format!("data: {}\n\n", "x".repeat(4088)));
+    std::thread::scope(|scope| {
+        scope.spawn(|| (0..1 << 14).for_each(|_| server.write(format!("1000\r\n{event}\r\n")).unwrap()));
+        let mut bytes = 0;
+        while bytes < 64 << 20 {
+            bytes += client.read_chunk().unwrap().len();
+        }
+    });
+    assert!(gateway.peak_bytes() < before + (32 << 20));
     drop(client);
     server.read_until_closed();
 }

@@ -2,14 +2,13 @@
 //!
 //! Fields for missing features, such as scripts and tracking, are omitted. `core/figures` declares the fields.
 
-use idem_cluster::role::Overview;
 use idem_engine::{Node, Request, limits};
 use idem_protocol::command::args::is;
 use idem_protocol::resp::encode::Reply;
 
 use super::context::Context;
 use super::reply::CommandResult;
-use crate::core::discovery::STACKEXCHANGE_REDIS;
+use crate::core::discovery::hides_role;
 use crate::core::figures::SECTIONS;
 use crate::stats::Page;
 
@@ -33,7 +32,7 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &No
             let gap = if text.is_empty() { "" } else { "\r\n" };
             text.extend([gap, "# ", section, "\r\n"]);
             for (name, value) in page.fields() {
-                let value = if name == "role" && hides_role(context) {
+                let value = if name == "role" && hides_role(state, context.client) {
                     "slave"
                 } else {
                     value
@@ -43,24 +42,4 @@ pub(super) fn execute<'a>(request: Request<'a>, context: &Context<'_>, node: &No
         }
     }
     Ok(Reply::Verbatim("txt", text.into()))
-}
-
-/// Of two nodes with the role `master`, StackExchange.Redis keeps the first one, even if that one cannot commit.
-fn hides_role(context: &Context<'_>) -> bool {
-    let is_serving = |cluster: Overview<'_>| {
-        cluster
-            .living_primary()
-            .is_some_and(|primary| primary.id == cluster.own_id())
-    };
-    context
-        .client
-        .state
-        .borrow()
-        .library_name
-        .starts_with(STACKEXCHANGE_REDIS)
-        && context
-            .state
-            .role
-            .cluster()
-            .is_some_and(|cluster| !is_serving(cluster))
 }

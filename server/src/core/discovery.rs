@@ -5,11 +5,11 @@ use idem_protocol::Lsn;
 use idem_replica::Address;
 
 use super::state::State;
-use crate::clients::{Clients, DropReason};
+use crate::clients::{Client, Clients, DropReason};
 use crate::pubsub::Publication;
 
 /// The `lib-name` of StackExchange.Redis.
-pub(crate) const STACKEXCHANGE_REDIS: &str = "SE.Redis";
+const STACKEXCHANGE_REDIS: &str = "SE.Redis";
 
 /// Publishes Sentinel's events.
 ///
@@ -70,4 +70,16 @@ pub(super) fn drop_stranded_clients(clients: &Clients, cause: Stranding, except:
             client.disconnect(DropReason::PrimaryLost);
         }
     }
+}
+
+/// Whether INFO reports the role `slave` to this client, although the node may be the primary.
+///
+/// Of two nodes with the role `master`, StackExchange.Redis keeps the first one, even if that one cannot commit.
+pub(crate) fn hides_role(state: &State, client: &Client) -> bool {
+    client
+        .state
+        .borrow()
+        .library_name
+        .starts_with(STACKEXCHANGE_REDIS)
+        && state.role.cluster().is_some_and(|cluster| !cluster.is_serving())
 }

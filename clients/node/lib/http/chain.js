@@ -4,6 +4,9 @@
 /** A parser has failed before the handler. `cause` is its error. */
 class ParserFailure extends Error {}
 
+/** Express's parsers set a 4xx status and a type. Any other error may come from a function that has read the body and then acted. */
+const rejectsBody = (error) => error.name === "MulterError" || (error.status >= 400 && error.status < 500 && typeof error.type === "string");
+
 function chain(handlers, { markParserFailures } = {}) {
   const steps = handlers.flat(Infinity);
   if (steps.length === 0 || steps.some((step) => typeof step !== "function" || step.length > 3)) {
@@ -18,7 +21,7 @@ function chain(handlers, { markParserFailures } = {}) {
         mayParse = false;
         if (index === steps.length - 1) done(error);
         else if (!error) run(index + 1);
-        else done(isParser && error instanceof Error ? new ParserFailure(error.message, { cause: error }) : error);
+        else done(isParser && rejectsBody(error) ? new ParserFailure(error.message, { cause: error }) : error);
       };
       try {
         await steps[index](req, res, next);

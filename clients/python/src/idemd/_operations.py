@@ -191,7 +191,7 @@ class Operations:
                 try:
                     return await self._reply(sent)
                 except StoreError as error:
-                    if not (error.unavailable and await self._pause(pauses, until) and monotonic() < until):
+                    if not (error.unavailable and await self._pause(pauses, until)):
                         raise
             except BaseException:
                 sent.cancel()

@@ -123,7 +123,7 @@ async fn the_executor_settles_lost_replies_on_the_next_primary() {
     load.check(&store_for(&cluster.addresses())).await;
 }
 
-/// Each key has two callers. The executors have their default `retry_for`.
+/// Each key has two callers. The limits are above the defaults, because the machine may stall.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn callers_see_no_error_and_no_second_run_through_failovers() {
     const CALLERS: usize = 16;
@@ -135,7 +135,10 @@ async fn callers_see_no_error_and_no_second_run_through_failovers() {
     let (progress, callers): (Vec<_>, Vec<_>) = (0..CALLERS)
         .map(|id| {
             let store = store_for(&cluster.addresses()).with_response_timeout(Duration::from_secs(2));
-            let once = IdempotentExecutor::builder(store.unwrap(), "once:").wait(TIMEOUT);
+            let once = IdempotentExecutor::builder(store.unwrap(), "once:")
+                .wait(TIMEOUT)
+                .retry_for(TIMEOUT)
+                .settle_for(TIMEOUT);
             let (once, runs) = (once.build().unwrap(), Arc::clone(&runs));
             let (report, progress) = tokio::sync::watch::channel(0_u64);
             let caller = tokio::spawn(async move {

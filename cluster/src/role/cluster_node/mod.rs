@@ -251,7 +251,7 @@ impl ClusterNode {
     fn announce(&mut self, living_primary: Option<NodeId>, local: &mut Local) {
         self.announcer
             .check(&self.topology, living_primary.is_some(), local);
-        let is_serving = living_primary == Some(self.overview(local).own_id());
+        let is_serving = self.overview(local).is_serving();
         if std::mem::replace(&mut self.announcer.is_serving, is_serving) != is_serving {
             self.drop_stranded_clients(Stranding::ServingChanged, local);
         }

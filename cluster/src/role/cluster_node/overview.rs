@@ -229,6 +229,12 @@ impl<'a> Overview<'a> {
             .filter(|_| !is_cut_off && self.is_primary_acting())
     }
 
+    /// Whether this node is the living primary.
+    pub fn is_serving(self) -> bool {
+        self.living_primary()
+            .is_some_and(|primary| primary.id == self.own_id())
+    }
+
     /// The state of this node.
     pub fn state(self) -> ClusterState {
         let id = self.own_id();
