@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use http::header::{CONTENT_LENGTH, EXPECT};
+use http::header::{CONTENT_LENGTH, EXPECT, HOST, RANGE};
 use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
 use crate::config::{Options, PrincipalSource, Scope};
-use crate::headers::{self, Peer};
+use crate::headers::{self, FORWARDED_HOST, Peer};
 use crate::reply::{Problem, Reply, full};
 use crate::upstream::{Upstream, relay};
 
@@ -66,14 +66,8 @@ impl Callers {
         let named = |subject: String| Principal::new("gateway", "", subject);
         let principal = match &self.source {
             Source::AuthUrl(server, name) => {
-                answer = self.authorize(server, name, request, host).await?;
-                let subject = text(&answer, name);
-                if subject.is_none() {
-                    tracing::warn!(
-                        "the auth-url has accepted a request, but its answer lacks one {name} header"
-                    );
-                }
-                subject.map(named)
+                answer = self.authorize(server, name, request).await?;
+                answered(&answer, name).map(named)
             }
             Source::Header(name) => text(&request.headers, name)
                 .filter(|_| peer.is_trusted)
@@ -85,7 +79,7 @@ impl Callers {
         let scope = match &self.scope {
             // A retry through another port, or with another spelling of the host, must find the same record.
             Scope::Host => host.host().trim_end_matches('.').to_ascii_lowercase(),
-            Scope::Header(name) => text(&answer, name).unwrap_or_default(),
+            Scope::Header(name) => answered(&answer, name).unwrap_or_default(),
             Scope::Fixed(text) => text.clone(),
         };
         Ok(Caller { principal, scope })
@@ -97,7 +91,6 @@ impl Callers {
         server: &Upstream,
         principal: &HeaderName,
         request: &Parts,
-        host: &Authority,
     ) -> Result<HeaderMap, Box<Reply>> {
         let mut question = Request::new(full(""));
         *question.uri_mut() = server.url().clone();
@@ -112,14 +105,24 @@ impl Callers {
         let removed = [
             &CONTENT_LENGTH,
             &EXPECT,
+            &RANGE,
+            &FORWARDED_HOST,
             &ORIGINAL_METHOD,
             &ORIGINAL_URI,
             principal,
             scope,
         ];
+        // A condition is about the client's resource, and could turn the answer into a 304.
         headers::remove_if(headers, |name| {
-            removed.iter().any(|other| headers::is_spelling_of(name, other))
+            name.as_str().starts_with("if-")
+                || removed.iter().any(|other| headers::is_spelling_of(name, other))
         });
+        // The host can select a virtual host with other users. That is safe only if the scope then differs too.
+        if matches!(self.scope, Scope::Fixed(_)) {
+            headers.remove(HOST);
+        } else {
+            headers.insert(FORWARDED_HOST, request.headers[HOST].clone());
+        }
         let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
         for (name, value) in [(ORIGINAL_METHOD, request.method.as_str()), (ORIGINAL_URI, target)] {
             headers.insert(
@@ -127,7 +130,7 @@ impl Callers {
                 HeaderValue::from_str(value).expect("a method or URI has no control characters"),
             );
         }
-        match timeout(self.response_timeout, server.send(question, host.clone())).await {
+        match timeout(self.response_timeout, server.send(question)).await {
             Ok(Ok(answer)) if answer.status().is_success() => return Ok(answer.into_parts().0.headers),
             Ok(Ok(answer)) if matches!(answer.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
                 return Err(Box::new(relay(answer)));
@@ -141,6 +144,14 @@ impl Callers {
         }
         Err(Box::new(Problem::AuthFailed.reply()))
     }
+}
+
+fn answered(answer: &HeaderMap, name: &HeaderName) -> Option<String> {
+    let value = text(answer, name);
+    if value.is_none() {
+        tracing::warn!("the auth-url has accepted a request, but its answer lacks one {name} header");
+    }
+    value
 }
 
 /// Rejects invalid UTF-8, because replacing its bytes could give two callers one name.

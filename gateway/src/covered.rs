@@ -26,8 +26,8 @@ use crate::config::Options;
 use crate::headers::{OPERATION, Peer, operation_id};
 use crate::reply::{Problem, Reply, boxed};
 use crate::resolver::Resolver;
-use crate::upload::Upload;
 use crate::upstream::{Upstream, relay};
+use crate::watched::Upload;
 
 pub(crate) struct Covered {
     callers: Callers,
@@ -85,6 +85,10 @@ impl Covered {
             let resolver = Arc::new(Resolver::new(url, options)?);
             builder = builder.resolve_abandoned(move |abandoned| Arc::clone(&resolver).resolve(abandoned));
         }
+        // An alert on an increase needs the series before its first event.
+        for outcome in ["abandoned", "failed", "unavailable"] {
+            metrics::counter!("idem_http_outcomes_total", "outcome" => outcome).increment(0);
+        }
         let release_status = options.release_status.iter().flatten().copied().collect();
         Ok(Covered {
             callers: Callers::new(options)?,
@@ -113,7 +117,7 @@ impl Covered {
             Err(refusal) => return Ok(*refusal),
         };
         let (backend, progress) = (Arc::clone(&self.backend), Arc::clone(&body.progress));
-        let forward = tower::service_fn(move |request| Arc::clone(&backend).forward(request, host.clone()));
+        let forward = tower::service_fn(move |request| Arc::clone(&backend).forward(request));
         let mut call = pin!(
             self.layer
                 .layer(forward)
@@ -162,11 +166,7 @@ fn explain(error: &ConfigError) -> String {
 }
 
 impl Backend {
-    async fn forward(
-        self: Arc<Self>,
-        mut request: Request<LayerBody<Upload>>,
-        host: Authority,
-    ) -> Result<Reply, Infallible> {
+    async fn forward(self: Arc<Self>, mut request: Request<LayerBody<Upload>>) -> Result<Reply, Infallible> {
         let operation = request
             .extensions()
             .get()
@@ -178,7 +178,7 @@ impl Backend {
         request.headers_mut().remove(EXPECT);
         let response = match self.send_until.get() {
             Some(end) if Instant::now() >= *end => Err(Problem::Stopping),
-            _ => self.upstream.send(request.map(boxed), host).await,
+            _ => self.upstream.send(request.map(boxed)).await,
         };
         let (mut reply, effect) = match response {
             Ok(response) => match response.status() {

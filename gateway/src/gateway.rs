@@ -14,8 +14,8 @@ use crate::headers::{self, Peer};
 use crate::passthrough::{Passthrough, WebSocket};
 use crate::reply::{Problem, Reply};
 use crate::skip::SkippedPaths;
-use crate::upload::Upload;
 use crate::upstream::Upstream;
+use crate::watched::Upload;
 
 pub(crate) struct Gateway {
     pub(crate) covered: Covered,
@@ -31,7 +31,7 @@ impl Gateway {
         let upstream = Arc::new(Upstream::new(&options.upstream, options)?);
         Ok(Gateway {
             covered: Covered::new(Arc::clone(&upstream), store, options)?,
-            passthrough: Passthrough::new(Arc::clone(&upstream), options)?,
+            passthrough: Passthrough::new(Arc::clone(&upstream), options),
             upstream,
             key_header: options.key_header.clone(),
             require_key: options.require_key,
@@ -50,12 +50,13 @@ impl Gateway {
         // These two come first, because `Connection` can name any header for removal.
         let (is_covered, websocket) = (self.covers(&parts), WebSocket::requested(&mut parts, permit));
         let host = headers::prepare(&mut parts, peer, self.upstream.authority())?;
-        let request = Request::from_parts(parts, Upload::new(body));
+        let body = Upload::upload(body, parts.version);
+        let request = Request::from_parts(parts, body);
         if is_covered {
             // Without the box, every request would carry this larger future.
             Box::pin(self.covered.handle(request, host, peer)).await
         } else {
-            self.passthrough.forward(request, host, websocket).await
+            self.passthrough.forward(request, websocket).await
         }
     }
 

@@ -16,7 +16,7 @@ use crate::reply::Problem;
 pub(crate) const OPERATION: HeaderName = HeaderName::from_static("idempotency-operation");
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+pub(crate) const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 /// The value of `Idempotency-Operation`. Backends store it, so it must never change.
@@ -124,10 +124,16 @@ pub(crate) fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a 
 /// Removes the headers that describe one connection (RFC 9110, section 7.6.1). hyper frames each message anew.
 pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     let is_removed = |name: &HeaderName| {
-        [CONNECTION, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TRANSFER_ENCODING, UPGRADE].contains(name)
+        [
+            CONNECTION,
+            PROXY_AUTHENTICATE,
+            PROXY_AUTHORIZATION,
+            TE,
+            TRANSFER_ENCODING,
+            UPGRADE,
+        ]
+        .contains(name)
             || matches!(name.as_str(), "keep-alive" | "proxy-connection")
-            // gRPC needs `TE: trailers`.
-            || name == TE && only(headers, &TE).is_none_or(|value| value != "trailers")
     };
     let listed = options(headers, &CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok());
     let names = Vec::from_iter(listed.chain(headers.keys().filter(|name| is_removed(name)).cloned()));

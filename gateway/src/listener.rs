@@ -2,11 +2,13 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use http::{Request, Version};
+use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use ipnet::IpNet;
@@ -20,9 +22,10 @@ use tokio_rustls::TlsAcceptor;
 use crate::config::Options;
 use crate::gateway::Gateway;
 use crate::headers::Peer;
-use crate::reply::Problem;
+use crate::reply::{Problem, Reply, boxed};
 use crate::tls;
 use crate::upstream::BUFFER_BYTES;
+use crate::watched::{Progress, Watched};
 
 const HTTP2_STREAMS_MAX: u32 = 100;
 
@@ -43,6 +46,40 @@ struct Connection {
     peer: Peer,
     permit: Arc<OwnedSemaphorePermit>,
     has_new_request: AtomicBool,
+    /// The responses that an HTTP/2 connection owes. `None` for HTTP/1.1, where the kernel notices a client that does not read.
+    streams: Mutex<Option<Vec<Weak<Progress>>>>,
+}
+
+impl Connection {
+    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Reply, Infallible> {
+        self.has_new_request.store(true, Relaxed);
+        let progress = (request.version() == Version::HTTP_2).then(|| self.add_stream());
+        let reply = self
+            .gateway
+            .handle(request, &self.peer, &self.permit)
+            .await
+            .unwrap_or_else(Problem::reply);
+        Ok(match progress {
+            Some(progress) => reply.map(|body| boxed(Watched::response(body, progress))),
+            None => reply,
+        })
+    }
+
+    fn add_stream(&self) -> Arc<Progress> {
+        let (progress, mut streams) = (
+            Progress::new(true),
+            self.streams.lock().unwrap_or_else(PoisonError::into_inner),
+        );
+        let streams = streams.get_or_insert_default();
+        streams.retain(|stream| stream.strong_count() > 0);
+        streams.push(Arc::downgrade(&progress));
+        progress
+    }
+
+    fn open_streams(&self) -> Option<Vec<Arc<Progress>>> {
+        let streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(streams.as_ref()?.iter().filter_map(Weak::upgrade).collect())
+    }
 }
 
 /// Accepts the next connection. Errors such as a lack of file descriptors pass, so they do not end the gateway.
@@ -99,6 +136,7 @@ impl Listener {
                 peer: Peer::new(address, self.tls.is_some(), is_trusted),
                 permit: Arc::new(permit.expect("the semaphore is never closed")),
                 has_new_request: AtomicBool::new(false),
+                streams: Mutex::default(),
             };
             tokio::spawn(Arc::clone(self).open(stream, connection, self.stopping.subscribe()));
         }
@@ -137,36 +175,38 @@ impl Listener {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let connection = Arc::new(connection);
-        let service = hyper::service::service_fn(|request| {
-            connection.has_new_request.store(true, Relaxed);
-            let connection = Arc::clone(&connection);
-            async move {
-                let reply = connection
-                    .gateway
-                    .handle(request, &connection.peer, &connection.permit)
-                    .await;
-                Ok::<_, Infallible>(reply.unwrap_or_else(Problem::reply))
-            }
-        });
+        let service = hyper::service::service_fn(|request| Arc::clone(&connection).respond(request));
         let mut serving = pin!(
             self.http
                 .serve_connection_with_upgrades(TokioIo::new(stream), service)
         );
-        // hyper has no idle timeout before the first byte, or for HTTP/2.
-        let idle = async {
-            sleep(self.client_timeout).await;
-            while connection.has_new_request.swap(false, Relaxed) {
-                sleep(self.client_timeout).await;
+        // hyper has no timeout before the first byte, for an idle HTTP/2 connection, or for a closed flow-control window.
+        let (mut is_closing, mut was_drained) = (false, false);
+        loop {
+            tokio::select! {
+                biased;
+                // An error of the connection concerns only its client.
+                _ = &mut serving => return,
+                _ = stopping.changed(), if !is_closing => {}
+                () = sleep(self.client_timeout) => {
+                    if let Some(streams) = connection.open_streams() {
+                        let is_stalled = |stream: &Arc<Progress>| {
+                            !stream.is_waiting() && stream.last_frame().elapsed() >= self.client_timeout
+                        };
+                        // The last frames of finished responses have had a whole period.
+                        if was_drained || streams.iter().any(is_stalled) {
+                            return;
+                        }
+                        was_drained = is_closing && streams.is_empty();
+                    }
+                    if connection.has_new_request.swap(false, Relaxed) {
+                        continue;
+                    }
+                }
             }
-        };
-        // An error of the connection concerns only its client.
-        tokio::select! {
-            biased;
-            _ = &mut serving => return,
-            () = idle => {}
-            _ = stopping.changed() => {}
+            if !std::mem::replace(&mut is_closing, true) {
+                serving.as_mut().graceful_shutdown();
+            }
         }
-        serving.as_mut().graceful_shutdown();
-        let _ = serving.await;
     }
 }

@@ -34,8 +34,8 @@ mod skip;
 mod status;
 mod store;
 mod tls;
-mod upload;
 mod upstream;
+mod watched;
 
 use std::io::Write;
 use std::process::ExitCode;

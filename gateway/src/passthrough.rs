@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use http::header::{CONNECTION, EXPECT, TRANSFER_ENCODING, UPGRADE};
 use http::request::Parts;
-use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Version};
 use http_body::Body;
 use hyper::upgrade::OnUpgrade;
@@ -17,8 +16,8 @@ use tokio::time::timeout_at;
 use crate::config::Options;
 use crate::headers;
 use crate::reply::{Problem, Reply, boxed};
-use crate::upload::Upload;
 use crate::upstream::{Upstream, relay};
+use crate::watched::Upload;
 
 /// The client's side of a WebSocket that the backend has yet to accept.
 pub(crate) struct WebSocket {
@@ -65,25 +64,22 @@ fn mark_as_websocket(headers: &mut HeaderMap) {
 
 pub(crate) struct Passthrough {
     upstream: Arc<Upstream>,
-    http1: Upstream,
     response_timeout: Duration,
     requests: metrics::Counter,
 }
 
 impl Passthrough {
-    pub(crate) fn new(upstream: Arc<Upstream>, options: &Options) -> Result<Passthrough, String> {
-        Ok(Passthrough {
+    pub(crate) fn new(upstream: Arc<Upstream>, options: &Options) -> Passthrough {
+        Passthrough {
             upstream,
-            http1: Upstream::http1(&options.upstream, options)?,
             response_timeout: options.response_timeout,
             requests: metrics::counter!("idem_gateway_passed_total"),
-        })
+        }
     }
 
     pub(crate) async fn forward(
         &self,
         mut request: Request<Upload>,
-        host: Authority,
         websocket: Option<WebSocket>,
     ) -> Result<Reply, Problem> {
         self.requests.increment(1);
@@ -95,14 +91,11 @@ impl Passthrough {
                 .headers_mut()
                 .insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
-        let upstream = if websocket.is_some() {
+        if websocket.is_some() {
             mark_as_websocket(request.headers_mut());
-            &self.http1
-        } else {
-            &self.upstream
-        };
+        }
         let progress = Arc::clone(&request.body().progress);
-        let mut sending = pin!(upstream.send(request.map(boxed), host));
+        let mut sending = pin!(self.upstream.send(request.map(boxed)));
         // An upload may take any time, as long as it advances.
         let mut response = loop {
             let last_frame = progress.last_frame();

@@ -57,20 +57,21 @@ impl Resolver {
 
     async fn ask(&self, abandoned: &AbandonedRequest) -> Result<Resolution<Reply>, BoxError> {
         let request = &abandoned.request;
-        let principal = request
+        let caller = request
             .extensions()
             .get::<Caller>()
-            .and_then(|caller| caller.principal.as_ref());
+            .expect("a covered request has a caller");
         let question = serde_json::json!({
             "operation": operation_id(&abandoned.operation),
-            "principal": principal.map(idem_http::Principal::subject),
+            "principal": caller.principal.as_ref().map(idem_http::Principal::subject),
             "method": request.method().as_str(),
             "uri": request.uri().path_and_query().map(|target| target.as_str()),
         });
         let question = Request::post(self.server.url())
             .header(CONTENT_TYPE, "application/json")
+            .header("x-scope", &caller.scope)
             .body(full(question.to_string()))?;
-        let answer = self.server.send(question, self.server.authority().clone()).await;
+        let answer = self.server.send(question).await;
         let answer = answer.map_err(|_| "the request failed")?;
         if !answer.status().is_success() {
             return Err(format!("the status is {}", answer.status()).into());

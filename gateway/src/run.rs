@@ -80,7 +80,7 @@ async fn serve(options: &Options) -> Result<(), Failure> {
     let _ = sd_notify::notify(&[NotifyState::Ready]);
 
     let probe = async {
-        store::wait_until_usable(&store).await;
+        store::wait_until_usable(&store, options).await;
         status.is_ready.store(true, Relaxed);
         std::future::pending().await
     };

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use idem_client::redis::{Client, ClientTlsConfig, TlsCertificates};
-use idem_client::{RedisStore, ServerAddress, Store};
+use idem_client::{BeginOptions, Error, ErrorKind, RETENTION_MAX, RedisStore, ServerAddress, Store};
 
 use crate::config::Options;
 use crate::tls::in_file;
@@ -40,15 +40,36 @@ pub(crate) fn open(options: &Options) -> Result<RedisStore, String> {
 }
 
 /// Returns once the store accepts the layer's commands. Logs each new reason why it does not.
-pub(crate) async fn wait_until_usable(store: &RedisStore) {
-    let (key, mut logged) = (format!("{}probe", idem_http::STORAGE_PREFIX), String::new());
-    // ABORT of a missing key writes nothing, but it needs a primary and the user's permissions.
-    while let Err(error) = store.abort(key.as_bytes(), b"-", b"-").await {
-        if logged != error.to_string() {
-            logged = error.to_string();
-            tracing::error!("the store is unusable, so covered requests get 503: {logged}");
+pub(crate) async fn wait_until_usable(store: &RedisStore, options: &Options) {
+    let mut logged = String::new();
+    while let Err(error) = probe(store, options.retention).await {
+        let advice = match error.kind() {
+            ErrorKind::NotWritable if options.cluster_name.is_none() => "; for a cluster, set --cluster-name",
+            ErrorKind::InvalidArgument if options.retention > RETENTION_MAX => {
+                "; the server's idem-max-ttl-ms must allow --retention-ms"
+            }
+            _ => "",
+        };
+        let reason = format!("{error}{advice}");
+        if logged != reason {
+            tracing::error!("the store is unusable, so covered requests get 503: {reason}");
+            logged = reason;
         }
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
     tracing::info!("the store accepts commands");
+}
+
+async fn probe(store: &RedisStore, retention: Duration) -> Result<(), Error> {
+    let key = format!("{}probe", idem_http::STORAGE_PREFIX);
+    // Only BEGIN shows whether the server allows more than its default. ABORT then removes the record.
+    if retention > RETENTION_MAX {
+        drop(
+            store
+                .begin(key.as_bytes(), b"-", b"-", retention, BeginOptions::default())
+                .await?,
+        );
+    }
+    // ABORT of a missing key writes nothing, but it needs a primary and the user's permissions.
+    store.abort(key.as_bytes(), b"-", b"-").await.map(drop)
 }

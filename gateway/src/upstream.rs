@@ -1,10 +1,14 @@
 //! The HTTP client for one server: the backend, the auth-url or the resolve-url.
 //!
 //! hyper-util resends a request only if it has not written any byte of it. A request is therefore sent at most once.
+//!
+//! The client uses only HTTP/1.1. With HTTP/2, hyper reads a stream that is reset with NO_ERROR as a complete response, and a
+//! client that stops reading would stall the other requests of a shared connection.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::uri::{self, Authority};
 use http::{Request, Response, Uri, Version};
 use hyper::body::Incoming;
@@ -32,17 +36,7 @@ pub(crate) struct Upstream {
 }
 
 impl Upstream {
-    /// A client that uses HTTP/2 if a TLS server offers it.
     pub(crate) fn new(url: &Uri, options: &Options) -> Result<Upstream, String> {
-        Upstream::build(url, options, true)
-    }
-
-    /// A client for WebSocket, whose handshake needs HTTP/1.1.
-    pub(crate) fn http1(url: &Uri, options: &Options) -> Result<Upstream, String> {
-        Upstream::build(url, options, false)
-    }
-
-    fn build(url: &Uri, options: &Options, allows_http2: bool) -> Result<Upstream, String> {
         let builder = match (url.scheme_str(), &options.upstream_ca_cert_file) {
             (Some("https"), None) => HttpsConnectorBuilder::new()
                 .with_provider_and_native_roots(rustls::crypto::ring::default_provider())
@@ -59,20 +53,16 @@ impl Upstream {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_keepalive(Some(Duration::from_secs(30)));
-        let builder = builder.https_or_http().enable_http1();
-        let https = if allows_http2 {
-            builder.enable_http2().wrap_connector(tcp)
-        } else {
-            builder.wrap_connector(tcp)
-        };
-        // A request's URI has the client's host, which HTTP/2 sends as `:authority`. It must not select the server.
-        let (target, limit) = (url.clone(), options.connect_timeout());
-        let connector = tower::service_fn(move |_: Uri| {
-            let connecting = tokio::time::timeout(limit, https.clone().oneshot(target.clone()));
+        let (https, limit) = (
+            builder.https_or_http().enable_http1().wrap_connector(tcp),
+            options.connect_timeout(),
+        );
+        // The limit includes the TLS handshake.
+        let connector = tower::service_fn(move |url: Uri| {
+            let connecting = tokio::time::timeout(limit, https.clone().oneshot(url));
             async move { connecting.await.map_err(|_| "the connect timed out")? }
         });
         let client = Client::builder(TokioExecutor::new())
-            .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(options.upstream_idle)
             .pool_max_idle_per_host(if options.upstream_idle.is_zero() {
@@ -96,16 +86,11 @@ impl Upstream {
         self.url.authority().expect("the option's parser requires a host")
     }
 
-    /// Sends the request to this server under the name `host`. Logs a failure. The call has no time limit.
-    pub(crate) async fn send(
-        &self,
-        mut request: Request<Body>,
-        host: Authority,
-    ) -> Result<Response<Incoming>, Problem> {
+    /// Sends the request to this server, whatever its `Host` says. Logs a failure. The call has no time limit.
+    pub(crate) async fn send(&self, mut request: Request<Body>) -> Result<Response<Incoming>, Problem> {
         let mut uri = uri::Parts::from(std::mem::take(request.uri_mut()));
-        (uri.scheme, uri.authority) = (self.url.scheme().cloned(), Some(host));
+        (uri.scheme, uri.authority) = (self.url.scheme().cloned(), Some(self.authority().clone()));
         *request.uri_mut() = Uri::from_parts(uri).map_err(|_| Problem::Unreachable)?;
-        // The connection decides about HTTP/2.
         *request.version_mut() = Version::HTTP_11;
         self.client.request(request).await.map_err(|error| {
             tracing::warn!("a request to {} failed: {}", self.authority(), explain(&error));
@@ -120,6 +105,10 @@ impl Upstream {
 
 /// Prepares a server's response for the client.
 pub(crate) fn relay(mut response: Response<Incoming>) -> Reply {
+    // hyper has read the body as chunked, so the length may be wrong.
+    if response.headers().contains_key(TRANSFER_ENCODING) {
+        response.headers_mut().remove(CONTENT_LENGTH);
+    }
     headers::remove_hop_by_hop(response.headers_mut());
     *response.version_mut() = Version::HTTP_11;
     response.map(boxed)

@@ -162,7 +162,7 @@ both("a parser's error reaches the error handler and releases the key", async (s
     [multer().none(), upload("x"), /Unexpected/, "missing"],
     // Other functions may have had an effect.
     [async () => thrower(), {}, /thrown/, "pending"],
-    [async (req) => (await once(req.resume(), "end"), thrower()), {}, /thrown/, "pending"],
+    [(req, _res, next) => req.resume().on("end", () => next({ message: "thrown", status: 429, type: "rate_limit_error" })), {}, /thrown/, "pending"],
     [[express.json(), thrower], {}, /thrown/, "pending"],
   ];
   for (const [parser, request, text, state] of failures) {

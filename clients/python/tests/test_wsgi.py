@@ -226,6 +226,8 @@ def test_django_rejects_views_that_it_cannot_cover():
     for view in (login_required(lambda request: None), View.as_view(), View.dispatch):
         with pytest.raises(TypeError, match="authorization"):
             cover(view)
+    with pytest.raises(TypeError, match="already covered"):
+        cover(type("Child", (cover(type("Base", (View,), {})),), {}))
 
 
 @both

@@ -100,7 +100,7 @@ async fn ask(name: &str, node: &Client) -> RedisResult<Primary> {
     }
     // Independent servers would each admit the same operation.
     let Some(state) = info.get::<String>("cluster_state") else {
-        let text = "a listed server is not a cluster node; use RedisStore::open for a single server";
+        let text = "a listed server is not a cluster node; connect to a single server without a cluster name";
         return Err((ErrorKind::InvalidClientConfig, text).into());
     };
     if let Some(other) = info.get::<String>("cluster_name").filter(|other| other != name) {

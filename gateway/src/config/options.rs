@@ -44,7 +44,7 @@ pub(crate) struct Options {
     /// The proxies that may set the principal and X-Forwarded-* headers: addresses or CIDR ranges
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = values::network)]
     pub(crate) trusted_proxies: Vec<IpNet>,
-    /// The tenant: host, header=NAME of the auth-url's answer, or a fixed text
+    /// The tenant: host, header=NAME of the auth-url's answer, or fixed=TEXT
     #[arg(long, value_name = "SOURCE", default_value = "host", value_parser = values::scope)]
     pub(crate) scope: Scope,
     /// Reply 400 to a POST, PUT, PATCH or DELETE without a key

@@ -31,12 +31,16 @@ pub(super) fn principal(text: &str) -> Result<PrincipalSource, String> {
     }
 }
 
+/// A fixed text needs its prefix. Otherwise a misspelled `header=` would silently merge all tenants.
 pub(super) fn scope(text: &str) -> Result<Scope, String> {
-    match text.strip_prefix("header=") {
-        Some(name) => header(name).map(Scope::Header),
+    let is_valid = |text: &str| {
+        (1..=idem_http::FIELD_BYTES_MAX).contains(&text.len()) && !text.contains(char::is_control)
+    };
+    match text.split_once('=') {
         None if text == "host" => Ok(Scope::Host),
-        None if (1..=idem_http::FIELD_BYTES_MAX).contains(&text.len()) => Ok(Scope::Fixed(text.to_owned())),
-        None => Err("expected host, header=NAME, or a text of 1 to 8192 bytes".to_owned()),
+        Some(("header", name)) => header(name).map(Scope::Header),
+        Some(("fixed", text)) if is_valid(text) => Ok(Scope::Fixed(text.to_owned())),
+        _ => Err("expected host, header=NAME, or fixed=TEXT with 1 to 8192 bytes".to_owned()),
     }
 }
 

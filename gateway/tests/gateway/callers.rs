@@ -8,7 +8,7 @@ use crate::wire::Message;
 fn a_credential_must_be_there_exactly_once() {
     let (backend, store) = (Scripted::start(), store());
     let (gateway, ada) = (
-        Gateway::start(&store, backend.address, "--scope acme"),
+        Gateway::start(&store, backend.address, "--scope fixed=acme"),
         Message::post("/", "k", ""),
     );
     backend.exchange(&gateway, &ada, &response(201, "", "for ada"));
@@ -93,6 +93,7 @@ fn the_auth_url_sees_the_request_and_decides_before_every_replay() {
         "x-tenant",
         "x-original-uri",
         "x_original_method",
+        "if-none-match",
     ];
     let request = forged.iter().fold(
         Message::post("/pay?a=1", "k", "body").method("PUT"),
@@ -138,4 +139,28 @@ fn the_auth_url_sees_the_request_and_decides_before_every_replay() {
         assert_eq!(ask(&answer).status(), status, "{answer}");
     }
     backend.assert_idle();
+}
+
+/// Another virtual host of the auth server may have a user with the same name.
+#[test]
+fn a_client_selects_the_host_of_the_auth_url_only_together_with_its_scope() {
+    let (backend, auth, store) = (Scripted::start(), Scripted::start(), store());
+    let request = Message::post("/", "k", "").set("x-forwarded-host", "other.example");
+    for (scope, host, forwarded) in [
+        ("host", "shop.example".to_owned(), Some("shop.example")),
+        ("fixed=shop", auth.address.to_string(), None),
+    ] {
+        let flags = format!(
+            "--principal auth-url=http://{} --scope {scope} --trusted-proxies 127.0.0.1",
+            auth.address
+        );
+        let (question, _) = auth.exchange(&Gateway::start(&store, backend.address, &flags), &request, "");
+        assert_eq!(
+            (
+                question.header("host").unwrap(),
+                question.header("x-forwarded-host").as_deref()
+            ),
+            (host, forwarded)
+        );
+    }
 }

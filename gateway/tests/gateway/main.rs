@@ -5,6 +5,7 @@ mod backend;
 mod callers;
 mod contract;
 mod hostile;
+mod http2;
 mod kills;
 mod outcomes;
 mod process;

@@ -1,6 +1,7 @@
 //! What each failure of the backend means for the key, and how `--resolve-url` settles it.
 
 use idem_testsuite::nodes::reserve_port;
+use idem_testsuite::require::{is_installed, skip};
 use idem_testsuite::wait::wait_until;
 use serde_json::{Value, json};
 
@@ -233,6 +234,7 @@ fn the_resolve_url_decides_about_an_abandoned_operation() {
         json!({"operation": operations[0], "principal": null, "method": "PUT", "uri": "/pay?a=1"})
     );
     assert_eq!(question.start, "POST /resolve?v=1 HTTP/1.1");
+    assert_eq!(question.header("x-scope").unwrap(), "shop.example");
     for replay in [resolved, first.call(&done)] {
         assert_eq!(
             (replay.status(), replay.body.as_str(), replay.header("set-cookie")),
@@ -248,4 +250,58 @@ fn the_resolve_url_decides_about_an_abandoned_operation() {
     let again = backend.answer(&response(201, "", "paid now"));
     assert_eq!(again.header("idempotency-operation").unwrap(), operations[1]);
     assert_eq!(client.read().unwrap().body, "paid now");
+}
+
+#[test]
+fn an_operator_resolves_an_operation_with_the_documented_functions() {
+    if !is_installed("python3") {
+        return skip("resolving by hand", "python3 is missing");
+    }
+    let (backend, store) = (Scripted::start(), store());
+    let (gateway, request) = (
+        Gateway::start(&store, backend.address, ""),
+        Message::post("/", "k", ""),
+    );
+    let operation = backend
+        .exchange(&gateway, &request, "")
+        .0
+        .header("idempotency-operation")
+        .unwrap();
+    let (key, mut client) = (store.ask("KEYS *").replace(['[', ']'], ""), store.client());
+    let record = client.ask(&format!("IDEM {key} INSPECT"));
+    let [fingerprint, owner] =
+        ["fingerprint", "owner"].map(|name| record.entry(name.as_bytes()).unwrap().as_bytes().unwrap());
+    let (_, functions) = include_str!("../../../docs/gateway.md")
+        .split_once("```python\n")
+        .unwrap();
+    let script = format!(
+        "{}\nimport sys; sys.stdout.buffer.write(operation(b'{key}', b'{}').encode() + result(201, b'text/plain', b'paid'))",
+        functions.split("```").next().unwrap(),
+        fingerprint.escape_ascii()
+    );
+    let output = std::process::Command::new("python3")
+        .args(["-c", &script])
+        .output()
+        .unwrap()
+        .stdout;
+    assert_eq!(output[..64], *operation.as_bytes());
+    client
+        .call(&[
+            b"IDEM",
+            key.as_bytes(),
+            b"COMPLETE",
+            fingerprint,
+            owner,
+            &output[64..],
+        ])
+        .unwrap();
+    let replay = gateway.call(&request);
+    assert_eq!(
+        (
+            replay.status(),
+            replay.header("content-type").unwrap(),
+            replay.body
+        ),
+        (201, "text/plain".into(), "paid".into())
+    );
 }

@@ -42,6 +42,7 @@ fn an_invalid_option_is_named() {
         ("--upstream http://app:Zq9x@a", "without a user"),
         ("--principal auth-url=http://app:Zq9x@a", "without a user"),
         ("--store redis://a redis://app:Zq9x@b", "unexpected argument"),
+        ("--scope X-Tenant", "fixed=TEXT"),
         ("--skip /a?b", "without ?"),
         ("--upstream a:80", "http://HOST:PORT"),
         ("--upstream http://a:99999", "http://HOST:PORT"),
@@ -143,13 +144,27 @@ fn the_metrics_port_reports_readiness_and_outcomes() {
     backend.exchange(&gateway, &request.method("GET"), "");
     let metrics = gateway.page("/metrics").body;
     for line in [
-        "# TYPE idem_http_outcomes_total counter\nidem_http_outcomes_total{outcome=\"executed\"} 1\nidem_http_outcomes_total{outcome=\"replayed\"} 1\n",
+        "# TYPE idem_http_outcomes_total counter\nidem_http_outcomes_total{outcome=\"abandoned\"} 0\n",
+        "idem_http_outcomes_total{outcome=\"replayed\"} 1\n",
         "idem_gateway_errors_total{reason=\"upstream_failed\"} 1\n",
         "idem_gateway_passed_total 1\n",
     ] {
         assert!(metrics.contains(line), "{metrics}");
     }
     assert!(!(metrics + &gateway.log()).contains("secret"));
+}
+
+#[test]
+fn the_gateway_is_not_ready_until_the_server_allows_its_retention() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "--retention-ms 2592000000");
+    wait_until("the log names the option", || {
+        gateway.log().contains("idem-max-ttl-ms")
+    });
+    assert_eq!(gateway.page("/readyz").status(), 503);
+    assert_eq!(store.ask("CONFIG SET idem-max-ttl-ms 2592000000"), "OK");
+    wait_until("the gateway is ready", || gateway.page("/readyz").status() == 200);
+    assert_eq!(store.ask("DBSIZE"), ":0");
 }
 
 /// The store is down when the backend responds, and one of the two clients has left.

@@ -104,6 +104,21 @@ fn a_chunked_body_passes_with_any_method() {
     }
 }
 
+#[test]
+fn a_chunked_response_is_not_cut_to_its_content_length() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "");
+    let both =
+        "HTTP/1.1 200 OK\r\ncontent-length: 2\r\ntransfer-encoding: chunked\r\n\r\n5\r\nwhole\r\n0\r\n\r\n";
+    assert_eq!(
+        backend
+            .exchange(&gateway, &Message::post("/", "k", "").method("GET"), both)
+            .1
+            .body,
+        "whole"
+    );
+}
+
 const SWITCHED: &str =
     "HTTP/1.1 101 X\r\nconnection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-accept: a\r\n\r\n";
 

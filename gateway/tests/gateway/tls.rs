@@ -87,39 +87,11 @@ fn a_request_over_http2_replays_over_any_protocol() {
     );
 }
 
-#[test]
-fn one_connection_cannot_leave_more_bodies_half_read_than_the_limit() {
-    let (backend, store) = (Scripted::start(), store());
-    let gateway = Gateway::start(&store, backend.address, "--max-connections 2 --max-detached 3");
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let socket = tokio::net::TcpStream::connect(gateway.address).await.unwrap();
-        let (mut client, connection) = h2::client::handshake(socket).await.unwrap();
-        tokio::spawn(connection);
-        let (mut responses, mut bodies) = (tokio::task::JoinSet::new(), Vec::new());
-        for key in 0..10 {
-            let request = Request::post("http://shop.example/")
-                .header("authorization", "a")
-                .header("idempotency-key", key);
-            client = client.ready().await.unwrap();
-            let (response, body) = client.send_request(request.body(()).unwrap(), false).unwrap();
-            responses.spawn(response);
-            bodies.push(body);
-        }
-        for _ in 0..7 {
-            assert_eq!(
-                responses.join_next().await.unwrap().unwrap().unwrap().status(),
-                503
-            );
-        }
-    });
-}
-
-/// A second gateway is the TLS server. It offers HTTP/2.
+/// A second gateway is the TLS server.
 #[test]
 fn the_gateway_verifies_the_backend_and_logs_in_to_the_store_over_tls() {
     let (backend, site, stranger) = (Scripted::start(), Site::create(), Site::create());
     let store = Node::primary(site.options());
-    assert_eq!(store.ask("ACL SETUSER payments ~idem:http:*"), "OK");
     let server = Gateway::with_flags(&format!(
         "--store redis://127.0.0.1:1 --upstream http://{} --skip * {}",
         backend.address,
@@ -134,7 +106,7 @@ fn the_gateway_verifies_the_backend_and_logs_in_to_the_store_over_tls() {
         ]
         .map(|path| path.display());
         Gateway::with_flags(&format!(
-            "--upstream https://{} --store rediss://payments:CHANGE-payments@{} --upstream-ca-cert-file {} --store-ca-cert-file {} \
+            "--upstream https://{} --store rediss://gateway:CHANGE-gateway@{} --upstream-ca-cert-file {} --store-ca-cert-file {} \
              --store-cert-file {} --store-key-file {}",
             server.address, store.address, files[0], files[1], files[2], files[3]
         ))

@@ -4,8 +4,9 @@
 /** A parser has failed before the handler. `cause` is its error. */
 class ParserFailure extends Error {}
 
-/** Express's parsers set a 4xx status and a type. Any other error may come from a function that has read the body and then acted. */
-const rejectsBody = (error) => error.name === "MulterError" || (error.status >= 400 && error.status < 500 && typeof error.type === "string");
+/** These are the errors of Express's parsers and of multer. Any other may come from a function that has read the body and then acted. */
+const BODY_ERRORS = /^(entity\.(parse\.failed|verify\.failed|too\.large)|(encoding|charset)\.unsupported|request\.size\.invalid|parameters\.too\.many)$/;
+const rejectsBody = (error) => error.name === "MulterError" || BODY_ERRORS.test(error.type);
 
 function chain(handlers, { markParserFailures } = {}) {
   const steps = handlers.flat(Infinity);

@@ -50,6 +50,9 @@ def idempotent(policy: Policy) -> Callable[[View], View]:
 
 def _cover_class(policy: Policy, view_class: Any) -> Any:
     """Covers the handlers and not `dispatch`, because mixins and REST framework authorize in `dispatch`."""
+    if hasattr(view_class, "_idempotent"):
+        raise TypeError(f"{view_class.__name__} is already covered through a base class; remove one idempotent")
+    view_class._idempotent = True
     inner, exempt = view_class.dispatch, _exempt_databases(view_class.dispatch)
 
     @wraps(inner)

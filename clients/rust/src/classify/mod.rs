@@ -99,7 +99,7 @@ impl Error {
         let hint = if mentions(&error, "TLS") {
             " (TLS needs the `tls` feature)"
         } else {
-            " (expected redis://host:port/database, or a host and port)"
+            " (expected redis://host:port/database)"
         };
         let message = format!("invalid server address{hint}: {error}");
         Error::new(ErrorKind::InvalidArgument, message, false)
@@ -235,7 +235,9 @@ fn message(kind: ErrorKind, error: &RedisError, reply: Option<&ServerError>) -> 
 
 /// Truncates `text` at the first quotation mark. Servers quote arguments, which may be keys, values or passwords.
 fn redact(text: &str) -> &str {
-    let end = text.find(['\'', '"', '`']).unwrap_or(text.len());
+    let is_contraction = |at: usize| text[..at].ends_with('n') && text[at..].starts_with("'t ");
+    let mut marks = text.match_indices(['\'', '"', '`']).map(|(at, _)| at);
+    let end = marks.find(|at| !is_contraction(*at)).unwrap_or(text.len());
     let end = text.floor_char_boundary(end.min(DETAIL_BYTES));
     text[..end].trim_end_matches([' ', ','])
 }

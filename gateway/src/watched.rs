@@ -1,0 +1,100 @@
+//! Bodies that report their progress, so that a timeout can tell a slow client from a slow backend.
+
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use http::Version;
+use http_body::{Body, Frame, SizeHint};
+use hyper::body::Incoming;
+use tokio::time::Instant;
+
+use crate::reply::BoxError;
+
+/// The time of the last frame, and whether the body's reader waits for its source.
+pub(crate) struct Progress(Mutex<(Instant, bool)>);
+
+impl Progress {
+    pub(crate) fn new(is_waiting: bool) -> Arc<Progress> {
+        Arc::new(Progress(Mutex::new((Instant::now(), is_waiting))))
+    }
+
+    pub(crate) fn last_frame(&self) -> Instant {
+        self.lock().0
+    }
+
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.lock().1
+    }
+
+    /// Notes a new frame, or the start of a response.
+    pub(crate) fn advance(&self) {
+        *self.lock() = (Instant::now(), false);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (Instant, bool)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(crate) struct Watched<B> {
+    body: B,
+    pub(crate) progress: Arc<Progress>,
+    /// After an HTTP/2 reset with NO_ERROR, hyper ends a request body as if it were complete.
+    needs_end_of_stream: bool,
+}
+
+/// The body of a client's request.
+pub(crate) type Upload = Watched<Incoming>;
+
+impl Upload {
+    pub(crate) fn upload(body: Incoming, version: Version) -> Upload {
+        Watched {
+            body,
+            progress: Progress::new(false),
+            needs_end_of_stream: version == Version::HTTP_2,
+        }
+    }
+}
+
+impl<B> Watched<B> {
+    pub(crate) fn response(body: B, progress: Arc<Progress>) -> Watched<B> {
+        progress.advance();
+        Watched {
+            body,
+            progress,
+            needs_end_of_stream: false,
+        }
+    }
+}
+
+impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Body for Watched<B> {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) else {
+            self.progress.lock().1 = true;
+            return Poll::Pending;
+        };
+        self.progress.advance();
+        Poll::Ready(match frame {
+            None if self.needs_end_of_stream && !self.body.is_end_stream() => {
+                Some(Err("the client reset its request".into()))
+            }
+            frame => frame.map(|frame| frame.map_err(Into::into)),
+        })
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
