@@ -210,7 +210,7 @@ def test_django_views_keep_their_transactions(site):
     assert (site.post("django", "/enclosed/echo", key="enclosed").status, site.runs()) == (500, 4)
 
 
-def test_django_rejects_views_that_it_cannot_cover():
+def test_django_rejects_views_that_it_cannot_cover(monkeypatch):
     from django.contrib.auth.decorators import login_required
     from django.views import View
 
@@ -226,6 +226,8 @@ def test_django_rejects_views_that_it_cannot_cover():
     for view in (login_required(lambda request: None), View.as_view(), View.dispatch):
         with pytest.raises(TypeError, match="authorization"):
             cover(view)
+    # This process has no Django settings.
+    monkeypatch.setattr("idemd.django.connections", [])
     with pytest.raises(TypeError, match="already covered"):
         cover(type("Child", (cover(type("Base", (View,), {})),), {}))
 
