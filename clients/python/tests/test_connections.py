@@ -147,7 +147,8 @@ def test_complete_outlasts_a_failover_and_a_failed_login_over_tls(tmp_path):
         for port in ports:
             nodes.append(Server(tmp_path / port, *options, "--tls-port", port, **login))
             cleanup.callback(nodes[-1].stop)
-        until(lambda: all(info["cluster_state"] == "ok" for info in ask_all("INFO")))
+        # A joining node loads its first copy, and reports no cluster fields meanwhile.
+        until(lambda: all(info.get("cluster_state") == "ok" for info in ask_all("INFO")))
         once = Executor(Store(urls, ssl_ca_certs=tmp_path / "ca.crt"), prefix="payments:", settle_for=PATIENCE)
         call = pool.submit(until, lambda: once.execute_once("k", work), StoreError)
         refusals = until(lambda: [entry for log in ask_all("ACL", "LOG") for entry in log])
