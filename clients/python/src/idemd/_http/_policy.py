@@ -6,10 +6,10 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, ClassVar, Literal, TypeAlias, TypeVar
 
 from .. import _validate as validate
-from .._http._keys import FIELD_BYTES_MAX, Principal
 from .._operations import Operations, StoreLike
 from .._outcomes import Abandoned, Resolution
 from .._runtime import Runtime
+from ._keys import FIELD_BYTES_MAX, Principal
 from ._problems import KEY_HEADER, METHODS, Problem
 from ._response import BODY_BYTES_MAX, TOKEN, Response, is_replayable
 

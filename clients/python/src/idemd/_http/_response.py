@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
-from .._http._keys import FIELD_BYTES_MAX
-from .._http._problems import Problem, ProblemError
+from ._keys import FIELD_BYTES_MAX
+from ._problems import Problem, ProblemError
 
 EXTRA = 5
 BODY_BYTES_MAX = 1024 * 1024
