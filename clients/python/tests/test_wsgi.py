@@ -143,6 +143,14 @@ def test_flask_limits_a_chunked_body(site):
     check_replay(site, "flask", "/function/echo", b"2\r\nab\r\n0\r\n\r\n", headers=chunked, status=201, body=b"ab")
 
 
+def test_flask_limits_the_files_of_a_chunked_form_that_the_csrf_check_has_parsed(site):
+    headers = CSRF | {"Content-Type": "multipart/form-data; boundary=b", "Transfer-Encoding": "chunked"}
+    part = b'--b\r\nContent-Disposition: form-data; name="file"; filename="f"\r\n\r\n%s\r\n' % bytes(40000)
+    form = part * 2 + b"--b--\r\n"
+    body = b"%x\r\n%s\r\n0\r\n\r\n" % (len(form), form)
+    check(site.post("flask", "/function/upload", body, headers=headers), Problem.REQUEST_TOO_LARGE)
+
+
 @pytest.mark.parametrize(("name", "route"), [("django", "function"), ("django", "rest"), ("flask", "function")])
 def test_a_form_that_the_csrf_check_has_parsed_is_in_the_fingerprint(site, name, route):
     form = b'--b\r\nContent-Disposition: form-data; name="file"; filename="f"\r\n\r\n%s\r\n--b--\r\n'

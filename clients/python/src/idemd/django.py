@@ -177,7 +177,7 @@ def _read_body(request: Any, head: Head, limit: int) -> bytes:
         fields = getattr(request, "data", request.POST)
         if isinstance(fields, QueryDict):
             fields = list(fields.lists())
-        return describe_form(fields, request.FILES.lists())
+        return describe_form(fields, request.FILES.lists(), limit)
 
 
 def _read_response(policy: Policy, response: Any) -> Response:

@@ -79,7 +79,7 @@ def _read_body(request: Request, head: Head, limit: int) -> bytes:
     body = request.get_data()
     request.stream = BytesIO(body)
     if not body and (request.form or request.files):
-        return describe_form(list(request.form.lists()), request.files.lists())
+        return describe_form(list(request.form.lists()), request.files.lists(), limit)
     return head.check_body(body, limit)
 
 

@@ -40,15 +40,20 @@ def read_head(policy: Policy, environ: MutableMapping[str, Any], path: str, raw_
     return Head(environ["REQUEST_METHOD"], target or encode_path(path), query, values, environ)
 
 
-def describe_form(fields: object, files: Iterable[tuple[str, list[Any]]]) -> bytes:
+def describe_form(fields: object, files: Iterable[tuple[str, list[Any]]], limit: int) -> bytes:
     """Replaces a body in the fingerprint if the framework has already parsed and dropped it, as for a CSRF check."""
     uploads = []
     for name, same_name in files:
         for file in same_name:
             position = file.tell()
             file.seek(0)
-            uploads.append((name, getattr(file, "filename", file.name), file.content_type, file.read()))
+            # A chunked body has no Content-Length, so nothing has applied the limit yet.
+            content = file.read(limit + 1)
             file.seek(position)
+            limit -= len(content)
+            if limit < 0:
+                raise ProblemError(Problem.REQUEST_TOO_LARGE)
+            uploads.append((name, getattr(file, "filename", file.name), file.content_type, content))
     return repr((fields, uploads)).encode()
 
 
