@@ -49,6 +49,7 @@ pub mod require;
 pub mod rng;
 pub mod sim;
 pub mod site;
+mod stall;
 pub mod testdir;
 pub mod trace;
 pub mod transactions;

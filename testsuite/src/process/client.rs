@@ -100,6 +100,7 @@ impl Client {
 
     /// Sends raw bytes.
     pub fn send_raw(&mut self, bytes: &[u8]) -> Result<(), ClientError> {
+        crate::stall::stall_sometimes();
         self.stream.write_all(bytes).map_err(classify)
     }
 

@@ -265,6 +265,7 @@ impl Idemd {
 
     /// Like [`Idemd::start`], but returns the failure.
     pub fn try_start(dir: &Path, options: &IdemdOptions) -> Result<Idemd, StartFailure> {
+        crate::stall::stall();
         let mut command = options.command(dir);
         let mut child = command
             .stdin(Stdio::null())
@@ -352,18 +353,19 @@ impl Idemd {
 
     /// Sends SIGKILL and waits for the exit.
     pub fn sigkill(&self) -> ExitStatus {
-        self.process.signal(Signal::KILL);
+        self.signal(Signal::KILL);
         self.wait_exit(START_TIMEOUT)
     }
 
     /// Sends a signal, unless the server has exited.
     pub fn signal(&self, signal: Signal) {
+        crate::stall::stall();
         self.process.signal(signal);
     }
 
     /// Sends SIGTERM without waiting for the exit.
     pub fn sigterm(&self) {
-        self.process.signal(Signal::TERM);
+        self.signal(Signal::TERM);
     }
 
     /// Waits for the exit. Panics when the server is still running after `timeout`.
