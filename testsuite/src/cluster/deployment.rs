@@ -112,6 +112,14 @@ impl Cluster {
         self.paused.remove(&index);
     }
 
+    /// Kills nodes so that none of them sees another one die. A node that did would propose a new register at once,
+    /// whatever its timeouts. A paused voter would still receive that proposal, and could commit it later.
+    #[track_caller]
+    pub fn kill_together(&self, indices: impl IntoIterator<Item = usize> + Clone) {
+        indices.clone().into_iter().for_each(|index| self[index].pause());
+        indices.into_iter().for_each(|index| self[index].kill());
+    }
+
     /// Changes the timeouts of all running nodes.
     #[track_caller]
     pub fn set_timeouts(&self, timeouts: Timeouts) {

@@ -3,7 +3,7 @@
 use std::fs;
 
 use idem_testsuite::cluster::outage::FileKind;
-use idem_testsuite::cluster::{Cluster, WITNESS, Writers};
+use idem_testsuite::cluster::{Cluster, Writers};
 use idem_testsuite::nodes::{Node, options, outrun_the_log};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::process::namespace::SmallDisk;
@@ -224,9 +224,7 @@ fn a_refused_node_votes_so_that_the_last_intact_member_can_lead() {
     let writers = Writers::start(&cluster);
     let primary = cluster.primary();
     let [rotten, _] = cluster.others(primary);
-    cluster[primary].pause();
-    cluster[rotten].kill();
-    cluster[primary].kill();
+    cluster.kill_together([primary, rotten]);
     rot(&cluster[rotten], false);
     cluster[rotten].start();
     writers.advance();
@@ -237,13 +235,10 @@ fn a_refused_node_votes_so_that_the_last_intact_member_can_lead() {
 #[test]
 fn a_refused_node_without_a_primary_changes_nothing_and_proves_no_log() {
     let mut cluster = Cluster::with_witness(&quick());
-    let primary = cluster.primary();
+    let primary = cluster.settle();
     let other = 1 - primary;
     assert_eq!(cluster[primary].ask("IDEM k BEGIN f o 600000"), "[acquired]");
-    cluster[WITNESS].pause();
-    cluster[primary].kill();
-    cluster[other].kill();
-    cluster[WITNESS].resume();
+    cluster.kill_together([primary, other]);
     rot(&cluster[primary], false);
     let log = |node: &Node| files::tree(&node.data.join("wal"));
     let before = log(&cluster[primary]);
@@ -294,8 +289,7 @@ fn a_log_that_ends_below_its_committed_floor_neither_leads_nor_proves() {
     fill(&cluster[cluster.primary()], 0..20);
     let lsn = cluster[cluster.primary()].number("wal_lsn");
     cluster.nodes.iter().for_each(|node| wait_for_floor(node, lsn));
-    cluster.nodes.iter().for_each(Node::pause);
-    cluster.nodes.iter().for_each(Node::kill);
+    cluster.kill_together(0..3);
     let _processes = [0, 1].map(|index| {
         let segment = fs::File::options()
             .write(true)

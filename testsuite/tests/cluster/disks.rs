@@ -33,7 +33,7 @@ fn a_power_cut_of_all_nodes_loses_nothing() {
     let writers = Writers::start(&cluster);
     for _ in 0..if is_long() { 10 } else { 2 } {
         // A kill syncs nothing. It comes first, so that no node outlives the others by the time that a cut takes.
-        cluster.nodes.iter().for_each(Node::kill);
+        cluster.kill_together(0..3);
         disks.iter().for_each(LossyDisk::cut_power);
         disks.iter().for_each(LossyDisk::restore_power);
         cluster.nodes.iter_mut().for_each(Node::start);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use idem_testsuite::cluster::{Cluster, WITNESS};
+use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::Node;
 use idem_testsuite::wait::wait_until;
 use idem_testsuite::{files, walctl};
@@ -70,10 +70,7 @@ fn with_an_old_copy() -> Cluster {
     cluster.settle();
     assert_eq!(begin(&cluster[A], "lost"), "[acquired]");
     wait_for_floor(&cluster[A], cluster[A].number("wal_lsn"));
-    cluster[WITNESS].pause();
-    cluster[A].kill();
-    cluster[B].kill();
-    cluster[WITNESS].resume();
+    cluster.kill_together([A, B]);
     files::restore(&cluster[B].data, &copy);
     cluster[B].start();
     cluster[B].wait_for("cluster_waits_for_member", "1");

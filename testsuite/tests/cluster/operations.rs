@@ -32,11 +32,7 @@ fn a_restore_founds_a_new_cluster_after_two_voters_are_lost() {
     let writers = Writers::start(&old);
     let [survivor, _] = old.others(old.primary());
     // The survivor stops first, so its directory holds no more than the replies needed.
-    old[survivor].kill();
-    old.others(survivor)
-        .iter()
-        .map(|lost| &old[*lost])
-        .for_each(Node::kill);
+    old.kill_together([survivor].into_iter().chain(old.others(survivor)));
     let history = writers.stop();
 
     let nodes = Cluster::nodes(&patient());

@@ -116,7 +116,7 @@ fn continues_in_the_old_epoch(build: &Build) -> bool {
     let primary = cluster.primary();
     let epoch = cluster[primary].number("cluster_epoch");
     // One member stays down and the other one is patient, so only the old primary asks for an epoch.
-    cluster.nodes.iter().for_each(Node::kill);
+    cluster.kill_together(0..3);
     cluster[primary].start();
     let other = cluster.others(primary)[0];
     cluster[other].start();

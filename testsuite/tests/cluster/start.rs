@@ -196,7 +196,7 @@ fn a_node_that_lost_its_log_or_its_raft_file_joins_with_a_new_id() {
 fn without_any_raft_file_only_a_restore_forms_a_cluster() {
     let mut cluster = Cluster::with_witness(&options());
     assert_eq!(cluster[cluster.settle()].ask("SET k v"), "OK");
-    cluster.nodes.iter().for_each(Node::kill);
+    cluster.kill_together(0..3);
     for node in &mut cluster.nodes {
         fs::remove_file(node.data.join("raft")).unwrap();
         // The second start no longer sees the loss.
