@@ -66,7 +66,7 @@ impl Callers {
         let named = |subject: String| Principal::new("gateway", "", subject);
         let principal = match &self.source {
             Source::AuthUrl(server, name) => {
-                answer = self.authorize(server, name, request).await?;
+                answer = self.authorize(server, name, request, host).await?;
                 answered(&answer, name).map(named)
             }
             Source::Header(name) => text(&request.headers, name)
@@ -77,8 +77,7 @@ impl Callers {
                 .map(|credential| Principal::new("credential", "", sha256_hex(credential.as_bytes()))),
         };
         let scope = match &self.scope {
-            // A retry through another port, or with another spelling of the host, must find the same record.
-            Scope::Host => host.host().trim_end_matches('.').to_ascii_lowercase(),
+            Scope::Host => scope_of(host),
             Scope::Header(name) => answered(&answer, name).unwrap_or_default(),
             Scope::Fixed(text) => text.clone(),
         };
@@ -91,6 +90,7 @@ impl Callers {
         server: &Upstream,
         principal: &HeaderName,
         request: &Parts,
+        host: &Authority,
     ) -> Result<HeaderMap, Box<Reply>> {
         let mut question = Request::new(full(""));
         *question.uri_mut() = server.url().clone();
@@ -106,7 +106,6 @@ impl Callers {
             &CONTENT_LENGTH,
             &EXPECT,
             &RANGE,
-            &FORWARDED_HOST,
             &ORIGINAL_METHOD,
             &ORIGINAL_URI,
             principal,
@@ -118,10 +117,14 @@ impl Callers {
                 || removed.iter().any(|other| headers::is_spelling_of(name, other))
         });
         // The host can select a virtual host with other users. That is safe only if the scope then differs too.
-        if matches!(self.scope, Scope::Fixed(_)) {
-            headers.remove(HOST);
-        } else {
-            headers.insert(FORWARDED_HOST, request.headers[HOST].clone());
+        if !matches!(self.scope, Scope::Header(_)) {
+            headers::remove_if(headers, |name| {
+                name == HOST || headers::is_spelling_of(name, &FORWARDED_HOST)
+            });
+        }
+        if matches!(self.scope, Scope::Host) {
+            let host = HeaderValue::try_from(scope_of(host)).expect("a host is a valid header value");
+            headers.extend([(HOST, host.clone()), (FORWARDED_HOST, host)]);
         }
         let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
         for (name, value) in [(ORIGINAL_METHOD, request.method.as_str()), (ORIGINAL_URI, target)] {
@@ -144,6 +147,11 @@ impl Callers {
         }
         Err(Box::new(Problem::AuthFailed.reply()))
     }
+}
+
+/// A retry through another port, or with another spelling of the host, must find the same record.
+fn scope_of(host: &Authority) -> String {
+    host.host().trim_end_matches('.').to_ascii_lowercase()
 }
 
 fn answered(answer: &HeaderMap, name: &HeaderName) -> Option<String> {

@@ -36,7 +36,7 @@ pub(crate) struct Covered {
     client_timeout: Duration,
     response_timeout: Duration,
     /// The layer counts a request only after its body. HTTP/2 could otherwise leave 100 half-read bodies per connection.
-    requests: Semaphore,
+    shared_permits: Semaphore,
 }
 
 struct Backend {
@@ -100,7 +100,7 @@ impl Covered {
             }),
             client_timeout: options.client_timeout,
             response_timeout: options.response_timeout,
-            requests: Semaphore::new(options.max_detached.max(options.max_connections as usize)),
+            shared_permits: Semaphore::new(options.max_detached.max(options.max_connections as usize)),
         })
     }
 
@@ -110,7 +110,11 @@ impl Covered {
         host: Authority,
         peer: &Peer,
     ) -> Result<Reply, Problem> {
-        let _permit = self.requests.try_acquire().map_err(|_| Problem::Overloaded)?;
+        let permit = peer
+            .own_permit
+            .try_acquire()
+            .or_else(|_| self.shared_permits.try_acquire());
+        let _permit = permit.map_err(|_| Problem::Overloaded)?;
         let (mut parts, body) = request.into_parts();
         match self.callers.identify(&parts, &host, peer).await {
             Ok(caller) => parts.extensions.insert(caller),

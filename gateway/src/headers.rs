@@ -9,6 +9,7 @@ use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Version};
 use idem_http::OperationKey;
+use tokio::sync::Semaphore;
 
 use crate::reply::Problem;
 
@@ -30,6 +31,8 @@ pub(crate) struct Peer {
     protocol: HeaderValue,
     /// The peer is one of `--trusted-proxies`.
     pub(crate) is_trusted: bool,
+    /// One covered request of this connection needs no shared permit, so other clients cannot block it.
+    pub(crate) own_permit: Semaphore,
 }
 
 impl Peer {
@@ -41,6 +44,7 @@ impl Peer {
                 .expect("an IP address is a valid header value"),
             protocol: HeaderValue::from_static(if is_tls { "https" } else { "http" }),
             is_trusted,
+            own_permit: Semaphore::new(1),
         }
     }
 }

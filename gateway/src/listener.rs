@@ -189,17 +189,20 @@ impl Listener {
                 _ = &mut serving => return,
                 _ = stopping.changed(), if !is_closing => {}
                 () = sleep(self.client_timeout) => {
+                    let mut has_stalled = false;
                     if let Some(streams) = connection.open_streams() {
                         let is_stalled = |stream: &Arc<Progress>| {
                             !stream.is_waiting() && stream.last_frame().elapsed() >= self.client_timeout
                         };
+                        // Behind a load balancer, the other streams belong to other users, so they may finish.
+                        has_stalled = streams.iter().any(is_stalled);
                         // The last frames of finished responses have had a whole period.
-                        if was_drained || streams.iter().any(is_stalled) {
+                        if was_drained || has_stalled && streams.iter().all(is_stalled) {
                             return;
                         }
                         was_drained = is_closing && streams.is_empty();
                     }
-                    if connection.has_new_request.swap(false, Relaxed) {
+                    if connection.has_new_request.swap(false, Relaxed) && !has_stalled {
                         continue;
                     }
                 }

@@ -23,9 +23,10 @@ pub(crate) enum Invocation {
 /// `arguments` begin with the program's name. clap also reports `--help` and `--version` as errors.
 pub(crate) fn parse(arguments: Vec<OsString>) -> Result<Invocation, clap::Error> {
     read(arguments).map_err(|mut error| {
-        // clap quotes what it rejects, and a URL may have a password.
+        // clap quotes what it rejects, and a URL may have a password or a token.
+        let may_be_url = |text: String| text.contains(['@', '?']) || text.contains("://");
         for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue] {
-            if error.get(kind).is_some_and(|text| text.to_string().contains('@')) {
+            if error.get(kind).is_some_and(|text| may_be_url(text.to_string())) {
                 error.insert(kind, ContextValue::String("(not shown)".to_owned()));
             }
         }

@@ -145,9 +145,16 @@ fn the_auth_url_sees_the_request_and_decides_before_every_replay() {
 #[test]
 fn a_client_selects_the_host_of_the_auth_url_only_together_with_its_scope() {
     let (backend, auth, store) = (Scripted::start(), Scripted::start(), store());
-    let request = Message::post("/", "k", "").set("x-forwarded-host", "other.example");
+    let request = Message::post("/", "k", "")
+        .set("host", "Shop.example.:81")
+        .set("x-forwarded-host", "other.example");
     for (scope, host, forwarded) in [
         ("host", "shop.example".to_owned(), Some("shop.example")),
+        (
+            "header=X-Tenant",
+            "Shop.example.:81".to_owned(),
+            Some("other.example"),
+        ),
         ("fixed=shop", auth.address.to_string(), None),
     ] {
         let flags = format!(

@@ -1,12 +1,16 @@
 //! Hostile HTTP/2 clients. The tests block, so a worker thread drives their connections.
 
+use std::task::{Context, Poll, Waker};
+
 use bytes::Bytes;
 use h2::client::SendRequest;
 use http::Request;
+use idem_testsuite::wait::{TIMEOUT, wait_until};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::backend::{Scripted, response};
 use crate::support::{Gateway, store};
+use crate::wire::Message;
 
 /// The task ends when the connection closes. `window` is that of each response.
 async fn connect(gateway: &Gateway, window: u32) -> (SendRequest<Bytes>, JoinHandle<Result<(), h2::Error>>) {
@@ -24,7 +28,7 @@ fn uncovered() -> Request<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn one_connection_cannot_leave_more_bodies_half_read_than_the_limit() {
+async fn half_read_bodies_are_limited_and_block_no_other_connection() {
     let (backend, store) = (Scripted::start(), store());
     let gateway = Gateway::start(&store, backend.address, "--max-connections 2 --max-detached 3");
     let (mut client, _) = connect(&gateway, 65_535).await;
@@ -38,12 +42,14 @@ async fn one_connection_cannot_leave_more_bodies_half_read_than_the_limit() {
         responses.spawn(response);
         bodies.push(body);
     }
-    for _ in 0..7 {
+    for _ in 0..6 {
         assert_eq!(
             responses.join_next().await.unwrap().unwrap().unwrap().status(),
             503
         );
     }
+    let (_, other) = backend.exchange(&gateway, &Message::post("/", "k", ""), &response(201, "", ""));
+    assert_eq!(other.status(), 201);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -87,15 +93,37 @@ async fn a_client_that_opens_no_window_loses_its_connection() {
     // This client only waits for a silent backend.
     let (_, _client, (response, _), mut server) = open.pop().unwrap();
     for (connection, ..) in &mut open {
-        drop(
-            tokio::time::timeout(idem_testsuite::wait::TIMEOUT, connection)
-                .await
-                .unwrap(),
-        );
+        drop(tokio::time::timeout(TIMEOUT, connection).await.unwrap());
     }
     server.write("1\r\nb\r\n").unwrap();
     let mut body = response.await.unwrap().into_body();
     for expected in ["a", "b"] {
         assert_eq!(body.data().await.unwrap().unwrap(), expected);
     }
+}
+
+/// A load balancer sends the requests of many users over one connection.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_stalled_response_does_not_end_the_other_requests_of_its_connection() {
+    let (backend, store) = (Scripted::start(), store());
+    let gateway = Gateway::start(&store, backend.address, "--client-timeout-ms 2000");
+    let (mut client, connection) = connect(&gateway, 0).await;
+    let mut send = || {
+        let (stream, mut server) = (client.send_request(uncovered(), true).unwrap(), backend.accept());
+        server.read().unwrap();
+        (stream, server)
+    };
+    let (((running, _), mut slow), (_stalled, mut endless)) = (send(), send());
+    endless
+        .write("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n")
+        .unwrap();
+    wait_until("the gateway sends GOAWAY", || {
+        matches!(
+            client.poll_ready(&mut Context::from_waker(Waker::noop())),
+            Poll::Ready(Err(_))
+        )
+    });
+    slow.write(response(201, "", "")).unwrap();
+    assert_eq!(running.await.unwrap().status(), 201);
+    drop(tokio::time::timeout(TIMEOUT, connection).await.unwrap());
 }
