@@ -156,10 +156,15 @@ both("a parser gets the body after the client has disconnected", async (start, e
 
 both("a parser's error reaches the error handler and releases the key", async (start, express) => {
   const thrower = () => assert.fail("thrown");
+  const form = { "content-type": "application/x-www-form-urlencoded" };
   const failures = [
     [express.json(), { body: "{" }, /JSON/, "missing"],
     [express.json({ verify: thrower }), {}, /thrown/, "missing"],
+    [express.json(), { headers: { "content-type": "application/json", "content-encoding": "gzip" } }, /header check/, "missing"],
+    [express.urlencoded({ extended: true }), { headers: form, body: `a${"[b]".repeat(40)}=1` }, /depth/, "missing"],
     [multer().none(), upload("x"), /Unexpected/, "missing"],
+    [multer().none(), { ...upload("x"), body: "--b\r\nx" }, /Unexpected end/, "missing"],
+    [multer().none(), { ...upload("x"), body: "--b\r\n(\r\n\r\n\r\n--b--\r\n" }, /Malformed/, "missing"],
     // Other functions may have had an effect.
     [async () => thrower(), {}, /thrown/, "pending"],
     [(req, _res, next) => req.resume().on("end", () => next({ message: "thrown", status: 429, type: "rate_limit_error" })), {}, /thrown/, "pending"],

@@ -5,8 +5,16 @@
 class ParserFailure extends Error {}
 
 /** These are the errors of Express's parsers and of multer. Any other may come from a function that has read the body and then acted. */
-const BODY_ERRORS = /^(entity\.(parse\.failed|verify\.failed|too\.large)|(encoding|charset)\.unsupported|request\.size\.invalid|parameters\.too\.many)$/;
-const rejectsBody = (error) => error.name === "MulterError" || BODY_ERRORS.test(error.type);
+const BODY_ERRORS = /^(entity\.(parse\.failed|verify\.failed|too\.large)|(encoding|charset)\.unsupported|request\.size\.invalid|parameters\.too\.many|querystring\.parse\.rangeError)$/;
+/** multer passes these on from its parser, without a type. */
+const MULTIPART_ERRORS = /^(Unexpected end of (form|file)|Malformed part header)$/;
+/** The codes of zlib and Brotli. */
+const DECOMPRESSION_ERRORS = /^(Z_|ERR__ERROR_)/;
+const rejectsBody = (error) =>
+  error.name === "MulterError" ||
+  BODY_ERRORS.test(error.type) ||
+  MULTIPART_ERRORS.test(error.message) ||
+  (error.status === 400 && DECOMPRESSION_ERRORS.test(error.code));
 
 function chain(handlers, { markParserFailures } = {}) {
   const steps = handlers.flat(Infinity);
