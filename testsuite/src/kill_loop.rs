@@ -27,7 +27,7 @@ const WRITERS: usize = 3;
 /// The exit codes of `walctl verify` that a kill can cause: clean, torn tail and unproven tail.
 const CRASH_EXIT_CODES: [i32; 3] = [0, 2, 3];
 
-/// The counters of a run. Tests use them to rule out a vacuous pass.
+/// The counters of a run.
 #[derive(Debug, Default)]
 pub struct Summary {
     /// Cycles completed.
@@ -131,7 +131,7 @@ impl Testbed<'_> {
     }
 }
 
-/// Runs the loop on a new data directory. The error is a violation, with the cycle in which it was found.
+/// Runs at least `cycles` cycles on a new data directory. The error is a violation, with the cycle in which it was found.
 pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Summary, String> {
     let rng = Rng::new(seed);
     let mut clients = Clients {
@@ -149,10 +149,11 @@ pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Summary, Str
     clients.oracle.disk_may_fail = testbed.lossy_disk.is_some();
     let mut plan = rng.part(200);
     let mut summary = Summary::default();
-    for cycle in 0..cycles {
+    while needs_another_cycle(cycles, summary.cycles, summary.acknowledged, 100) {
         one_cycle(testbed, &mut plan, &mut clients, &mut summary)
-            .map_err(|error| format!("cycle {cycle}: {error}"))?;
+            .map_err(|error| format!("cycle {}: {error}", summary.cycles))?;
         summary.cycles += 1;
+        summary.acknowledged = clients.writers.iter().map(|writer| writer.acknowledged).sum();
     }
     // A final clean shutdown must leave a clean and complete log.
     let server = testbed.start();
@@ -162,11 +163,21 @@ pub fn run(testbed: &Testbed<'_>, seed: u64, cycles: u64) -> Result<Summary, Str
     if (verdict.code, verdict.letter()) != (0, "A") {
         return Err(format!("after a clean stop: {}", verdict.last()));
     }
-    summary.acknowledged = clients.writers.iter().map(|writer| writer.acknowledged).sum();
     summary.unknown = clients.writers.iter().map(|writer| writer.unknown).sum();
     summary.observed = clients.reader.observed;
     summary.abandoned = clients.oracle.shared.abandoned();
     Ok(summary)
+}
+
+/// A run must acknowledge `per_cycle` writes for each planned cycle, or it proves little. A cycle has a fixed duration,
+/// so a busy machine needs more cycles than planned.
+pub(crate) fn needs_another_cycle(planned: u64, done: u64, acknowledged: u64, per_cycle: u64) -> bool {
+    let is_enough = acknowledged >= planned * per_cycle;
+    assert!(
+        is_enough || done < 20 * planned,
+        "{done} cycles have acknowledged only {acknowledged} writes"
+    );
+    done < planned || !is_enough
 }
 
 struct Clients {

@@ -12,10 +12,6 @@ fn check(policy: Policy, seed: u64) {
     match run(&Testbed::new(&dir.data(), options), dir.seed(), cycles(10)) {
         Ok(summary) => {
             println!("{policy:?}: {summary:?}");
-            assert!(
-                summary.acknowledged > 100 * summary.cycles,
-                "too few writes were acknowledged: {summary:?}"
-            );
             // A short run on a busy machine may see no abandoned operation.
             assert!(
                 summary.abandoned > 0 || summary.acknowledged < 6000,

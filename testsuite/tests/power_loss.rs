@@ -29,13 +29,7 @@ fn with_always_a_power_loss_keeps_every_observed_write() {
     };
     let options = IdemdOptions::default().policy(Policy::Always).small_files();
     match run(&Testbed::lossy(&disk, options), dir.seed(), cycles(6)) {
-        Ok(summary) => {
-            println!("{summary:?}");
-            assert!(
-                summary.acknowledged > 50 * summary.cycles,
-                "too few writes were acknowledged: {summary:?}"
-            );
-        }
+        Ok(summary) => println!("{summary:?}"),
         Err(violation) => panic!("{violation}"),
     }
 }

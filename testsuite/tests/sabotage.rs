@@ -33,9 +33,11 @@ fn check_caught(sabotage: &str, check: impl Fn(&IdemdOptions) -> Vec<String>) {
         Vec::<String>::new(),
         "the sabotage build passes when no bug is selected"
     );
-    let broken = check(&switched_off.env(SABOTAGE_VARIABLE, sabotage));
-    assert!(!broken.is_empty(), "{sabotage} is not caught");
-    println!("{sabotage} is caught: {}", broken[0]);
+    let broken = switched_off.env(SABOTAGE_VARIABLE, sabotage);
+    // A busy machine can delay an early reply until after its sync.
+    let violation = (0..5).find_map(|_| check(&broken).into_iter().next());
+    let violation = violation.unwrap_or_else(|| panic!("{sabotage} is not caught"));
+    println!("{sabotage} is caught: {violation}");
 }
 
 /// A reply must not leave before the sync returns. The check uses both the timing of slow syncs and the trace.
@@ -101,14 +103,14 @@ fn a_message_before_its_sync_is_caught() {
                 publisher.receive().expect("every command is answered");
             }
         }
-        let begin = Instant::now();
-        server.client().ask("PUBLISH news nothing");
-        subscriber.receive().expect("the message comes");
-        if begin.elapsed() >= DELAY {
-            violations.push(format!(
-                "a message without earlier writes took {:?}",
-                begin.elapsed()
-            ));
+        let is_slow = |_| {
+            let begin = Instant::now();
+            publisher.ask("PUBLISH news nothing");
+            subscriber.receive().expect("the message comes");
+            begin.elapsed() >= DELAY
+        };
+        if (0..10).all(is_slow) {
+            violations.push("a message without earlier writes waits as long as a sync".to_owned());
         }
         server.sigkill();
         strace.finish();

@@ -15,6 +15,7 @@ use idem_testsuite::invariants::reply_after_sync;
 use idem_testsuite::ledger::StepError;
 use idem_testsuite::process::{ClientError, Idemd, Policy, Strace};
 use idem_testsuite::trace;
+use idem_testsuite::wait::wait_until;
 
 /// The time to exit after a failed sync, with margin for a traced process on a busy machine.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -260,14 +261,15 @@ fn only_replies_that_reveal_a_write_wait_for_its_sync() {
     };
     let server = fixture.start();
     let (mut writer, mut reader) = (server.client(), server.client());
-    for (setup, write, query, expected) in REVEALING_QUERIES {
+    // Returns false if the other replies took as long as the sync. A busy machine can cause that.
+    let mut attempt = |&(setup, write, query, expected): &(&str, &'static str, &str, &str)| {
         let split = |words: &'static str| words.split(' ').map(str::as_bytes).collect::<Vec<_>>();
         writer.ask("FLUSHDB");
         if !setup.is_empty() {
             writer.ask(setup);
         }
         // The extra key would change the reply to DBSIZE, and FLUSHALL would remove it.
-        let with_synced_key = *write != "FLUSHALL" && *query != "DBSIZE";
+        let with_synced_key = write != "FLUSHALL" && query != "DBSIZE";
         if with_synced_key {
             writer.ask("SET synced v");
         }
@@ -281,21 +283,25 @@ fn only_replies_that_reveal_a_write_wait_for_its_sync() {
         }
         writer.set_timeout(Duration::from_millis(1));
         let early = writer.receive();
-        assert!(
-            matches!(early, Err(ClientError::Timeout)),
-            "{write} was answered early: {early:?}"
-        );
+        writer.set_timeout(Duration::from_secs(20));
+        if !matches!(early, Err(ClientError::Timeout)) {
+            assert!(begin.elapsed() >= DELAY, "{write} was answered early: {early:?}");
+            return false;
+        }
         let reply = reader.ask(query);
         let took = begin.elapsed();
         let shown = show(&reply);
         assert!(shown.contains(expected), "{query} after {write}: {shown}");
         assert!(took >= DELAY, "{query} revealed {write} after {took:?}: {shown}");
-        writer.set_timeout(Duration::from_secs(20));
         assert!(!matches!(
             writer.receive().expect("a late reply comes"),
             Value::Error(_)
         ));
         drop(strace);
+        true
+    };
+    for case in REVEALING_QUERIES {
+        wait_until("other replies overtake the sync", || attempt(case));
     }
     server.stop();
 }

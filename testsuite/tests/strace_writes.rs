@@ -8,6 +8,8 @@ use idem_protocol::resp::value::Value;
 use idem_testsuite::faults::Fixture;
 use idem_testsuite::process::{ClientError, Idemd, Policy, Strace};
 use idem_testsuite::trace;
+use idem_testsuite::wait::wait_until;
+use idem_testsuite::walctl;
 
 /// Results of this size fill a segment of 1 MiB in a few steps.
 const LARGE: usize = 200_000;
@@ -63,6 +65,10 @@ fn while_enospc_lasts_new_writes_are_refused_and_reads_work() {
         .completed_key()
         .expect("two operations are completed")
         .to_owned();
+    // A failed seal would make the server refuse the SET.
+    wait_until("the log is sealed", || {
+        walctl::dump(&fixture.dir.data(), &["--frames"]).last()["frame"] == "seal"
+    });
     // With a retry every 50 ms, 30 failures last about 1.5 s.
     let strace = fixture.attach_wal_thread(&server, "pwrite64:error=ENOSPC:when=1..30");
     client.send(&[b"SET", b"waits", b"v"]).unwrap();
@@ -113,7 +119,8 @@ fn a_short_write_is_continued() {
         .ledger
         .steps(&mut client, 10, 2)
         .expect("the writes succeed");
-    let strace = fixture.attach_wal_thread(&server, "pwrite64:retval=100:when=2");
+    // The second write may be a small one, such as a seal.
+    let strace = fixture.attach_wal_thread(&server, "pwrite64:retval=1:when=2");
     fixture
         .ledger
         .steps(&mut client, 1000, 3)
@@ -123,15 +130,11 @@ fn a_short_write_is_continued() {
     let writes: Vec<_> = calls.iter().filter(|call| call.is_file_write()).collect();
     let short = writes
         .iter()
-        .position(|call| call.result == Some(100))
+        .position(|call| call.result == Some(1))
         .expect("one write was short");
     let span = |index: usize| writes[index].span().expect("a write has a length and an offset");
     let ((length, offset), next) = (span(short), span(short + 1));
-    assert_eq!(
-        next,
-        (length - 100, offset + 100),
-        "the next call writes the rest"
-    );
+    assert_eq!(next, (length - 1, offset + 1), "the next call writes the rest");
 }
 
 #[test]

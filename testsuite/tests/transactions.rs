@@ -27,13 +27,7 @@ fn check_with_kills(name: &str, policy: Policy, seed: u64, workload: &impl Workl
 
 fn check(name: &str, testbed: &Testbed<'_>, seed: u64, workload: &impl Workload) {
     match run(testbed, seed, cycles(8), workload) {
-        Ok(summary) => {
-            println!("{name}: {summary:?}");
-            assert!(
-                summary.acknowledged > 10 * summary.kills,
-                "too few transactions were acknowledged: {summary:?}"
-            );
-        }
+        Ok(summary) => println!("{name}: {summary:?}"),
         Err(violation) => panic!("{violation}"),
     }
 }

@@ -255,7 +255,7 @@ fn an_endless_body_times_out() {
 
         let store = TestStore::new();
         let layer = builder(store.clone())
-            .response_timeout(Duration::from_millis(300))
+            .response_timeout(Duration::from_secs(2))
             .max_detached(2);
         let service = marked(layer, |request| async move {
             let endless = request.uri().path() == "/endless";

@@ -16,7 +16,7 @@ pub use connection::{Command, Connection};
 pub use workloads::{Completion, ThreeKeys, Workload};
 
 use self::connection::{encode, words};
-use crate::kill_loop::Testbed;
+use crate::kill_loop::{Testbed, needs_another_cycle};
 use crate::process::{Client, Idemd};
 use crate::rng::Rng;
 
@@ -24,7 +24,7 @@ const WRITERS: usize = 3;
 /// The maximum number of transactions per pipeline.
 const DEPTH: u64 = 4;
 
-/// The counters of a run. Tests use them to rule out a vacuous pass.
+/// The counters of a run.
 #[derive(Debug, Default)]
 pub struct Summary {
     /// Cycles completed.
@@ -35,7 +35,7 @@ pub struct Summary {
     pub unknown: u64,
 }
 
-/// Runs the loop on a new data directory. The error is a violation, with the cycle in which it was found.
+/// Runs at least `kills` cycles on a new data directory. The error is a violation, with the cycle in which it was found.
 pub fn run(
     testbed: &Testbed<'_>,
     seed: u64,
@@ -53,7 +53,8 @@ pub fn run(
         })
         .collect();
     let mut summary = Summary::default();
-    for cycle in 0..kills {
+    while needs_another_cycle(kills, summary.kills, summary.acknowledged, 10) {
+        let cycle = summary.kills;
         let at = |violation: String| format!("cycle {cycle}: {violation}");
         let server = testbed.start();
         resume(&server, &mut writers, workload, &mut summary).map_err(at)?;
@@ -62,11 +63,11 @@ pub fn run(
         drop(server);
         testbed.verify().map_err(at)?;
         summary.kills += 1;
+        summary.acknowledged = writers.iter().map(|writer| writer.acknowledged).sum();
     }
     let server = testbed.start();
     resume(&server, &mut writers, workload, &mut summary)?;
     server.stop();
-    summary.acknowledged = writers.iter().map(|writer| writer.acknowledged).sum();
     Ok(summary)
 }
 

@@ -3,7 +3,9 @@
 use std::process::{Command, Output, Stdio};
 
 use idem_testsuite::process::binaries::example;
+use idem_testsuite::process::kill::{Process, read_lines};
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::TIMEOUT;
 use sha2::{Digest, Sha256};
 
 use crate::support::Server;
@@ -84,24 +86,32 @@ fn queue_consumer() {
         (Some(0), "m4 failed Retry\nm4 executed Ack".to_owned())
     );
 
-    // Another consumer holds the key. The example retries until that record expires.
+    // Another consumer holds the key. The example retries until that consumer releases it.
     let mut connection = server.client(false).get_connection().unwrap();
     let held = redis::cmd("IDEM")
         .arg("example:queue:m5")
         .arg("BEGIN")
         .arg(&Sha256::digest("")[..])
         .arg("other-consumer")
-        .arg(700)
+        .arg(600_000)
         .query::<Vec<String>>(&mut connection)
         .unwrap();
     assert_eq!(held, ["acquired"]);
     put("m5", "");
-    let (code, text) = start(&[]);
-    let lines: Vec<&str> = text.lines().collect();
-    let (last, before) = lines.split_last().unwrap();
-    assert_eq!((code, *last), (Some(0), "m5 executed Ack"), "{text}");
-    assert!(
-        !before.is_empty() && before.iter().all(|line| *line == "m5 pending Retry"),
-        "{text}"
-    );
+    let mut consumer = Command::new(example("queue_consumer"));
+    let mut child = consumer
+        .arg(&url)
+        .arg(queue.path())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let (lines, process) = (read_lines(child.stdout.take().unwrap()), Process::new(child));
+    assert_eq!(lines.recv_timeout(TIMEOUT).unwrap(), "m5 pending Retry");
+    redis::cmd("DEL")
+        .arg("example:queue:m5")
+        .exec(&mut connection)
+        .unwrap();
+    assert!(process.wait_exit(TIMEOUT).unwrap().success());
+    let rest = Vec::from_iter(lines.iter().filter(|line| line != "m5 pending Retry"));
+    assert_eq!(rest, ["m5 executed Ack"]);
 }
