@@ -1,7 +1,7 @@
 //! Simulates a busy machine, to find tests that depend on the speed of their own thread.
 //!
 //! A test that kills two nodes usually does so within a millisecond. On a busy machine, the second node has time to
-//! react to the first kill. With `IDEM_STALL_MS`, such a race occurs in most runs instead of one in hundreds.
+//! react to the first kill. `IDEM_STALL_MS` makes such a race likely on an idle machine too.
 
 use std::cell::RefCell;
 use std::sync::LazyLock;
