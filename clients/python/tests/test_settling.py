@@ -20,6 +20,7 @@ from idemd import (
     NotCompleted,
     NotStoredError,
     Pending,
+    PendingError,
     Store,
     StoreError,
     UnsettledError,
@@ -65,7 +66,7 @@ def test_a_call_to_a_frozen_server_times_out_and_its_retry_runs(executor, server
     with pytest.raises(StoreError):
         once.run_once("k", never)
     server.process.send_signal(signal.SIGCONT)
-    until(lambda: once.run_once("k", lambda: 1), NotCompleted)
+    until(lambda: once.run_once("k", lambda: 1), StoreError, PendingError)
 
 
 @pytest.mark.parametrize(

@@ -148,6 +148,7 @@ fn the_metrics_port_reports_readiness_and_outcomes() {
     let metrics = gateway.page("/metrics").body;
     for line in [
         "# TYPE idem_http_outcomes_total counter\nidem_http_outcomes_total{outcome=\"abandoned\"} 0\n",
+        "idem_http_outcomes_total{outcome=\"executed\"} 1\n",
         "idem_http_outcomes_total{outcome=\"replayed\"} 1\n",
         "idem_gateway_errors_total{reason=\"upstream_failed\"} 1\n",
         "idem_gateway_passed_total 1\n",
