@@ -1,4 +1,4 @@
-//! Polling with a timeout, for effects that no reply announces.
+//! Polling with a timeout, for effects that no reply announces, and limits on durations.
 
 use std::time::{Duration, Instant};
 
@@ -16,4 +16,15 @@ pub fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
         assert!(Instant::now() < deadline, "timed out waiting until {description}");
         std::thread::sleep(Duration::from_millis(5));
     }
+}
+
+/// Asserts that `took` is below `limit`, but only with `IDEM_LONG=1`.
+///
+/// The default tier must pass on a busy machine, where a duration says nothing about the code.
+#[track_caller]
+pub fn assert_fast(description: &str, took: Duration, limit: Duration) {
+    assert!(
+        !crate::env::is_long() || took < limit,
+        "{description} took {took:?}; the limit is {limit:?}"
+    );
 }

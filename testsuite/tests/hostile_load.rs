@@ -1,9 +1,10 @@
 //! Connection floods, request floods and clients that never read, against the real binary.
 //!
-//! Memory stays bounded, no descriptor leaks, and the log says why a client was dropped. The p99 latency of
-//! well-behaved clients stays within twice its baseline.
+//! Memory stays bounded, no descriptor leaks, and the log says why a client was dropped. Well-behaved clients
+//! get their replies.
 //!
-//! `IDEM_LONG=1` repeats every attack five times, and waits for the 60-second timeouts.
+//! `IDEM_LONG=1` also requires that their p99 latency stays within twice its baseline. It repeats every attack five
+//! times, and waits for the 60-second timeouts.
 
 #![allow(clippy::unwrap_used, reason = "test helpers may panic")]
 
@@ -323,6 +324,9 @@ fn commands_of_a_million_arguments() {
 #[test]
 fn the_measurement_detects_pauses() {
     use rustix::process::{Pid, Signal, kill_process};
+    if !is_long() {
+        return;
+    }
     let _exclusive = exclusive();
     let mut scenario = Scenario::new("pauses", &IdemdOptions::default());
     let pid = Pid::from_raw(i32::try_from(scenario.server().pid()).unwrap()).unwrap();

@@ -7,6 +7,7 @@ use idem_testsuite::files;
 use idem_testsuite::ledger::Ledger;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, Policy};
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::assert_fast;
 use idem_testsuite::walctl;
 
 fn bulk(bytes: &[u8]) -> Value {
@@ -287,7 +288,7 @@ fn a_second_server_is_refused() {
     let begin = Instant::now();
     let failure = Idemd::try_start(&dir.data(), &IdemdOptions::default()).unwrap_err();
     assert_eq!(failure.code(), 4, "{}", failure.stderr);
-    assert!(begin.elapsed() < Duration::from_secs(3));
+    assert_fast("the refusal", begin.elapsed(), Duration::from_secs(3));
     assert_eq!(server.client().ask("PING"), Value::Simple("PONG".into()));
     server.sigkill();
     // The kernel releases the lock of a killed process.

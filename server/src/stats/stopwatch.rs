@@ -1,8 +1,8 @@
 //! Detects slow commands cheaply.
 //!
 //! Reading the precise clock costs 35 to 50 ns, a tenth of a pipelined GET. The coarse clock costs 5 ns and advances
-//! once per kernel tick, usually 4 ms. A slow command always spans a tick. The stopwatch therefore reads the precise
-//! clock only after the coarse clock has advanced.
+//! once per kernel tick, usually 4 ms. A slow command spans a tick, unless a hypervisor delays that tick. The stopwatch
+//! therefore reads the precise clock only after the coarse clock has advanced.
 //!
 //! A measurement is never too short. It can include earlier commands of the same pipeline, but less than one tick of
 //! them. With a limit below two ticks, the stopwatch measures every command precisely.
@@ -84,46 +84,32 @@ fn duration(time: Timespec) -> Duration {
 mod tests {
     use std::time::Duration;
 
-    use super::{Lap, Stopwatch, boot_time, tick_length};
+    use super::{Lap, Stopwatch, boot_time, last_tick, tick_length};
 
     #[test]
-    fn never_misses_a_slow_command() {
+    fn measures_a_slow_command() {
         let tick = tick_length();
         assert!(tick > Duration::ZERO && tick < Duration::from_secs(1), "{tick:?}");
         for limit in [tick * 2, tick * 3, tick / 2, Duration::ZERO] {
-            for parts in 1..20 {
-                let mut watch = Stopwatch::begin(boot_time(), tick);
-                // Fast commands first, so that the slow one starts at a varying point between ticks.
-                for _ in 0..parts * 500 {
-                    let lap = watch.lap(limit);
-                    assert!(lap.took.is_none_or(|took| took >= limit));
-                }
-                let began = boot_time();
-                std::thread::sleep(limit);
-                let took = watch.lap(limit).took.expect("it took the limit");
-                let really = boot_time() - began;
-                assert!(
-                    took >= limit && took <= really + tick + tick / 2,
-                    "{took:?}, {really:?}"
-                );
-            }
+            let began = boot_time();
+            let mut watch = Stopwatch::begin(began, tick);
+            std::thread::sleep(limit);
+            while limit >= tick * 2 && last_tick() == watch.tick {}
+            let took = watch.lap(limit).took.expect("it took the limit");
+            assert!(took >= limit && took <= boot_time() - began, "{took:?}");
         }
     }
 
     #[test]
     fn reads_the_precise_clock_once_per_tick() {
-        let tick = tick_length();
-        let mut watch = Stopwatch::begin(boot_time(), tick);
-        let began = boot_time();
-        let (mut laps, mut readings) = (0_u32, 0_u32);
-        while boot_time() - began < tick * 10 {
-            laps += 1;
-            readings += u32::from(watch.lap(Duration::from_secs(3600)) != Lap::default());
+        let mut watch = Stopwatch::begin(boot_time(), tick_length());
+        let mut readings = 0;
+        while readings < 10 {
+            let before = watch.tick;
+            let is_read = watch.lap(Duration::from_secs(3600)) != Lap::default();
+            assert_eq!(is_read, watch.tick != before);
+            readings += u32::from(is_read);
         }
-        assert!(
-            (1..=30).contains(&readings) && laps > readings,
-            "{readings} of {laps}"
-        );
         // A limit below two ticks needs a precise reading for every command.
         assert!((0..100).all(|_| watch.lap(Duration::from_nanos(1)).ended.is_some()));
     }

@@ -13,8 +13,7 @@
 //! * Attackers represent other machines, so they run on a separate core. The log is in memory, so disk latency is
 //!   excluded.
 //! * Attackers close their sockets with a reset, which frees the loopback ports immediately.
-//! * The latency check uses medians of windows and is retried on failure. Noise can fail a good server, but cannot pass
-//!   a bad one.
+//! * The latency check runs only with `IDEM_LONG=1`, because noise can fail a good server. It uses medians of windows.
 //!
 //! Attacks use no randomness. [`crate::fuzz`] covers arbitrary input.
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions};
 use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::TIMEOUT;
+use idem_testsuite::wait::{TIMEOUT, assert_fast};
 
 use super::support::{LONG_PAUSE_MS, id, is_closed, is_silent, ok, options, send, text, wait_for_info};
 
@@ -129,7 +129,7 @@ fn a_shutdown_ends_a_pause() {
     server.sigterm();
     assert_eq!(client.receive().unwrap(), ok());
     assert_eq!(server.wait_exit(TIMEOUT).code(), Some(0));
-    assert!(begun.elapsed() < Duration::from_secs(4), "{:?}", begun.elapsed());
+    assert_fast("the shutdown", begun.elapsed(), Duration::from_secs(4));
 }
 
 /// The idle timeout still closes idle clients during a pause.

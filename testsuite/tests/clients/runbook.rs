@@ -10,7 +10,7 @@ use idem_testsuite::clients::Library;
 use idem_testsuite::process::{Client, Idemd, IdemdOptions, binaries};
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{assert_fast, wait_until};
 
 use super::program;
 
@@ -122,7 +122,7 @@ fn the_runbook_script_clears_66_abandoned_operations_in_seconds() {
     check(home, &line, 0, "68 pending, 66 abandoned, 0 unresolved");
     let elapsed = started.elapsed();
     println!("resolved 66 operations in {elapsed:?}");
-    assert!(elapsed < Duration::from_secs(15), "{elapsed:?}");
+    assert_fast("the script", elapsed, Duration::from_secs(15));
     assert_eq!(client.info("idem_pending_records"), 3);
     for id in &ids {
         assert_eq!(

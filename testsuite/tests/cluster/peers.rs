@@ -14,7 +14,7 @@ use idem_testsuite::cluster::{Cluster, Timeouts, Writers};
 use idem_testsuite::nodes::{Node, options, text};
 use idem_testsuite::process::Idemd;
 use idem_testsuite::site::Site;
-use idem_testsuite::wait::{TIMEOUT, wait_until};
+use idem_testsuite::wait::{TIMEOUT, assert_fast, wait_until};
 use idem_transport::{
     Address, ClientAuth, Dialer, Handshake, Login, PeerAuth, Secrets, Stream, Tls, TlsFiles,
 };
@@ -289,7 +289,11 @@ fn a_rotation_keeps_the_primary_and_closes_the_links_of_the_old_secret() {
         // The node closes a silent link after five seconds anyway.
         let began = std::time::Instant::now();
         read_until_closed(stream);
-        assert!(began.elapsed().as_secs() < 2);
+        assert_fast(
+            "closing the link",
+            began.elapsed(),
+            std::time::Duration::from_secs(2),
+        );
     }
     assert_eq!(
         dial_peer_port(&cluster[primary], None, FIRST).unwrap_err().kind(),

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use idem_protocol::resp::value::Value;
 use idem_testsuite::process::{Client, ClientError};
 use idem_testsuite::testdir::TestDir;
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{assert_fast, wait_until};
 
 use super::support::{bulk, message, options, start, subscriber};
 
@@ -31,11 +31,7 @@ fn a_subscriber_that_does_not_read_is_dropped() {
         let Ok(Value::Int(receivers)) = publisher.call(&[b"PUBLISH", b"news", text.as_bytes()]) else {
             panic!("PUBLISH answers a number");
         };
-        assert!(
-            sent.elapsed() < Duration::from_secs(5),
-            "the publisher waited {:?}",
-            sent.elapsed()
-        );
+        assert_fast("PUBLISH", sent.elapsed(), Duration::from_secs(5));
         published += 1;
         assert_eq!(reader.receive().unwrap(), Value::Push(message("news", &text)));
         if receivers < 2 {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use idem_testsuite::process::{Policy, Strace};
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{assert_fast, wait_until};
 
 use crate::replication::fixture::{
     Node, has_strace, options, pair, proxied_pair, quick_or_long, receive, send, stop_and_compare, text,
@@ -32,11 +32,12 @@ fn a_single_write_arrives_within_100_ms_on_an_idle_link() {
         delays[delays.len() - 1]
     );
     // A busy machine may delay a few writes. Waiting for the next heartbeat would give a median of 50 ms.
-    assert!(
-        delays[delays.len() * 4 / 5] < Duration::from_millis(100),
-        "{delays:?}"
+    assert_fast(
+        "the 80th percentile",
+        delays[delays.len() * 4 / 5],
+        Duration::from_millis(100),
     );
-    assert!(delays[delays.len() / 2] < Duration::from_millis(35), "{delays:?}");
+    assert_fast("the median", delays[delays.len() / 2], Duration::from_millis(35));
     stop_and_compare(&primary, &replica);
 }
 

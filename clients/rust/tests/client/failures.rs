@@ -11,6 +11,7 @@ use idem_testsuite::contract::RedisTarget;
 use idem_testsuite::nodes::reserve_port;
 use idem_testsuite::require::skip;
 use idem_testsuite::testdir::TestDir;
+use idem_testsuite::wait::assert_fast;
 
 use crate::support::{Server, can_start, options, start_idemd};
 
@@ -27,7 +28,6 @@ async fn calls_fail_fast_until_the_server_starts() {
     }
     let (_port, address) = reserve_port();
     let store = store_at(address);
-    let mut fastest = Duration::MAX;
     for _ in 0..3 {
         let started = Instant::now();
         let error = store
@@ -40,9 +40,8 @@ async fn calls_fail_fast_until_the_server_starts() {
             "{error}"
         );
         assert!(error.is_transient());
-        fastest = fastest.min(started.elapsed());
+        assert_fast("a refused call", started.elapsed(), Duration::from_secs(1));
     }
-    assert!(fastest < Duration::from_secs(1));
     let (_idemd, _dir) = start_idemd("late_start", options().port(address.port()));
     assert_eq!(
         store

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use idem_testsuite::hostile::Probe;
 use idem_testsuite::nodes::{receive, reserve_port};
 use idem_testsuite::process::Client;
-use idem_testsuite::wait::wait_until;
+use idem_testsuite::wait::{assert_fast, wait_until};
 
 use super::support::{USERS, ask, assert_closed, check, every_call, log_in, start};
 
@@ -201,6 +201,9 @@ fn dropped_connections_leave_nothing_behind() {
     assert!(bytes_after < bytes + (3 << 20));
     assert!(lines as u64 <= 11 * (admin.info("uptime_in_seconds") + 3));
     assert_eq!(admin.ask("ACL LOG 1000").as_items().unwrap().len(), 128);
-    // The default tier shares the machine with other tests, so its times mean nothing.
-    assert!(!is_long || after < 3 * before + Duration::from_millis(10));
+    assert_fast(
+        "the p99 after the flood",
+        after,
+        3 * before + Duration::from_millis(10),
+    );
 }

@@ -10,6 +10,7 @@ use idem_protocol::resp::value::Value;
 use idem_testsuite::clients::{Library, ServerKind, Settings};
 use idem_testsuite::process::Client;
 use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::wait::assert_fast;
 
 use crate::replication::fixture::{assert_same_directories, is_long};
 use crate::sentinel_writers::{NAMES, Writers};
@@ -51,8 +52,8 @@ fn clients_continue_and_replicated_writes_survive() {
         );
     }
     let took = restart_old_primary(&mut deployment, primary);
-    // Sentinel's own timers account for 11 s. The remaining margin is too small for a busy machine.
-    assert!(!is_long() || took < Duration::from_secs(15), "{took:?}");
+    // Sentinel's own timers account for 11 s.
+    assert_fast("the return of the old primary", took, Duration::from_secs(15));
     stop_and_compare(deployment, primary);
 }
 
