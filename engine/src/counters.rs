@@ -33,6 +33,8 @@ pub struct Counters {
     pub idem_aborted: u64,
     /// COMPLETE replied `0`.
     pub idem_refused_complete: u64,
+    /// Pending records that have reached their deadline.
+    pub idem_expired_pending: u64,
 }
 
 /// The key lookups of one command.

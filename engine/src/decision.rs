@@ -31,6 +31,8 @@ pub(crate) struct Effects<'c> {
     pub(crate) record: Option<(u8, Record<'c>)>,
     pub(crate) session: Option<SessionChange>,
     pub(crate) metric: IdemMetric,
+    /// The end of the hold, if the record completes or aborts an abandoned operation.
+    pub(crate) resolved_hold_ms: Option<u64>,
 }
 
 impl<'c, 'k> Decision<'c, 'k> {

@@ -32,6 +32,7 @@
 //! * Byte formats, which `idem_protocol` defines, and segments and syncs, which the [`Log`] trait hides.
 //! * Locks and globals. The command thread owns the [`Node`].
 
+mod abandoned;
 pub mod barrier;
 mod command_stats;
 pub mod counters;
@@ -52,6 +53,7 @@ mod transaction;
 mod view;
 pub mod watermark;
 
+pub use abandoned::Abandoned;
 pub use command_stats::{CommandStat, CommandStats};
 pub use counters::Counters;
 pub use decide::limits;

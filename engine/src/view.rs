@@ -11,7 +11,7 @@ use idem_protocol::{Deadline, Lsn, UnixMs};
 use crate::barrier::Barrier;
 use crate::counters::Lookups;
 use crate::eviction::ACCESS_CLOCK_SHIFT;
-use crate::keyspace::{EntryRef, HashValue, Keyspace, ValueRef};
+use crate::keyspace::{EntryRef, HashValue, Keyspace, PendingPart, ValueRef};
 use crate::random::Random;
 use crate::session::Session;
 use crate::transaction::watch::{Watch, WatchedKey};
@@ -232,6 +232,12 @@ impl<'k> View<'k> {
                 visit(entry);
             }
         })
+    }
+
+    /// The pending records of one partition. The caller must skip those for which [`View::is_expired`] is true.
+    pub(crate) fn pending_part(&mut self, db: u8, from: u64) -> PendingPart<'k> {
+        self.depend_on_everything();
+        self.state.keyspace.pending_part(db, from)
     }
 
     /// Visits live entries from a random position until `visit` returns false or all were visited.

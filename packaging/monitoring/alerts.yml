@@ -45,11 +45,26 @@ groups:
           description: Stop the old primary, then follow "After a failure" in docs/replication.md.
 
       - alert: IdemAbandonedOperations
-        expr: increase(idem_begins_total{outcome="abandoned"}[10m]) > 0
+        expr: max by (job) (idem_abandoned_records) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has operations whose workers died or outlived their hold."
-          description: List them with `walctl pending`, ask the provider for each outcome, and complete or abort them.
+          summary: "{{ $labels.job }} has {{ $value }} operations whose workers died or outlived their hold."
+          description: Run `idemctl pending ADDR --abandoned`, ask the provider for each outcome, and run `idemctl resolve`.
+
+      - alert: IdemAbandonedOperationsExpireSoon
+        expr: min by (job) (idem_abandoned_time_left_seconds) < 3600
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has an abandoned operation that can run again in {{ $value | humanizeDuration }}."
+          description: Resolve it now, or gain time with `idemctl resolve ADDR --prefix PREFIX --keep 1d`.
+
+      # Records that expire during a downtime are counted before the first scrape, so `increase` can miss them.
+      - alert: IdemPendingOperationsExpired
+        expr: max by (job) (increase(idem_expired_pending_records_total[10m]) > 0 or (idem_expired_pending_records_total > 0 and idem_uptime_seconds < 600))
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has operations that expired without a result, so they can run again."
+          description: Find their keys with "has expired" in the server's log, and check them for duplicates.
 
       - alert: IdemRefusedCompletions
         expr: increase(idem_completes_total{outcome="refused"}[10m]) > 0

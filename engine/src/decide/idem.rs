@@ -3,13 +3,13 @@
 //! [`transition`] defines the legal transitions. This module validates the arguments, reads the key and builds one
 //! record with both value and deadline. A stored result is copied only into the reply.
 
-use idem_protocol::Deadline;
 use idem_protocol::command::SubcommandId;
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::idem::transition::{self, Abort, Begin, BeginFlags, Complete, Pending};
 use idem_protocol::idem::{HEADER_BYTES, IdemRecord, IdemState, RESULT_BYTES_MAX, TOKEN_BYTES_MAX};
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::wal::Record;
+use idem_protocol::{Deadline, UnixMs};
 
 use super::call::{Call, Decided};
 use crate::counters::IdemMetric;
@@ -125,13 +125,13 @@ fn complete<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> 
             found,
         ) {
             // The deadline is the one that BEGIN set: a completion never extends retention.
-            (Complete::Store, Some((_, deadline))) => {
+            (Complete::Store, Some((pending, deadline))) => {
                 let record = Record::IdempotencyPut {
                     key,
                     deadline,
                     record,
                 };
-                Decision::record(call.db, record, Reply::Int(1)).counted(IdemMetric::Completed)
+                end(call.db, record, pending, view.now()).counted(IdemMetric::Completed)
             }
             (Complete::AlreadyStored, _) => Decision::reply(Reply::Int(1)),
             (Complete::Store | Complete::Refused, _) => {
@@ -149,7 +149,7 @@ fn abort<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
             transition::abort(found.map(|(record, _)| record), fingerprint, owner),
             found,
         ) {
-            (Abort::Remove, Some((_, deadline))) => {
+            (Abort::Remove, Some((pending, deadline))) => {
                 let record = IdemRecord {
                     state: IdemState::Aborted,
                     fingerprint,
@@ -161,18 +161,40 @@ fn abort<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
                     deadline,
                     record,
                 };
-                Decision::record(call.db, record, Reply::Int(1)).counted(IdemMetric::Aborted)
+                end(call.db, record, pending, view.now()).counted(IdemMetric::Aborted)
             }
             (Abort::Remove | Abort::Refused, _) => Decision::reply(Reply::Int(0)),
         },
     )
 }
 
+/// Replaces the record `pending` with `record`, and replies 1.
+#[inline(always)]
+fn end<'c, 'k>(db: u8, record: Record<'c>, pending: IdemRecord<'_>, now: UnixMs) -> Decision<'c, 'k> {
+    let mut decision = Decision::record(db, record, Reply::Int(1));
+    decision.effects.resolved_hold_ms = pending
+        .state
+        .hold_until_ms()
+        .filter(|until_ms| *until_ms <= now.get());
+    decision
+}
+
 fn inspect<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let Some((record, deadline)) = view.idem(call.db, call.arg(1))? else {
         return Ok(Decision::reply(Reply::Null));
     };
-    let ttl_ms = deadline.get().saturating_sub(view.now().get());
+    Ok(Decision::reply(Reply::Map(
+        inspection(record, deadline, view.now()).collect(),
+    )))
+}
+
+/// The fields of the reply to INSPECT.
+pub(super) fn inspection<'k>(
+    record: IdemRecord<'k>,
+    deadline: Deadline,
+    now: UnixMs,
+) -> impl Iterator<Item = (Reply<'k>, Reply<'k>)> {
+    let ttl_ms = deadline.get().saturating_sub(now.get());
     let pairs = [
         ("state", Reply::text(record.state.word())),
         ("fingerprint", Reply::Bulk(record.fingerprint)),
@@ -185,13 +207,10 @@ fn inspect<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
         .state
         .hold_until_ms()
         .map(|until_ms| ("hold_until_ms", int(until_ms)));
-    Ok(Decision::reply(Reply::Map(
-        pairs
-            .into_iter()
-            .chain(hold)
-            .map(|(name, value)| (Reply::text(name), value))
-            .collect(),
-    )))
+    pairs
+        .into_iter()
+        .chain(hold)
+        .map(|(name, value)| (Reply::text(name), value))
 }
 
 /// Key, fingerprint, owner.

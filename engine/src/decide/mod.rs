@@ -12,6 +12,7 @@ mod database;
 mod expire;
 mod hash;
 mod idem;
+mod idem_scan;
 mod keys;
 mod limit;
 pub mod limits;
@@ -29,16 +30,22 @@ use idem_protocol::command::{CommandId, Flags, SubcommandId};
 use self::call::Call;
 use self::time::{Base, Unit};
 use crate::decision::Decision;
+use crate::node::Host;
 use crate::request::Request;
 use crate::view::View;
 
-/// Decides one command without changing anything. Returns `None` for a command of the [`Host`](crate::Host).
-pub(crate) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Option<Decision<'c, 'k>> {
+/// Decides one command without changing anything. Returns `None` for a command of the [`Host`].
+pub(crate) fn decide<'c: 'k, 'k>(
+    call: Call<'c>,
+    view: &mut View<'k>,
+    host: &dyn Host,
+) -> Option<Decision<'c, 'k>> {
     if is_read(call) {
         view.count_lookups();
     }
     let decided = match call.route.spec.id {
         CommandId::Idem => idem::decide(call, view),
+        CommandId::Idemscan => idem_scan::decide(call, view, host),
         CommandId::Limit => limit::decide(call, view),
         CommandId::Once => once::decide(call, view),
         CommandId::Append => string::append(call, view),

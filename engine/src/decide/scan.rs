@@ -5,6 +5,7 @@
 //!
 //! COUNT is a hint. Each step is bounded, because it blocks all other clients.
 
+use idem_protocol::command::CommandId;
 use idem_protocol::command::args::{Glob, is, parse_i64, parse_u64};
 use idem_protocol::command::errors::{self, Text};
 use idem_protocol::resp::encode::Reply;
@@ -26,21 +27,22 @@ const HSCAN_BYTES_MAX: usize = 1 << 20;
 /// An HSCAN step may skip this many empty partitions even with a small COUNT. A mass deletion leaves many of them.
 const HSCAN_PARTS_MIN: usize = 16;
 
-struct Filter<'c> {
+pub(super) struct Filter<'c> {
     pattern: Option<Glob>,
     type_name: Option<&'c [u8]>,
-    count: usize,
+    pub(super) count: usize,
+    pub(super) only_abandoned: bool,
 }
 
 impl Filter<'_> {
-    fn matches(&self, name: &[u8]) -> bool {
+    pub(super) fn matches(&self, name: &[u8]) -> bool {
         self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name))
     }
 }
 
 pub(super) fn scan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
-    let filter = filter(call, 2, true)?;
+    let filter = filter(call, 2)?;
     let mut keys = Vec::new();
     let next = view.scan(call.db, cursor, filter.count, &mut |entry| {
         let of_type = filter
@@ -50,7 +52,7 @@ pub(super) fn scan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<'
             keys.push(entry.key());
         }
     });
-    Ok(step(next, keys))
+    Ok(step(next, Reply::Bulks(keys.into())))
 }
 
 /// As in Redis, a listpack-sized hash is returned in one step regardless of COUNT.
@@ -58,9 +60,9 @@ pub(super) fn hscan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<
     let cursor = parse_u64(call.arg(2)).ok_or_else(errors::invalid_cursor)?;
     // As in Redis, the options are not validated for a missing key.
     let Some((hash, _)) = view.hash(call.db, call.arg(1))? else {
-        return Ok(step(0, Vec::new()));
+        return Ok(step(0, Reply::Array(Vec::new())));
     };
-    let filter = filter(call, 3, false)?;
+    let filter = filter(call, 3)?;
     let mut found = Vec::new();
     let mut visit = |(field, value)| {
         if filter.matches(field) {
@@ -73,7 +75,7 @@ pub(super) fn hscan<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>) -> Decided<
     } else {
         visit_fields(hash, cursor, filter.count, &mut visit)
     };
-    Ok(step(next, found))
+    Ok(step(next, Reply::Bulks(found.into())))
 }
 
 /// Visits about `count` fields from `cursor`. Returns the next cursor, or 0 at the end.
@@ -105,29 +107,35 @@ fn visit_fields<'k>(
     cursor_of(position)
 }
 
-fn step<'c, 'k>(next: u64, found: Vec<&'k [u8]>) -> Decision<'c, 'k> {
+pub(super) fn step<'c, 'k>(next: u64, found: Reply<'k>) -> Decision<'c, 'k> {
     Decision::reply(Reply::Array(vec![
         Reply::Owned(next.to_string().into_bytes()),
-        Reply::Bulks(found.into()),
+        found,
     ]))
 }
 
-/// Parses the options, starting at argument `at`.
-fn filter<'c>(call: Call<'c>, mut at: usize, with_type: bool) -> Result<Filter<'c>, Text> {
+/// Parses the options of SCAN, HSCAN or IDEMSCAN, starting at argument `at`.
+pub(super) fn filter<'c>(call: Call<'c>, mut at: usize) -> Result<Filter<'c>, Text> {
+    let command = call.route.spec.id;
     let mut filter = Filter {
         pattern: None,
         type_name: None,
         count: COUNT_DEFAULT,
+        only_abandoned: false,
     };
     // A request can repeat MATCH many times. Only the last pattern is compiled.
     let mut pattern = None;
     while let Some(word) = call.args.get(at) {
+        if command == CommandId::Idemscan && is(word, "ABANDONED") {
+            (filter.only_abandoned, at) = (true, at + 1);
+            continue;
+        }
         let Some(value) = call.args.get(at + 1) else {
             return Err(errors::syntax());
         };
         if is(word, "MATCH") {
             pattern = Some(limits::pattern(value)?);
-        } else if with_type && is(word, "TYPE") {
+        } else if command == CommandId::Scan && is(word, "TYPE") {
             filter.type_name = Some(value);
         } else if is(word, "COUNT") {
             let count = parse_i64(value).ok_or_else(errors::not_an_integer)?;

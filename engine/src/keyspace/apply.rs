@@ -69,9 +69,15 @@ impl Keyspace {
 
     fn put(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, content: Content<'_>) {
         let hash = self.hasher.hash(key);
-        let old = self
-            .database_mut(db)
-            .put(hash, key, deadline.get(), content, time.get());
+        let on_expired = |entry: EntryRef<'_>| self.expiry_watch.note(db, entry);
+        let old = database_mut(&mut self.databases, db).put(
+            hash,
+            key,
+            deadline.get(),
+            content,
+            time.get(),
+            on_expired,
+        );
         self.lazy_free.discard(old);
     }
 
@@ -109,7 +115,7 @@ impl Keyspace {
     fn put_fields(&mut self, time: UnixMs, db: u8, key: &[u8], deadline: Deadline, fields: &Pairs<'_>) {
         let hash = self.hasher.hash(key);
         let hasher = self.hasher.clone();
-        let database = self.database_mut(db);
+        let database = database_mut(&mut self.databases, db);
         let is_live_hash = |entry: EntryRef<'_>| is_live(&entry, time) && entry.is_hash();
         if database.find(hash, key).is_some_and(is_live_hash) {
             database.change_hash(hash, key, |value| set_all(value, fields, &hasher));
@@ -150,6 +156,14 @@ impl Keyspace {
     pub(super) fn existing_mut(&mut self, db: u8) -> Option<&mut Database> {
         self.databases.get_mut(usize::from(db))?.as_deref_mut()
     }
+}
+
+fn database_mut(databases: &mut Vec<Option<Box<Database>>>, db: u8) -> &mut Database {
+    let index = usize::from(db);
+    if databases.len() <= index {
+        databases.resize_with(index + 1, || None);
+    }
+    databases[index].get_or_insert_default()
 }
 
 fn is_live(entry: &EntryRef<'_>, time: UnixMs) -> bool {

@@ -35,6 +35,7 @@ mod hash_value;
 mod hasher;
 mod lazy_free;
 mod memory;
+mod pending;
 mod ring;
 mod scan;
 mod slab;
@@ -51,11 +52,14 @@ use smallvec::SmallVec;
 pub use self::entry::{EntryRef, ValueRef};
 pub(crate) use self::hash_value::HashPart;
 pub use self::hash_value::HashValue;
+pub use self::pending::{ExpiredPending, KeyExcerpt};
+pub(crate) use self::pending::{PendingPart, PendingRef};
 pub(crate) use self::scan::{cursor_of, position_of};
 
-use self::database::Database;
+use self::database::{Database, Removal};
 use self::hasher::KeyHasher;
 use self::lazy_free::LazyFree;
+use self::pending::ExpiryWatch;
 
 /// A good number of keys for one [`Keyspace::prefetch`].
 pub const PREFETCH_KEYS: usize = 64;
@@ -77,6 +81,7 @@ pub struct Keyspace {
     databases_configured: u16,
     hasher: KeyHasher,
     lazy_free: LazyFree,
+    expiry_watch: ExpiryWatch,
 }
 
 impl Keyspace {
@@ -94,6 +99,7 @@ impl Keyspace {
             databases_configured: databases,
             hasher,
             lazy_free: LazyFree::default(),
+            expiry_watch: ExpiryWatch::default(),
         }
     }
 
@@ -129,8 +135,15 @@ impl Keyspace {
     pub fn remove_expired(&mut self, up_to: UnixMs, budget: usize) -> Removed {
         let mut total = Removed::default();
         let mut left = budget;
-        for database in self.databases.iter_mut().flatten() {
-            let done = database.remove_expired(up_to.get(), left, &self.hasher, &mut self.lazy_free);
+        for (db, database) in (0..=u8::MAX).zip(&mut self.databases) {
+            let Some(database) = database else { continue };
+            let mut removal = Removal {
+                db,
+                hasher: &self.hasher,
+                lazy_free: &mut self.lazy_free,
+                watch: &mut self.expiry_watch,
+            };
+            let done = database.remove_expired(up_to.get(), left, &mut removal);
             left -= done.visited;
             total.count += done.freed;
             total.more |= done.more;
@@ -171,6 +184,11 @@ impl Keyspace {
         self.database(db).map_or(0, Database::len)
     }
 
+    /// The sum of [`Keyspace::len`] over all databases.
+    pub(crate) fn total_len(&self) -> u64 {
+        self.existing().map(|(_, database)| database.len()).sum()
+    }
+
     /// The milliseconds from `now` to the average deadline of a database, or 0. Expired entries lower it until they are freed.
     pub fn ttl_ms_avg(&self, db: u8, now: UnixMs) -> u64 {
         let deadline = self.database(db).map_or(0, Database::deadline_ms_avg);
@@ -209,6 +227,7 @@ impl Keyspace {
     pub fn clear(&mut self) {
         self.databases.clear();
         self.lazy_free = LazyFree::default();
+        self.expiry_watch = ExpiryWatch::default();
     }
 
     /// Bytes used by entries, tables, wheels and the lazy-free queue, rounded up to allocation sizes.
@@ -253,14 +272,6 @@ impl Keyspace {
 
     fn database(&self, db: u8) -> Option<&Database> {
         self.databases.get(usize::from(db))?.as_deref()
-    }
-
-    fn database_mut(&mut self, db: u8) -> &mut Database {
-        let index = usize::from(db);
-        if self.databases.len() <= index {
-            self.databases.resize_with(index + 1, || None);
-        }
-        self.databases[index].get_or_insert_default()
     }
 
     /// The databases that exist, in order.

@@ -60,6 +60,8 @@ pub(super) struct Table<T> {
 #[derive(Debug)]
 pub(super) struct Ordered<'a, T> {
     pub(super) entries: Vec<&'a T>,
+    /// The size of the partition.
+    pub(super) examined: usize,
     /// Where the next partition begins; `None` when this was the last.
     pub(super) next: Option<u64>,
 }
@@ -172,17 +174,23 @@ impl<T: Hashed> Table<T> {
 
     /// Entries with a hash of at least `from` in the partition that `from` falls into.
     pub(super) fn ordered(&self, from: u64) -> Ordered<'_, T> {
+        self.ordered_where(from, |_| true)
+    }
+
+    /// Like [`Table::ordered`], but only sorts and returns the entries that are `wanted`.
+    pub(super) fn ordered_where(&self, from: u64, wanted: impl Fn(&T) -> bool) -> Ordered<'_, T> {
         let partition = self.partition(self.number(from));
         let mut entries: Vec<&T> = partition
             .table
             .iter()
-            .filter(|entry| entry.hash() >= from)
+            .filter(|entry| entry.hash() >= from && wanted(entry))
             .collect();
         entries.sort_unstable_by_key(|entry| entry.hash());
         // The partition's last hash is its prefix followed by ones.
         let last = from | u64::MAX.checked_shr(partition.depth).unwrap_or(0);
         Ordered {
             entries,
+            examined: partition.table.len(),
             next: last.checked_add(1),
         }
     }

@@ -184,7 +184,7 @@ impl Node {
             let scratch = Scratch::default();
             let call = Call::new(request, session.db, &scratch);
             let mut view = self.view(session, now);
-            let Some(mut decision) = decide(call, &mut view) else {
+            let Some(mut decision) = decide(call, &mut view, host) else {
                 let lsn = self.run_on_host(session, request, host, Some(&mut budget), out);
                 dependency.lsn = dependency.lsn.max(lsn);
                 continue;
@@ -201,7 +201,7 @@ impl Node {
                 self.keyspace.apply(now, *db, record);
             }
             self.counters.count_lookups(lookups);
-            self.finish(session, call, effects, error, now);
+            self.finish(session, call, effects, error, host, now);
         }
         self.counters.count_command(None);
         self.command_stats.count(exec.route, None);

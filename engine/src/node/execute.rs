@@ -139,7 +139,7 @@ impl Node {
         let scratch = Scratch::default();
         let call = Call::new(request, session.db, &scratch);
         let mut view = self.view(session, attempt.now);
-        let Some(mut decision) = decide(call, &mut view) else {
+        let Some(mut decision) = decide(call, &mut view, host) else {
             return Ok(self.run_on_host(session, request, host, None, out));
         };
         if needs_load(&decision.reply) {
@@ -178,7 +178,7 @@ impl Node {
             None => self.commit_read(log, attempt.now, dependency),
         };
         self.counters.count_lookups(lookups);
-        self.finish(session, call, effects, error, attempt.now);
+        self.finish(session, call, effects, error, host, attempt.now);
         Ok(depends_on)
     }
 
@@ -243,11 +243,15 @@ impl Node {
         call: Call<'_>,
         effects: Effects<'_>,
         error: Option<ErrorCode>,
+        host: &mut dyn Host,
         now: UnixMs,
     ) {
         self.command_stats.count(call.route, error);
         self.counters.count_command(error);
         self.counters.count(effects.metric);
+        if let Some(hold_until_ms) = effects.resolved_hold_ms {
+            self.note_resolved(call, hold_until_ms, host);
+        }
         self.touch(session, call, now);
         match effects.session {
             None => {}

@@ -1,10 +1,11 @@
 //! The interface through which the node runs commands that are not about data.
 
 use idem_protocol::Lsn;
-use idem_protocol::command::errors;
+use idem_protocol::command::{Route, errors};
 use idem_protocol::resp::encode::Reply;
 
 use super::Node;
+use crate::keyspace::KeyExcerpt;
 use crate::request::Request;
 use crate::session::Session;
 
@@ -34,6 +35,14 @@ pub trait Host {
     fn authorize(&mut self, _request: Request<'_>, _session: &Session) -> Result<(), errors::Text> {
         Ok(())
     }
+
+    /// Whether the client may read `key`. IDEMSCAN omits the other keys.
+    fn may_read(&self, _key: &[u8]) -> bool {
+        true
+    }
+
+    /// Reports that the client's COMPLETE or ABORT has ended an abandoned operation. The record is not on disk yet.
+    fn note_resolved(&mut self, _action: Route, _key: KeyExcerpt) {}
 }
 
 /// A host without commands, for running a node on its own.

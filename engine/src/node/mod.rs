@@ -19,6 +19,7 @@ mod exec;
 mod execute;
 mod host;
 mod log_bound;
+mod pending;
 mod reserve;
 mod results;
 mod role;
@@ -39,6 +40,7 @@ pub use role::NotReplicated;
 pub use sabotage::Sabotage;
 pub use tick::Tick;
 
+use crate::abandoned::Census;
 use crate::barrier::{Barrier, RecentChanges};
 use crate::command_stats::CommandStats;
 use crate::counters::Counters;
@@ -83,6 +85,7 @@ pub struct Node {
     config: NodeConfig,
     keyspace: Keyspace,
     spiller: Spiller,
+    census: Census,
     barrier: Barrier,
     counters: Counters,
     command_stats: CommandStats,
@@ -119,6 +122,7 @@ impl Node {
         Node {
             keyspace: Keyspace::new(config.databases, config.hash_seed),
             spiller: Spiller::new(config.hash_seed),
+            census: Census::default(),
             barrier: Barrier::new(config.policy, Lsn::ZERO, UnixMs::ZERO),
             counters: Counters::default(),
             command_stats: CommandStats::default(),
@@ -186,6 +190,7 @@ impl Node {
             self.recovered_end
         );
         self.barrier.reopen(end, log_time.max(self.recovered_time));
+        self.keyspace.watch_expiries_after(self.recovered_time);
         self.epoch = epoch;
         self.opened_at = self.barrier.log_time();
         self.last_clock_record = (end, UnixMs::ZERO);

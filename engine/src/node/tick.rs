@@ -1,4 +1,4 @@
-//! Periodic work: removes expired entries and maintains the expiry index.
+//! Periodic work: removes expired entries, maintains the expiry index, and counts abandoned records.
 
 use idem_protocol::UnixMs;
 use idem_protocol::wal::{RECORD_HEADER_BYTES, Record};
@@ -34,6 +34,7 @@ impl Node {
         #[cfg(feature = "sabotage")]
         self.append_late_deadlines(now, log);
 
+        let is_counting = self.census.step(&self.keyspace, now);
         // On a replica, time passes only with the primary's records.
         let now = if self.is_replica { self.log_time() } else { now };
         // Sample the peak before memory is freed.
@@ -48,7 +49,7 @@ impl Node {
         let more = self.keyspace.maintain(now, MAINTAIN_BUDGET);
         Tick {
             removed: removed.count,
-            more: removed.more || more,
+            more: removed.more || more || is_counting,
         }
     }
 

@@ -15,6 +15,7 @@ mod log_bound;
 mod members;
 mod memory;
 mod model;
+mod pending;
 mod recovery;
 mod repair;
 mod sabotage;

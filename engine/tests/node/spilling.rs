@@ -28,7 +28,7 @@ const READERS: [&str; 15] = [
 ];
 
 /// Commands that must read nothing.
-const OTHERS: [&str; 49] = [
+const OTHERS: [&str; 50] = [
     "IDEM a ABORT f o",
     "EXISTS a",
     "TOUCH a",
@@ -74,6 +74,7 @@ const OTHERS: [&str; 49] = [
     "HVALS a",
     "HSCAN a 0",
     "KEYS a",
+    "IDEMSCAN 0",
     "SCAN 0 MATCH a TYPE string",
     "DBSIZE",
     "FLUSHDB",

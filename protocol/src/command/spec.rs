@@ -9,6 +9,7 @@ use crate::resp::Args;
 #[expect(missing_docs, reason = "the table documents each command")]
 pub enum CommandId {
     Idem,
+    Idemscan,
     Limit,
     Once,
     Append,

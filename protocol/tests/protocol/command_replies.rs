@@ -227,7 +227,7 @@ fn lists_can_be_filtered() {
         "[hdel, hexists, hget, hgetall, hincrby, hkeys, hlen, hmget, hmset, hscan, hset, hsetnx, hstrlen, hvals]"
     );
     let read = list(&["FILTERBY", "ACLCAT", "read"]);
-    assert!(read.starts_with("[idem|inspect, get, "), "{read}");
+    assert!(read.starts_with("[idem|inspect, idemscan, get, "), "{read}");
     assert_eq!(list(&["FILTERBY", "ACLCAT", "nothing"]), "[]");
     assert_eq!(list(&["FILTERBY", "MODULE", "json"]), "[]");
     for wrong in [

@@ -31,6 +31,11 @@ impl Access {
         write: true,
     };
 
+    pub(super) const READ: Access = Access {
+        read: true,
+        write: false,
+    };
+
     /// Parses the letters between `%` and `~`.
     pub(super) fn parse(letters: &[u8]) -> Option<Access> {
         let has = |letter: u8| letters.iter().any(|other| other.eq_ignore_ascii_case(&letter));

@@ -161,6 +161,11 @@ impl User {
         )
     }
 
+    /// Whether the user's key patterns let it read `key`.
+    pub(crate) fn may_read(&self, key: &[u8]) -> bool {
+        self.keys.allows(key, Access::READ)
+    }
+
     /// Whether the user may use a channel, or subscribe to a pattern.
     pub(crate) fn may_use(&self, is_pattern: bool, name: &[u8]) -> bool {
         if is_pattern {

@@ -89,10 +89,14 @@ pub enum ClientLine {
     ResultFailed,
     /// A file cannot be scrubbed.
     ScrubFailed,
+    /// A pending record has expired.
+    ExpiredPending,
+    /// A client has completed or aborted an abandoned operation.
+    Resolved,
 }
 
 impl ClientLine {
-    const ALL: [ClientLine; 13] = [
+    const ALL: [ClientLine; 15] = [
         ClientLine::Refused,
         ClientLine::Handshake,
         ClientLine::ProtocolError,
@@ -106,12 +110,17 @@ impl ClientLine {
         ClientLine::Link,
         ClientLine::ResultFailed,
         ClientLine::ScrubFailed,
+        ClientLine::ExpiredPending,
+        ClientLine::Resolved,
     ];
 
     const fn lines_max(self) -> u32 {
         match self {
             // One address is enough to find the sender.
             ClientLine::Http => 1,
+            // Each of these lines is the only trace of its key, and the workers of one machine die together.
+            ClientLine::ExpiredPending => 100,
+            ClientLine::Resolved => 1000,
             _ => 10,
         }
     }
@@ -131,12 +140,16 @@ impl ClientLine {
             ClientLine::Link => tracing::info!("replication links: … {count} more lines"),
             ClientLine::ResultFailed => tracing::error!("result files: … {count} more errors"),
             ClientLine::ScrubFailed => tracing::warn!("cannot scrub … {count} more files"),
+            ClientLine::ExpiredPending => tracing::warn!("… {count} more pending operations have expired"),
+            ClientLine::Resolved => {
+                tracing::info!("… {count} more abandoned operations were completed or aborted")
+            }
             ClientLine::Configured => tracing::info!("CONFIG SET: … {count} more lines"),
         }
     }
 }
 
-/// Limits client-caused log lines to about ten per second and kind, followed by a count of the suppressed lines.
+/// Limits client-caused log lines per second and kind, followed by a count of the suppressed lines.
 #[derive(Debug)]
 pub struct ClientLog([Throttle; ClientLine::ALL.len()]);
 
@@ -157,6 +170,11 @@ impl ClientLog {
         if throttle.admits(now) {
             line();
         }
+    }
+
+    /// Counts `count` further lines as suppressed.
+    pub(crate) fn suppress(&mut self, kind: ClientLine, count: u64) {
+        self.0[kind as usize].suppressed += count;
     }
 
     /// Logs a connection that exceeds `maxclients`.
@@ -284,13 +302,10 @@ mod tests {
         let (mut log, now) = (ClientLog::default(), Instant::now());
         let mut written = [0; ClientLine::ALL.len()];
         for kind in ClientLine::ALL {
-            for _ in 0..100 {
+            for _ in 0..2000 {
                 log.write(kind, now, || written[kind as usize] += 1);
             }
         }
-        assert_eq!(
-            written,
-            ClientLine::ALL.map(|kind| if kind == ClientLine::Http { 1 } else { 10 })
-        );
+        assert_eq!(written, ClientLine::ALL.map(ClientLine::lines_max));
     }
 }

@@ -31,8 +31,9 @@ mod slowlog;
 mod timing;
 mod wait;
 
+use idem_engine::keyspace::KeyExcerpt;
 use idem_engine::{Host, Log, Node, Request, Retry, Session};
-use idem_protocol::command::{self, CommandId, CommandSpec, SubcommandId, docs, errors};
+use idem_protocol::command::{self, CommandId, CommandSpec, Route, SubcommandId, docs, errors};
 use idem_protocol::resp::Args;
 use idem_protocol::resp::encode::Reply;
 use idem_protocol::{Lsn, UnixMs};
@@ -104,6 +105,18 @@ fn is_subscription_confirmation(args: Args<'_>, reply: &[u8]) -> bool {
 impl Host for Context<'_> {
     fn authorize(&mut self, request: Request<'_>, session: &Session) -> Result<(), errors::Text> {
         access::check(request, self, session, Moment::Exec)
+    }
+
+    fn may_read(&self, key: &[u8]) -> bool {
+        self.client.login.user().is_some_and(|user| user.may_read(key))
+    }
+
+    fn note_resolved(&mut self, action: Route, key: KeyExcerpt) {
+        let is_abort = action
+            .subcommand
+            .is_some_and(|sub| sub.id == SubcommandId::IdemAbort);
+        let outcome = if is_abort { "aborted" } else { "completed" };
+        self.state.log_resolved(self.client, outcome, &key);
     }
 
     fn execute<'a>(

@@ -241,6 +241,8 @@ impl Serving<'_> {
                     self.node.append_clock(time, self.log);
                 }
             }
+            self.log_expired_pending(now);
+            self.state.stats.set_write_wait(self.backend.commit.busy_for());
             self.tick_results(now);
             self.tick_scrubber(now);
             self.timers.ticked(now, has_more);

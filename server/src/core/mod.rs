@@ -27,6 +27,7 @@ mod events;
 pub(crate) mod figures;
 pub(crate) mod loads;
 mod log;
+mod pending;
 mod results;
 mod shared;
 mod shutdown;

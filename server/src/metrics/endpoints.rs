@@ -6,14 +6,13 @@ use std::time::{Duration, Instant};
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Response, StatusCode, Uri};
 use idem_transport::Tls;
-use idem_wal::storage::Dir;
 use prometheus::TextEncoder;
-use rustix::fs::statvfs;
 use tokio::sync::watch;
 
 use super::page;
 use super::sampler::{self, Source};
 use crate::core::figures::ROLES;
+use crate::os::disk;
 use crate::os::liveness::Liveness;
 use crate::os::procfs;
 use crate::stats::{Histograms, Metric, Page};
@@ -106,12 +105,12 @@ impl Endpoints {
             );
         }
         // `wal` may be a separate mount. It does not exist during a first copy.
-        if let Ok(disk) = statvfs(self.dir.join(Dir::Wal.join("."))).or_else(|_| statvfs(&self.dir)) {
-            page.value(disk.f_bavail.saturating_mul(disk.f_frsize)).gauge(
+        if let Some((available, size)) = disk::space(&self.dir) {
+            page.value(available).gauge(
                 "idem_disk_available_bytes",
                 "Free space on the log's file system.",
             );
-            page.value(disk.f_blocks.saturating_mul(disk.f_frsize))
+            page.value(size)
                 .gauge("idem_disk_size_bytes", "Size of the log's file system.");
         }
         page

@@ -1,6 +1,7 @@
 //! The server's use of the operating system and of the async runtime. Nothing here knows the server's state.
 
 pub mod clock;
+pub(crate) mod disk;
 pub(crate) mod entropy;
 pub mod exit;
 pub(crate) mod liveness;

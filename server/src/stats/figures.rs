@@ -55,5 +55,11 @@ impl Stats {
         page.lazy("wal_sync_usec_p50", || self.sync_usec.value_at_quantile(0.5));
         page.lazy("wal_sync_usec_p99", || self.sync_usec.value_at_quantile(0.99));
         page.field("wal_sync_usec_max", self.sync_usec.max());
+        page.field("wal_sync_usec_total", self.sync_usec_total);
+        page.field_as("wal_write_wait_ms", self.write_wait, |age| age.as_millis())
+            .gauge(
+                "idem_wal_write_wait_seconds",
+                "Age of the unfinished log write, or 0.",
+            );
     }
 }

@@ -27,6 +27,8 @@ use self::result_reads::ResultReads;
 /// Samples kept for the rates. At one per tick they cover about 1.6 seconds, as in Redis.
 const RATE_SAMPLES: usize = 16;
 
+const SAMPLE_GAP_MIN: Duration = Duration::from_millis(50);
+
 /// The upper bound of the sync histogram: one minute.
 const SYNC_USEC_MAX: u64 = 60_000_000;
 
@@ -70,6 +72,7 @@ pub struct Stats {
     query_limit_drops: u64,
     output_limit_drops: u64,
     syncs: u64,
+    sync_usec_total: u64,
     sync_full: u64,
     sync_partial_ok: u64,
     sync_partial_err: u64,
@@ -85,6 +88,7 @@ pub struct Stats {
     log_segments: u64,
     log_bytes: u64,
     log_stalled: bool,
+    write_wait: Duration,
 }
 
 impl Stats {
@@ -100,6 +104,7 @@ impl Stats {
             query_limit_drops: 0,
             output_limit_drops: 0,
             syncs: 0,
+            sync_usec_total: 0,
             sync_full: 0,
             sync_partial_ok: 0,
             sync_partial_err: 0,
@@ -114,6 +119,7 @@ impl Stats {
             log_segments: 0,
             log_bytes: 0,
             log_stalled: false,
+            write_wait: Duration::ZERO,
         }
     }
 
@@ -170,6 +176,7 @@ impl Stats {
     /// Counts a sync that took `usec` microseconds.
     pub fn count_sync(&mut self, usec: u64) {
         self.syncs += 1;
+        self.sync_usec_total += usec;
         self.sync_usec.saturating_record(usec.max(1));
         if let Some(histograms) = &self.histograms {
             histograms.sync_seconds.observe(approximate(usec) / 1e6);
@@ -196,7 +203,7 @@ impl Stats {
     pub fn reset_totals(&mut self) {
         (self.accepted, self.rejected) = (0, 0);
         (self.query_limit_drops, self.output_limit_drops) = (0, 0);
-        (self.syncs, self.groups) = (0, 0);
+        (self.syncs, self.sync_usec_total, self.groups) = (0, 0, 0);
         (self.sync_full, self.sync_partial_ok, self.sync_partial_err) = (0, 0, 0);
         self.records_before = self.records;
         self.sync_usec.reset();
@@ -221,13 +228,26 @@ impl Stats {
         self.log_stalled = is_stalled;
     }
 
+    /// Records the age of the unfinished log write, or zero.
+    pub(crate) fn set_write_wait(&mut self, age: Duration) {
+        self.write_wait = age;
+    }
+
     /// Records the size of the log directory.
     pub fn set_log_size(&mut self, segments: u64, bytes: u64) {
         (self.log_segments, self.log_bytes) = (segments, bytes);
     }
 
-    /// Samples the totals for the rates. The core calls this about ten times a second.
+    /// Samples the totals for the rates. The core calls this at least ten times a second.
     pub fn sample(&mut self, at: Instant, commands: u64) {
+        // Background work ticks the core more often, which would shorten the window.
+        if self
+            .samples
+            .back()
+            .is_some_and(|last| at < last.at + SAMPLE_GAP_MIN)
+        {
+            return;
+        }
         if self.samples.len() == RATE_SAMPLES {
             self.samples.pop_front();
         }

@@ -1,5 +1,6 @@
 //! The features that a production deployment needs, tested with real processes.
 
+mod abandoned;
 mod acl;
 mod links;
 mod metrics;

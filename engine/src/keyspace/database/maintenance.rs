@@ -5,6 +5,7 @@ use crate::keyspace::arena::Handle;
 use crate::keyspace::entry::DefragStep;
 use crate::keyspace::hasher::KeyHasher;
 use crate::keyspace::lazy_free::LazyFree;
+use crate::keyspace::pending::ExpiryWatch;
 use crate::keyspace::wheel::{SlotId, Step, Wheel};
 
 const INDEX_IS_EXACT: &str = "each handle in a wheel belongs to one entry, which is in the table";
@@ -23,6 +24,14 @@ pub(in crate::keyspace) struct Work {
     pub(in crate::keyspace) more: bool,
 }
 
+/// The parts of the keyspace that the removal of a database's expired entries needs.
+pub(in crate::keyspace) struct Removal<'a> {
+    pub(in crate::keyspace) db: u8,
+    pub(in crate::keyspace) hasher: &'a KeyHasher,
+    pub(in crate::keyspace) lazy_free: &'a mut LazyFree,
+    pub(in crate::keyspace) watch: &'a mut ExpiryWatch,
+}
+
 impl Database {
     pub(in crate::keyspace) fn due(&self, at: u64) -> bool {
         self.wheel.due(at)
@@ -33,12 +42,11 @@ impl Database {
         &mut self,
         up_to: u64,
         budget: usize,
-        hasher: &KeyHasher,
-        lazy_free: &mut LazyFree,
+        removal: &mut Removal<'_>,
     ) -> Work {
         let mut work = Work::default();
         if self.wheel.past_due(up_to) {
-            self.remove_expired_past(up_to, budget, hasher, lazy_free, &mut work);
+            self.remove_expired_past(up_to, budget, removal, &mut work);
         }
         let limit = Wheel::limit(up_to);
         while work.visited < budget {
@@ -49,7 +57,7 @@ impl Database {
                     while work.visited < budget
                         && let Some(handle) = self.wheel.last(slot)
                     {
-                        self.free(handle, hasher, lazy_free);
+                        self.free(handle, removal);
                         work.visited += 1;
                         work.freed += 1;
                     }
@@ -118,21 +126,14 @@ impl Database {
 
     /// Entries that had already expired when they were inserted are scanned linearly. The list is unordered and usually
     /// short.
-    fn remove_expired_past(
-        &mut self,
-        up_to: u64,
-        budget: usize,
-        hasher: &KeyHasher,
-        lazy_free: &mut LazyFree,
-        work: &mut Work,
-    ) {
+    fn remove_expired_past(&mut self, up_to: u64, budget: usize, removal: &mut Removal<'_>, work: &mut Work) {
         while work.visited < budget
             && let Some(handle) = self.wheel.past_next()
         {
             work.visited += 1;
             let deadline = self.entries.get(handle).deadline_ms();
             if deadline <= up_to {
-                self.free(handle, hasher, lazy_free);
+                self.free(handle, removal);
                 work.freed += 1;
             }
             if !self.wheel.past_seen((deadline > up_to).then_some(deadline)) {
@@ -141,12 +142,16 @@ impl Database {
         }
     }
 
-    fn free(&mut self, handle: Handle, hasher: &KeyHasher, lazy_free: &mut LazyFree) {
-        let hash = hasher.hash(self.entries.get(handle).key());
+    fn free(&mut self, handle: Handle, removal: &mut Removal<'_>) {
+        let entry = self.entries.get(handle);
+        if entry.is_pending() {
+            removal.watch.note(removal.db, entry);
+        }
+        let hash = removal.hasher.hash(entry.key());
         self.table
             .remove(hash, |slot| slot.handle == handle)
             .expect(INDEX_IS_EXACT);
-        lazy_free.discard(self.release(handle));
+        removal.lazy_free.discard(self.release(handle));
     }
 
     /// Moves the entries of an open slot to finer slots.

@@ -2,6 +2,8 @@
 
 mod maintenance;
 
+pub(super) use self::maintenance::Removal;
+
 use super::arena::Handle;
 use super::entry::{Content, Entries, EntryRef};
 use super::hash_value::HashValue;
@@ -85,6 +87,14 @@ impl Database {
         self.table.ordered(from)
     }
 
+    pub(super) fn ordered_where(
+        &self,
+        from: u64,
+        wanted: impl Fn(EntryRef<'_>) -> bool,
+    ) -> Ordered<'_, Slot> {
+        self.table.ordered_where(from, |slot| wanted(self.entry(*slot)))
+    }
+
     pub(super) fn into_flushed(self) -> FlushedDatabase {
         let held_bytes = self.held_bytes();
         let (arena, hashes) = self.entries.into_parts();
@@ -98,6 +108,8 @@ impl Database {
     }
 
     /// Stores an entry and returns the hash value that it replaced, if any. `time` is the record's time.
+    ///
+    /// `on_expired` gets the replaced entry if that was a pending record past its deadline.
     pub(super) fn put(
         &mut self,
         hash: u64,
@@ -105,6 +117,7 @@ impl Database {
         deadline: u64,
         content: Content<'_>,
         time: u64,
+        on_expired: impl FnOnce(EntryRef<'_>),
     ) -> Option<HashValue> {
         let handle = self.entries.add(key, deadline, content);
         let new = self.entries.get(handle);
@@ -129,6 +142,9 @@ impl Database {
             }
         } else {
             if old_deadline != 0 {
+                if old_deadline <= time && old.is_pending() {
+                    on_expired(old);
+                }
                 let moved = self.wheel.remove(old_deadline, old_location);
                 self.update_location(moved);
             }

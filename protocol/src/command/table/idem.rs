@@ -1,4 +1,4 @@
-//! IDEM, LIMIT and ONCE.
+//! IDEM, IDEMSCAN, LIMIT and ONCE.
 
 use super::defaults::{BASE, access};
 use crate::command::flags::{Categories, Flags};
@@ -85,6 +85,21 @@ const INSPECT: SubcommandSpec = SubcommandSpec {
     complexity: "O(1)",
     syntax: "",
     tips: &["nondeterministic_output"],
+};
+
+pub(super) const IDEMSCAN: CommandSpec = CommandSpec {
+    id: CommandId::Idemscan,
+    name: "idemscan",
+    arity: -2,
+    flags: Flags::READONLY,
+    categories: Categories::READ.with(Categories::SLOW),
+    summary: "Iterates over the pending operations of the database whose keys the user may read.",
+    since: "0.1.0",
+    family: "idempotency",
+    complexity: "O(1) per call, O(N) in the number of keys for a full iteration.",
+    syntax: "cursor [MATCH pattern] [COUNT count] [ABANDONED]",
+    tips: super::generic::SCAN.tips,
+    ..BASE
 };
 
 /// Joins a commit group: it writes one small record for one key.

@@ -24,6 +24,7 @@ use super::spec::{CommandId, CommandSpec, is_named};
 /// Every row, in the order of [`CommandId`].
 static TABLE: [CommandSpec; COUNT] = [
     idem::IDEM,
+    idem::IDEMSCAN,
     idem::LIMIT,
     idem::ONCE,
     string::APPEND,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use idem_engine::Node;
 
 use crate::core::State;
-use crate::os::procfs;
+use crate::os::{disk, procfs};
 use crate::stats::{Metric, Page, approximate};
 
 pub(super) fn memory(page: &mut Page, state: &State, node: &Node) {
@@ -86,7 +86,7 @@ pub(super) fn keyspace(page: &mut Page, state: &State, node: &Node) {
     page.value(total).gauge("idem_keys", "Keys in all databases.");
 }
 
-pub(super) fn idempotency(page: &mut Page, _: &State, node: &Node) {
+pub(super) fn idempotency(page: &mut Page, state: &State, node: &Node) {
     let (counters, keyspace) = (node.counters(), node.keyspace());
     let begins = Metric::counter("idem_begins_total", "Replies to BEGIN.").by("outcome");
     let completes =
@@ -114,6 +114,28 @@ pub(super) fn idempotency(page: &mut Page, _: &State, node: &Node) {
             "idem_pending_records",
             "Operations that are begun and not completed.",
         );
+    let abandoned = node.abandoned();
+    page.field("idem_abandoned_records", abandoned.count).gauge(
+        "idem_abandoned_records",
+        "Pending operations whose hold has ended.",
+    );
+    page.field(
+        "idem_abandoned_nearest_deadline_ms",
+        abandoned.nearest_deadline_ms.unwrap_or(0),
+    );
+    if let Some(deadline_ms) = abandoned.nearest_deadline_ms {
+        // The time left does not depend on the reader's clock.
+        let left = Duration::from_millis(deadline_ms.saturating_sub(state.clock.now().get()));
+        page.value(left).gauge(
+            "idem_abandoned_time_left_seconds",
+            "Time until the first abandoned operation expires.",
+        );
+    }
+    page.field("idem_expired_pending_records", counters.idem_expired_pending)
+        .counter(
+            "idem_expired_pending_records_total",
+            "Pending operations that have expired and can run again.",
+        );
 }
 
 pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
@@ -130,6 +152,13 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
     page.field("wal_last_snapshot_lsn", snapshot);
     page.value(end.get().saturating_sub(snapshot.get()))
         .gauge("idem_snapshot_replay_bytes", "Log after the newest snapshot.");
+    // The metrics thread measures the disk itself.
+    if page.is_info()
+        && let Some((available, size)) = disk::space(&state.config.options().dir)
+    {
+        page.field("disk_available_bytes", available);
+        page.field("disk_size_bytes", size);
+    }
 }
 
 pub(super) fn results(page: &mut Page, state: &State, node: &Node) {

@@ -43,10 +43,5 @@ pub(crate) fn metrics(core: &Core) -> Page {
     for (_, fill) in SECTIONS {
         fill(&mut page, &core.state, &core.node);
     }
-    // The sections cannot see the wal thread, because a command has no access to it.
-    page.value(core.write_wait()).gauge(
-        "idem_wal_write_wait_seconds",
-        "Age of the unfinished log write, or 0.",
-    );
     page
 }

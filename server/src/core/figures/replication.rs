@@ -88,7 +88,7 @@ fn own_role(page: &mut Page, state: &State, node: &Node) {
         );
     }
     if let Some(lag) = replica_lag(state, node) {
-        page.value(lag)
+        page.field_as("replica_lag_ms", lag, |lag| lag.as_millis())
             .gauge("idem_replica_lag_seconds", "Age of this replica's data.");
     }
 }

@@ -99,7 +99,9 @@ fn the_files_name_only_what_a_cluster_exports() {
     let dir = TestDir::new("metrics-files", 1);
     let identity = Authority::new(dir.path(), "ca").issue("node");
     let cluster = Cluster::with_witness(&with_certificate(&identity).option("tls-port", "0"));
-    cluster.settle();
+    let primary = &cluster[cluster.settle()];
+    primary.ask("IDEM k BEGIN f o 600000 HOLD 1");
+    primary.wait_for("idem_abandoned_records", "1");
     let pages = cluster.nodes.each_ref().map(|node| Probe::of(node).text());
     let series: BTreeSet<String> = pages.iter().flat_map(|page| parse(page).into_keys()).collect();
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
@@ -144,4 +146,45 @@ fn check_syntax(dir: &Path, pages: &[String], dashboard: &Value) {
     for rules in [ALERTS, &panels.to_string()] {
         promtool(dir, &["check", "rules", "/dev/stdin"], rules);
     }
+}
+
+/// Each series has a sample every 15 seconds, or `_` for none. The fault begins at minute 30, and is over by minute 60.
+#[test]
+fn the_alerts_about_stuck_operations_fire() {
+    if !is_installed("promtool") {
+        return skip("the_alerts_about_stuck_operations_fire", "promtool is missing");
+    }
+    let dir = TestDir::new("alert-rules", 1);
+    fs::write(dir.path().join("alerts.yml"), ALERTS).unwrap();
+    let (expired, uptime) = ("idem_expired_pending_records_total", "idem_uptime_seconds");
+    let cases: [(&[(&str, &str)], &str); 4] = [
+        (
+            &[("idem_abandoned_records", "0x119 50x79 0x40")],
+            "IdemAbandonedOperations",
+        ),
+        (
+            &[("idem_abandoned_time_left_seconds", "5385-15x199")],
+            "IdemAbandonedOperationsExpireSoon",
+        ),
+        (
+            &[(expired, "0x119 3x120"), (uptime, "900+15x240")],
+            "IdemPendingOperationsExpired",
+        ),
+        (
+            &[(expired, "_x120 3x120"), (uptime, "_x120 0+15x120")],
+            "IdemPendingOperationsExpired",
+        ),
+    ];
+    let tests = cases.map(|(series, alert)| {
+        let series = series.iter().map(|(name, values)| json!({ "series": format!("{name}{{job=\"idemd\"}}"), "values": values }));
+        let checks = ["29m", "30m", "60m"].into_iter().zip([0, 1, 0]).map(|(time, count)| {
+            let expr = format!("count(ALERTS{{alertname=\"{alert}\",alertstate=\"firing\"}}) or vector(0)");
+            json!({ "expr": expr, "eval_time": time, "exp_samples": [{ "labels": "{}", "value": count }] })
+        });
+        json!({ "interval": "15s", "input_series": series.collect::<Vec<_>>(), "promql_expr_test": checks.collect::<Vec<_>>() })
+    });
+    let path = dir.path().join("tests.yml");
+    let file = json!({ "rule_files": ["alerts.yml"], "evaluation_interval": "15s", "tests": tests });
+    fs::write(&path, file.to_string()).unwrap();
+    promtool(dir.path(), &["test", "rules", path.to_str().unwrap()], "");
 }

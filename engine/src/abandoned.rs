@@ -1,0 +1,119 @@
+//! Counts the abandoned records in the background.
+//!
+//! A record becomes abandoned when time passes, without a command or a log record. The [`Census`] therefore walks the
+//! keyspace again and again. A pass takes at most [`PASS_MS_MAX`], so its figures lag by at most twice that time.
+
+use idem_protocol::UnixMs;
+
+use crate::keyspace::Keyspace;
+
+/// A pass begins at most this often.
+const PASS_MS_MIN: u64 = 1000;
+const PASS_MS_MAX: u64 = 28_000;
+/// The slowest pace. It lets a small keyspace have fresher figures.
+const ENTRIES_PER_MS_MIN: u64 = 200;
+/// A pass may be this far ahead of its pace, because ticks come at this interval.
+const TICK_MS: u64 = 100;
+/// The entries of one step, which blocks all clients.
+const STEP_ENTRIES: u64 = 4096;
+
+/// The live pending records whose hold has ended, in all databases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Abandoned {
+    /// Their number.
+    pub count: u64,
+    /// The earliest deadline among them, in Unix milliseconds. It may belong to a record that was resolved since.
+    pub nearest_deadline_ms: Option<u64>,
+}
+
+/// The records that were abandoned when a pass began.
+#[derive(Clone, Copy, Debug, Default)]
+struct Tally {
+    began_ms: u64,
+    found: Abandoned,
+}
+
+impl Tally {
+    fn add(&mut self, deadline_ms: u64) {
+        let nearest_ms = self.found.nearest_deadline_ms.unwrap_or(u64::MAX);
+        self.found.nearest_deadline_ms = Some(nearest_ms.min(deadline_ms));
+        self.found.count += 1;
+    }
+
+    fn remove(&mut self, hold_until_ms: u64) {
+        if hold_until_ms <= self.began_ms {
+            self.found.count = self.found.count.saturating_sub(1);
+            self.found.nearest_deadline_ms.take_if(|_| self.found.count == 0);
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Pass {
+    tally: Tally,
+    db: u8,
+    /// The position in the hash order of `db`.
+    position: u64,
+    examined: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Census {
+    finished: Tally,
+    running: Option<Pass>,
+}
+
+impl Census {
+    /// The result of the last pass.
+    pub(crate) fn abandoned(&self) -> Abandoned {
+        self.finished.found
+    }
+
+    /// Does a bounded amount of work. Returns true if the pass is behind its pace.
+    pub(crate) fn step(&mut self, keyspace: &Keyspace, now: UnixMs) -> bool {
+        let now_ms = now.get();
+        // A replica's clock can step back to that of its primary.
+        if self.running.is_none() && now_ms.abs_diff(self.finished.began_ms) < PASS_MS_MIN {
+            return false;
+        }
+        let pass = self.running.get_or_insert_with(|| {
+            let mut pass = Pass::default();
+            pass.tally.began_ms = now_ms;
+            pass
+        });
+        let pace = keyspace.total_len().div_ceil(PASS_MS_MAX).max(ENTRIES_PER_MS_MIN);
+        let due = pace.saturating_mul(now_ms.abs_diff(pass.tally.began_ms) + TICK_MS);
+        let end = due.min(pass.examined + STEP_ENTRIES);
+        while pass.examined < end {
+            let part = keyspace.pending_part(pass.db, pass.position);
+            pass.examined += part.examined as u64;
+            for found in part.records {
+                let hold_until_ms = found.record.state.hold_until_ms();
+                if hold_until_ms.is_some_and(|until_ms| until_ms <= pass.tally.began_ms)
+                    && !found.deadline.has_expired(now)
+                {
+                    pass.tally.add(found.deadline.get());
+                }
+            }
+            (pass.db, pass.position) = match (part.next, pass.db.checked_add(1)) {
+                (Some(position), _) => (pass.db, position),
+                (None, Some(db)) => (db, 0),
+                (None, None) => {
+                    (self.finished, self.running) = (pass.tally, None);
+                    return false;
+                }
+            };
+        }
+        pass.examined < due
+    }
+
+    /// Subtracts a record that a client has completed or aborted. An operator then sees the effect without a new pass.
+    pub(crate) fn note_resolved(&mut self, db: u8, position: u64, hold_until_ms: u64) {
+        self.finished.remove(hold_until_ms);
+        if let Some(pass) = &mut self.running
+            && (db, position) < (pass.db, pass.position)
+        {
+            pass.tally.remove(hold_until_ms);
+        }
+    }
+}

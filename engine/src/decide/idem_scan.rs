@@ -1,0 +1,61 @@
+//! `IDEMSCAN cursor [MATCH pattern] [COUNT count] [ABANDONED]`.
+//!
+//! The cursor has the guarantees of SCAN's. A step reads whole partitions until it has examined `count` entries, and stops
+//! earlier once it has found `count` records. Pending records are never spilled, so no step reads a result file.
+
+use idem_protocol::command::args::parse_u64;
+use idem_protocol::command::errors;
+use idem_protocol::resp::encode::Reply;
+
+use super::call::{Call, Decided};
+use super::idem::inspection;
+use super::scan::{Filter, filter, step};
+use crate::keyspace::{PendingRef, cursor_of, position_of};
+use crate::node::Host;
+use crate::view::View;
+
+pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, host: &dyn Host) -> Decided<'c, 'k> {
+    let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
+    let filter = filter(call, 2)?;
+    let (mut next, mut examined) = (position_of(cursor), 0);
+    let (mut found, mut last_position) = (Vec::new(), None);
+    while let Some(position) = next.filter(|_| examined < filter.count) {
+        let part = view.pending_part(call.db, position);
+        (next, examined) = (part.next, examined + part.examined);
+        for pending in part.records {
+            // The permission comes before the cursor, which would otherwise reveal hidden keys.
+            if !(filter.matches(pending.key)
+                && host.may_read(pending.key)
+                && is_wanted(pending, &filter, view))
+            {
+                continue;
+            }
+            // A cursor cannot point between two records with one position.
+            if found.len() >= filter.count && last_position != Some(pending.position) {
+                return Ok(step(cursor_of(pending.position), Reply::Array(found)));
+            }
+            let mut fields = vec![(Reply::text("key"), Reply::Bulk(pending.key))];
+            fields.extend(inspection(pending.record, pending.deadline, view.now()));
+            found.push(Reply::Map(fields));
+            last_position = Some(pending.position);
+        }
+    }
+    Ok(step(next.map_or(0, cursor_of), Reply::Array(found)))
+}
+
+fn is_wanted(pending: PendingRef<'_>, filter: &Filter<'_>, view: &mut View<'_>) -> bool {
+    if view.is_expired(pending.deadline) {
+        return false;
+    }
+    if !filter.only_abandoned {
+        return true;
+    }
+    let ended_ms = pending
+        .record
+        .state
+        .hold_until_ms()
+        .filter(|until_ms| *until_ms <= view.now().get());
+    ended_ms
+        .inspect(|ended_ms| view.depend_on_hold_end(*ended_ms))
+        .is_some()
+}

@@ -1,0 +1,136 @@
+//! Finds pending IDEM records, and collects those that expire.
+//!
+//! Pending records have no index, because it would cost every BEGIN and COMPLETE time. A search reads one flag per entry.
+
+use idem_protocol::idem::IdemRecord;
+use idem_protocol::{Deadline, UnixMs};
+
+use super::Keyspace;
+use super::entry::{EntryRef, ValueRef};
+use super::table::Hashed;
+
+/// An empty partition counts as this many entries, so that a step over many of them stays short.
+const EXAMINED_MIN: usize = 16;
+
+/// [`ExpiredPending`] keeps this many keys.
+const EXPIRED_KEYS_MAX: usize = 100;
+
+/// The bytes of a key that a [`KeyExcerpt`] keeps.
+const EXCERPT_BYTES: usize = 256;
+
+/// A pending record with a deadline. It may have expired.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PendingRef<'k> {
+    /// The record's position in hash order.
+    pub(crate) position: u64,
+    pub(crate) key: &'k [u8],
+    pub(crate) record: IdemRecord<'k>,
+    pub(crate) deadline: Deadline,
+}
+
+/// The pending records of one partition, in hash order.
+#[derive(Debug, Default)]
+pub(crate) struct PendingPart<'k> {
+    pub(crate) records: Vec<PendingRef<'k>>,
+    /// The cost of the search, in entries.
+    pub(crate) examined: usize,
+    /// The position of the next partition, or `None` at the end of the database.
+    pub(crate) next: Option<u64>,
+}
+
+/// The start of a key, for a log line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyExcerpt {
+    /// The key's database.
+    pub db: u8,
+    /// At most 256 bytes.
+    pub bytes: Vec<u8>,
+    /// The key is longer than `bytes`.
+    pub is_truncated: bool,
+}
+
+impl KeyExcerpt {
+    pub(crate) fn new(db: u8, key: &[u8]) -> KeyExcerpt {
+        KeyExcerpt {
+            db,
+            bytes: key[..key.len().min(EXCERPT_BYTES)].to_vec(),
+            is_truncated: key.len() > EXCERPT_BYTES,
+        }
+    }
+}
+
+/// Pending records that have reached their deadline. Their operations can run again.
+#[derive(Debug, Default)]
+pub struct ExpiredPending {
+    /// The number of records.
+    pub count: u64,
+    /// The keys of the first 100 records.
+    pub keys: Vec<KeyExcerpt>,
+}
+
+/// Collects the expired pending records that leave the keyspace.
+#[derive(Debug, Default)]
+pub(super) struct ExpiryWatch {
+    /// Only later deadlines count. `None` during a replay, which repeats expiries that an earlier run has reported.
+    after: Option<UnixMs>,
+    found: ExpiredPending,
+}
+
+impl ExpiryWatch {
+    #[cold]
+    pub(super) fn note(&mut self, db: u8, entry: EntryRef<'_>) {
+        if self
+            .after
+            .is_some_and(|after| !entry.deadline().has_expired(after))
+        {
+            self.found.count += 1;
+            if self.found.keys.len() < EXPIRED_KEYS_MAX {
+                self.found.keys.push(KeyExcerpt::new(db, entry.key()));
+            }
+        }
+    }
+}
+
+impl Keyspace {
+    /// The pending records from the position `from` to the end of its partition. Skips records without a deadline, which
+    /// every IDEM action rejects.
+    pub(crate) fn pending_part(&self, db: u8, from: u64) -> PendingPart<'_> {
+        let database = self.database(db);
+        let Some(database) = database.filter(|database| database.idem_pending_records() > 0) else {
+            return PendingPart::default();
+        };
+        let ordered = database.ordered_where(from, |entry| entry.is_pending());
+        let records = ordered.entries.iter().filter_map(|slot| {
+            let entry = database.entry(**slot);
+            let ValueRef::String(value) = entry.value() else {
+                return None;
+            };
+            Some(PendingRef {
+                position: slot.hash(),
+                key: entry.key(),
+                record: IdemRecord::decode_stored(value).ok()?,
+                deadline: Some(entry.deadline()).filter(|deadline| deadline.is_some())?,
+            })
+        });
+        PendingPart {
+            records: records.collect(),
+            examined: ordered.examined.max(EXAMINED_MIN),
+            next: ordered.next,
+        }
+    }
+
+    /// The position of `key` in hash order.
+    pub(crate) fn position_of_key(&self, key: &[u8]) -> u64 {
+        u64::from(super::slot::upper(self.key_hash(key))) << 32
+    }
+
+    /// From now on, collects the pending records that expire with a deadline after `time`.
+    pub(crate) fn watch_expiries_after(&mut self, time: UnixMs) {
+        self.expiry_watch.after = Some(time);
+    }
+
+    /// The records that were collected since the last call.
+    pub(crate) fn take_expired_pending(&mut self) -> ExpiredPending {
+        std::mem::take(&mut self.expiry_watch.found)
+    }
+}

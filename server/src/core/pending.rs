@@ -1,0 +1,47 @@
+//! The log lines about operations that were not completed in time. They are the only lines that name a key.
+
+use std::fmt;
+use std::time::Instant;
+
+use idem_engine::keyspace::KeyExcerpt;
+use idem_protocol::escape::escape;
+
+use super::events::Serving;
+use super::state::State;
+use crate::clients::{Client, ClientLine};
+
+/// A key in single quotes, in the notation of idemctl and walctl. A key cannot forge a line or a field.
+struct Quoted<'a>(&'a KeyExcerpt);
+
+impl fmt::Display for Quoted<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rest = if self.0.is_truncated { "…" } else { "" };
+        write!(f, "'{}'{rest}", escape(&self.0.bytes).replace('\'', "\\x27"))
+    }
+}
+
+impl Serving<'_> {
+    pub(super) fn log_expired_pending(&mut self, now: Instant) {
+        let expired = self.node.take_expired_pending();
+        let log = &mut self.state.client_log;
+        for key in &expired.keys {
+            log.write(ClientLine::ExpiredPending, now, || {
+                tracing::warn!(db = key.db, key = %Quoted(key), "a pending operation has expired and can run again");
+            });
+        }
+        log.suppress(
+            ClientLine::ExpiredPending,
+            expired.count - expired.keys.len() as u64,
+        );
+    }
+}
+
+impl State {
+    /// Logs that `client` has ended an abandoned operation. `outcome` is `completed` or `aborted`.
+    pub(crate) fn log_resolved(&mut self, client: &Client, outcome: &str, key: &KeyExcerpt) {
+        self.client_log.write(ClientLine::Resolved, Instant::now(), || {
+            let user = escape(client.login.user_name().as_bytes());
+            tracing::info!(%user, address = %client.address, db = key.db, key = %Quoted(key), "an abandoned operation was {outcome}");
+        });
+    }
+}
