@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display};
 
+use idem_cli::text::{Escaped, Time};
 use idem_engine::keyspace::{EntryRef, ValueRef};
 use idem_protocol::idem::{IdemRecord, IdemState};
 use idem_protocol::wal::{DeleteReason, EpochReason, Opcode, Pairs, RawRecord, Record};
@@ -10,7 +11,6 @@ use idem_wal::storage::Dir;
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
 use crate::log::Part;
-use crate::text::{Escaped, Time};
 
 /// A record with its context. Fields that are `None` are omitted.
 pub(crate) struct Line<'a> {

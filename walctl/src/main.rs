@@ -25,9 +25,7 @@
 mod cli;
 mod cmd;
 mod compare;
-mod connect;
 mod exit;
-mod generate;
 mod line;
 mod log;
 mod output;
@@ -36,12 +34,11 @@ mod parse;
 mod progress;
 mod source;
 mod state;
-mod text;
 mod verdict;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
 use cli::{Cli, Command};
 use exit::{Error, Exit, Result};
@@ -71,7 +68,9 @@ fn main() -> ExitCode {
 
 fn run(cli: &Cli, out: &mut Output) -> Result<Exit> {
     if let Some(what) = &cli.generate {
-        return generate::run(what, out);
+        let unknown = || Error::usage(format!("cannot generate `{what}`; see walctl --help"));
+        out.text(idem_cli::generate(Cli::command(), what).ok_or_else(unknown)?)?;
+        return Ok(Exit::Clean);
     }
     match &cli.command {
         Some(Command::Verify(args)) => cmd::verify::run(args, out),

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use idem_cli::text::now_ms;
 use idem_protocol::wal::{FrameHeader, Opcode};
 use idem_protocol::{Lsn, UnixMs};
 
@@ -14,7 +15,6 @@ use crate::output_guard::file_id;
 use crate::parse::{self, Bytes};
 use crate::progress;
 use crate::source::Source;
-use crate::text::now_ms;
 use crate::verdict::GapPolicy;
 
 const FOLLOW_POLL: Duration = Duration::from_millis(100);

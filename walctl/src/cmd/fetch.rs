@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use idem_cli::ConnectArgs;
+use idem_cli::text::now_ms;
 use idem_protocol::control::Role;
 use idem_protocol::repl::LinkKind;
 use idem_protocol::{Lsn, UnixMs};
@@ -12,21 +14,19 @@ use idem_replica::follower::{Follower, Step};
 use idem_replica::history::{Relation, compare};
 use idem_replica::receiver::Receiver;
 use idem_replica::{Address, LinkError, LinkHandle, NodeList, install};
-use idem_transport::Dialer;
+use idem_transport::{ClientAuth, Dialer, Login, Tls, TlsFiles};
 use idem_wal::batch::SEGMENT_BYTES_DEFAULT;
 use idem_wal::lock::{DirLock, LOCK_WAIT};
 use idem_wal::recovery::{self, NullSink, OpenParams, Verdict, VerifyOptions};
 use idem_wal::storage::DiskStorage;
 
-use crate::connect::ConnectArgs;
 use crate::exit::{Context, Error, Exit, Result};
 use crate::output::{Output, note, object};
 use crate::source::Source;
-use crate::text::now_ms;
 use crate::{output_guard, parse};
 
 const HELP: &str = "\
-walctl connects as an observer: the primary does not count it as a replica. The first run copies the newest snapshot, \
+walctl connects as an observer: the primary does not count it as a replica. Its user needs +idemrepl. The first run copies the newest snapshot, \
 its result files and the log after it. A later run resumes at the end of DIR. Without --until-lsn, walctl runs until it is killed. It \
 reconnects when an established link fails, and follows a primary that has become a replica to its successor.
 
@@ -55,7 +55,7 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
     let (dir, until) = (args.into.display(), args.until_lsn.unwrap_or(Lsn::MAX));
-    let mut dialer = args.connect.dialer()?;
+    let mut dialer = load_dialer(&args.connect)?;
     DiskStorage::create(&output_guard::check_outside_data_directories(&args.into)?).context(&dir)?;
     let lock = DirLock::exclusive(&args.into, LOCK_WAIT).context(&dir)?;
     let mut log = open(args, &dialer, &lock, until)?;
@@ -87,7 +87,7 @@ pub(crate) fn run(args: &Args, out: &mut Output) -> Result<Exit> {
                 log.seal().context(&dir)?;
                 std::thread::sleep(nodes.retry_delay(at.elapsed()));
                 // A fetch can outlive its password and its certificate.
-                dialer = args.connect.dialer().unwrap_or(dialer);
+                dialer = load_dialer(&args.connect).unwrap_or(dialer);
             }
             (Stop::Link(ref error), None)
                 if primary == args.addr
@@ -273,4 +273,22 @@ fn open_params() -> OpenParams {
             bytes
         }),
     }
+}
+
+/// Reads the password and the certificates.
+fn load_dialer(args: &ConnectArgs) -> Result<Dialer> {
+    let (user, password) = (
+        args.user.clone().unwrap_or_default(),
+        args.password().map_err(Error::usage)?,
+    );
+    let files = TlsFiles {
+        cert: args.cert.clone(),
+        key: args.key.clone(),
+        ca: args.cacert.clone(),
+    };
+    let tls = args.tls.then(|| Tls::load(files, ClientAuth::Off)).transpose();
+    Ok(Dialer::new(
+        tls.map_err(|error| Error::usage(error.to_string()))?,
+        Login { user, password },
+    ))
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use idem_cli::text::Escaped;
 use idem_engine::Keyspace;
 use idem_protocol::idem::IdemState;
 use idem_protocol::snapshot::SnapshotItem;
@@ -17,7 +18,6 @@ use crate::output::{Output, note};
 use crate::parse::{self, Bytes};
 use crate::source::Source;
 use crate::state::{State, idem_record};
-use crate::text::Escaped;
 use crate::verdict::GapPolicy;
 
 const HELP: &str = "\

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use idem_cli::text::{Escaped, Time, now_ms};
 use idem_protocol::wal::Record;
 use idem_protocol::{Deadline, Lsn, UnixMs};
 use serde::Serialize;
@@ -15,7 +16,6 @@ use crate::output::{Output, note};
 use crate::parse::{self, Bytes};
 use crate::source::Source;
 use crate::state::{self, State, Target, idem_record};
-use crate::text::{Escaped, Time, now_ms};
 
 const HELP: &str = "\
 Columns: time of the BEGIN (UTC), database, key, deadline, fingerprint, owner, end of the hold. Keys and tokens are \

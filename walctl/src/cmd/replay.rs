@@ -6,6 +6,7 @@ use std::io::{BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use idem_cli::text::{Escaped, Time};
 use idem_protocol::Lsn;
 
 use crate::exit::{Context, Error, Exit, Result, retry_if_overtaken};
@@ -15,7 +16,6 @@ use crate::output_guard;
 use crate::parse::{self, Bytes};
 use crate::source::Source;
 use crate::state::{self, Checksum, Point, State, Target};
-use crate::text::{Escaped, Time};
 
 const HELP: &str = "\
 Replay loads a snapshot and applies the log after it, as the server does. Keys expire by the log's time. The digest \

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use idem_cli::text::Time;
 use idem_engine::keyspace::ValueRef;
 use idem_protocol::results::ListedFile;
 use idem_protocol::snapshot::{SnapshotHeader, SnapshotItem, SnapshotTrailer};
@@ -17,7 +18,6 @@ use crate::log::Part;
 use crate::output::{Object, Output, object};
 use crate::progress;
 use crate::source::SourceFile;
-use crate::text::Time;
 
 const HELP: &str = "\
 This command checks the file on its own. Use walctl verify to check that a snapshot matches its log. An item of the type \

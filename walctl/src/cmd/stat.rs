@@ -6,6 +6,7 @@ use std::fmt::{self, Display};
 use std::path::PathBuf;
 
 use hdrhistogram::Histogram;
+use idem_cli::text::{Escaped, Time};
 use idem_protocol::wal::Opcode;
 use idem_protocol::{Lsn, UnixMs};
 use serde::Serialize;
@@ -14,7 +15,6 @@ use crate::exit::{Exit, Result};
 use crate::log::{Entry, Event, Log};
 use crate::output::{Object, Output, note, object};
 use crate::source::Source;
-use crate::text::{Escaped, Time};
 use crate::verdict::GapPolicy;
 
 /// The time histogram doubles its step until it has at most this many rows.

@@ -1,5 +1,6 @@
 //! Chooses the base from which replay starts.
 
+use idem_cli::text::Time;
 use idem_protocol::wal::snapshot_name;
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::reader::snapshot;
@@ -12,7 +13,6 @@ use crate::exit::{Error, Exit, Result};
 use crate::log::Log;
 use crate::output::note;
 use crate::source::Source;
-use crate::text::Time;
 
 /// Why a snapshot is not a base.
 pub(crate) enum Unusable {

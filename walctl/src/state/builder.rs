@@ -1,5 +1,6 @@
 //! Replays the log from a base to a target, and records what is left out.
 
+use idem_cli::text::{Time, now_ms};
 use idem_protocol::Lsn;
 use idem_protocol::wal::Record;
 use idem_wal::recovery::{LogReport, Verdict};
@@ -12,7 +13,6 @@ use crate::exit::{Error, Result, retry_if_overtaken};
 use crate::log::{Cause, Entry, Gap, Log};
 use crate::output::note;
 use crate::source::Source;
-use crate::text::{Time, now_ms};
 use crate::verdict;
 
 pub(crate) struct Built {

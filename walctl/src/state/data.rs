@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 
+use idem_cli::text::Escaped;
 use idem_engine::Keyspace;
 use idem_engine::digest::{Digest, digest_with};
 use idem_engine::keyspace::{EntryRef, ValueRef};
@@ -19,7 +20,6 @@ use crate::line::Line;
 use crate::log::{Entry, Log, Part};
 use crate::output::note;
 use crate::source::Source;
-use crate::text::Escaped;
 
 /// Expired entries are freed during replay, so that memory follows the live keys and not the log's length.
 const CLEANUP_INTERVAL_RECORDS: u64 = 256;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use idem_cli::text::{Escaped, Time};
 use idem_protocol::{Lsn, UnixMs};
 
 use crate::log::{Entry, Gap, Part};
 use crate::output::note;
-use crate::text::{Escaped, Time};
 
 /// The report lists at most this many gaps and keys. The counts are always complete.
 const LISTED_MAX: usize = 20;

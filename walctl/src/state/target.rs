@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use idem_cli::text::Time;
 use idem_protocol::{Lsn, UnixMs};
 
 use crate::parse;
-use crate::text::Time;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {

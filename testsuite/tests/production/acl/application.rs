@@ -91,7 +91,10 @@ fn the_application_passes_the_contract_cases() {
     for file in &mut files {
         // The user lacks MULTI and IDEMSCAN. The replies to KEYS and SCAN would contain the prefix.
         file.cases.retain(|case| {
-            sends(case, "IDEM") && !["MULTI", "IDEMSCAN", "KEYS", "SCAN"].iter().any(|name| sends(case, name))
+            sends(case, "IDEM")
+                && !["MULTI", "IDEMSCAN", "KEYS", "SCAN"]
+                    .iter()
+                    .any(|name| sends(case, name))
         });
     }
     let report = contract::run(&mut AsApplication(start(USERS)), &files);

@@ -10,6 +10,7 @@ mod write;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
+use idem_cli::text::Time;
 use idem_protocol::{ClusterId, NodeId};
 use idem_wal::recovery::restore::Origin;
 
@@ -20,7 +21,6 @@ use crate::output::{Output, note, object};
 use crate::progress;
 use crate::source::Source;
 use crate::state::{self, Built, Checksum, Point, Target};
-use crate::text::Time;
 
 const HELP: &str = "\
 With --to-time or --to-lsn, NEW gets the exact state at that point. A data directory reaches back to the end of its \

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use idem_cli::text::Escaped;
 use idem_protocol::Lsn;
 use idem_protocol::wal::snapshot_name;
 use idem_wal::storage::Dir;
@@ -15,7 +16,6 @@ use crate::log::{Cause, Entry, Gap, Log};
 use crate::output::{Object, note, object};
 use crate::source::Source;
 use crate::state::{Checksum, State, Target, load_snapshot};
-use crate::text::Escaped;
 
 /// Further findings are only counted.
 const LISTED_MAX: usize = 100;

@@ -1,5 +1,6 @@
 //! The output of `verify`, as text and as JSON.
 
+use idem_cli::text::Time;
 use idem_protocol::{Lsn, UnixMs};
 use idem_wal::recovery::restore::restore_command;
 use idem_wal::recovery::{Finding, FindingKind, Location, LogReport, Row, SkippedSegment};
@@ -10,7 +11,6 @@ use super::results::ResultsReport;
 use crate::exit::Result;
 use crate::output::{Object, Output, object};
 use crate::source::Source;
-use crate::text::Time;
 use crate::verdict::next_step;
 
 fn only_deep_fails(report: &LogReport, deep: Option<&DeepReport>) -> bool {

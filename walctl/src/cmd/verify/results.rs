@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use idem_cli::text::Escaped;
 use idem_protocol::Lsn;
 use idem_protocol::results::{FileId, ListedFile, Reference};
 use idem_protocol::snapshot::SnapshotItem;
@@ -16,7 +17,6 @@ use crate::exit::Result;
 use crate::output::{Output, object};
 use crate::progress;
 use crate::source::Source;
-use crate::text::Escaped;
 
 /// The totals of the check. The findings are printed as they are found, because one file can hold millions of keys.
 #[derive(Default)]

@@ -13,7 +13,7 @@ use serde::{Serialize, Serializer};
 /// Bytes in `\xNN` notation: `Display` for terminals, `Serialize` for JSON. Large values are escaped in pieces to bound
 /// memory.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Escaped<'a>(pub(crate) &'a [u8]);
+pub struct Escaped<'a>(pub &'a [u8]);
 
 /// How many bytes are escaped at once.
 const PIECE_BYTES: usize = 1 << 16;
@@ -106,7 +106,7 @@ fn pieces(bytes: &[u8], size: usize) -> impl Iterator<Item = &[u8]> {
 
 /// Displays a time as RFC 3339 in UTC, or as milliseconds if it is beyond the year 9999.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Time(u64);
+pub struct Time(u64);
 
 impl From<UnixMs> for Time {
     fn from(time: UnixMs) -> Self {
@@ -133,7 +133,7 @@ impl fmt::Display for Time {
 }
 
 /// The wall clock, in Unix milliseconds.
-pub(crate) fn now_ms() -> u64 {
+pub fn now_ms() -> u64 {
     u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0)
 }
 

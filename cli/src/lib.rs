@@ -1,0 +1,11 @@
+//! The arguments and the notation that walctl and idemctl share. An operator can paste a key from one into the other.
+
+#![forbid(unsafe_code)]
+
+mod connect;
+mod generate;
+pub mod parse;
+pub mod text;
+
+pub use connect::{ConnectArgs, PASSWORD_VARIABLE};
+pub use generate::generate;
