@@ -7,7 +7,7 @@ WORKDIR /src
 COPY . .
 RUN cargo xtask package --only static
 RUN mkdir -p /image/usr/bin \
-    && tar -xf target/package/idemd-*.tar.gz -C /image/usr/bin --strip-components=1 --wildcards --no-wildcards-match-slash '*/idemd' '*/walctl' '*/idem-gateway' \
+    && tar -xf target/package/idemd-*.tar.gz -C /image/usr/bin --strip-components=1 --wildcards --no-wildcards-match-slash '*/idemd' '*/idemctl' '*/walctl' '*/idem-gateway' \
     && install -d -o 65532 -g 65532 -m 750 /image/data
 
 FROM scratch

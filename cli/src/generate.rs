@@ -3,7 +3,7 @@
 use clap_complete::Shell;
 use clap_mangen::Man;
 
-/// Renders `what`: `completions-SHELL`, `man` or `man-COMMAND`. Returns `None` for any other word.
+/// Renders `what`: `completions-SHELL`, `man` or `man-COMMAND[-SUBCOMMAND]`. Returns `None` for any other word.
 pub fn generate(mut command: clap::Command, what: &str) -> Option<String> {
     command.build();
     let mut text = Vec::new();
@@ -12,7 +12,10 @@ pub fn generate(mut command: clap::Command, what: &str) -> Option<String> {
         clap_complete::generate(shell.parse::<Shell>().ok()?, &mut command, name, &mut text);
     } else {
         let page = match what.strip_prefix("man-") {
-            Some(name) => command.find_subcommand(name).cloned(),
+            Some(path) => path
+                .split('-')
+                .try_fold(&command, |parent, name| parent.find_subcommand(name))
+                .cloned(),
             None => (what == "man").then_some(command),
         };
         Man::new(page?)

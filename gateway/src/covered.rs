@@ -16,14 +16,16 @@ use http::header::EXPECT;
 use http::uri::Authority;
 use http::{HeaderValue, Request, StatusCode};
 use idem_client::RedisStore;
-use idem_http::{ConfigError, Effect, IdempotencyLayer, LayerBody, RETENTION_CEILING, Unfinished};
+use idem_http::{
+    ConfigError, Effect, IdempotencyLayer, LayerBody, OperationKey, RETENTION_CEILING, Unfinished,
+};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::{Layer, ServiceExt};
 
 use crate::caller::{Caller, Callers};
 use crate::config::Options;
-use crate::headers::{OPERATION, Peer, operation_id};
+use crate::headers::{OPERATION, Peer};
 use crate::reply::{Problem, Reply, boxed};
 use crate::resolver::Resolver;
 use crate::upstream::{Upstream, relay};
@@ -174,7 +176,7 @@ impl Backend {
         let operation = request
             .extensions()
             .get()
-            .map(operation_id)
+            .map(OperationKey::gateway_id)
             .expect("the layer adds the operation");
         let operation =
             HeaderValue::try_from(operation).expect("hexadecimal digits are a valid header value");

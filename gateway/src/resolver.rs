@@ -11,7 +11,6 @@ use serde::Deserialize;
 
 use crate::caller::Caller;
 use crate::config::Options;
-use crate::headers::operation_id;
 use crate::reply::{BoxError, Reply, full};
 use crate::upstream::Upstream;
 
@@ -62,7 +61,7 @@ impl Resolver {
             .get::<Caller>()
             .expect("a covered request has a caller");
         let question = serde_json::json!({
-            "operation": operation_id(&abandoned.operation),
+            "operation": abandoned.operation.gateway_id(),
             "principal": caller.principal.as_ref().map(idem_http::Principal::subject),
             "method": request.method().as_str(),
             "uri": request.uri().path_and_query().map(|target| target.as_str()),

@@ -85,3 +85,4 @@ pub use policy::{ConfigError, Profile};
 pub use principal::Principal;
 pub use resolver::AbandonedRequest;
 pub use service::{IdempotencyService, ResponseFuture};
+pub use stored_response::{decode_response, encode_response};

@@ -29,7 +29,8 @@ struct Parts {
 }
 
 impl OperationKey {
-    pub(crate) fn new(storage_key: String, fingerprint: String) -> OperationKey {
+    /// The operation of a record, for a tool that has read its key and its fingerprint from the store.
+    pub fn new(storage_key: String, fingerprint: String) -> OperationKey {
         OperationKey(Arc::new(Parts {
             storage_key,
             fingerprint,
@@ -55,6 +56,11 @@ impl OperationKey {
             .field(self.0.fingerprint.as_bytes())
             .field(purpose.as_bytes())
             .hex()
+    }
+
+    /// The value of idem-gateway's header `Idempotency-Operation`. Backends store it, so it must never change.
+    pub fn gateway_id(&self) -> String {
+        self.derive("gateway")
     }
 }
 

@@ -182,6 +182,24 @@ impl StoredResponse {
     }
 }
 
+/// The result that makes retries replay `response`, for a tool that completes an operation. It keeps only the headers
+/// that are always stored. Returns `None` if the layer could not replay the response.
+pub fn encode_response(response: Response<Bytes>) -> Option<Vec<u8>> {
+    let (parts, body) = response.into_parts();
+    let stored = StoredResponse::new(&parts, body, &[]).ok();
+    let result = stored
+        .filter(|stored| stored.body.len() <= BODY_BYTES_MAX)?
+        .encode();
+    StoredResponse::decode(result.clone()).is_ok().then_some(result)
+}
+
+/// The response in the result of a completed operation. Returns `None` if the result is not one of this layer.
+pub fn decode_response(result: Vec<u8>) -> Option<Response<Bytes>> {
+    StoredResponse::decode(result)
+        .ok()
+        .map(|stored| stored.into_replay(None))
+}
+
 /// The number of a header that is always stored.
 fn number(name: &HeaderName) -> Option<u8> {
     (1..)

@@ -10,7 +10,7 @@ installation() {
     unit_has ActiveState=inactive
     # Unknown settings are only warnings, so the output must be empty too.
     on 1 'systemd-analyze verify /usr/lib/systemd/system/idem* 2>&1 | tee warnings; test ! -s warnings'
-    on 1 'man -w idemd idem-gateway walctl walctl-restore; source /usr/share/bash-completion/completions/walctl'
+    on 1 'man -w idemd idem-gateway idemctl idemctl-resolve idemctl-nodes-add walctl walctl-restore; for tool in idemctl walctl; do source /usr/share/bash-completion/completions/$tool; done'
     prints /etc/idemd/idemd.toml on 1 cat /var/lib/dpkg/info/idemd.conffiles
     on 1 "$(block single)"
     unit_has "StatusText=Listening on 127.0.0.1:6379"

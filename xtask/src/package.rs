@@ -11,7 +11,7 @@ use crate::binaries::{build, workspace};
 use crate::failure::Failure;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const PROGRAMS: [&str; 3] = ["idemd", "walctl", "idem-gateway"];
+const PROGRAMS: [&str; 4] = ["idemd", "walctl", "idem-gateway", "idemctl"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Artifact {
@@ -97,12 +97,13 @@ fn static_archive(profile: &str, scratch: &Path, out: &Path) -> Result<PathBuf, 
 /// Builds the programs, and puts them into `dir` with their man pages and completions.
 fn stage(flags: &[&str], dir: &Path) -> Result<(), Failure> {
     let [idemd, walctl] = build(flags, &["idem-server", "walctl"], ["idemd", "walctl"])?;
-    // Cargo unifies features per invocation. A separate build keeps the gateway's features out of the server.
-    let [gateway] = build(flags, &["idem-gateway"], ["idem-gateway"])?;
+    // Cargo unifies features per invocation. A separate build keeps the clients' features out of the server.
+    let clients = ["idem-gateway", "idemctl"];
+    let [gateway, idemctl] = build(flags, &clients, clients)?;
     for child in ["man", "completions"] {
         fs::create_dir_all(dir.join(child)).map_err(Failure::io(dir.display()))?;
     }
-    for (name, binary) in PROGRAMS.into_iter().zip([idemd, walctl, gateway]) {
+    for (name, binary) in PROGRAMS.into_iter().zip([idemd, walctl, gateway, idemctl]) {
         // The symbols stay, so that backtraces and profiles name functions.
         stdout_of(
             Command::new("strip")
@@ -118,13 +119,15 @@ fn stage(flags: &[&str], dir: &Path) -> Result<(), Failure> {
         generate("completions-bash", format!("completions/{name}"))?;
         generate("completions-fish", format!("completions/{name}.fish"))?;
         generate("completions-zsh", format!("completions/_{name}"))?;
-        // The main page refers to the page of each subcommand, as in `walctl\-verify(1)`.
-        let page = generate("man", format!("man/{name}.1"))?;
-        let references = page
-            .lines()
-            .filter_map(|line| line.strip_prefix(name)?.strip_prefix("\\-")?.strip_suffix("(1)"));
-        for command in references {
-            generate(&format!("man-{command}"), format!("man/{name}-{command}.1"))?;
+        // Each page refers to the pages of its subcommands, as in `walctl\-verify(1)`.
+        let mut suffixes = vec![String::new()];
+        while let Some(suffix) = suffixes.pop() {
+            let page =
+                generate(&format!("man{suffix}"), format!("man/{name}{suffix}.1"))?.replace("\\-", "-");
+            let references = page
+                .lines()
+                .filter_map(|line| line.strip_prefix(name)?.strip_suffix("(1)"));
+            suffixes.extend(references.map(String::from));
         }
     }
     stdout_of(Command::new("gzip").arg("-9nr").arg(dir.join("man"))).map(drop)

@@ -31,6 +31,12 @@ pub fn walctl() -> &'static Path {
     PATH.get_or_init(|| located("walctl"))
 }
 
+/// The path of `idemctl`, built with the test's profile.
+pub fn idemctl() -> &'static Path {
+    static PATH: OnceLock<PathBuf> = OnceLock::new();
+    PATH.get_or_init(|| located("idemctl"))
+}
+
 /// The path of a workspace example, built with the test's profile.
 pub fn example(name: &str) -> PathBuf {
     static BUILT: OnceLock<()> = OnceLock::new();
@@ -68,7 +74,18 @@ pub fn target_directory() -> PathBuf {
 
 fn located(name: &str) -> PathBuf {
     static BUILT: OnceLock<()> = OnceLock::new();
-    BUILT.get_or_init(|| build(&["--bin", "idemd", "--bin", "walctl", "--bin", "idem-gateway"]));
+    BUILT.get_or_init(|| {
+        build(&[
+            "--bin",
+            "idemd",
+            "--bin",
+            "walctl",
+            "--bin",
+            "idem-gateway",
+            "--bin",
+            "idemctl",
+        ])
+    });
     existing(profile_directory().join(executable_name(name)))
 }
 

@@ -5,6 +5,7 @@ pub mod client;
 pub mod kill;
 pub mod loopfs;
 pub mod namespace;
+pub mod program;
 pub mod ready;
 pub mod spawn;
 pub mod strace;

@@ -9,9 +9,7 @@
 mod examples;
 mod handshakes;
 mod libraries;
-mod program;
 mod redis_benchmark;
 mod redis_cli;
 mod redis_rs;
-mod runbook;
 mod support;

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use idem_testsuite::env::quick_or_long;
+use idem_testsuite::process::program::{self, Output};
 use idem_testsuite::require::skip;
 
-use super::program::{self, Output};
 use super::support::{Server, redis};
 
 const PROGRAM: &str = "redis-benchmark";

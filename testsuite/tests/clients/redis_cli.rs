@@ -7,9 +7,9 @@ use std::sync::mpsc::Receiver;
 use idem_testsuite::process::Client;
 use idem_testsuite::process::client::encode_command;
 use idem_testsuite::process::kill::{Process, read_lines};
+use idem_testsuite::process::program::{self, Output};
 use idem_testsuite::require::skip;
 
-use super::program::{self, Output};
 use super::support::{Server, redis};
 
 const PROGRAM: &str = "redis-cli";

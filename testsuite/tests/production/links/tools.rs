@@ -1,15 +1,11 @@
-//! `walctl fetch` and `docs/resolve-abandoned.py`.
+//! `walctl fetch` with users and TLS.
 
-use std::fs::{self, File};
+use std::fs;
 use std::process::Command;
 
-use idem_testsuite::clients::Library;
 use idem_testsuite::nodes::{Node, assert_same_directories};
 use idem_testsuite::process::binaries;
-use idem_testsuite::require::skip;
 use idem_testsuite::site::Site;
-use idem_testsuite::wait::wait_until;
-use idem_testsuite::walctl;
 
 #[test]
 fn fetch_needs_a_certificate_and_the_replica_user() {
@@ -65,54 +61,4 @@ fn fetch_needs_a_certificate_and_the_replica_user() {
     let lsn = primary.number("wal_lsn");
     primary.stop();
     assert_same_directories(&primary.data, &home.join("copy"), lsn);
-}
-
-#[test]
-fn the_runbook_script_logs_in_and_hides_the_password_from_the_provider() {
-    if let Some(reason) = Library::RedisPy.missing() {
-        return skip(
-            "the_runbook_script_logs_in_and_hides_the_password_from_the_provider",
-            &reason,
-        );
-    }
-    let site = Site::create();
-    let primary = Node::primary(site.options());
-    let begin = |owner: &str| primary.ask(&format!("IDEM payments:1 BEGIN request {owner} 3600000 HOLD 1"));
-    assert_eq!(begin("first"), "[acquired]");
-    wait_until("the hold ends", || begin("second").starts_with("[abandoned"));
-    let list = site.dir.path().join("pending.json");
-    wait_until("walctl lists the operation", || {
-        let lines = walctl::run("pending", &primary.data, &[]).lines;
-        lines
-            .first()
-            .is_some_and(|line| fs::write(&list, line.to_string()).is_ok())
-    });
-    let output = Library::RedisPy
-        .interpreter()
-        .arg(concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/../docs/resolve-abandoned.py"
-        ))
-        .args(site.client_flags())
-        .args([
-            "--user",
-            "payments",
-            "--port",
-            &primary.address.port().to_string(),
-        ])
-        .args([
-            "--prefix",
-            "payments:",
-            "--raw",
-            "--",
-            "sh",
-            "-c",
-            "printf 'done\\npaid%s' \"$REDISCLI_AUTH\"",
-        ])
-        .env("REDISCLI_AUTH", "CHANGE-payments")
-        .stdin(File::open(list).unwrap())
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{output:?}");
-    assert_eq!(begin("third"), "[completed paid]");
 }

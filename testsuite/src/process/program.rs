@@ -4,27 +4,34 @@ use std::io::{Read, Write};
 use std::process::{ChildStdout, Command, Stdio};
 use std::time::Duration;
 
-use idem_testsuite::process::kill::Process;
-use idem_testsuite::require::is_installed;
+use crate::process::kill::Process;
+use crate::require::is_installed;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of a finished program.
 #[derive(Debug)]
-pub(crate) struct Output {
+pub struct Output {
     /// `None` when a signal killed the program.
-    pub(crate) code: Option<i32>,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
+    pub code: Option<i32>,
+    /// Invalid UTF-8 is replaced.
+    pub stdout: String,
+    /// Invalid UTF-8 is replaced.
+    pub stderr: String,
 }
 
 /// The reason why `program` cannot run on this machine, if any.
-pub(crate) fn missing(program: &str) -> Option<String> {
+pub fn missing(program: &str) -> Option<String> {
     (!is_installed(program)).then(|| format!("{program} is not installed; apt-get install redis-tools"))
 }
 
-/// Runs the command to completion. Panics after [`TIMEOUT`].
-pub(crate) fn run(command: &mut Command, stdin: &[u8]) -> Output {
+/// Runs the command to completion. Panics after a minute.
+pub fn run(command: &mut Command, stdin: &[u8]) -> Output {
+    run_for(command, stdin, TIMEOUT)
+}
+
+/// Like [`run`], with another timeout.
+pub fn run_for(command: &mut Command, stdin: &[u8], timeout: Duration) -> Output {
     command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -39,12 +46,12 @@ pub(crate) fn run(command: &mut Command, stdin: &[u8]) -> Output {
     let status = std::thread::scope(|scope| {
         // The program may exit without reading all input.
         scope.spawn(move || drop(input.write_all(stdin)));
-        let status = process.wait_exit(TIMEOUT);
+        let status = process.wait_exit(timeout);
         // Kill a hung program here, or the scope would wait forever for the writing thread.
         drop(process);
         status
     });
-    let status = status.unwrap_or_else(|| panic!("{command:?} is still running after {TIMEOUT:?}"));
+    let status = status.unwrap_or_else(|| panic!("{command:?} is still running after {timeout:?}"));
     Output {
         code: status.code(),
         stdout: stdout.join().expect("the reader thread does not panic"),
@@ -53,7 +60,7 @@ pub(crate) fn run(command: &mut Command, stdin: &[u8]) -> Output {
 }
 
 /// Starts a program that runs until the returned process is dropped.
-pub(crate) fn start(command: &mut Command) -> (Process, ChildStdout) {
+pub fn start(command: &mut Command) -> (Process, ChildStdout) {
     command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

@@ -1,0 +1,60 @@
+//! The command line. Help, man pages and completions are generated from these definitions.
+
+use clap::{Parser, Subcommand};
+
+use crate::{cmd, console};
+
+const HELP: &str = "\
+ADDR is any node; idemctl finds the others. The password comes from the variable REDISCLI_AUTH or from --password-file. \
+In output and arguments, unprintable bytes are written \\xNN and a backslash is doubled.
+
+Examples:
+  idemctl status 10.0.0.1:6379 --user operator
+  idemctl pending 10.0.0.1:6379 --abandoned
+  idemctl resolve 10.0.0.1:6379 order:42 --completed receipt.json
+
+Exit codes:
+  0  success
+  1  usage or connection error
+  2  degraded, or not everything resolved";
+
+/// Show the state of running idemd servers, and resolve stuck operations.
+#[derive(Debug, Parser)]
+#[command(name = "idemctl", version, after_help = HELP, arg_required_else_help = true)]
+pub(crate) struct Cli {
+    /// Print completions or a man page: completions-SHELL (bash, elvish, fish, powershell, zsh), man, or man-COMMAND.
+    #[arg(long, value_name = "WHAT")]
+    pub(crate) generate: Option<String>,
+    /// Print JSON Lines.
+    #[arg(long, global = true, display_order = 100)]
+    pub(crate) json: bool,
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Print the nodes, and each problem with its next step.
+    Status(cmd::status::Args),
+    /// Print one operation.
+    Inspect(cmd::inspect::Args),
+    /// List unfinished operations, nearest deadline first.
+    Pending(cmd::pending::Args),
+    /// Complete, abort or keep abandoned operations.
+    Resolve(cmd::resolve::Args),
+    /// Make another member of a cluster the primary.
+    Failover(cmd::failover::Args),
+    /// Add a node to a cluster, or remove one.
+    #[command(subcommand)]
+    Nodes(NodesCommand),
+    /// Serve a read-only web page on loopback, and print its address.
+    Console(console::Args),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NodesCommand {
+    /// Make a running, empty node a voter, and wait until it has caught up.
+    Add(cmd::nodes::AddArgs),
+    /// Remove a voter. It can return only with an empty directory.
+    Remove(cmd::nodes::RemoveArgs),
+}

@@ -1,0 +1,83 @@
+//! `idemctl failover`: makes another member the primary.
+
+use idem_client::redis;
+use serde_json::json;
+
+use super::nodes::{change, cluster_with_primary};
+use crate::deployment::{Deployment, Target, host_and_port};
+use crate::exit::{Error, Exit, Result};
+use crate::output::Output;
+use crate::survey::Survey;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The new primary, by its address or id. The default is the most current healthy member.
+    #[arg(long, value_name = "NODE")]
+    to: Option<String>,
+    /// Make a restarted member the primary although it waits for another member. This can lose acknowledged writes.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
+    let mut deployment = Deployment::new(&args.target)?;
+    let survey = if args.force {
+        deployment.survey().await?
+    } else {
+        cluster_with_primary(&mut deployment).await?
+    };
+    let mut wanted = args
+        .to
+        .map(|name| survey.voter(&name).map(|voter| voter.address.clone()))
+        .transpose()?;
+    let (mut command, old) = (
+        redis::cmd("FAILOVER"),
+        survey.primary().map(|(node, _)| node.address.clone()),
+    );
+    if args.force {
+        let (address, dialed) = waiting_member(&survey, wanted.as_deref())?;
+        change(&deployment, &dialed, command.arg("FORCE")).await?;
+        wanted = Some(address);
+    } else if wanted != old {
+        if let Some(wanted) = &wanted {
+            command.arg("TO").arg(host_and_port(wanted)?);
+        }
+        change(&deployment, &survey.require_primary()?.0.dialed, &command).await?;
+    }
+    let is_new = |address: &String| {
+        wanted
+            .as_ref()
+            .map_or(Some(address) != old.as_ref(), |wanted| wanted == address)
+    };
+    let new_primary = |survey: Survey| {
+        let primary = survey
+            .primary()
+            .filter(|(node, info)| is_new(&node.address) && info.is("cluster_state", "ok"));
+        let primary = primary.map(|(node, info)| (node.address.clone(), info.number("cluster_epoch")));
+        primary
+            .ok_or_else(|| Error::unresolved("the failover has not finished in time; run `idemctl status`"))
+    };
+    let (primary, epoch) = deployment
+        .wait_for(Some(deployment.patience()), new_primary)
+        .await?;
+    out.print(
+        &json!({ "primary": primary, "epoch": epoch }),
+        format!("{primary} is the primary of epoch {epoch}"),
+    )?;
+    Ok(Exit::Fine)
+}
+
+/// The shown and the dialed address of the member that `--force` applies to.
+fn waiting_member(survey: &Survey, wanted: Option<&str>) -> Result<(String, String)> {
+    let waiting = survey.answering().filter(|(node, info)| {
+        info.is("cluster_waits_for_member", "1") && wanted.is_none_or(|wanted| wanted == node.address)
+    });
+    match waiting.collect::<Vec<_>>()[..] {
+        [(node, _)] if survey.primaries().is_empty() => Ok((node.address.clone(), node.dialed.clone())),
+        _ => Err(Error::unresolved(
+            "--force needs a cluster without a primary, and exactly one member that waits for another; select it with --to",
+        )),
+    }
+}

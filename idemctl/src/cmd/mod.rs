@@ -1,0 +1,8 @@
+//! One module per command.
+
+pub(crate) mod failover;
+pub(crate) mod inspect;
+pub(crate) mod nodes;
+pub(crate) mod pending;
+pub(crate) mod resolve;
+pub(crate) mod status;

@@ -1,0 +1,77 @@
+//! `idemctl pending`: lists unfinished operations.
+
+use idem_cli::parse::{self, Bytes};
+
+use crate::deployment::{Deployment, Target};
+use crate::exit::{Exit, Result};
+use crate::operation::db_flag;
+use crate::output::{Output, counted, duration, key_word, note, table, to_json};
+use crate::primary::Primary;
+use crate::scan::{Query, scan};
+
+const HELP: &str = "\
+The list has only the keys that the user may read. Keys are quoted where needed, so that you can paste them into \
+`idemctl resolve`. JSON fields: key, owner, fingerprint, hold_until_ms, deadline_ms, and db unless it is 0.";
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    /// Only operations whose hold has ended.
+    #[arg(long)]
+    abandoned: bool,
+    /// Only keys with this prefix.
+    #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
+    prefix: Option<Bytes>,
+    /// Only this database, instead of all.
+    #[arg(long, value_name = "N")]
+    db: Option<u8>,
+    /// Print at most this many operations. With more, the exit code is 2.
+    #[arg(long, value_name = "N", default_value_t = 1_000_000)]
+    limit: usize,
+    #[command(flatten)]
+    target: Target,
+}
+
+pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
+    let query = Query {
+        db: args.db,
+        prefix: args.prefix.as_ref().map_or(&[], |prefix| &prefix.0),
+        only_abandoned: args.abandoned,
+        limit: args.limit,
+        shows_progress: true,
+    };
+    let found = scan(&mut Primary::find(Deployment::new(&args.target)?).await?, &query).await?;
+    if out.is_json {
+        out.lines(
+            found
+                .operations
+                .iter()
+                .map(|operation| to_json(&operation.fields())),
+        )?;
+    } else if !found.operations.is_empty() {
+        let rows = found.operations.iter().map(|operation| {
+            [
+                key_word(&operation.key) + &db_flag(operation.db),
+                operation.state().to_owned(),
+                operation.hold(),
+                duration(operation.ttl_ms()),
+                key_word(&operation.record.owner),
+            ]
+        });
+        out.lines(table(["KEY", "STATE", "HOLD", "EXPIRES IN", "OWNER"], rows))?;
+    }
+    let total = counted(
+        found.total,
+        if args.abandoned {
+            "abandoned operation"
+        } else {
+            "pending operation"
+        },
+    );
+    if !found.is_complete() {
+        note(format!("{total}; the list ends at --limit {}", args.limit));
+    } else if !out.is_json {
+        note(total);
+    }
+    Ok(Exit::fine_if(found.is_complete()))
+}

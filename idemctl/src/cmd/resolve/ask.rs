@@ -1,0 +1,115 @@
+//! Asks the operator's program whether an operation has taken effect.
+
+use std::io;
+use std::path::Path;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use idem_cli::PASSWORD_VARIABLE;
+use idem_protocol::idem::RESULT_BYTES_MAX;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use tokio::process::{Child, Command};
+
+use super::{Action, result};
+use crate::exit::{Error, Result};
+use crate::operation::Operation;
+use crate::output::escaped;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// A longer first line is no answer. Output that is cut off therefore always has too large a result.
+const FIRST_LINE_BYTES_MAX: usize = 1024;
+const STDOUT_BYTES_MAX: usize = FIRST_LINE_BYTES_MAX + 1 + RESULT_BYTES_MAX + 1;
+const STDERR_BYTES_MAX: usize = 500;
+
+/// An action, or the reason why the outcome stays unknown.
+type Decision = std::result::Result<Action, String>;
+
+pub(super) struct Program<'a> {
+    pub(super) path: &'a Path,
+    /// The program gets each key without this many bytes, as a `resolve_abandoned` callback does.
+    pub(super) prefix_bytes: usize,
+    pub(super) accepts_raw: bool,
+}
+
+impl Program<'_> {
+    /// Fails only if the program cannot start.
+    pub(super) async fn ask(&self, operation: &Operation) -> Result<Decision> {
+        // Clients choose the keys, so a key never reaches a shell or a command line.
+        let child = Command::new(self.path)
+            .env_remove(PASSWORD_VARIABLE)
+            .env("IDEM_DB", operation.db.to_string())
+            .env("IDEM_OPERATION", operation.gateway_id().unwrap_or_default())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(Error::context(format!("cannot start {}", self.path.display())))?;
+        let ran = tokio::time::timeout(TIMEOUT, exchange(child, &operation.key[self.prefix_bytes..])).await;
+        Ok(match ran {
+            Err(_) => Err(format!(
+                "the program has not finished within {} seconds",
+                TIMEOUT.as_secs()
+            )),
+            Ok(Err(error)) => Err(format!("cannot read the program's output: {error}")),
+            Ok(Ok((status, stdout, _))) if status.success() => self.decide(&operation.key, &stdout),
+            // The program may repeat the key, so its messages are escaped too.
+            Ok(Ok((status, _, stderr))) => Err(format!(
+                "the program has failed, {status}: {}",
+                escaped(stderr.trim_ascii())
+            )),
+        })
+    }
+
+    fn decide(&self, key: &[u8], stdout: &[u8]) -> Decision {
+        let mut parts = stdout.splitn(2, |byte| *byte == b'\n');
+        let (line, bytes) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        let unknown = || {
+            format!(
+                "the program has answered `{}`",
+                escaped(&line[..line.len().min(80)])
+            )
+        };
+        let text = str::from_utf8(line)
+            .ok()
+            .filter(|line| line.len() <= FIRST_LINE_BYTES_MAX);
+        let mut words = text.ok_or_else(unknown)?.trim_end().splitn(3, ' ');
+        let response = match (words.next(), words.next()) {
+            (Some("not-done"), None) => return Ok(Action::Abort),
+            (Some("done"), None) => None,
+            (Some("done"), Some(status)) => Some((status.parse().map_err(|_| unknown())?, words.next())),
+            _ => return Err(unknown()),
+        };
+        let result = result::encode(key, bytes.to_vec(), response)?;
+        if !self.accepts_raw && !result::is_readable(key, &result) {
+            return Err("the result is not JSON; quote a string, or pass --raw".into());
+        }
+        Ok(Action::Complete(result))
+    }
+}
+
+/// Returns the exit status and the beginnings of stdout and stderr.
+async fn exchange(mut child: Child, input: &[u8]) -> io::Result<(ExitStatus, Vec<u8>, Vec<u8>)> {
+    let pipes = child
+        .stdin
+        .take()
+        .zip(child.stdout.take())
+        .zip(child.stderr.take());
+    let ((mut stdin, stdout), stderr) = pipes.expect("all three are piped");
+    // A program may exit without reading its input.
+    let write = async move { _ = stdin.write_all(input).await };
+    let ((), stdout, stderr) = tokio::join!(
+        write,
+        drain(stdout, STDOUT_BYTES_MAX),
+        drain(stderr, STDERR_BYTES_MAX)
+    );
+    Ok((child.wait().await?, stdout?, stderr?))
+}
+
+/// Reads to the end, and keeps the first `bytes_max` bytes.
+async fn drain(mut pipe: impl AsyncRead + Unpin, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let mut kept = Vec::new();
+    (&mut pipe).take(bytes_max as u64).read_to_end(&mut kept).await?;
+    tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await?;
+    Ok(kept)
+}

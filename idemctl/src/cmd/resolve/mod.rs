@@ -1,0 +1,320 @@
+//! `idemctl resolve`: completes, aborts or keeps abandoned operations.
+
+mod ask;
+mod result;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::ArgGroup;
+use futures_util::StreamExt;
+use idem_cli::parse::{self, Bytes};
+use idem_client::{Inspection, RETENTION_CEILING, redis};
+use serde::Serialize;
+
+use self::ask::Program;
+use crate::deployment::{Deployment, Target};
+use crate::exit::{Error, Exit, Result};
+use crate::operation::{Name, Operation, db_flag, idem};
+use crate::output::{Output, counted, duration, key_word, note};
+use crate::primary::Primary;
+use crate::scan::{Query, scan};
+
+const HELP: &str = "\
+Ask the other system first whether the work took effect. A stored result is final. An abort does not stop the old \
+worker, so abort only if that worker can no longer act, or if the provider deduplicates by key.
+
+PROGRAM runs once per abandoned operation, eight at a time. It reads the key without the prefix on stdin, and finds the \
+database in IDEM_DB. For a key of the gateway, IDEM_OPERATION has the header Idempotency-Operation. It exits with 0 \
+within 30 seconds, and its first line decides:
+  done                       complete; the bytes after this line are the result
+  done STATUS [CONTENT-TYPE] the same for an HTTP key; the bytes are the body
+  not-done                   abort
+  anything else              leave the operation pending
+
+Examples:
+  idemctl resolve 10.0.0.1:6379 order:42 --completed receipt.json
+  idemctl resolve 10.0.0.1:6379 order:43 --abort
+  idemctl resolve 10.0.0.1:6379 --prefix order: --ask ./ask-provider
+  idemctl resolve 10.0.0.1:6379 --prefix order: --keep 1d";
+
+const PROGRAMS_AT_ONCE: usize = 8;
+/// One run handles this many operations, to bound the memory.
+const OPERATIONS_MAX: usize = 1_000_000;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+#[command(group(ArgGroup::new("which").required(true).args(["operation", "prefix"])))]
+#[command(group(ArgGroup::new("action").required(true).args(["completed", "abort", "keep", "ask"])))]
+pub(crate) struct Args {
+    /// Store the bytes of FILE as the result; `-` is stdin. The executors expect JSON.
+    #[arg(long, value_name = "FILE", conflicts_with = "prefix")]
+    completed: Option<PathBuf>,
+    /// For an HTTP key: store a response with this status, and with FILE as its body.
+    #[arg(long, value_name = "STATUS", conflicts_with_all = ["abort", "keep", "ask"])]
+    http_status: Option<u16>,
+    /// The Content-Type of that response.
+    #[arg(long, value_name = "TYPE", requires = "http_status")]
+    content_type: Option<String>,
+    /// Free the key, so that a retry runs the operation.
+    #[arg(long, conflicts_with = "prefix")]
+    abort: bool,
+    /// Keep the operation for at least this long from now, such as 12h or 3d; at most 90d.
+    #[arg(long, value_name = "DURATION", value_parser = keep_ms)]
+    keep: Option<u64>,
+    /// Act on KEY although it has no hold, or its hold has not ended.
+    #[arg(long, conflicts_with = "prefix")]
+    force: bool,
+    /// Act on all abandoned operations with this prefix. For --ask, pass exactly the executor's prefix.
+    #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
+    prefix: Option<Bytes>,
+    /// Ask this program about each operation.
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "operation")]
+    ask: Option<PathBuf>,
+    /// Accept results from PROGRAM that are not JSON, for another codec.
+    #[arg(long)]
+    raw: bool,
+    /// Print what would happen, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// The database. The default is 0 for KEY, and all for --prefix.
+    #[arg(long, value_name = "N")]
+    db: Option<u8>,
+    #[command(flatten)]
+    target: Target,
+    /// The whole key, including the executor's prefix.
+    #[arg(value_name = "KEY", value_parser = parse::bytes(), help_heading = None::<&str>)]
+    operation: Option<Bytes>,
+}
+
+fn keep_ms(text: &str) -> std::result::Result<u64, &'static str> {
+    let is_valid = |ms: &u64| (1..=RETENTION_CEILING.as_millis()).contains(&u128::from(*ms));
+    parse::duration_ms(text)
+        .ok()
+        .filter(is_valid)
+        .ok_or("expected a duration of 1ms to 90d, such as 12h or 3d")
+}
+
+#[derive(Debug)]
+enum Action {
+    Complete(Vec<u8>),
+    Abort,
+    Keep { ms: u64 },
+}
+
+/// What has become of one operation.
+#[derive(Debug, Serialize)]
+struct Outcome {
+    /// One word.
+    outcome: &'static str,
+    /// Whether the operation needs no further attention.
+    #[serde(rename = "resolved")]
+    is_resolved: bool,
+    detail: Option<String>,
+}
+
+impl Outcome {
+    fn resolved(outcome: &'static str) -> Outcome {
+        Outcome {
+            outcome,
+            is_resolved: true,
+            detail: None,
+        }
+    }
+
+    fn unresolved(outcome: &'static str, detail: impl Into<String>) -> Outcome {
+        Outcome {
+            outcome,
+            is_resolved: false,
+            detail: Some(detail.into()),
+        }
+    }
+
+    fn print(&self, db: u8, key: &[u8], out: Output) -> Result<()> {
+        #[derive(Serialize)]
+        struct Line<'a> {
+            #[serde(flatten)]
+            name: Name,
+            #[serde(flatten)]
+            outcome: &'a Outcome,
+        }
+        let detail = self
+            .detail
+            .as_ref()
+            .map(|detail| format!("  ({detail})"))
+            .unwrap_or_default();
+        let text = format!("{:9}  {}{}{detail}", self.outcome, key_word(key), db_flag(db));
+        out.print(
+            &Line {
+                name: Name::new(db, key),
+                outcome: self,
+            },
+            text,
+        )
+    }
+}
+
+pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
+    match (&args.operation, &args.prefix) {
+        (Some(key), _) => resolve_one(&args, &key.0, out).await,
+        (None, prefix) => {
+            resolve_all(
+                &args,
+                &prefix.as_ref().expect("clap requires one of the two").0,
+                out,
+            )
+            .await
+        }
+    }
+}
+
+async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
+    let action = match (&args.completed, args.keep) {
+        (Some(path), _) => {
+            let response = args
+                .http_status
+                .map(|status| (status, args.content_type.as_deref()));
+            let result = result::encode(key, result::read(path)?, response).map_err(Error::new)?;
+            Action::Complete(result)
+        }
+        (None, Some(ms)) => Action::Keep { ms },
+        (None, None) => Action::Abort,
+    };
+    let (db, mut primary) = (
+        args.db.unwrap_or(0),
+        Primary::find(Deployment::new(&args.target)?).await?,
+    );
+    let outcome = match inspect(&mut primary, db, key).await? {
+        None => Outcome::unresolved("missing", "the key has no record; check its prefix and --db"),
+        // A repeated COMPLETE writes nothing, and its reply shows whether the result is the same.
+        Some(operation)
+            if operation.is_completed() && (args.dry_run || !matches!(action, Action::Complete(_))) =>
+        {
+            Outcome::unresolved("unchanged", "the operation is completed")
+        }
+        Some(operation) if operation.state() == "pending" && !args.force => Outcome::unresolved(
+            "unchanged",
+            format!(
+                "its worker may still run (hold: {}); pass --force if that worker has stopped",
+                operation.hold()
+            ),
+        ),
+        Some(operation) => apply(&mut primary, &operation, &action, args.dry_run).await?,
+    };
+    outcome.print(db, key, out)?;
+    if matches!(&action, Action::Complete(result) if outcome.is_resolved && !args.raw && !result::is_readable(key, result))
+    {
+        note("the result is not JSON, so an executor needs another codec to read it");
+    }
+    Ok(Exit::fine_if(outcome.is_resolved))
+}
+
+async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
+    let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
+    let query = Query {
+        db: args.db,
+        prefix,
+        only_abandoned: true,
+        limit: OPERATIONS_MAX,
+        shows_progress: true,
+    };
+    let found = scan(&mut primary, &query).await?;
+    let program = args.ask.as_deref().map(|path| Program {
+        path,
+        prefix_bytes: prefix.len(),
+        accepts_raw: args.raw,
+    });
+    let decide = async |operation| match (&program, args.keep) {
+        (Some(program), _) => (operation, program.ask(operation).await),
+        (None, ms) => (
+            operation,
+            Ok(Ok(Action::Keep {
+                ms: ms.expect("clap requires an action"),
+            })),
+        ),
+    };
+    let mut decisions = futures_util::stream::iter(&found.operations)
+        .map(decide)
+        .buffer_unordered(PROGRAMS_AT_ONCE);
+    let (mut counts, mut unresolved) = (BTreeMap::<_, u64>::new(), found.total);
+    while let Some((operation, decision)) = decisions.next().await {
+        let outcome = match decision? {
+            Ok(action) => apply(&mut primary, operation, &action, args.dry_run).await?,
+            Err(reason) => Outcome::unresolved("unknown", reason),
+        };
+        outcome.print(operation.db, &operation.key, out)?;
+        *counts.entry(outcome.outcome).or_default() += 1;
+        unresolved -= u64::from(outcome.is_resolved);
+    }
+    let counts: String = counts
+        .iter()
+        .map(|(outcome, count)| format!(", {count} {outcome}"))
+        .collect();
+    let rest = if found.is_complete() {
+        ""
+    } else {
+        "; run the command again for the rest"
+    };
+    note(format!(
+        "{} with this prefix{counts}{rest}",
+        counted(found.total, "abandoned operation")
+    ));
+    Ok(Exit::fine_if(unresolved == 0))
+}
+
+async fn inspect(primary: &mut Primary, db: u8, key: &[u8]) -> Result<Option<Operation>> {
+    let record: Option<Inspection> = primary.query(db, &idem(key, "INSPECT")).await?;
+    Ok(record.map(|record| Operation {
+        db,
+        key: key.to_vec(),
+        record,
+    }))
+}
+
+/// Each command is safe to repeat after a lost reply.
+async fn apply(
+    primary: &mut Primary,
+    operation: &Operation,
+    action: &Action,
+    is_dry_run: bool,
+) -> Result<Outcome> {
+    let (db, key) = (operation.db, &operation.key[..]);
+    let (command, done, planned) = match action {
+        Action::Complete(result) => (
+            operation.as_owner("COMPLETE").arg(&result[..]).clone(),
+            "completed",
+            "would-complete",
+        ),
+        Action::Abort => (operation.as_owner("ABORT"), "aborted", "would-abort"),
+        Action::Keep { ms } => (
+            redis::cmd("PEXPIRE").arg((key, *ms, "GT")).clone(),
+            "kept",
+            "would-keep",
+        ),
+    };
+    if is_dry_run {
+        return Ok(Outcome::resolved(planned));
+    }
+    if primary.query::<bool>(db, &command).await? && !matches!(action, Action::Keep { .. }) {
+        return Ok(Outcome::resolved(done));
+    }
+    let same_attempt = inspect(primary, db, key)
+        .await?
+        .filter(|now| now.record.owner == operation.record.owner);
+    Ok(match (same_attempt, action) {
+        (Some(now), Action::Keep { .. }) => Outcome {
+            detail: Some(format!("expires in {}", duration(now.ttl_ms()))),
+            ..Outcome::resolved(done)
+        },
+        (Some(_), _) => Outcome::unresolved(
+            "unchanged",
+            "another client has completed the operation; inspect its result",
+        ),
+        // An earlier copy of this ABORT may have removed the record.
+        (None, Action::Abort) => Outcome::resolved(done),
+        (None, _) => Outcome::unresolved(
+            "missing",
+            "the record has expired or was aborted, so the operation can run again",
+        ),
+    })
+}

@@ -1,0 +1,59 @@
+//! Builds the result to store. A stored result is final, so these checks come before COMPLETE.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use hyper::Response;
+use hyper::header::CONTENT_TYPE;
+use idem_protocol::idem::RESULT_BYTES_MAX;
+use serde::de::IgnoredAny;
+
+use crate::exit::{Error, Result};
+use crate::operation::is_http;
+
+/// Reads a file or stdin, up to one byte beyond the largest result.
+pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
+    let source: io::Result<Box<dyn Read>> = if path == Path::new("-") {
+        Ok(Box::new(io::stdin()))
+    } else {
+        File::open(path).map(|file| Box::new(file) as _)
+    };
+    let mut bytes = Vec::new();
+    let read = source.and_then(|source| source.take(RESULT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+    read.map(|_| bytes).map_err(Error::context(path.display()))
+}
+
+/// The result for `key`. With a status and a content type, `bytes` is the body of a response.
+pub(super) fn encode(
+    key: &[u8],
+    bytes: Vec<u8>,
+    response: Option<(u16, Option<&str>)>,
+) -> std::result::Result<Vec<u8>, String> {
+    if bytes.len() > RESULT_BYTES_MAX {
+        return Err(format!("the result has more than {RESULT_BYTES_MAX} bytes"));
+    }
+    match (is_http(key), response) {
+        (false, None) => Ok(bytes),
+        (false, Some(_)) => Err("only a key of an HTTP layer or the gateway takes a status".into()),
+        (true, None) if is_readable(key, &bytes) => Ok(bytes),
+        (true, None) => Err("the key belongs to an HTTP layer or the gateway, so its result needs a status (--http-status, or `done STATUS`)".into()),
+        (true, Some((status, content_type))) => {
+            let mut response = Response::builder().status(status);
+            if let Some(content_type) = content_type {
+                response = response.header(CONTENT_TYPE, content_type);
+            }
+            let stored = response.body(bytes.into()).ok().filter(|_| status < 600).and_then(idem_http::encode_response);
+            stored.ok_or_else(|| "a response needs a status of 200 to 599, a valid content type and a body of at most 1 MiB; 204, 205 and 304 have no body".into())
+        }
+    }
+}
+
+/// Whether the default settings of the packages can replay `result`.
+pub(super) fn is_readable(key: &[u8], result: &[u8]) -> bool {
+    if is_http(key) {
+        idem_http::decode_response(result.to_vec()).is_some()
+    } else {
+        str::from_utf8(result).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
+    }
+}

@@ -1,0 +1,225 @@
+// Polls idemctl and draws the page. Keys and results are untrusted, so all text goes through `element` or `textContent`.
+
+import { Chart, duration, element } from "./chart.js";
+
+const POLL_MS = 1000;
+const REQUEST_MS_MAX = 20_000;
+// A scan reads every key, so the list is refreshed rarely, or when the server's figures change.
+const LIST_MS_MIN = 15_000;
+const TIME_LEFT_MS_MIN = 3_600_000;
+const OUTCOMES = ["acquired", "replayed", "pending", "conflict", "abandoned"];
+const ICON_COLORS = { fine: "#1d9a6c", warning: "#d98a12", critical: "#d23c4a" };
+
+const byId = (id) => document.getElementById(id);
+const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 }).format;
+const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 }).format;
+const counted = (count, noun) => `${whole(count)} ${noun}${count === 1 ? "" : "s"}`;
+const roundUp = (value) => [1, 2, 5, 10].map((step) => step * 10 ** Math.floor(Math.log10(value))).find((top) => top >= value);
+
+function size(bytes) {
+  if (bytes == null) return "–";
+  const power = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), 4);
+  return `${Number((bytes / 1024 ** power).toPrecision(power ? 3 : 4))} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+const charts = {
+  outcomes: new Chart(byId("charts"), { title: "Outcomes per second", format: short, ceiling: (max) => roundUp(Math.max(max, 10)) }),
+  sync: new Chart(byId("charts"), { title: "Sync time", format: (ms) => `${short(ms)} ms`, ceiling: (max) => roundUp(Math.max(max, 1)) }),
+  lag: new Chart(byId("charts"), { title: "Replica lag", format: size, ceiling: (max) => 2 ** Math.ceil(Math.log2(Math.max(max, 16_384))) }),
+};
+
+/** Resolves to the endpoint's object, or to `{ error }`. */
+async function get(path, signal) {
+  try {
+    const response = await fetch(`api/${path}`, { signal });
+    return response.ok ? await response.json() : { error: (await response.text()) || `The request has failed with ${response.status}.` };
+  } catch {
+    return { error: "idemctl console does not answer. Start it again, and open its new address." };
+  }
+}
+
+const drawn = new WeakMap();
+
+/** Rebuilds `parent` only if `data` has changed, because that loses the focus and the selection. */
+function draw(parent, data, build) {
+  const signature = JSON.stringify(data);
+  if (drawn.get(parent) !== signature) parent.replaceChildren(...build(data));
+  drawn.set(parent, signature);
+}
+
+function setText(node, text) {
+  if (node.textContent !== text) node.textContent = text;
+}
+
+function pair(name, value, attributes = {}) {
+  return element("div", attributes, element("dt", {}, name), element("dd", {}, value));
+}
+
+function command(text) {
+  const [code, button] = [element("code", {}, text), element("button", { type: "button", "aria-live": "polite" }, "Copy")];
+  button.addEventListener("click", async () => {
+    getSelection().selectAllChildren(code);
+    button.textContent = await navigator.clipboard.writeText(text).then(() => "Copied", () => "Ctrl+C");
+    setTimeout(() => (button.textContent = "Copy"), 2000);
+  });
+  return element("div", { class: "command" }, code, button);
+}
+
+function drawSummary(tone, headline, detail) {
+  byId("summary").dataset.tone = tone;
+  setText(byId("headline"), headline);
+  setText(byId("detail"), detail);
+  document.title = `${headline} · ${byId("cluster").textContent || "idemd"}`;
+  const icon = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 2 2"><circle cx="1" cy="1" r=".8" fill="${ICON_COLORS[tone]}"/></svg>`;
+  const href = `data:image/svg+xml,${encodeURIComponent(icon)}`;
+  if (byId("icon").href !== href) byId("icon").href = href;
+}
+
+function drawStatus({ health, cluster, primary, nodes, operations, problems }) {
+  const urgent = problems.filter((problem) => problem.severity !== "notice");
+  const tone = { healthy: "fine", degraded: "warning", critical: "critical" }[health];
+  const headline = !primary ? "No primary" : urgent.length ? `${counted(urgent.length, "problem")} to fix` : "All is well";
+  const fine = nodes.filter((node) => node.state === "ok").length;
+  setText(byId("cluster"), cluster ?? "");
+  drawSummary(tone, headline, `${fine} of ${counted(nodes.length, "node")} ok. ${primary ? `${primary} is the primary.` : ""}`);
+
+  const abandonedTone = problems.find((problem) => problem.kind === "abandoned")?.severity;
+  draw(byId("figures"), [operations, abandonedTone], () =>
+    !operations ? [] : [
+      pair("Records", whole(operations.records)),
+      pair("Pending", whole(operations.pending)),
+      pair("Abandoned", whole(operations.abandoned), { "data-tone": abandonedTone }),
+    ]);
+  drawProblems(problems);
+  draw(byId("nodes"), nodes, () => nodes.map((node) => nodeCard(node, urgent)));
+}
+
+function drawProblems(problems) {
+  // A cause can contain a time. Updating it in place keeps the focus on a button.
+  draw(byId("problems"), problems.map((problem) => ({ ...problem, cause: null })), () =>
+    problems.map(({ severity, kind, nodes, next, commands }) =>
+      element("li", { class: "card", "data-tone": severity, "data-kind": kind },
+        element("h3", {}, `${severity[0].toUpperCase()}${severity.slice(1)}: ${kind}`, element("span", { class: "mono" }, nodes.join(", "))),
+        element("p", { class: "cause" }),
+        element("p", { class: "quiet" }, ...next.split("`").map((part, index) => (index % 2 ? element("code", {}, part) : part))),
+        ...commands.map(command))));
+  byId("problems").querySelectorAll(".cause").forEach((node, index) => setText(node, problems[index].cause));
+}
+
+function nodeCard(node, problems) {
+  const tone = node.state === "ok" ? "fine" : (problems.find((problem) => problem.nodes.includes(node.address))?.severity ?? "warning");
+  return element("li", { class: "card", "data-tone": tone, "data-address": node.address },
+    element("div", { class: "title" }, element("h3", { class: "mono" }, node.address), element("span", { class: "dot" }, node.state)),
+    element("dl", {},
+      pair("Role", node.role === "primary" ? element("strong", {}, node.role) : node.role === "unknown" ? "–" : node.role),
+      pair("Lag", size(node.lag_bytes)),
+      pair("Memory", size(node.memory_bytes)),
+      pair("Disk free", size(node.disk_available_bytes))));
+}
+
+let counters = null;
+
+function drawCharts(next, nodes) {
+  const [last, now] = [counters, Date.now()];
+  counters = next;
+  const change = (name) => next[name] - last[name];
+  // The totals restart with the process, after a failover, and after CONFIG RESETSTAT.
+  const continues = next && last?.process === next.process && change("now_ms") > 0 && !Object.keys(next).some((name) => change(name) < 0);
+  const rates = continues ? OUTCOMES.map((name) => [name, (1000 * change(`idem_${name}`)) / change("now_ms")]) : [];
+  const lags = nodes.filter((node) => node.lag_bytes != null).map((node) => [node.address, node.lag_bytes]);
+  charts.outcomes.add(now, Object.fromEntries(rates));
+  charts.sync.add(now, continues && change("wal_syncs") ? { "mean on the primary": change("wal_sync_usec_total") / change("wal_syncs") / 1000 } : {});
+  charts.lag.add(now, Object.fromEntries(lags));
+}
+
+const list = { figures: null, isLoading: false, loadedAt: 0, tookMs: 0, found: null };
+
+async function refreshList(operations) {
+  if (!operations?.abandoned) {
+    Object.assign(list, { figures: null, found: { total: 0 } });
+    return;
+  }
+  const [figures, began] = [`${operations.abandoned} ${operations.nearest_deadline_ms}`, performance.now()];
+  const pauseMs = figures === list.figures ? Math.max(LIST_MS_MIN, 20 * list.tookMs) : 3 * list.tookMs;
+  if (list.isLoading || began - list.loadedAt < pauseMs) return;
+  if (list.figures === null) list.found = null;
+  list.isLoading = true;
+  const found = await get("abandoned");
+  const loadedAt = performance.now();
+  Object.assign(list, { figures, found, isLoading: false, loadedAt, tookMs: loadedAt - began });
+  drawList();
+}
+
+function drawList() {
+  const { operations = [], total = 0, error } = list.found ?? { error: "Searching…" };
+  const body = byId("abandoned").tBodies[0];
+  const focused = body.contains(document.activeElement) ? document.activeElement.textContent : null;
+  byId("abandoned").hidden = operations.length === 0;
+  draw(body, operations, () => operations.map(listRow));
+  if (focused !== null) [...body.querySelectorAll("button")].find((button) => button.textContent === focused)?.focus({ preventScroll: true });
+  operations.forEach(({ hold_until_ms, deadline_ms }, index) => {
+    if (!counters) return;
+    const [, , since, left] = body.rows[index].cells;
+    setText(since, duration(Math.max(counters.now_ms - hold_until_ms, 0)));
+    setText(left, duration(Math.max(deadline_ms - counters.now_ms, 0)));
+    left.dataset.tone = deadline_ms - counters.now_ms < TIME_LEFT_MS_MIN ? "critical" : "";
+  });
+  const rest = total > operations.length ? `These are the ${operations.length} of ${whole(total)} that expire first.` : "";
+  setText(byId("abandoned-note"), error ?? rest);
+  byId("abandoned-section").hidden = !total && !error;
+}
+
+function listRow({ key, is_truncated, db, owner }) {
+  const button = element("button", { type: "button" }, key || "(empty)");
+  button.addEventListener("click", () => showOperation(key, db));
+  return element("tr", {},
+    element("td", {}, is_truncated ? `${key}…` : button, element("span", { class: "quiet" }, db ? ` db ${db}` : "")),
+    element("td", { class: "wide mono quiet" }, owner),
+    element("td", { class: "wide number" }),
+    element("td", { class: "number" }));
+}
+
+let lookups = 0;
+
+async function showOperation(key, db) {
+  const [body, lookup] = [byId("operation-body"), ++lookups];
+  body.replaceChildren("Searching…");
+  byId("operation").showModal();
+  const { state, rows, commands, error } = await get(`key?${new URLSearchParams({ key, db })}`);
+  if (lookup !== lookups) return;
+  if (error) return body.replaceChildren(error);
+  const tone = { completed: "fine", abandoned: "warning" }[state];
+  const row = ([name, value]) =>
+    ["state", "hold", "deadline"].includes(name)
+      ? pair(name, value, { "data-tone": name === "state" ? tone : null })
+      : pair(name, element("code", {}, value));
+  body.replaceChildren(element("dl", {}, ...rows.map(row)), ...commands.flatMap(([when, text]) => [element("h3", {}, when), command(text)]));
+}
+
+byId("search").addEventListener("submit", (event) => {
+  event.preventDefault();
+  showOperation(byId("key").value, byId("db").value);
+});
+
+addEventListener("keydown", (event) => {
+  if (event.key !== "/" || event.target.matches("input") || byId("operation").open) return;
+  event.preventDefault();
+  byId("key").focus();
+  byId("key").select();
+});
+
+for (;;) {
+  const { status, counters: next, error } = await get("status", AbortSignal.timeout(REQUEST_MS_MAX));
+  document.body.classList.toggle("stale", Boolean(error));
+  drawCharts(next, status?.nodes ?? []);
+  if (error) {
+    drawSummary("critical", "No connection", error);
+    draw(byId("figures"), null, () => []);
+    drawProblems([]);
+  } else {
+    drawStatus(status);
+    refreshList(status.operations);
+    drawList();
+  }
+  await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+}

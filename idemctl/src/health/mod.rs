@@ -1,0 +1,121 @@
+//! Turns a survey into the nodes' rows and a list of problems. `status` prints the result, and the console serves it.
+
+mod problems;
+#[cfg(test)]
+mod tests;
+
+use serde::Serialize;
+
+pub(crate) use self::problems::{Problem, Severity};
+use crate::survey::{Info, Node, Survey};
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Status {
+    /// `healthy`, `degraded`, or `critical`.
+    pub(crate) health: &'static str,
+    pub(crate) cluster: Option<String>,
+    pub(crate) primary: Option<String>,
+    pub(crate) nodes: Vec<NodeRow>,
+    /// `None` without a primary.
+    pub(crate) operations: Option<Operations>,
+    /// The most severe first.
+    pub(crate) problems: Vec<Problem>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct NodeRow {
+    pub(crate) address: String,
+    pub(crate) id: Option<String>,
+    /// `primary`, `replica`, `witness` or `unknown`.
+    pub(crate) role: &'static str,
+    /// `ok`, or the word of the node's first problem.
+    pub(crate) state: String,
+    /// The log that the node has not acknowledged, according to the primary.
+    pub(crate) lag_bytes: Option<u64>,
+    pub(crate) memory_bytes: Option<u64>,
+    pub(crate) memory_limit_bytes: Option<u64>,
+    pub(crate) disk_available_bytes: Option<u64>,
+    pub(crate) version: Option<String>,
+}
+
+/// The primary's figures.
+#[derive(Debug, Serialize)]
+pub(crate) struct Operations {
+    pub(crate) records: u64,
+    pub(crate) pending: u64,
+    pub(crate) abandoned: u64,
+    pub(crate) nearest_deadline_ms: Option<u64>,
+}
+
+impl Status {
+    /// `arguments` are ADDR and the connection flags, for the suggested commands.
+    pub(crate) fn of(survey: &Survey, arguments: &str) -> Status {
+        let (problems, primary) = (problems::find(survey, arguments), survey.primary());
+        let mut nodes: Vec<NodeRow> = survey.nodes.iter().map(|node| row(node, &problems)).collect();
+        for replica in primary.iter().flat_map(|(_, info)| info.replicas()) {
+            let lag_bytes = (!replica.is_copying).then_some(replica.lag_bytes);
+            match nodes.iter_mut().find(|node| node.address == replica.address) {
+                Some(node) => node.lag_bytes = lag_bytes,
+                None => nodes.push(NodeRow {
+                    address: replica.address,
+                    role: "replica",
+                    state: if replica.is_copying { "syncing" } else { "ok" }.to_owned(),
+                    lag_bytes,
+                    ..NodeRow::default()
+                }),
+            }
+        }
+        Status {
+            health: match problems.first().map(|problem| problem.severity) {
+                None | Some(Severity::Notice) => "healthy",
+                Some(Severity::Warning) => "degraded",
+                Some(Severity::Critical) => "critical",
+            },
+            cluster: survey.cluster.clone(),
+            primary: primary.map(|(node, _)| node.address.clone()),
+            nodes,
+            operations: primary.map(|(_, info)| Operations {
+                records: info.number("idem_records"),
+                pending: info.number("idem_pending_records"),
+                abandoned: info.number("idem_abandoned_records"),
+                nearest_deadline_ms: Some(info.number("idem_abandoned_nearest_deadline_ms"))
+                    .filter(|ms| *ms > 0),
+            }),
+            problems,
+        }
+    }
+
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.health == "healthy"
+    }
+}
+
+fn row(node: &Node, problems: &[Problem]) -> NodeRow {
+    let is_own =
+        |problem: &&Problem| problem.severity > Severity::Notice && problem.nodes.contains(&node.address);
+    let info = node.info.as_ref().ok();
+    let loaded = info.filter(|info| !info.is_loading());
+    let number = |name| loaded.map(|info| info.number(name));
+    NodeRow {
+        address: node.address.clone(),
+        id: node.voter.as_ref().map(|voter| voter.id.clone()),
+        role: match loaded {
+            _ if node.voter.as_ref().is_some_and(|voter| voter.is_witness) => "witness",
+            Some(info) if info.is("role", "master") => "primary",
+            Some(_) => "replica",
+            None => "unknown",
+        },
+        state: problems
+            .iter()
+            .find(is_own)
+            .map_or("ok", |problem| problem.kind)
+            .to_owned(),
+        lag_bytes: None,
+        memory_bytes: number("used_memory"),
+        memory_limit_bytes: number("maxmemory").filter(|bytes| *bytes > 0),
+        disk_available_bytes: number("disk_available_bytes"),
+        version: info
+            .and_then(|info: &Info| info.get("idemd_version"))
+            .map(String::from),
+    }
+}

@@ -1,0 +1,208 @@
+//! Golden files pin the output of `idemctl status` for every problem. `IDEM_BLESS=1` rewrites them.
+
+use std::path::Path;
+
+use super::Status;
+use crate::survey::{Answer, Info, Survey, Voter};
+
+const SERVER: &str = "server_name:idemd idemd_version:0.1.0 server_time_usec:1800000000000000 loading:0 used_memory:734003200 \
+                      maxmemory:3221225472 disk_available_bytes:64424509440 disk_size_bytes:107374182400 idem_records:1200 \
+                      idem_pending_records:52 master_repl_offset:9000 role:slave";
+const CLUSTER: &str =
+    "cluster_name:payments cluster_state:ok cluster_health:ok cluster_epoch:3 cluster_version:7";
+const PRIMARY: &str =
+    "role:master slave0:ip=b,port=1,state=online,offset=9000 slave1:ip=c,port=1,state=online,offset=6952";
+const WITHOUT_C: &str = "role:master slave0:ip=b,port=1,state=online,offset=9000";
+const REPLICA: &str = "master_host:a master_port:1";
+/// Neither the cluster nor idemctl hears the node.
+const DOWN: &str = "down";
+/// Only idemctl does not hear it.
+const HIDDEN: &str = "hidden";
+
+/// The nodes a, b and c. Each has INFO fields, separated by spaces. `~` in a value is a space.
+fn status(base: &str, nodes: &[&str]) -> Status {
+    let names = ["a", "b", "c"].into_iter().zip(nodes);
+    let info = |name, fields| {
+        let text = format!("{SERVER} {base} run_id:{name} cluster_node_id:{name} {fields}");
+        Info::parse(&text.replace(' ', "\n").replace('~', " "))
+    };
+    let voters = names
+        .clone()
+        .filter(|(_, fields)| !base.is_empty() && !fields.contains("removed"))
+        .map(|(name, fields)| Voter {
+            id: name.to_owned(),
+            address: format!("{name}:1"),
+            is_witness: fields.contains("witness"),
+            is_down: *fields == DOWN,
+            health: info(name, fields)
+                .get("cluster_health")
+                .unwrap_or_default()
+                .to_owned(),
+        });
+    let voters: Vec<Voter> = voters.collect();
+    let answers = names.map(|(name, fields)| Answer {
+        address: format!("{name}:1"),
+        info: match *fields {
+            DOWN => Err("Connection refused (os error 111)".to_owned()),
+            HIDDEN => Err("no reply in time".to_owned()),
+            _ => Ok(info(name, fields)),
+        },
+        voters: voters.clone(),
+    });
+    Status::of(&Survey::new(answers.collect()), "a:1 --user operator")
+}
+
+fn cases() -> Vec<(String, Status)> {
+    let on_c = |fields: &str| status(CLUSTER, &[PRIMARY, "", fields]);
+    let on_primary = |fields: &str| status(CLUSTER, &[&format!("{PRIMARY} {fields}"), "", ""]);
+    let (forming, electing) = ("cluster_state:forming cluster_epoch:0", "cluster_state:electing");
+    let abandoned = |left_ms: u64| {
+        on_primary(&format!(
+            "idem_abandoned_records:50 idem_abandoned_nearest_deadline_ms:{}",
+            1_800_000_000_000 + left_ms
+        ))
+    };
+    let cases = [
+        ("healthy", on_c("")),
+        ("witness", status(CLUSTER, &[WITHOUT_C, "", "witness"])),
+        ("abandoned", abandoned(86_000_000)),
+        ("abandoned-soon", abandoned(125_000)),
+        (
+            "notices",
+            on_primary(
+                "idem_expired_pending_records:3 used_memory:3000000000 disk_available_bytes:9000000000 cluster_ack_delay_ms:450 tls_cert_expiry_time:1800090000",
+            ),
+        ),
+        ("out-of-memory", on_primary("used_memory:3221225472")),
+        (
+            "full-primary",
+            on_primary("cluster_health:full result_disk_full:1 rdb_last_bgsave_status:err"),
+        ),
+        ("down", status(CLUSTER, &[WITHOUT_C, "", DOWN])),
+        ("unreachable", on_c(HIDDEN)),
+        ("loading", status(CLUSTER, &[WITHOUT_C, "", "loading:1"])),
+        (
+            "unreadable",
+            status(CLUSTER, &[WITHOUT_C, "", "loading:1 cluster_health:unreadable"]),
+        ),
+        (
+            "foreign",
+            status(CLUSTER, &[WITHOUT_C, "", "cluster_name:orders"]),
+        ),
+        ("forming", status(CLUSTER, &[forming, forming])),
+        ("electing", status(CLUSTER, &[DOWN, DOWN, electing])),
+        (
+            "waits-for-member",
+            status(
+                CLUSTER,
+                &[
+                    DOWN,
+                    "cluster_state:electing cluster_waits_for_member:1",
+                    "cluster_state:electing witness",
+                ],
+            ),
+        ),
+        (
+            "noreplicas",
+            status(CLUSTER, &["role:master cluster_state:noreplicas", DOWN, DOWN]),
+        ),
+        ("paused", on_primary("cluster_state:paused")),
+        (
+            "syncing",
+            status(
+                CLUSTER,
+                &[
+                    WITHOUT_C,
+                    "",
+                    "cluster_state:syncing master_link_error:the~primary~refuses~\x1b[2J",
+                ],
+            ),
+        ),
+        (
+            "conflict",
+            status(
+                CLUSTER,
+                &[WITHOUT_C, "", "cluster_state:conflict cluster_health:conflict"],
+            ),
+        ),
+        (
+            "removed",
+            status(CLUSTER, &[WITHOUT_C, "", "cluster_state:removed"]),
+        ),
+        ("single", status("", &[WITHOUT_C])),
+        (
+            "single-stalled",
+            status("", &["role:master wal_write_wait_ms:7000 damaged_files:1"]),
+        ),
+        (
+            "replica-lagging",
+            status("", &[WITHOUT_C, &format!("{REPLICA} replica_lag_ms:9000")]),
+        ),
+        (
+            "replica-alone",
+            status(
+                "",
+                &[DOWN, &format!("{REPLICA} master_link_error:connection~refused")],
+            ),
+        ),
+        ("two-primaries", status("", &["role:master", "role:master"])),
+    ];
+    let healths = [
+        "recovering",
+        "damaged",
+        "full",
+        "stopping",
+        "unwritable",
+        "stalled",
+    ];
+    let healths = healths.map(|health| (health, on_c(&format!("cluster_health:{health}"))));
+    cases
+        .into_iter()
+        .chain(healths)
+        .map(|(name, status)| (name.to_owned(), status))
+        .collect()
+}
+
+fn check_golden(name: &str, actual: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(name);
+    if std::env::var_os("IDEM_BLESS").is_some() {
+        std::fs::write(&path, actual).unwrap();
+    }
+    assert_eq!(std::fs::read_to_string(path).unwrap(), actual, "{name}");
+}
+
+#[test]
+fn the_output_matches_the_golden_files() {
+    for (name, status) in cases() {
+        check_golden(&format!("status-{name}.txt"), &format!("{status}\n"));
+        if name == "abandoned" {
+            check_golden(
+                "status-abandoned.json",
+                &(serde_json::to_string_pretty(&status).unwrap() + "\n"),
+            );
+        }
+    }
+}
+
+#[test]
+fn every_unhealthy_state_in_the_manual_is_a_problem() {
+    let manual = include_str!("../../../docs/cluster.md");
+    let cases = cases();
+    for header in ["| `cluster_state` |", "| health |"] {
+        let rows = manual
+            .lines()
+            .skip_while(|line| !line.starts_with(header))
+            .skip(2);
+        let words: Vec<&str> = rows
+            .map_while(|row| row.strip_prefix("| `")?.split('`').next())
+            .collect();
+        assert!(words.len() >= 7, "{header}");
+        for word in words.into_iter().filter(|word| *word != "ok") {
+            let (_, status) = cases.iter().find(|(name, _)| name == word).expect(word);
+            assert!(
+                !status.is_healthy() && status.nodes.iter().any(|node| node.state == word),
+                "{word}"
+            );
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! `idemctl` shows the state of running idemd servers, and resolves stuck operations. walctl reads their files.
+//!
+//! ```text
+//! deployment ─▶ survey ──▶ health ─────────▶ status, console
+//! (connects)    (asks every  (problems and next steps; no I/O)
+//!                node)  └──▶ primary ──────▶ inspect, pending, resolve, console
+//!                            (retries through a failover)
+//! ```
+//!
+//! # Invariants
+//!
+//! * idemctl is an ordinary client. The server decides every change, by the owner token that idemctl has read.
+//! * Keys, results and all text from a server or a program are escaped before they are printed or served.
+//! * The password goes only to the given addresses, to their voters and to their primaries. A replica can announce any
+//!   address, so idemctl never connects to one that it was not given.
+//! * Data goes to stdout, everything else to stderr.
+//!
+//! # Deliberately absent
+//!
+//! A command that deletes a completed record, and any write from the console.
+
+#![forbid(unsafe_code)]
+
+mod cli;
+mod cmd;
+mod console;
+mod deployment;
+mod exit;
+mod health;
+mod operation;
+mod output;
+mod primary;
+mod scan;
+mod survey;
+
+use std::process::ExitCode;
+
+use clap::{CommandFactory, Parser};
+
+use cli::{Cli, Command, NodesCommand};
+use exit::{Error, Exit, Result};
+use output::{Output, note};
+
+fn main() -> ExitCode {
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(error) => {
+            // clap would exit with 2, which here means a degraded deployment.
+            let _ = error.print();
+            return ExitCode::from(u8::from(error.use_stderr()));
+        }
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let result = runtime
+        .map_err(Error::context("starting the runtime"))
+        .and_then(|runtime| {
+            let result = tokio::task::LocalSet::new().block_on(&runtime, run(cli));
+            // A name lookup that hangs must not delay the exit.
+            runtime.shutdown_background();
+            result
+        });
+    let exit = result.unwrap_or_else(|error| {
+        note(&error);
+        error.exit
+    });
+    ExitCode::from(exit as u8)
+}
+
+async fn run(cli: Cli) -> Result<Exit> {
+    let out = Output { is_json: cli.json };
+    if let Some(what) = &cli.generate {
+        let text = idem_cli::generate(Cli::command(), what);
+        out.text(text.ok_or_else(|| Error::new(format!("cannot generate `{what}`; see idemctl --help")))?)?;
+        return Ok(Exit::Fine);
+    }
+    // The redis crate builds its TLS settings from the default provider.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    match cli
+        .command
+        .ok_or_else(|| Error::new("no command given; see idemctl --help"))?
+    {
+        Command::Status(args) => cmd::status::run(args, out).await,
+        Command::Inspect(args) => cmd::inspect::run(args, out).await,
+        Command::Pending(args) => cmd::pending::run(args, out).await,
+        Command::Resolve(args) => cmd::resolve::run(args, out).await,
+        Command::Failover(args) => cmd::failover::run(args, out).await,
+        Command::Nodes(NodesCommand::Add(args)) => cmd::nodes::add(args, out).await,
+        Command::Nodes(NodesCommand::Remove(args)) => cmd::nodes::remove(args, out).await,
+        Command::Console(args) => console::run(args, out).await,
+    }
+}

@@ -1,0 +1,132 @@
+//! One operation as the server has described it.
+
+use idem_client::redis::{self, Cmd};
+use idem_client::{Inspection, State};
+use idem_http::{OperationKey, STORAGE_PREFIX};
+use serde::Serialize;
+
+use crate::output::{duration, escaped};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Operation {
+    pub(crate) db: u8,
+    pub(crate) key: Vec<u8>,
+    pub(crate) record: Inspection,
+}
+
+/// The line of `idemctl pending --json`.
+#[derive(Debug, Serialize)]
+pub(crate) struct Fields {
+    #[serde(flatten)]
+    name: Name,
+    owner: String,
+    fingerprint: String,
+    hold_until_ms: Option<u64>,
+    deadline_ms: u64,
+}
+
+/// A key with its database. JSON omits database 0.
+#[derive(Debug, Serialize)]
+pub(crate) struct Name {
+    key: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    db: Option<u8>,
+}
+
+impl Name {
+    pub(crate) fn new(db: u8, key: &[u8]) -> Name {
+        Name {
+            key: escaped(key),
+            db: Some(db).filter(|db| *db > 0),
+        }
+    }
+}
+
+/// `IDEM key action`.
+pub(crate) fn idem(key: &[u8], action: &str) -> Cmd {
+    let mut command = redis::cmd("IDEM");
+    command.arg(key).arg(action);
+    command
+}
+
+/// Whether an HTTP layer or the gateway owns the key. Its result must then be an encoded response.
+pub(crate) fn is_http(key: &[u8]) -> bool {
+    key.starts_with(STORAGE_PREFIX.as_bytes())
+}
+
+/// The flag that selects `db` in a suggested command.
+pub(crate) fn db_flag(db: u8) -> String {
+    if db == 0 {
+        String::new()
+    } else {
+        format!(" --db {db}")
+    }
+}
+
+impl Operation {
+    /// The server's clock at the time of the description. The operator's clock may differ.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.record.deadline_ms.saturating_sub(self.ttl_ms())
+    }
+
+    pub(crate) fn ttl_ms(&self) -> u64 {
+        u64::try_from(self.record.ttl.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    pub(crate) fn is_completed(&self) -> bool {
+        self.record.state == State::Completed
+    }
+
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.record
+            .hold_until_ms
+            .is_some_and(|until_ms| until_ms <= self.now_ms())
+    }
+
+    pub(crate) fn state(&self) -> &'static str {
+        match (self.is_completed(), self.is_abandoned()) {
+            (true, _) => "completed",
+            (false, true) => "abandoned",
+            (false, false) => "pending",
+        }
+    }
+
+    /// The hold in words.
+    pub(crate) fn hold(&self) -> String {
+        let now_ms = self.now_ms();
+        match self.record.hold_until_ms {
+            None => "none".to_owned(),
+            Some(until_ms) if until_ms <= now_ms => format!("ended {} ago", duration(now_ms - until_ms)),
+            Some(until_ms) => format!("ends in {}", duration(until_ms - now_ms)),
+        }
+    }
+
+    /// The header `Idempotency-Operation` that idem-gateway has sent to its backend, if the key is one of HTTP.
+    pub(crate) fn gateway_id(&self) -> Option<String> {
+        let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
+        let (key, fingerprint) = (
+            text(&self.key).filter(|_| is_http(&self.key))?,
+            text(&self.record.fingerprint)?,
+        );
+        Some(OperationKey::new(key, fingerprint).gateway_id())
+    }
+
+    /// COMPLETE or ABORT with this attempt's tokens. The server rejects it if another attempt has the key by then.
+    pub(crate) fn as_owner(&self, action: &str) -> Cmd {
+        let mut command = idem(&self.key, action);
+        command
+            .arg(&self.record.fingerprint[..])
+            .arg(&self.record.owner[..]);
+        command
+    }
+
+    pub(crate) fn fields(&self) -> Fields {
+        Fields {
+            name: Name::new(self.db, &self.key),
+            owner: escaped(&self.record.owner),
+            fingerprint: escaped(&self.record.fingerprint),
+            hold_until_ms: self.record.hold_until_ms,
+            deadline_ms: self.record.deadline_ms,
+        }
+    }
+}

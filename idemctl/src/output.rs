@@ -1,0 +1,166 @@
+//! Data on stdout, messages on stderr, and the formats of tables, durations and sizes.
+
+use std::fmt::Display;
+use std::io::{self, BufWriter, Write};
+
+use idem_cli::text::Escaped;
+use serde::Serialize;
+
+use crate::exit::{Error, Result};
+
+/// A longer cell does not widen its column.
+const COLUMN_CHARS_MAX: usize = 84;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Output {
+    pub(crate) is_json: bool,
+}
+
+impl Output {
+    /// Prints `json` with `--json`, and `text` otherwise.
+    pub(crate) fn print(self, json: &impl Serialize, text: impl Display) -> Result<()> {
+        if self.is_json {
+            self.text(to_json(json))
+        } else {
+            self.text(text)
+        }
+    }
+
+    pub(crate) fn text(self, text: impl Display) -> Result<()> {
+        self.lines([text])
+    }
+
+    /// A closed pipe is not an error.
+    pub(crate) fn lines(self, lines: impl IntoIterator<Item: Display>) -> Result<()> {
+        let mut stdout = BufWriter::new(io::stdout().lock());
+        let written = lines.into_iter().try_for_each(|line| writeln!(stdout, "{line}"));
+        match written.and_then(|()| stdout.flush()) {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            other => other.map_err(Error::context("writing to stdout")),
+        }
+    }
+}
+
+/// Prints a message on stderr. Unlike `eprintln!`, it does not panic when stderr is closed.
+pub(crate) fn note(message: impl Display) {
+    let _ = writeln!(io::stderr(), "idemctl: {message}");
+}
+
+pub(crate) fn to_json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("all maps have string keys")
+}
+
+/// Untrusted bytes as text without control characters and invisible characters.
+pub(crate) fn escaped(bytes: impl AsRef<[u8]>) -> String {
+    Escaped(bytes.as_ref()).to_string()
+}
+
+/// Quotes `text` as one word for a POSIX shell.
+pub(crate) fn shell_word(text: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "_-+:,./@".contains(letter);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+/// A key as an argument of idemctl. A client chooses the key, so it must not end its quotes or look like a flag.
+pub(crate) fn key_word(key: &[u8]) -> String {
+    let text = escaped(key).replace('\'', r"\x27");
+    shell_word(
+        &text
+            .strip_prefix('-')
+            .map_or(text.clone(), |rest| format!(r"\x2d{rest}")),
+    )
+}
+
+/// The lines of a table with left-aligned columns. The first row is the header.
+pub(crate) fn table<const N: usize>(
+    header: [&str; N],
+    rows: impl Iterator<Item = [String; N]> + Clone,
+) -> impl Iterator<Item = String> {
+    let rows = std::iter::once(header.map(String::from)).chain(rows);
+    let mut widths = [0; N];
+    for row in rows.clone() {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().clamp(*width, COLUMN_CHARS_MAX);
+        }
+    }
+    rows.map(move |row| {
+        let cells = row
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{cell:width$}  "));
+        cells.collect::<String>().trim_end().to_owned()
+    })
+}
+
+/// The two largest units, rounded down: `3d 4h`, `12m 5s`, `800ms`.
+pub(crate) fn duration(ms: u64) -> String {
+    let (s, m, h, d) = (
+        ms / 1000 % 60,
+        ms / 60_000 % 60,
+        ms / 3_600_000 % 24,
+        ms / 86_400_000,
+    );
+    match ms {
+        0..1000 => format!("{ms}ms"),
+        1000..60_000 => format!("{s}s"),
+        60_000..3_600_000 => format!("{m}m {s}s"),
+        3_600_000..86_400_000 => format!("{h}h {m}m"),
+        _ => format!("{d}d {h}h"),
+    }
+}
+
+pub(crate) fn size(bytes: u64) -> String {
+    indicatif::BinaryBytes(bytes).to_string()
+}
+
+/// `1 record`, `2 records`.
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use idem_protocol::escape::unescape;
+
+    use super::*;
+
+    #[test]
+    fn a_shell_passes_every_quoted_key_on_unchanged() {
+        let mut keys: Vec<Vec<u8>> = (0..=u8::MAX)
+            .flat_map(|byte| [vec![byte], vec![b'a', byte, b'b']])
+            .collect();
+        keys.extend(["", "--force", "$(id)", "';id;'", "a\\", "\u{202e}x", "=ls"].map(Vec::from));
+        let words: Vec<String> = keys.iter().map(|key| key_word(key)).collect();
+        let script = format!("printf '%s\\n' {}", words.join(" "));
+        let output = Command::new("sh")
+            .args(["-c", &script])
+            .output()
+            .expect("sh starts");
+        let lines = String::from_utf8(output.stdout).expect("the notation is UTF-8");
+        assert!(
+            !lines
+                .lines()
+                .any(|line| line.starts_with('-') || line.contains(char::is_control))
+        );
+        assert_eq!(lines.lines().flat_map(unescape).collect::<Vec<_>>(), keys);
+    }
+
+    #[test]
+    fn durations_have_two_units() {
+        for (ms, text) in [
+            (0, "0ms"),
+            (59_999, "59s"),
+            (60_000, "1m 0s"),
+            (86_399_999, "23h 59m"),
+            (90_000_000, "1d 1h"),
+        ] {
+            assert_eq!(duration(ms), text);
+        }
+    }
+}

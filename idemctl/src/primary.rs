@@ -1,0 +1,116 @@
+//! A connection to the primary that follows a failover.
+
+use std::time::Duration;
+
+use idem_client::redis::aio::MultiplexedConnection;
+use idem_client::redis::{self, Cmd, FromRedisValue, RedisError, RedisResult};
+use tokio::time::Instant;
+
+use crate::deployment::{Deployment, describe};
+use crate::exit::{Error, Result};
+use crate::survey::Survey;
+
+/// Longer than a failover, so that a slow reply is rarely given up.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+pub(crate) struct Session {
+    connection: MultiplexedConnection,
+    db: u8,
+}
+
+impl Session {
+    pub(crate) async fn query<T: FromRedisValue>(&mut self, db: u8, command: &Cmd) -> RedisResult<T> {
+        if self.db != db {
+            redis::cmd("SELECT")
+                .arg(u32::from(db))
+                .exec_async(&mut self.connection)
+                .await?;
+            self.db = db;
+        }
+        command.query_async(&mut self.connection).await
+    }
+}
+
+pub(crate) struct Primary {
+    pub(crate) deployment: Deployment,
+    /// The address of the primary, while it is known.
+    address: Option<String>,
+    session: Option<Session>,
+}
+
+impl Primary {
+    /// Waits for a primary, but fails at once if no node answers.
+    pub(crate) async fn find(mut deployment: Deployment) -> Result<Primary> {
+        let survey = deployment.survey().await?;
+        let address = survey.primary().map(|(node, _)| node.dialed.clone());
+        Ok(Primary::at(deployment, address))
+    }
+
+    /// Begins with `address`, which a recent survey has named.
+    pub(crate) fn at(deployment: Deployment, address: Option<String>) -> Primary {
+        Primary {
+            deployment,
+            address,
+            session: None,
+        }
+    }
+
+    /// Sends a command that is safe to repeat.
+    pub(crate) async fn query<T: FromRedisValue>(&mut self, db: u8, command: &Cmd) -> Result<T> {
+        self.retry(async |session| session.query(db, command).await).await
+    }
+
+    /// Runs `work` on one connection. After a failover or a lost connection, runs all of it again on the next one.
+    pub(crate) async fn retry<T>(
+        &mut self,
+        mut work: impl AsyncFnMut(&mut Session) -> RedisResult<T>,
+    ) -> Result<T> {
+        let mut failing_since = None;
+        loop {
+            let spent = failing_since.map_or(Duration::ZERO, |since: Instant| since.elapsed());
+            let limit = self.deployment.patience().saturating_sub(spent);
+            let address = match self.address.take() {
+                Some(address) => address,
+                None => {
+                    let find = |survey: Survey| Ok(survey.require_primary()?.0.dialed.clone());
+                    self.deployment.wait_for(Some(limit), find).await?
+                }
+            };
+            let error = match self.attempt(&address, &mut work).await {
+                Ok(value) => {
+                    self.address = Some(address);
+                    return Ok(value);
+                }
+                Err(error) => error,
+            };
+            self.session = None;
+            let failing_for = failing_since.get_or_insert_with(Instant::now).elapsed();
+            if !may_end_with_failover(&error) || failing_for >= self.deployment.patience() {
+                return Err(Error::new(format!("{address}: {}", describe(&error))));
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn attempt<T>(
+        &mut self,
+        address: &str,
+        work: &mut impl AsyncFnMut(&mut Session) -> RedisResult<T>,
+    ) -> RedisResult<T> {
+        let session = match &mut self.session {
+            Some(session) => session,
+            None => {
+                let connection = self.deployment.connect(address, RESPONSE_TIMEOUT).await?;
+                self.session.insert(Session { connection, db: 0 })
+            }
+        };
+        work(session).await
+    }
+}
+
+fn may_end_with_failover(error: &RedisError) -> bool {
+    error.is_io_error()
+        || error.is_connection_dropped()
+        || matches!(error.code(), Some("READONLY" | "NOREPLICAS" | "LOADING"))
+}

@@ -1,0 +1,129 @@
+//! Collects pending operations with IDEMSCAN.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use idem_client::Inspection;
+use idem_client::redis::{self, FromRedisValue, RedisResult, Value};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+
+use crate::exit::Result;
+use crate::operation::Operation;
+use crate::primary::{Primary, Session};
+use crate::survey::Info;
+
+/// The entries per step. Other clients wait for one step at a time.
+const STEP_ENTRIES: u32 = 10_000;
+/// Escaping can double a prefix, and the server accepts patterns of 1024 bytes.
+const PATTERN_PREFIX_BYTES_MAX: usize = 500;
+/// The progress bar appears after this long, and only on a terminal.
+const BAR_DELAY: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub(crate) struct Query<'a> {
+    /// `None` for all databases.
+    pub(crate) db: Option<u8>,
+    pub(crate) prefix: &'a [u8],
+    pub(crate) only_abandoned: bool,
+    /// Keeps this many operations, to bound the memory.
+    pub(crate) limit: usize,
+    pub(crate) shows_progress: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Found {
+    /// The operations with the nearest deadlines, in that order.
+    pub(crate) operations: Vec<Operation>,
+    /// All matches, including those beyond the limit.
+    pub(crate) total: u64,
+}
+
+impl Found {
+    pub(crate) fn is_complete(&self) -> bool {
+        self.operations.len() as u64 == self.total
+    }
+
+    fn keep_nearest(&mut self, limit: usize) {
+        self.operations
+            .sort_by(|a, b| (a.record.deadline_ms, &a.key).cmp(&(b.record.deadline_ms, &b.key)));
+        self.operations.truncate(limit);
+    }
+}
+
+/// A cursor is valid only for the process that returned it, so a new connection starts the scan again.
+pub(crate) async fn scan(primary: &mut Primary, query: &Query<'_>) -> Result<Found> {
+    primary
+        .retry(async |session| scan_once(session, query).await)
+        .await
+}
+
+async fn scan_once(session: &mut Session, query: &Query<'_>) -> RedisResult<Found> {
+    let databases: Vec<(u8, u64)> = match query.db {
+        Some(db) => vec![(db, 1 << 20)],
+        None => {
+            let text: String = session.query(0, redis::cmd("INFO").arg("keyspace")).await?;
+            Info::parse(&text).databases().collect()
+        }
+    };
+    let style = ProgressStyle::with_template("scanning {bar:40} {percent}%, {msg} found")
+        .expect("the template is valid");
+    let bar = ProgressBar::hidden()
+        .with_style(style)
+        .with_finish(ProgressFinish::AndClear);
+    bar.set_length(databases.iter().map(|(_, keys)| keys).sum());
+    let (mut found, mut keys_done) = (
+        Found {
+            operations: Vec::new(),
+            total: 0,
+        },
+        0,
+    );
+    for (db, keys) in databases {
+        let mut cursor = 0;
+        loop {
+            let mut command = redis::cmd("IDEMSCAN");
+            command
+                .arg(cursor)
+                .arg(("COUNT", STEP_ENTRIES, "MATCH", &pattern(query.prefix)[..]));
+            command.arg(query.only_abandoned.then_some("ABANDONED"));
+            let (next, entries): (u32, Vec<Value>) = session.query(db, &command).await?;
+            for entry in entries {
+                let mut fields = BTreeMap::<String, Value>::from_redis_value_ref(&entry)?;
+                let key = Vec::<u8>::from_redis_value(fields.remove("key").unwrap_or(Value::Nil))?;
+                if key.starts_with(query.prefix) {
+                    found.operations.push(Operation {
+                        db,
+                        key,
+                        record: Inspection::from_redis_value(entry)?,
+                    });
+                    found.total += 1;
+                }
+            }
+            if found.operations.len() > query.limit.saturating_mul(2) {
+                found.keep_nearest(query.limit);
+            }
+            cursor = next;
+            if cursor == 0 {
+                break;
+            }
+            if query.shows_progress && bar.is_hidden() && bar.elapsed() > BAR_DELAY {
+                bar.set_draw_target(ProgressDrawTarget::stderr());
+            }
+            // The cursor rises evenly from 0 to 2^32.
+            bar.set_position(keys_done + (keys.saturating_mul(cursor.into()) >> 32));
+            bar.set_message(found.total.to_string());
+        }
+        keys_done += keys;
+    }
+    found.keep_nearest(query.limit);
+    Ok(found)
+}
+
+/// A pattern for the keys that begin with the first bytes of `prefix`.
+fn pattern(prefix: &[u8]) -> Vec<u8> {
+    let escaped = prefix
+        .iter()
+        .take(PATTERN_PREFIX_BYTES_MAX)
+        .flat_map(|byte| [b'\\', *byte]);
+    escaped.chain([b'*']).collect()
+}

@@ -1,0 +1,123 @@
+//! The replies to INFO and NODES. All their text is escaped.
+
+use std::collections::BTreeMap;
+
+use crate::deployment::join;
+use crate::output::escaped;
+
+/// The fields of INFO.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Info(BTreeMap<String, String>);
+
+/// A replica as its primary sees it.
+#[derive(Clone, Debug)]
+pub(crate) struct Replica {
+    pub(crate) address: String,
+    pub(crate) is_copying: bool,
+    /// The log that the replica has not acknowledged.
+    pub(crate) lag_bytes: u64,
+}
+
+impl Info {
+    /// A later line replaces an earlier one with the same name.
+    pub(crate) fn parse(text: &str) -> Info {
+        let fields = text.lines().filter_map(|line| line.split_once(':'));
+        Info(
+            fields
+                .map(|(name, value)| (name.to_owned(), escaped(value)))
+                .collect(),
+        )
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    pub(crate) fn is(&self, name: &str, value: &str) -> bool {
+        self.get(name) == Some(value)
+    }
+
+    /// 0 for a missing field.
+    pub(crate) fn number(&self, name: &str) -> u64 {
+        self.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
+    }
+
+    /// The role and the figures of a loading server describe an empty log.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.is("loading", "1")
+    }
+
+    pub(crate) fn is_cluster_node(&self) -> bool {
+        self.get("cluster_state").is_some()
+    }
+
+    /// Whether the node acts as a primary. An isolated old primary keeps its role, but not its state.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.is("role", "master")
+            && !self.is_loading()
+            && matches!(self.get("cluster_state"), None | Some("ok" | "paused"))
+    }
+
+    /// The server's clock in Unix milliseconds.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.number("server_time_usec") / 1000
+    }
+
+    /// The primary of a replica outside a cluster.
+    pub(crate) fn upstream(&self) -> Option<String> {
+        let host = self
+            .get("master_host")
+            .filter(|host| *host != "?" && !self.is_cluster_node())?;
+        Some(join(host, self.get("master_port")?))
+    }
+
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = Replica> {
+        (0..)
+            .map_while(|index| self.get(&format!("slave{index}")))
+            .filter_map(|line| {
+                let part = |name| line.split(',').find_map(|part| part.strip_prefix(name));
+                Some(Replica {
+                    address: join(part("ip=")?, part("port=")?),
+                    is_copying: part("state=")? != "online",
+                    lag_bytes: self
+                        .number("master_repl_offset")
+                        .saturating_sub(part("offset=")?.parse().ok()?),
+                })
+            })
+    }
+
+    /// Each database that has keys, with their number.
+    pub(crate) fn databases(&self) -> impl Iterator<Item = (u8, u64)> {
+        (0..=u8::MAX).filter_map(|db| {
+            let keys = self
+                .get(&format!("db{db}"))?
+                .strip_prefix("keys=")?
+                .split(',')
+                .next()?;
+            Some((db, keys.parse().ok()?))
+        })
+    }
+}
+
+/// One entry of NODES.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Voter {
+    pub(crate) id: String,
+    pub(crate) address: String,
+    pub(crate) is_witness: bool,
+    pub(crate) is_down: bool,
+    pub(crate) health: String,
+}
+
+impl Voter {
+    pub(crate) fn parse(fields: &BTreeMap<String, String>) -> Voter {
+        let field = |name| fields.get(name).map(escaped).unwrap_or_default();
+        Voter {
+            id: field("id"),
+            address: field("address"),
+            is_witness: field("kind") == "witness",
+            is_down: field("state") == "down",
+            health: field("health"),
+        }
+    }
+}

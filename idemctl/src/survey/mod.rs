@@ -1,0 +1,223 @@
+//! Asks every node for its state, and merges the answers into one picture.
+
+mod info;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use idem_client::redis::{self, RedisResult};
+
+pub(crate) use self::info::{Info, Voter};
+use crate::deployment::{CONNECT_TIMEOUT, Deployment, describe, is_denied};
+use crate::exit::{Error, Result};
+
+/// A survey connects to at most this many addresses.
+const ADDRESSES_MAX: usize = 64;
+
+/// The answer from one address.
+#[derive(Clone, Debug)]
+pub(crate) struct Answer {
+    pub(crate) address: String,
+    /// The error says why the node has not answered.
+    pub(crate) info: std::result::Result<Info, String>,
+    pub(crate) voters: Vec<Voter>,
+}
+
+/// No node has answered.
+#[derive(Debug)]
+pub(crate) struct Unreachable {
+    /// A node has rejected the login, or is not idemd.
+    pub(crate) is_permanent: bool,
+    reasons: Vec<String>,
+}
+
+impl From<Unreachable> for Error {
+    fn from(unreachable: Unreachable) -> Error {
+        Error::new(format!("cannot connect to {}", unreachable.reasons.join("; ")))
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    /// The address that the cluster uses, or else `dialed`.
+    pub(crate) address: String,
+    /// The address that idemctl has used.
+    pub(crate) dialed: String,
+    pub(crate) info: std::result::Result<Info, String>,
+    /// The node's entry in [`Survey::voters`].
+    pub(crate) voter: Option<Voter>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Survey {
+    /// Sorted by address.
+    pub(crate) nodes: Vec<Node>,
+    /// The voters according to the best informed node. Empty outside a cluster.
+    pub(crate) voters: Vec<Voter>,
+    /// The `cluster-name` of the first cluster node that has answered.
+    pub(crate) cluster: Option<String>,
+}
+
+/// Asks `addresses`, and then the voters and primaries that they name.
+pub(crate) async fn take(
+    deployment: &Deployment,
+    mut addresses: Vec<String>,
+) -> std::result::Result<Survey, Unreachable> {
+    let (mut answers, mut asked, mut is_permanent) = (Vec::<Answer>::new(), BTreeSet::new(), false);
+    while !addresses.is_empty() {
+        addresses.retain(|address| asked.len() < ADDRESSES_MAX && asked.insert(address.clone()));
+        let replies = join_all(addresses.iter().map(|address| ask(deployment, address))).await;
+        for (address, reply) in std::mem::take(&mut addresses).into_iter().zip(replies) {
+            let (info, voters) = match reply {
+                Ok((info, voters)) if info.is("server_name", "idemd") => (Ok(info), voters),
+                Ok(_) => {
+                    is_permanent = true;
+                    (Err("the server is not idemd".to_owned()), Vec::new())
+                }
+                Err(error) => {
+                    is_permanent |= is_denied(&error);
+                    (Err(describe(&error)), Vec::new())
+                }
+            };
+            addresses.extend(voters.iter().map(|voter| voter.address.clone()));
+            addresses.extend(info.as_ref().ok().and_then(Info::upstream));
+            answers.push(Answer {
+                address,
+                info,
+                voters,
+            });
+        }
+    }
+    if answers.iter().any(|answer| answer.info.is_ok()) {
+        return Ok(Survey::new(answers));
+    }
+    let reasons = answers
+        .into_iter()
+        .filter_map(|answer| Some(format!("{}: {}", answer.address, answer.info.err()?)));
+    Err(Unreachable {
+        is_permanent,
+        reasons: reasons.collect(),
+    })
+}
+
+async fn ask(deployment: &Deployment, address: &str) -> RedisResult<(Info, Vec<Voter>)> {
+    let mut connection = deployment.connect(address, CONNECT_TIMEOUT).await?;
+    let info = Info::parse(&redis::cmd("INFO").query_async::<String>(&mut connection).await?);
+    if !info.is_cluster_node() || info.is_loading() {
+        return Ok((info, Vec::new()));
+    }
+    let rows: Vec<BTreeMap<String, String>> = redis::cmd("NODES").query_async(&mut connection).await?;
+    Ok((info, rows.iter().map(Voter::parse).collect()))
+}
+
+impl Survey {
+    /// The answers of the given addresses must come first.
+    pub(crate) fn new(answers: Vec<Answer>) -> Survey {
+        let answered = || {
+            answers
+                .iter()
+                .filter_map(|answer| Some((answer.info.as_ref().ok()?, &answer.voters)))
+        };
+        let cluster = answered()
+            .find_map(|(info, _)| info.get("cluster_name"))
+            .map(String::from);
+        let views = answered()
+            .filter(|(info, voters)| !voters.is_empty() && info.get("cluster_name") == cluster.as_deref());
+        let best = views.max_by_key(|(info, _)| (info.number("cluster_version"), info.is_serving()));
+        // A node that is forming lists only itself.
+        let voters = best
+            .filter(|(info, _)| info.number("cluster_epoch") > 0)
+            .map(|(_, voters)| voters.clone());
+        let voters = voters.unwrap_or_default();
+
+        let (mut nodes, mut processes) = (Vec::<Node>::new(), BTreeSet::new());
+        for Answer { address, info, .. } in answers {
+            let id = info.as_ref().ok().and_then(|info| info.get("cluster_node_id"));
+            let by_id = voters.iter().find(|voter| Some(&*voter.id) == id);
+            // A replaced node shares its address with its successor for a short time.
+            let by_address = voters
+                .iter()
+                .filter(|voter| voter.address == address)
+                .min_by_key(|voter| voter.is_down);
+            let voter = by_id.or(by_address).cloned();
+            let is_listed = match &info {
+                // Two addresses can lead to one process.
+                Ok(info) => processes.insert(info.get("run_id").map(String::from)),
+                // A cluster does not miss a node that it has removed.
+                Err(_) => voter.is_some() || voters.is_empty(),
+            };
+            if is_listed {
+                let shown = voter.as_ref().map_or(&address, |voter| &voter.address).clone();
+                nodes.push(Node {
+                    address: shown,
+                    dialed: address,
+                    info,
+                    voter,
+                });
+            }
+        }
+        // A node can answer through a tunnel and not at its own address.
+        nodes.sort_by(|a, b| (&a.address, a.info.is_err()).cmp(&(&b.address, b.info.is_err())));
+        nodes.dedup_by(|later, first| later.address == first.address && later.info.is_err());
+        Survey {
+            nodes,
+            voters,
+            cluster,
+        }
+    }
+
+    pub(crate) fn answering(&self) -> impl Iterator<Item = (&Node, &Info)> {
+        self.nodes
+            .iter()
+            .filter_map(|node| Some((node, node.info.as_ref().ok()?)))
+    }
+
+    /// The nodes that act as primaries. Of the nodes of one cluster, only the one with the highest epoch counts.
+    pub(crate) fn primaries(&self) -> Vec<(&Node, &Info)> {
+        let serving = || self.answering().filter(|(_, info)| info.is_serving());
+        let is_replaced = |old: &Info| {
+            serving().any(|(_, new)| {
+                old.is_cluster_node()
+                    && new.get("master_replid") == old.get("master_replid")
+                    && new.number("cluster_epoch") > old.number("cluster_epoch")
+            })
+        };
+        serving().filter(|(_, info)| !is_replaced(info)).collect()
+    }
+
+    /// The primary, if there is exactly one.
+    pub(crate) fn primary(&self) -> Option<(&Node, &Info)> {
+        <[_; 1]>::try_from(self.primaries()).ok().map(|[primary]| primary)
+    }
+
+    /// Like [`Survey::primary`], with an error for the operator.
+    pub(crate) fn require_primary(&self) -> Result<(&Node, &Info)> {
+        let count = if self.primaries().is_empty() {
+            "no"
+        } else {
+            "more than one"
+        };
+        let error = || Error::new(format!("found {count} primary; `idemctl status` names the cause"));
+        self.primary().ok_or_else(error)
+    }
+
+    /// The voter with this address, or whose id begins with `name`.
+    pub(crate) fn voter(&self, name: &str) -> Result<&Voter> {
+        let is_named =
+            |voter: &&Voter| voter.address == name || (name.len() >= 8 && voter.id.starts_with(name));
+        match self.voters.iter().filter(is_named).collect::<Vec<_>>()[..] {
+            [voter] => Ok(voter),
+            _ => {
+                let known: Vec<_> = self
+                    .voters
+                    .iter()
+                    .map(|voter| format!("{} (id {})", voter.address, voter.id))
+                    .collect();
+                Err(Error::new(format!(
+                    "NODE must be the address or the id of exactly one voter: {}",
+                    known.join(", ")
+                )))
+            }
+        }
+    }
+}

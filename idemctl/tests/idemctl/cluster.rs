@@ -1,0 +1,186 @@
+//! `status`, `failover` and `nodes` against real clusters. The golden files cover the states that are hard to cause.
+
+use idem_testsuite::cluster::{Cluster, Timeouts};
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::wait::wait_until;
+
+use crate::support::{check, idemctl, json_lines};
+
+/// Waits until `status` shows `state` for `subject`. Returns the kinds of all problems.
+#[track_caller]
+fn wait_for_state(asked: &Node, subject: &Node, state: &str) -> String {
+    let mut problems = String::new();
+    wait_until(&format!("status shows {state}"), || {
+        let output = idemctl(asked, "status ADDR --json");
+        json_lines(&output).iter().any(|status| {
+            problems = status["problems"].to_string();
+            let mut nodes = status["nodes"].as_array().unwrap().iter();
+            output.code == Some(2)
+                && nodes.any(|node| node["address"] == subject.address.to_string() && node["state"] == state)
+        })
+    });
+    problems
+}
+
+#[test]
+fn status_follows_a_cluster_from_its_forming_to_the_loss_of_its_majority() {
+    let mut cluster = Cluster::of(Cluster::nodes(&options()));
+    cluster[0].start();
+    assert!(wait_for_state(&cluster[0], &cluster[0], "forming").contains("no-primary"));
+    check(
+        &idemctl(&cluster[0], "status ADDR --wait --timeout 300ms"),
+        2,
+        "waiting: no-primary",
+    );
+    check(
+        &idemctl(&cluster[0], "pending ADDR --timeout 300ms"),
+        1,
+        "found no primary",
+    );
+    cluster[1].start();
+    cluster[2].start();
+    check(
+        &idemctl(&cluster[0], "status ADDR --wait"),
+        0,
+        "Cluster idem: healthy",
+    );
+
+    let primary = cluster.wait_until_whole();
+    let [second, third] = cluster.others(primary);
+    // Another spelling of an address does not add a node.
+    let output = idemctl(
+        &cluster[third],
+        &format!("status localhost:{} --json --wait", cluster[third].address.port()),
+    );
+    assert_eq!(
+        json_lines(&output)[0]["nodes"].as_array().unwrap().len(),
+        3,
+        "{output:?}"
+    );
+    cluster[second].kill();
+    wait_for_state(&cluster[third], &cluster[second], "down");
+    check(&idemctl(&cluster[second], "status ADDR"), 1, "cannot connect");
+    check(
+        &idemctl(
+            &cluster[second],
+            &format!("pending ADDR,{}", cluster[third].address),
+        ),
+        0,
+        "0 pending",
+    );
+    let primary = cluster.primary();
+    cluster[3 - primary - second].kill();
+    assert!(wait_for_state(&cluster[primary], &cluster[primary], "noreplicas").contains("no-primary"));
+}
+
+#[test]
+fn failover_returns_when_the_new_primary_serves() {
+    let cluster = Cluster::three(&options());
+    let old = cluster.settle();
+    let [asked, wanted] = cluster.others(old);
+    let to = |node: &str| idemctl(&cluster[asked], &format!("failover ADDR --to {node}"));
+    check(
+        &to(&cluster[old].address.to_string()),
+        0,
+        "is the primary of epoch",
+    );
+    check(&to("nowhere:1"), 1, &cluster[old].info("cluster_node_id"));
+    check(
+        &idemctl(&cluster[asked], "failover ADDR --force"),
+        2,
+        "without a primary",
+    );
+    assert_eq!(cluster.primary(), old);
+    // An overloaded primary may give up a switchover.
+    let id = cluster[wanted].info("cluster_node_id");
+    wait_until("the switchover succeeds", || to(&id[..8]).code == Some(0));
+    assert_eq!(cluster[wanted].ask("IDEM k BEGIN f o 600000"), "[acquired]");
+    cluster.wait_until_whole();
+    wait_until("any other member takes over", || {
+        idemctl(&cluster[asked], "failover ADDR").code == Some(0)
+    });
+    cluster.successor_of(wanted);
+}
+
+#[test]
+fn the_suggested_command_forces_a_member_that_waits() {
+    let mut cluster = Cluster::with_witness(&options());
+    cluster.kill_together(0..3);
+    cluster[1].start();
+    cluster[2].start();
+    cluster[1].wait_for("cluster_waits_for_member", "1");
+    let mut suggestion = None;
+    wait_until("status suggests a command", || {
+        let status = idemctl(&cluster[2], "status ADDR").stdout;
+        suggestion = status
+            .lines()
+            .find_map(|line| Some(line.split_once("$ idemctl ")?.1.to_owned()));
+        suggestion.is_some()
+    });
+    check(
+        &idemctl(&cluster[2], &suggestion.unwrap()),
+        0,
+        &format!("{} is the primary", cluster[1].address),
+    );
+}
+
+#[test]
+fn a_node_is_added_and_another_one_removed() {
+    let cluster = Cluster::three(&options());
+    let primary = cluster.settle();
+    let [asked, old] = cluster.others(primary).map(|index| &cluster[index]);
+    let mut new = Node::new("fourth", Timeouts::PATIENT.add_to(options()));
+    let list = [&cluster[primary], asked, &new]
+        .map(Node::cluster_address)
+        .join(",");
+    new.options = new.options.clone().option("cluster-nodes", list);
+    new.start();
+    new.wait_for("cluster_state", "forming");
+    for _ in 0..2 {
+        check(
+            &idemctl(asked, &format!("nodes add ADDR {}", new.cluster_address())),
+            0,
+            &new.info("cluster_node_id"),
+        );
+    }
+    check(
+        &idemctl(asked, &format!("nodes remove ADDR {}", cluster[primary].address)),
+        2,
+        "run `idemctl failover` first",
+    );
+    check(
+        &idemctl(asked, &format!("nodes remove ADDR {}", old.address)),
+        0,
+        "3 voters remain",
+    );
+    wait_for_state(old, old, "removed");
+    old.stop();
+    check(&idemctl(asked, "status ADDR --wait"), 0, &new.address.to_string());
+}
+
+#[test]
+fn a_replica_leads_to_its_primary_and_two_primaries_stop_every_change() {
+    let primary = Node::primary(options());
+    let replica = Node::replica(primary.address, options());
+    replica.catch_up(&primary);
+    primary.ask("IDEM k BEGIN f o 600000");
+    check(
+        &idemctl(&primary, "status ADDR --wait"),
+        0,
+        &replica.address.to_string(),
+    );
+    check(&idemctl(&replica, "failover ADDR"), 1, "not a cluster node");
+    check(&idemctl(&replica, "resolve ADDR k --keep 1d --force"), 0, "kept");
+    replica.promote();
+    let both = format!("ADDR,{} --timeout 300ms", primary.address);
+    check(
+        &idemctl(&replica, &format!("status {both}")),
+        2,
+        "several-primaries",
+    );
+    check(
+        &idemctl(&replica, &format!("resolve {both} k --abort --force")),
+        1,
+        "more than one primary",
+    );
+}

@@ -1,0 +1,153 @@
+// Uses the console in Chromium, as an operator would. console.rs starts the cluster and the console.
+// With IDEM_SCREENSHOTS=DIR, it also runs some load and saves each stage: light and dark, at laptop and phone width.
+
+const assert = require("node:assert/strict");
+const { execFileSync, execSync } = require("node:child_process");
+const http = require("node:http");
+const { setTimeout: sleep } = require("node:timers/promises");
+const Redis = require("ioredis");
+const { chromium } = require("playwright-core");
+
+const [idemctl, url, primary, consolePid] = process.argv.slice(2);
+const screenshots = process.env.IDEM_SCREENSHOTS;
+const TIMEOUT_MS = 90_000;
+const DAY_MS = 86_400_000;
+const HOSTILE = Buffer.concat([Buffer.from(`<img src=x onerror="document.title='owned'">'$(touch owned)\u202e\x1b[2J`), Buffer.of(0xff)]);
+const HOSTILE_TEXT = `<img src=x onerror="document.title='owned'">'$(touch owned)\\xe2\\x80\\xae\\x1b[2J\\xff`;
+
+async function checkLayout(page, name) {
+  for (const [width, height] of [[360, 740], [1280, 800]]) {
+    await page.setViewportSize({ width, height });
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} overflows at ${width}`);
+    for (const colorScheme of screenshots ? ["dark", "light"] : []) {
+      await page.emulateMedia({ colorScheme });
+      await page.screenshot({ path: `${screenshots}/${name}-${width}-${colorScheme}.png`, fullPage: !name.endsWith("key") });
+    }
+  }
+}
+
+async function runLoad(redis, seconds) {
+  for (let end = Date.now() + 1000 * seconds; Date.now() < end; await sleep(20)) {
+    const pipeline = redis.pipeline();
+    for (let count = 14 + 5 * Math.sin(Date.now() / 4000) + 6 * Math.random(); count > 0; count--) {
+      const key = `load:${crypto.randomUUID()}`;
+      pipeline.call("IDEM", key, "BEGIN", "f", "o", DAY_MS).call("IDEM", key, "COMPLETE", "f", "o", "{}");
+      if (Math.random() < 0.15) pipeline.call("IDEM", key, "BEGIN", "f", "p", DAY_MS);
+    }
+    await pipeline.exec();
+  }
+}
+
+/** Another origin knows the whole address, and still gets nothing. */
+async function attackFromAnotherPage(context) {
+  const server = http.createServer((_, response) => response.setHeader("content-type", "text/html").end("<p>evil"));
+  await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
+  const page = await context.newPage();
+  await page.goto(`http://127.0.0.1:${server.address().port}/`);
+  const results = await page.evaluate((url) => {
+    const load = (tag, src) => new Promise((onload, onerror) => document.body.append(Object.assign(document.createElement(tag), { src, onload, onerror })));
+    const attempts = [fetch(`${url}api/status`), fetch(`${url}api/status`, { mode: "no-cors" }), load("script", `${url}chart.js`)];
+    return load("iframe", url).then(() => Promise.all(attempts.map((attempt) => attempt.then(() => "loaded", () => "blocked"))));
+  }, url);
+  assert.deepEqual(results, ["blocked", "blocked", "blocked"]);
+  assert.ok(page.frames().every((frame) => frame.url() !== url));
+  await page.close();
+  server.close();
+}
+
+async function main(browser) {
+  const redis = new Redis(primary, { retryStrategy: null });
+  const context = await browser.newContext({ permissions: ["clipboard-read", "clipboard-write"] });
+  context.setDefaultTimeout(TIMEOUT_MS);
+  const page = await context.newPage();
+  const faults = [];
+  page.on("pageerror", (error) => faults.push(error.message));
+  page.on("console", (message) => message.type() === "error" && faults.push(message.text()));
+  page.on("request", (request) => request.url().startsWith(url) || faults.push(request.url()));
+  const sees = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
+  const paste = async () => execSync(await page.evaluate(() => navigator.clipboard.readText()), { env: { PATH: idemctl.replace(/\/[^/]*$/, "") }, encoding: "utf8" });
+  const search = async (key) => {
+    await page.keyboard.press("/");
+    await page.keyboard.type(key);
+    await page.keyboard.press("Enter");
+  };
+
+  await page.goto(url);
+  await sees("h1", "All is well");
+  await sees("#detail", "3 of 3 nodes ok");
+  assert.ok(await page.locator("#abandoned-section").isHidden());
+  const background = async (colorScheme) => (await page.emulateMedia({ colorScheme }), page.evaluate(() => getComputedStyle(document.body).backgroundColor));
+  assert.notEqual(await background("dark"), await background("light"));
+  for (let order = 0; !/acquired [1-9]/.test(await page.locator(".legend").first().textContent()); await sleep(20)) {
+    await redis.pipeline().call("IDEM", `warm:${order}`, "BEGIN", "f", "o", DAY_MS).call("IDEM", `warm:${order++}`, "ABORT", "f", "o").exec();
+  }
+  await runLoad(redis, screenshots ? 58 : 0);
+  await checkLayout(page, "calm");
+
+  // A key is found with the keyboard alone, and a hostile result stays text.
+  await redis.call("IDEM", "payments:done", "BEGIN", "f", "o", DAY_MS);
+  await redis.call("IDEM", "payments:done", "COMPLETE", "f", "o", HOSTILE);
+  await search("payments:done");
+  await sees("dialog dd", HOSTILE_TEXT);
+  await page.keyboard.press("Escape");
+  await page.locator("#key").blur();
+  await search("payments:never");
+  await sees("dialog dd", "missing");
+  await page.keyboard.press("Escape");
+
+  // Abandoned operations appear, and go after the commands that the page offers.
+  const keys = ["payments:order-48213", "payments:order-48219", "payments:refund-7730"];
+  const owners = ["9f3c41d27be0a6c5", "02e7ab94c6d1f358", "d85b1c7730fa4e92"];
+  for (const [index, key] of keys.entries()) await redis.call("IDEM", key, "BEGIN", "f", owners[index], DAY_MS / (3 - index), "HOLD", 1);
+  await Promise.all([sees("#abandoned td", keys[2]), sees("#problems", "3 operations"), runLoad(redis, screenshots ? 8 : 0)]);
+  await sees("#abandoned tr", /7h 5\dm$/);
+  await checkLayout(page, "abandoned");
+  await redis.call("IDEM", HOSTILE, "BEGIN", "f", HOSTILE, DAY_MS, "HOLD", 1);
+  await page.locator("#abandoned button", { hasText: HOSTILE_TEXT }).press("Enter");
+  await page.locator("dialog .command", { hasText: "--abort" }).getByRole("button").press("Enter");
+  await sees("dialog button", "Copied");
+  await checkLayout(page, "hostile-key");
+  assert.match(await paste(), /^aborted/);
+  assert.equal(await redis.exists(HOSTILE), 0);
+  await page.keyboard.press("Escape");
+  for (const key of keys) execFileSync(idemctl, ["resolve", primary, key, "--abort"]);
+  await page.locator("#abandoned-section").waitFor({ state: "hidden" });
+  await sees("h1", "All is well");
+  assert.equal(await page.locator("img").count(), 0);
+
+  await attackFromAnotherPage(context);
+
+  // The node in ADDR dies. The page shows that, and follows the new primary.
+  const pid = Number(/process_id:(\d+)/.exec(await redis.info("server"))[1]);
+  redis.disconnect();
+  process.kill(pid, "SIGKILL");
+  await sees(`#nodes [data-address="${primary}"]`, "down");
+  await sees("#detail", /2 of 3 nodes ok\. .* is the primary/);
+  await sees("#problems", "Start the node");
+  assert.match(await page.title(), /payments/);
+  await checkLayout(page, "down");
+  await page.locator("#key").blur();
+  await search("payments:done");
+  await sees("dialog dd", "completed");
+  await page.keyboard.press("Escape");
+  assert.deepEqual(faults, []);
+
+  // Old figures must not look current.
+  process.kill(Number(consolePid), "SIGKILL");
+  await sees("h1", "No connection");
+  await checkLayout(page, "lost");
+}
+
+(async () => {
+  const executablePath = execSync("command -v chromium", { encoding: "utf8" }).trim();
+  const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic"] });
+  try {
+    await main(browser);
+    console.log("ok");
+  } catch (error) {
+    console.error(error, await browser.contexts()[0]?.pages()[0]?.innerText("body"));
+    process.exitCode = 1;
+  }
+  await browser.close();
+  process.exit();
+})();

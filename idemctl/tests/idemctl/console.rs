@@ -1,0 +1,126 @@
+//! The console's defenses over plain HTTP, and its page in Chromium. `console.cjs` drives the browser.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::Duration;
+
+use idem_testsuite::clients::Library;
+use idem_testsuite::cluster::Cluster;
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::kill::Process;
+use idem_testsuite::process::program;
+use idem_testsuite::require::{is_installed, skip};
+
+use crate::support::{IDEMCTL, abandon};
+
+/// Returns the process and the address of its page.
+fn start(node: &Node) -> (Process, String) {
+    let mut command = Command::new(IDEMCTL);
+    let (process, stdout) = program::start(
+        command
+            .env_remove("REDISCLI_AUTH")
+            .arg("console")
+            .arg(node.address.to_string()),
+    );
+    (process, BufReader::new(stdout).lines().next().unwrap().unwrap())
+}
+
+#[test]
+fn only_a_get_with_the_token_from_the_own_origin_is_answered() {
+    let node = Node::primary(options());
+    abandon(&node, ["secret-key"]);
+    let ((_process, url), (_other, other_url)) = (start(&node), start(&node));
+    let (host, token) = url["http://".len()..]
+        .trim_end_matches('/')
+        .split_once('/')
+        .unwrap();
+    assert!(host.starts_with("127.0.0.1:") && token.len() == 32 && !other_url.contains(token));
+    let send = |request: &str| {
+        let mut stream = TcpStream::connect(host).unwrap();
+        let request = request
+            .replace("TOKEN", token)
+            .replace("HOST", host)
+            .replace('|', "\r\n");
+        write!(stream, "{request}\r\nConnection: close\r\n\r\n").unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    };
+    let get = |headers: &str| format!("GET /TOKEN/api/abandoned HTTP/1.1{headers}");
+    for (request, status) in [
+        (get("|Host: HOST"), 200),
+        (
+            get("|Host: localhost:1|Origin: http://localhost:1|Sec-Fetch-Site: same-origin"),
+            200,
+        ),
+        (get(""), 403),
+        (get("|Host: evil.example"), 403),
+        (get("|Host: localhost.evil.example"), 403),
+        (get("|Host: localhost:1@evil.example"), 403),
+        (get("|Host: HOST|Host: evil.example"), 403),
+        (get("|Host: HOST|Origin: null"), 403),
+        (get("|Host: HOST|Origin: http://127.0.0.1:1"), 403),
+        (
+            get("|Host: HOST|Origin: http://HOST|Origin: http://evil.example"),
+            403,
+        ),
+        (
+            get("|Host: HOST|Sec-Fetch-Site: same-site|Sec-Fetch-Dest: script"),
+            403,
+        ),
+        (get("|Host: HOST").replace("/TOKEN", ""), 403),
+        (get("|Host: HOST").replace("TOKEN", &token[..31]), 403),
+        (get("|Host: HOST").replace("TOKEN", &"0".repeat(32)), 403),
+        (get("|Host: HOST").replace("GET", "POST"), 405),
+        (get("|Host: HOST").replace("api/", "../TOKEN/api/"), 404),
+    ] {
+        let response = send(&request);
+        assert_eq!(response[9..12], status.to_string(), "{request}");
+        assert_eq!(response.contains("secret-key"), status == 200, "{request}");
+        assert!(
+            response.contains("frame-ancestors 'none'") && !response.contains(token),
+            "{request}"
+        );
+    }
+    for (query, text) in [
+        ("key=a%5Cq", "backslash"),
+        ("key=k&db=256", "0 to 255"),
+        ("key=k&db=99", "out of range"),
+    ] {
+        assert!(
+            send(&format!("GET /TOKEN/api/key?{query} HTTP/1.1|Host: HOST")).contains(text),
+            "{query}"
+        );
+    }
+}
+
+#[test]
+fn the_page_follows_a_cluster_in_chromium() {
+    let missing = Library::Ioredis
+        .missing()
+        .or((!is_installed("chromium")).then(|| "chromium is missing".to_owned()));
+    if let Some(reason) = missing {
+        return skip("the_page_follows_a_cluster_in_chromium", &reason);
+    }
+    let cluster = Cluster::three(&options().option("cluster-name", "payments"));
+    let primary = &cluster[cluster.settle()];
+    let (console, url) = start(primary);
+    let mut script = Library::Ioredis.interpreter();
+    script
+        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/idemctl/console.cjs"))
+        .current_dir(primary.dir.path());
+    script.args([
+        IDEMCTL,
+        &url,
+        &primary.address.to_string(),
+        &console.pid().to_string(),
+    ]);
+    let output = program::run_for(&mut script, b"", Duration::from_secs(300));
+    assert_eq!(
+        (output.code, &*output.stdout),
+        (Some(0), "ok\n"),
+        "{}",
+        output.stderr
+    );
+}

@@ -1,0 +1,11 @@
+//! The real binary against real servers. The console runs in Chromium.
+
+#![allow(clippy::unwrap_used, reason = "test helpers may panic")]
+
+mod cluster;
+mod console;
+mod incident;
+mod pending;
+mod resolve;
+mod support;
+mod usage;

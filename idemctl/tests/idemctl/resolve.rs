@@ -1,0 +1,279 @@
+use std::fs;
+
+use idem_protocol::escape::escape;
+use idem_testsuite::nodes::{Node, options};
+
+use crate::support::{HOSTILE, abandon, begin, check, idemctl, install, json_lines};
+
+fn server() -> Node {
+    let node = Node::primary(options());
+    fs::write(node.dir.path().join("result"), "\"receipt\"").unwrap();
+    fs::write(node.dir.path().join("other"), "not json").unwrap();
+    node
+}
+
+#[test]
+fn each_action_changes_only_an_abandoned_or_forced_operation() {
+    let node = server();
+    for (action, word) in [
+        ("--completed result", "completed"),
+        ("--abort", "aborted"),
+        ("--keep 3d", "kept"),
+    ] {
+        node.ask("FLUSHALL; IDEM running BEGIN f o 600000 HOLD 500000; IDEM unheld BEGIN f o 600000");
+        node.ask("IDEM done BEGIN f o 600000; IDEM done COMPLETE f o first");
+        abandon(&node, ["dead"]);
+        let before = node.info("wal_lsn");
+        for (key, code, text) in [
+            ("running", 2, "pass --force"),
+            ("unheld", 2, "pass --force"),
+            ("done --force", 2, "unchanged"),
+            ("nothing --force", 2, "missing"),
+            ("dead --db 1", 2, "missing"),
+            ("dead --dry-run", 0, "would-"),
+        ] {
+            check(
+                &idemctl(&node, &format!("resolve ADDR {key} {action}")),
+                code,
+                text,
+            );
+        }
+        assert_eq!(node.info("wal_lsn"), before, "{action}");
+        for key in ["dead", "running --force", "unheld --force"] {
+            check(&idemctl(&node, &format!("resolve ADDR {key} {action}")), 0, word);
+        }
+        let state = &json_lines(&idemctl(&node, "inspect ADDR dead --json"))[0];
+        match word {
+            "completed" => assert_eq!(state["result"], "\"receipt\""),
+            "aborted" => assert_eq!(state["state"], "missing"),
+            _ => assert!(state["state"] == "abandoned" && state["ttl_ms"].as_u64() > Some(2 * 86_400_000)),
+        }
+    }
+}
+
+#[test]
+fn a_repeat_is_harmless_and_keep_never_shortens() {
+    let node = server();
+    abandon(&node, ["k"]);
+    check(&idemctl(&node, "resolve ADDR k --keep 1s"), 0, "expires in 23h");
+    check(
+        &idemctl(&node, "resolve ADDR --prefix '' --keep 90d"),
+        0,
+        "1 kept",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR k --completed - < other"),
+        0,
+        "not JSON",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR k --completed other"),
+        0,
+        "completed",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR k --completed result"),
+        2,
+        "inspect its result",
+    );
+    check(&idemctl(&node, "inspect ADDR k"), 0, "in 89d 23h");
+    assert_eq!(begin(&node, b"k"), ("completed".into(), b"not json".to_vec()));
+}
+
+#[test]
+fn hostile_keys_and_results_pass_through_unchanged_and_print_harmlessly() {
+    let node = server();
+    let keys = HOSTILE.map(|suffix| [b"-", suffix].concat());
+    abandon(&node, &keys);
+    install(&node.dir.path().join("echo"), "echo done; exec cat");
+    install(&node.dir.path().join("fail"), "cat >&2; exit 3");
+    install(&node.dir.path().join("babble"), "exec cat");
+    // Each key in the table is one word for a shell.
+    for row in idemctl(&node, "pending ADDR").stdout.lines().skip(1) {
+        let (key, _) = row.split_once("  abandoned  ").unwrap();
+        check(
+            &idemctl(&node, &format!("inspect ADDR {key}")),
+            0,
+            "abandoned: its worker",
+        );
+    }
+    check(
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./fail"),
+        2,
+        "8 unknown",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./babble"),
+        2,
+        "8 unknown",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo"),
+        2,
+        "not JSON",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo --raw --dry-run"),
+        0,
+        "8 would-complete",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo --raw"),
+        0,
+        "8 completed",
+    );
+    for (key, suffix) in keys.iter().zip(HOSTILE) {
+        assert_eq!(begin(&node, key), ("completed".into(), suffix.to_vec()));
+        for format in ["", "--json"] {
+            let word = escape(key).replace('\'', r"\x27");
+            check(
+                &idemctl(&node, &format!("inspect ADDR {format} -- '{word}'")),
+                0,
+                "completed",
+            );
+        }
+    }
+}
+
+#[test]
+fn only_a_clear_answer_resolves_an_operation() {
+    let node = server();
+    let answers = [
+        ("done", "echo done; echo 1", "completed"),
+        ("not-done", "printf not-done", "aborted"),
+        ("silent", "true", "unknown"),
+        ("crash", "echo not-done; exit 1", "unknown"),
+        ("killed", "echo not-done; kill -9 $$", "unknown"),
+        ("more-words", "echo not-done yet", "unknown"),
+        ("empty", "echo done", "unknown"),
+        ("status", "echo done 200; echo 1", "unknown"),
+        (
+            "huge",
+            "echo done; head -c 9000000 /dev/zero | tr '\\0' 1",
+            "unknown",
+        ),
+        ("noisy", "head -c 900000 /dev/zero >&2; echo not-done", "aborted"),
+    ];
+    abandon(&node, answers.map(|(key, ..)| format!("op:{key}")));
+    abandon(&node, ["other-prefix"]);
+    node.ask("IDEM op:running BEGIN f o 600000 HOLD 500000; IDEM op:unheld BEGIN f o 600000");
+    let cases: String = answers
+        .iter()
+        .map(|(key, script, _)| format!("{key}) {script} ;;\n"))
+        .collect();
+    install(
+        &node.dir.path().join("ask"),
+        &format!("case $(cat) in\n{cases}*) echo not-done ;;\nesac"),
+    );
+    check(
+        &idemctl(&node, "resolve ADDR --prefix op: --ask ./absent"),
+        1,
+        "cannot start ./absent",
+    );
+    let output = idemctl(&node, "resolve ADDR --prefix op: --ask ./ask --json");
+    check(&output, 2, "10 abandoned operations");
+    let lines = json_lines(&output);
+    for (key, _, outcome) in answers {
+        let line = lines
+            .iter()
+            .find(|line| line["key"] == format!("op:{key}"))
+            .unwrap();
+        assert_eq!(line["outcome"], outcome, "{line}");
+    }
+    assert_eq!(node.info("idem_pending_records"), "10");
+}
+
+/// The program itself changes the record between idemctl's scan and its command.
+#[test]
+fn an_answer_about_one_attempt_never_touches_another() {
+    for (answer, change, code, outcome, state) in [
+        (
+            "not-done",
+            "IDEM k ABORT f old; IDEM k BEGIN f new 600000",
+            0,
+            "aborted",
+            "pending",
+        ),
+        (
+            "done\n1",
+            "IDEM k ABORT f old; IDEM k BEGIN f new 600000",
+            2,
+            "missing",
+            "pending",
+        ),
+        ("not-done", "IDEM k COMPLETE f old 2", 2, "unchanged", "completed"),
+        ("done\n1", "IDEM k COMPLETE f old 2", 2, "unchanged", "completed"),
+    ] {
+        let node = server();
+        node.ask("IDEM k BEGIN f old 600000 HOLD 1");
+        abandon(&node, ["timer"]);
+        let script = format!("touch asked; until [ -e changed ]; do sleep 0.02; done; echo '{answer}'");
+        install(&node.dir.path().join("ask"), &script);
+        std::thread::scope(|scope| {
+            let resolving = scope.spawn(|| idemctl(&node, "resolve ADDR --prefix k --ask ./ask"));
+            idem_testsuite::wait::wait_until("the program runs", || node.dir.path().join("asked").exists());
+            node.ask(change);
+            fs::write(node.dir.path().join("changed"), "").unwrap();
+            check(&resolving.join().unwrap(), code, outcome);
+        });
+        assert_eq!(
+            json_lines(&idemctl(&node, "inspect ADDR k --json"))[0]["state"],
+            state
+        );
+    }
+}
+
+#[test]
+fn an_http_key_gets_only_a_response_that_the_layer_can_replay() {
+    let node = server();
+    node.ask("IDEM idem:http:v1:a BEGIN f o 600000 HOLD 1; IDEM idem:http:v1:b BEGIN f o 600000 HOLD 1");
+    abandon(&node, ["plain"]);
+    for (arguments, text) in [
+        ("idem:http:v1:a", "--http-status"),
+        ("idem:http:v1:a --http-status 101", "200 to 599"),
+        ("idem:http:v1:a --http-status 204", "no body"),
+        ("plain --http-status 200", "only a key of an HTTP layer"),
+    ] {
+        check(
+            &idemctl(&node, &format!("resolve ADDR --completed result {arguments}")),
+            1,
+            text,
+        );
+    }
+    let arguments = "idem:http:v1:a --completed result --http-status 201 --content-type application/json";
+    check(
+        &idemctl(&node, &format!("resolve ADDR {arguments}")),
+        0,
+        "completed",
+    );
+    install(
+        &node.dir.path().join("ask"),
+        "echo done 402 text/plain\\; charset=utf-8; printf %s $IDEM_OPERATION",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR --prefix idem:http: --ask ./ask"),
+        0,
+        "1 completed",
+    );
+
+    let shown = idemctl(&node, "inspect ADDR idem:http:v1:a").stdout;
+    assert!(
+        [
+            "201",
+            "content-type: application/json",
+            "body         \"receipt\""
+        ]
+        .iter()
+        .all(|part| shown.contains(part)),
+        "{shown}"
+    );
+    let reply = node.client().ask("IDEM idem:http:v1:b BEGIN f o 1");
+    let response =
+        idem_http::decode_response(reply.as_items().unwrap()[1].as_bytes().unwrap().to_vec()).unwrap();
+    let id = idem_http::OperationKey::new("idem:http:v1:b".into(), "f".into()).gateway_id();
+    assert_eq!(
+        (response.status().as_u16(), &response.body()[..]),
+        (402, id.as_bytes())
+    );
+    assert_eq!(response.headers()["content-type"], "text/plain; charset=utf-8");
+}

@@ -1,0 +1,122 @@
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use idem_testsuite::nodes::Node;
+use idem_testsuite::process::program::{self, Output};
+use idem_testsuite::wait::wait_until;
+use serde_json::Value;
+
+pub(crate) const IDEMCTL: &str = env!("CARGO_BIN_EXE_idemctl");
+
+/// Keys and results that could attack a terminal, a shell or a web page.
+pub(crate) const HOSTILE: [&[u8]; 8] = [
+    b"",
+    b" a 'b' \"c\" * [",
+    b"\0\xff\xfe\r\n",
+    b"\\x41\\n\\",
+    b"$(exit 1); --help",
+    b"\x1b]0;title\x07\x1b[2J\xc2\x9b1m",
+    b"<img src=x onerror=alert(1)></script>",
+    "é\u{85}\u{2028}\u{202e}😀".as_bytes(),
+];
+
+/// A shell in `dir` that finds idemctl. It can run the commands that idemctl and the manuals suggest.
+pub(crate) fn shell(dir: &Path) -> Command {
+    let mut command = Command::new("sh");
+    let path = format!(
+        "{}:{}",
+        Path::new(IDEMCTL).parent().unwrap().display(),
+        std::env::var("PATH").unwrap()
+    );
+    command
+        .current_dir(dir)
+        .env("PATH", path)
+        .env_remove("REDISCLI_AUTH")
+        .arg("-c");
+    command
+}
+
+/// Runs `idemctl ARGUMENTS` in the node's test directory, with `ADDR` as its address.
+pub(crate) fn idemctl(node: &Node, arguments: &str) -> Output {
+    let line = format!("idemctl {}", arguments.replace("ADDR", &node.address.to_string()));
+    run(shell(node.dir.path()).arg(line))
+}
+
+/// Also asserts that the output is harmless in a terminal.
+pub(crate) fn run(command: &mut Command) -> Output {
+    let output = program::run(command, b"");
+    let is_harmful =
+        |letter: char| (letter.is_control() && letter != '\n') || "\u{fffd}\u{2028}\u{202e}".contains(letter);
+    assert!(
+        !output.stdout.contains(is_harmful) && !output.stderr.contains(is_harmful),
+        "{output:?}"
+    );
+    output
+}
+
+/// Asserts the exit code, and that stdout or stderr contains `text`.
+#[track_caller]
+pub(crate) fn check(output: &Output, code: i32, text: &str) {
+    let has_text = output.stdout.contains(text) || output.stderr.contains(text);
+    assert!(
+        output.code == Some(code) && has_text,
+        "expected {code} and `{text}`: {output:?}"
+    );
+}
+
+#[track_caller]
+pub(crate) fn json_lines(output: &Output) -> Vec<Value> {
+    output
+        .stdout
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
+}
+
+/// The first word of the reply to a BEGIN of the owner `dead`, and the rest.
+pub(crate) fn begin(node: &Node, key: &[u8]) -> (String, Vec<u8>) {
+    let reply = node
+        .client()
+        .call(&[
+            b"IDEM",
+            key,
+            b"BEGIN",
+            b"f\xff",
+            b"dead",
+            b"86400000",
+            b"HOLD",
+            b"1",
+        ])
+        .unwrap();
+    let mut items = reply
+        .as_items()
+        .unwrap()
+        .iter()
+        .map(|item| item.as_bytes().unwrap().to_vec());
+    (
+        String::from_utf8(items.next().unwrap()).unwrap(),
+        items.next().unwrap_or_default(),
+    )
+}
+
+/// Begins operations, and returns when their holds have ended. No client retries them.
+pub(crate) fn abandon(node: &Node, keys: impl IntoIterator<Item: AsRef<[u8]>>) {
+    for key in keys {
+        assert_eq!(begin(node, key.as_ref()).0, "acquired");
+    }
+    let now = node.number("server_time_usec");
+    wait_until("the holds have ended", || {
+        node.number("server_time_usec") > now + 1000
+    });
+}
+
+pub(crate) fn install(path: &Path, script: &str) {
+    // A direct write could leak its descriptor into a concurrent fork, and running the file would then fail.
+    program::run(
+        Command::new("tee").arg(path),
+        format!("#!/bin/sh\n{script}\n").as_bytes(),
+    );
+    fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
+}

@@ -1,0 +1,140 @@
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+
+use idem_testsuite::cluster::Cluster;
+use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::site::Site;
+
+use crate::support::{check, idemctl};
+
+#[test]
+fn bad_arguments_exit_with_1_and_name_the_problem() {
+    let node = Node::new("stopped", options());
+    for (arguments, text) in [
+        ("", "Usage"),
+        ("status", "<ADDR>"),
+        ("status ADDR", "Connection refused"),
+        ("status redis://ada:secret@host:1", "not a URL"),
+        ("status ADDR --user ada", "needs a password"),
+        ("status ADDR --tls --cacert absent.crt", "absent.crt"),
+        ("console ADDR", "Connection refused"),
+        ("inspect ADDR 'a\\q'", "backslash"),
+        ("pending ADDR --db 256", "0..=255"),
+        ("resolve ADDR k", "--completed"),
+        ("resolve ADDR --abort", "--prefix"),
+        ("resolve ADDR k --abort --keep 1d", "cannot be used with"),
+        ("resolve ADDR k --ask true", "cannot be used with"),
+        ("resolve ADDR --prefix p --abort", "cannot be used with"),
+        ("resolve ADDR --prefix p --completed f", "cannot be used with"),
+        ("resolve ADDR --prefix p --keep 1d --force", "cannot be used with"),
+        ("resolve ADDR k --keep 0s", "1ms to 90d"),
+        ("resolve ADDR k --keep 91d", "1ms to 90d"),
+        ("resolve ADDR k --completed absent", "absent"),
+        ("resolve ADDR k --completed /dev/zero", "more than 4194304 bytes"),
+        ("--generate nothing", "cannot generate"),
+    ] {
+        let output = idemctl(&node, arguments);
+        check(&output, 1, text);
+        assert!(!output.stderr.contains("secret"));
+    }
+    check(&idemctl(&node, "--generate man-resolve"), 0, "not\\-done");
+    check(&idemctl(&node, "--generate completions-bash"), 0, "--abandoned");
+}
+
+#[test]
+fn each_documented_user_gets_what_its_rules_allow() {
+    let site = Site::create();
+    let socket = site.dir.path().join("socket");
+    let node = Node::primary(site.with_users_only(options()).option("unixsocket", &socket));
+    node.ask("IDEM payments:1 BEGIN f o 600000; IDEM payments:1 COMPLETE f o receipt");
+    for user in ["operator", "monitoring", "payments"] {
+        fs::write(node.dir.path().join(user), format!("CHANGE-{user}\n")).unwrap();
+    }
+    let as_user = |user: &str, arguments: &str| {
+        idemctl(
+            &node,
+            &format!("{arguments} --user {user} --password-file {user}"),
+        )
+    };
+    check(&idemctl(&node, "status ADDR --wait"), 1, "needs a login");
+    check(
+        &idemctl(
+            &node,
+            "status ADDR --wait --user operator --password-file payments",
+        ),
+        1,
+        "rejects the user or the password",
+    );
+    check(
+        &as_user("monitoring", "status ADDR --wait"),
+        0,
+        "1 record, 0 pending",
+    );
+    check(&as_user("monitoring", "pending ADDR"), 1, "NOPERM");
+    check(
+        &as_user("payments", "inspect ADDR payments:1"),
+        0,
+        "7 bytes; the user needs +get",
+    );
+    check(
+        &as_user("operator", &format!("inspect {} payments:1", socket.display())),
+        0,
+        "receipt",
+    );
+}
+
+/// The password of `replica` must not be enough to collect the operator's password.
+#[test]
+fn idemctl_never_connects_to_an_address_that_a_replica_announces() {
+    let (primary, trap) = (
+        Node::primary(options()),
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let address = trap.local_addr().unwrap().to_string();
+    let _replica = Node::replica(
+        primary.address,
+        options().option(
+            "replica-announce-port",
+            trap.local_addr().unwrap().port().to_string(),
+        ),
+    );
+    primary.wait_for("connected_slaves", "1");
+    check(&idemctl(&primary, "status ADDR --wait"), 0, &address);
+    trap.set_nonblocking(true).unwrap();
+    assert!(trap.accept().is_err());
+}
+
+/// A missing field reads as 0, so a renamed one would silently disable its check.
+#[test]
+fn the_server_has_every_info_field_that_idemctl_reads() {
+    let site = Site::create();
+    let mut cluster = Cluster::three(&site.options());
+    let mut fields: String = cluster.nodes.iter().map(|node| node.ask("INFO")).collect();
+    cluster.kill_together(0..3);
+    cluster[0].start();
+    fields += &cluster[0].ask("NODES; INFO");
+    let mut count = 0;
+    for file in [
+        "health/mod.rs",
+        "health/problems.rs",
+        "survey/mod.rs",
+        "survey/info.rs",
+        "cmd/failover.rs",
+        "cmd/nodes.rs",
+    ] {
+        let source =
+            fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(file)).unwrap();
+        for call in [".is(\"", "number(\"", "info.get(\"", "self.get(\""] {
+            for name in source
+                .split(call)
+                .skip(1)
+                .filter_map(|rest| rest.split('"').next())
+            {
+                assert!(fields.contains(&format!("\n{name}:")), "{file} reads {name}");
+                count += 1;
+            }
+        }
+    }
+    assert!(count > 40, "{count}");
+}
