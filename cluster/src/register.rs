@@ -1,4 +1,4 @@
-//! The values that the nodes of a cluster share. `docs/cluster.md` has the rules.
+//! The values that the nodes of a cluster share. `docs/guides/cluster.md` has the rules.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-# Prometheus alert rules for idemd. docs/monitoring.md has the scrape configuration.
+# Prometheus alert rules for idemd. docs/guides/monitoring.md has the scrape configuration.
 # Each cluster, or primary with its replicas, needs its own job whose name begins with `idemd`.
 groups:
   - name: idemd
@@ -26,7 +26,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is not ready."
-          description: Request /readyz and look up its reason in docs/monitoring.md.
+          description: Request /readyz and look up its reason in docs/guides/monitoring.md.
 
       - alert: IdemNoPrimary
         expr: max by (job) (up{job=~"idemd.*"}) unless on (job) (idem_ready == 1 and on (job, instance) idem_role{role="primary"} == 1)
@@ -42,7 +42,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has several primaries, so operations can run twice."
-          description: Stop the old primary, then follow "After a failure" in docs/replication.md.
+          description: Stop the old primary, then follow "After a failure" in docs/guides/replication.md.
 
       - alert: IdemAbandonedOperations
         expr: max by (job) (idem_abandoned_records) > 0
@@ -92,7 +92,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot read stored results, so their keys get IOERR."
-          description: List the keys with `walctl verify`, then follow "A key gets IOERR" in docs/operations.md.
+          description: List the keys with `walctl verify`, then follow "A key gets IOERR" in docs/reference/server.md.
 
       - alert: IdemDamageFound
         expr: increase(idem_damaged_files_found_total[1h]) > 0 or idem_damaged_files > 0

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes the golden vectors (*.hex) beside this file.
 
-An independent implementation of the layouts in docs/wal-format.md. It shares no code with the Rust
+An independent implementation of the layouts in docs/internals/wal-format.md. It shares no code with the Rust
 codecs, so a bug in an encoder cannot reach the expected bytes. Run it only when
 a format changes on purpose: `python3 protocol/testdata/vectors.py`. Standard library only.
 """

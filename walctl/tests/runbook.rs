@@ -1,4 +1,4 @@
-//! Runs every `console` block of `docs/runbook.md` and compares the output.
+//! Runs every `console` block of `docs/guides/runbook.md` and compares the output.
 //!
 //! * `$ walctl …` or `$ cp …` is a command. Its stdout and then its stderr follow. `? 4` is a nonzero exit code.
 //! * `[..]` matches any text in a line, and `...` matches any lines.
@@ -19,7 +19,7 @@ const LINES_MAX: usize = 340;
 
 #[test]
 fn every_runbook_command_prints_the_documented_output() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/runbook.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/runbook.md");
     let text = std::fs::read_to_string(path).unwrap();
     assert!(text.lines().count() <= LINES_MAX, "the page is too long");
     let blocks = parse(&text).unwrap_or_else(|error| panic!("{error}"));
@@ -31,7 +31,11 @@ fn every_runbook_command_prints_the_documented_output() {
             failures.push(failure);
         }
     }
-    assert!(failures.is_empty(), "docs/runbook.md\n{}", failures.join("\n"));
+    assert!(
+        failures.is_empty(),
+        "docs/guides/runbook.md\n{}",
+        failures.join("\n")
+    );
 }
 
 /// A fenced block with its fixtures and commands.

@@ -1,4 +1,4 @@
-// The application user of docs/security.md, and TLS with a private CA.
+// The application user of docs/guides/security.md, and TLS with a private CA.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once as nextEvent } from "node:events";

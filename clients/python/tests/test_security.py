@@ -1,4 +1,4 @@
-"""One server with TLS and the application user of docs/security.md, whose login or rights change during the work."""
+"""One server with TLS and the application user of docs/guides/security.md, whose login or rights change during the work."""
 
 import shutil
 import subprocess

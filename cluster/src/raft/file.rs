@@ -1,4 +1,4 @@
-//! The Raft file: two slots, each with a whole copy of the image. `docs/wal-format.md` has the layout.
+//! The Raft file: two slots, each with a whole copy of the image. `docs/internals/wal-format.md` has the layout.
 //!
 //! An update writes and syncs the first slot, then the second one, and counts only afterwards. A crash can tear only one
 //! copy, and any valid copy has every update that counted. Two invalid copies are therefore damage, never a torn write.

@@ -271,7 +271,7 @@ fn an_operator_resolves_an_operation_with_the_documented_functions() {
     let record = client.ask(&format!("IDEM {key} INSPECT"));
     let [fingerprint, owner] =
         ["fingerprint", "owner"].map(|name| record.entry(name.as_bytes()).unwrap().as_bytes().unwrap());
-    let (_, functions) = include_str!("../../../docs/gateway.md")
+    let (_, functions) = include_str!("../../../docs/guides/gateway.md")
         .split_once("```python\n")
         .unwrap();
     let script = format!(

@@ -111,7 +111,7 @@ fn flags_override_the_example_file() {
 
 #[test]
 fn the_docs_name_every_option() {
-    let (docs, output) = (include_str!("../../../docs/gateway.md"), |flags| {
+    let (docs, output) = (include_str!("../../../docs/guides/gateway.md"), |flags| {
         String::from_utf8(command(flags).output().unwrap().stdout).unwrap()
     });
     let help = output("--help");
@@ -123,7 +123,7 @@ fn the_docs_name_every_option() {
     for name in options {
         assert!(
             docs.contains(&format!("`{name}`")) || docs.contains(&format!("--{name}")),
-            "docs/gateway.md lacks {name}"
+            "docs/guides/gateway.md lacks {name}"
         );
     }
     assert!(output("--generate man").contains(".TH idem-gateway 1"));

@@ -186,7 +186,7 @@ fn the_output_matches_the_golden_files() {
 
 #[test]
 fn every_unhealthy_state_in_the_manual_is_a_problem() {
-    let manual = include_str!("../../../docs/cluster.md");
+    let manual = include_str!("../../../docs/guides/cluster.md");
     let cases = cases();
     for header in ["| `cluster_state` |", "| health |"] {
         let rows = manual

@@ -23,7 +23,7 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     );
     install(&site.dir.path().join("ask-provider"), &provider);
 
-    let (_, block) = include_str!("../../../docs/runbook.md")
+    let (_, block) = include_str!("../../../docs/guides/runbook.md")
         .split_once("```sh\n")
         .unwrap();
     let lines: Vec<&str> = block

@@ -9,7 +9,7 @@ use tracing::level_filters::LevelFilter;
 
 use super::table::Options;
 
-/// When the server syncs the log. `docs/durability.md` states the guarantee of each policy.
+/// When the server syncs the log. `docs/reference/durability.md` states the guarantee of each policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FsyncPolicy {
     /// Before every reply that reveals a change.

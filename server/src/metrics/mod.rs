@@ -1,4 +1,4 @@
-//! The metrics port: `/metrics`, `/healthz` and `/readyz`. `docs/monitoring.md` describes them.
+//! The metrics port: `/metrics`, `/healthz` and `/readyz`. `docs/guides/monitoring.md` describes them.
 //!
 //! ```text
 //!   HTTP client ─▶ metrics thread ── request ──▶ sampler task on the core: copies about sixty numbers

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The exit status. The codes are stable; `docs/operations.md` lists them.
+/// The exit status. The codes are stable; `docs/reference/server.md` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// The server shut down on request and wrote the clean mark.

@@ -9,7 +9,7 @@ use idem_wal::scrub::{self, Finding, Pace, Plan};
 use idem_wal::storage::DiskStorage;
 
 /// A regular pass pauses for this multiple of its working time. It thus takes 2.5 % of one core or of the disk.
-/// docs/benchmarks.md has the cost for clients.
+/// docs/internals/benchmarks.md has the cost for clients.
 const PAUSE_FACTOR: u32 = 39;
 /// One stalled read must not stop the pass for minutes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);

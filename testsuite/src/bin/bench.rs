@@ -54,7 +54,7 @@ struct Flags {
     /// Also write the report to this file after each round.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Write the report into docs/benchmarks.md.
+    /// Write the report into docs/internals/benchmarks.md.
     #[arg(long)]
     write_docs: bool,
     /// Exit with 1 when a performance target is missed.
@@ -169,7 +169,7 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
     let report = render(&results);
     println!("{report}");
     if flags.write_docs {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/benchmarks.md");
+        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/benchmarks.md");
         report::docs::write(&page, &report)?;
     }
     let missed = targets::all(&results).iter().any(targets::Target::is_missed);

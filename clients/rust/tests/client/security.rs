@@ -1,4 +1,4 @@
-//! The application user of `docs/security.md`, TLS with a private CA, and what errors reveal.
+//! The application user of `docs/guides/security.md`, TLS with a private CA, and what errors reveal.
 
 use std::convert::Infallible;
 use std::time::Duration;

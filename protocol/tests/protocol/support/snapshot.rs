@@ -1,4 +1,4 @@
-//! A reference codec for whole snapshot files, following docs/wal-format.md.
+//! A reference codec for whole snapshot files, following docs/internals/wal-format.md.
 
 use super::owned::Owned;
 use idem_protocol::snapshot::{SNAPSHOT_HEADER_BYTES, SnapshotHeader, SnapshotTrailer, TRAILER_MARK};

@@ -1,4 +1,4 @@
-//! Replaces the results between two markers in `docs/benchmarks.md`.
+//! Replaces the results between two markers in `docs/internals/benchmarks.md`.
 
 use std::path::Path;
 

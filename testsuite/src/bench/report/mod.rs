@@ -1,4 +1,4 @@
-//! Renders the results as Markdown, for both the terminal and `docs/benchmarks.md`.
+//! Renders the results as Markdown, for both the terminal and `docs/internals/benchmarks.md`.
 
 mod capacity;
 mod cluster;

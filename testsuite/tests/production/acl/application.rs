@@ -1,4 +1,4 @@
-//! A user with only `+idem ~payments:*`, and the rules of `docs/security.md`.
+//! A user with only `+idem ~payments:*`, and the rules of `docs/guides/security.md`.
 
 use std::collections::VecDeque;
 use std::process::Command;
@@ -130,7 +130,7 @@ fn the_application_can_run_no_other_command_and_use_no_other_key() {
 
 #[test]
 fn the_documented_rules_allow_each_job_and_protect_the_records() {
-    let (_, block) = include_str!("../../../../docs/security.md")
+    let (_, block) = include_str!("../../../../docs/guides/security.md")
         .split_once("```acl\n")
         .unwrap();
     let node = start(block.split_once("```").unwrap().0);

@@ -1,4 +1,4 @@
-//! Logins and TLS on outgoing connections, with the users of `docs/security.md`.
+//! Logins and TLS on outgoing connections, with the users of `docs/guides/security.md`.
 
 mod replica;
 mod sentinel;

@@ -15,7 +15,7 @@ use super::probe::{Probe, parse, with_certificate};
 
 const ALERTS: &str = include_str!("../../../../packaging/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../../packaging/monitoring/dashboard.json");
-const MANUAL: &str = include_str!("../../../../docs/monitoring.md");
+const MANUAL: &str = include_str!("../../../../docs/guides/monitoring.md");
 
 /// The words of PromQL, of templates and of Prometheus itself. Any other word must be a metric or one of its labels.
 const BUILT_IN: &str = "and or unless on by sum min max rate increase min_over_time avg_over_time histogram_quantile time label_values \

@@ -1,4 +1,4 @@
-//! Starts the files of `packaging/examples` with the users of `docs/security.md`. Only paths and addresses are replaced.
+//! Starts the files of `packaging/examples` with the users of `docs/guides/security.md`. Only paths and addresses are replaced.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ struct Site {
 impl Site {
     fn new() -> Site {
         let dir = TestDir::in_memory("examples", 1, 1 << 30);
-        let page = read("docs/security.md");
+        let page = read("docs/guides/security.md");
         let users: Vec<_> = page.lines().filter(|line| line.starts_with("user ")).collect();
         fs::write(dir.path().join("users.acl"), users.join("\n")).expect("the directory is writable");
         fs::write(dir.path().join("cluster.secret"), [b'7'; 64]).expect("the directory is writable");
