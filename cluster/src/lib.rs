@@ -16,7 +16,6 @@
 #![forbid(unsafe_code)]
 
 pub mod failover;
-#[cfg_attr(not(feature = "raft"), path = "unsupported.rs")]
 mod raft;
 pub mod register;
 pub mod role;
@@ -41,9 +40,6 @@ pub const VOTERS_MAX: usize = 7;
 /// The reason why the Raft file or thread is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The crate was built without the `raft` feature.
-    #[error("this idemd was built without the `cluster` feature")]
-    Unsupported,
     /// The file may lack a vote or an entry that was synced.
     #[error("{0}")]
     Damaged(String),

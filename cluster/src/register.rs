@@ -1,4 +1,4 @@
-//! The values that the nodes of a cluster share. `docs/guides/cluster.md` has the rules.
+//! The values that the nodes of a cluster share. `docs/internals/failover.md` has the rules.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -110,8 +110,7 @@ pub fn minimum_members(voters: &[Voter]) -> usize {
 }
 
 /// A reason why a node should not be the primary, the most severe one first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "raft", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Problem {
     /// The log is too damaged for a start, so the node waits for a copy.
     Unreadable,

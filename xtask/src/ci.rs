@@ -6,7 +6,7 @@ use clap::ValueEnum;
 
 use crate::binaries::{build_command, workspace};
 use crate::failure::Failure;
-use crate::package;
+use crate::{demo, package};
 
 /// How thorough the run is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -39,6 +39,8 @@ pub(crate) fn run(tier: Tier) -> Result<(), Failure> {
     }
     let unset = LONG.iter().filter(|(name, _)| std::env::var_os(name).is_none());
     run_script(".ci/run", |command| command.envs(unset.copied()))?;
+    // `.ci/run` gives the demo the binaries of the tests. This run also checks its own build.
+    demo::run()?;
     let artifacts = package::run(&package::Options::default())?;
     run_script("packaging/check/run", |command| command.args(artifacts))
 }

@@ -41,8 +41,8 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Show an idempotent operation, kill the server under load, and verify the recovery. Takes seconds after the
-    /// build.
+    /// Show a crash and its recovery, a failover, and a dead worker whose operation is resolved. Takes seconds after
+    /// the build.
     Demo,
     /// Compare the performance of idemd and redis-server. `cargo xtask bench --help` lists the options.
     #[command(disable_help_flag = true)]

@@ -1,4 +1,4 @@
-//! The rules of a cluster node, as state machines without I/O. `docs/guides/cluster.md` numbers the rules.
+//! The rules of a cluster node, as state machines without I/O. `docs/internals/failover.md` numbers the rules.
 //!
 //! ```text
 //! register, acks, peer status, time ─▶ Coordinator ─▶ proposals, the committed position, read indexes

@@ -222,9 +222,6 @@ pub(super) fn start(
     if stored.is_none() && loss.is_none() && options.cluster_nodes.is_empty() {
         return reject_cluster_options(options).map(|()| Start::NoCluster);
     }
-    if !cfg!(feature = "cluster") {
-        return Err(raft_error(&dir, &idem_cluster::Error::Unsupported));
-    }
     let prepared = Prepared::new(stored, links)?;
     let has_data = loss.is_none() && has_client_records(report);
     if prepared.is_witness && has_data {
@@ -250,9 +247,6 @@ pub(super) fn start(
 }
 
 fn raft_error(dir: &Path, error: &idem_cluster::Error) -> StartError {
-    if let idem_cluster::Error::Unsupported = error {
-        return StartError::usage(format!("cannot start a cluster node: {error}"));
-    }
     StartError::failure(format!("cannot use {}: {error}", dir.join(FILE_NAME).display()))
 }
 

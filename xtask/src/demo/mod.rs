@@ -1,4 +1,4 @@
-//! `cargo xtask demo`: shows an idempotent operation and a crash recovery, and checks every step.
+//! `cargo xtask demo`: shows a crash recovery, a failover and a dead worker, and checks every step.
 //!
 //! ```text
 //!   start ─▶ BEGIN, COMPLETE, a duplicate ─▶ writes from several connections ─▶ SIGKILL ─▶ walctl verify
@@ -6,16 +6,17 @@
 //!   walctl verify, dump ◀─ SIGTERM ◀─ the duplicate again ◀─ every acknowledged write ◀─ start ◀┘
 //! ```
 //!
-//! A failed check ends the demo with a one-line error and keeps the data directory.
+//! [`cluster`] continues with three nodes. A failed check ends the demo with a one-line error and keeps the data directory.
 
 mod client;
+mod cluster;
 mod output;
 mod recovery;
 mod server;
 mod walctl;
 mod writers;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use idem_protocol::resp::value::Value;
@@ -34,26 +35,13 @@ const RESULT: &str = r#"{"charge":"ch_42","paid":true}"#;
 
 /// Builds the binaries and runs the demo in a temporary directory.
 pub(crate) fn run() -> Result<(), Failure> {
-    say("Building idemd and walctl.")?;
-    // The demo needs no cluster, so it skips Raft's dependencies. Its own target directory keeps that build from replacing
-    // target/debug/idemd. The shared build directory lets cargo reuse compiled crates.
-    let target = std::env::current_exe().map_err(Failure::io("locating the target directory"))?;
-    let target = target.ancestors().nth(2).expect("xtask is in target/debug");
-    let flags = [
-        "--no-default-features",
-        // No other build shares this variant of the server, and optimizing it takes longer than the demo.
-        "--config=profile.dev.package.idem-server.opt-level=0",
-        &format!("--target-dir={}", target.join("demo").display()),
-        &format!(
-            "--config=build.build-dir={}",
-            serde_json::json!(target.to_string_lossy())
-        ),
-    ];
-    let [idemd, walctl] = binaries::build(&flags, &["idem-server", "walctl"], ["idemd", "walctl"])?;
+    let [idemd, walctl, idemctl] = programs()?;
     let directory =
         TempDir::with_prefix("idemd-demo-").map_err(Failure::io("creating a temporary directory"))?;
     let begun = Instant::now();
-    match show(&idemd, &walctl, directory.path()) {
+    match show(&idemd, &walctl, directory.path())
+        .and_then(|()| cluster::show(&idemd, &idemctl, directory.path()))
+    {
         Ok(()) => {
             let seconds = begun.elapsed().as_secs_f64();
             directory
@@ -71,6 +59,17 @@ pub(crate) fn run() -> Result<(), Failure> {
             )))
         }
     }
+}
+
+fn programs() -> Result<[PathBuf; 3], Failure> {
+    let names = ["idemd", "walctl", "idemctl"];
+    // The tests' build has other features, so a build after it would compile most crates again.
+    if std::env::var_os("IDEM_TEST_BUILT").is_some_and(|value| value == "1") {
+        let xtask = std::env::current_exe().map_err(Failure::io("locating the target directory"))?;
+        return Ok(names.map(|name| xtask.with_file_name(name)));
+    }
+    say("Building idemd, walctl and idemctl.")?;
+    binaries::build(&[], &["idem-server", "walctl", "idemctl"], names)
 }
 
 fn show(idemd: &Path, walctl: &Path, root: &Path) -> Result<(), Failure> {
@@ -163,7 +162,7 @@ fn verify_recovery(server: &Server, ledger: &Ledger) -> Result<(), Failure> {
 
 fn start(idemd: &Path, root: &Path) -> Result<Server, Failure> {
     say("$ idemd --dir data --port 0")?;
-    let server = Server::start(idemd, root)?;
+    let server = Server::start(idemd, root, &["--dir", "data", "--port", "0"])?;
     say(server.ready_line())?;
     Ok(server)
 }

@@ -25,12 +25,12 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Starts a server on a free port with its data in `directory/data`, and waits until it is ready.
-    pub(super) fn start(binary: &Path, directory: &Path) -> Result<Server, Failure> {
+    /// Starts a server in `directory`, and waits until it is ready.
+    pub(super) fn start(binary: &Path, directory: &Path, flags: &[&str]) -> Result<Server, Failure> {
         let log = directory.join(LOG);
         let stderr = OpenOptions::new().create(true).append(true).open(&log);
         let mut child = Command::new(binary)
-            .args(["--dir", "data", "--port", "0"])
+            .args(flags)
             .current_dir(directory)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
