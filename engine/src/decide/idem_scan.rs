@@ -11,10 +11,13 @@ use super::call::{Call, Decided};
 use super::idem::inspection;
 use super::scan::{Filter, filter, step};
 use crate::keyspace::{PendingRef, cursor_of, position_of};
-use crate::node::Host;
 use crate::view::View;
 
-pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, host: &dyn Host) -> Decided<'c, 'k> {
+pub(super) fn decide<'c: 'k, 'k>(
+    call: Call<'c>,
+    view: &mut View<'k>,
+    may_read: &dyn Fn(&[u8]) -> bool,
+) -> Decided<'c, 'k> {
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
     let filter = filter(call, 2)?;
     let (mut next, mut examined) = (position_of(cursor), 0);
@@ -24,10 +27,7 @@ pub(super) fn decide<'c: 'k, 'k>(call: Call<'c>, view: &mut View<'k>, host: &dyn
         (next, examined) = (part.next, examined + part.examined);
         for pending in part.records {
             // The permission comes before the cursor, which would otherwise reveal hidden keys.
-            if !(filter.matches(pending.key)
-                && host.may_read(pending.key)
-                && is_wanted(pending, &filter, view))
-            {
+            if !(filter.matches(pending.key) && may_read(pending.key) && is_wanted(pending, &filter, view)) {
                 continue;
             }
             // A cursor cannot point between two records with one position.

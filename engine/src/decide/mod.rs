@@ -30,22 +30,22 @@ use idem_protocol::command::{CommandId, Flags, SubcommandId};
 use self::call::Call;
 use self::time::{Base, Unit};
 use crate::decision::Decision;
-use crate::node::Host;
 use crate::request::Request;
 use crate::view::View;
 
-/// Decides one command without changing anything. Returns `None` for a command of the [`Host`].
+/// Decides one command without changing anything. Returns `None` for a command of the [`Host`](crate::Host).
+/// `may_read` is the client's permission for a key that the command does not name.
 pub(crate) fn decide<'c: 'k, 'k>(
     call: Call<'c>,
     view: &mut View<'k>,
-    host: &dyn Host,
+    may_read: &dyn Fn(&[u8]) -> bool,
 ) -> Option<Decision<'c, 'k>> {
     if is_read(call) {
         view.count_lookups();
     }
     let decided = match call.route.spec.id {
         CommandId::Idem => idem::decide(call, view),
-        CommandId::Idemscan => idem_scan::decide(call, view, host),
+        CommandId::Idemscan => idem_scan::decide(call, view, may_read),
         CommandId::Limit => limit::decide(call, view),
         CommandId::Once => once::decide(call, view),
         CommandId::Append => string::append(call, view),

@@ -31,6 +31,7 @@ mod arena;
 mod chunked_vec;
 mod database;
 mod entry;
+mod expired;
 mod hash_value;
 mod hasher;
 mod lazy_free;
@@ -50,16 +51,16 @@ use idem_protocol::UnixMs;
 use smallvec::SmallVec;
 
 pub use self::entry::{EntryRef, ValueRef};
+pub use self::expired::{ExpiredPending, KeyExcerpt};
 pub(crate) use self::hash_value::HashPart;
 pub use self::hash_value::HashValue;
-pub use self::pending::{ExpiredPending, KeyExcerpt};
 pub(crate) use self::pending::{PendingPart, PendingRef};
 pub(crate) use self::scan::{cursor_of, position_of};
 
 use self::database::{Database, Removal};
+use self::expired::ExpiryWatch;
 use self::hasher::KeyHasher;
 use self::lazy_free::LazyFree;
-use self::pending::ExpiryWatch;
 
 /// A good number of keys for one [`Keyspace::prefetch`].
 pub const PREFETCH_KEYS: usize = 64;

@@ -1,4 +1,4 @@
-//! Finds pending IDEM records, and collects those that expire.
+//! Finds pending IDEM records.
 //!
 //! Pending records have no index, because it would cost every BEGIN and COMPLETE time. A search reads one flag per entry.
 
@@ -6,17 +6,12 @@ use idem_protocol::idem::IdemRecord;
 use idem_protocol::{Deadline, UnixMs};
 
 use super::Keyspace;
-use super::entry::{EntryRef, ValueRef};
+use super::entry::ValueRef;
+use super::expired::ExpiredPending;
 use super::table::Hashed;
 
 /// An empty partition counts as this many entries, so that a step over many of them stays short.
 const EXAMINED_MIN: usize = 16;
-
-/// [`ExpiredPending`] keeps this many keys.
-const EXPIRED_KEYS_MAX: usize = 100;
-
-/// The bytes of a key that a [`KeyExcerpt`] keeps.
-const EXCERPT_BYTES: usize = 256;
 
 /// A pending record with a deadline. It may have expired.
 #[derive(Clone, Copy, Debug)]
@@ -36,59 +31,6 @@ pub(crate) struct PendingPart<'k> {
     pub(crate) examined: usize,
     /// The position of the next partition, or `None` at the end of the database.
     pub(crate) next: Option<u64>,
-}
-
-/// The start of a key, for a log line.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyExcerpt {
-    /// The key's database.
-    pub db: u8,
-    /// At most 256 bytes.
-    pub bytes: Vec<u8>,
-    /// The key is longer than `bytes`.
-    pub is_truncated: bool,
-}
-
-impl KeyExcerpt {
-    pub(crate) fn new(db: u8, key: &[u8]) -> KeyExcerpt {
-        KeyExcerpt {
-            db,
-            bytes: key[..key.len().min(EXCERPT_BYTES)].to_vec(),
-            is_truncated: key.len() > EXCERPT_BYTES,
-        }
-    }
-}
-
-/// Pending records that have reached their deadline. Their operations can run again.
-#[derive(Debug, Default)]
-pub struct ExpiredPending {
-    /// The number of records.
-    pub count: u64,
-    /// The keys of the first 100 records.
-    pub keys: Vec<KeyExcerpt>,
-}
-
-/// Collects the expired pending records that leave the keyspace.
-#[derive(Debug, Default)]
-pub(super) struct ExpiryWatch {
-    /// Only later deadlines count. `None` during a replay, which repeats expiries that an earlier run has reported.
-    after: Option<UnixMs>,
-    found: ExpiredPending,
-}
-
-impl ExpiryWatch {
-    #[cold]
-    pub(super) fn note(&mut self, db: u8, entry: EntryRef<'_>) {
-        if self
-            .after
-            .is_some_and(|after| !entry.deadline().has_expired(after))
-        {
-            self.found.count += 1;
-            if self.found.keys.len() < EXPIRED_KEYS_MAX {
-                self.found.keys.push(KeyExcerpt::new(db, entry.key()));
-            }
-        }
-    }
 }
 
 impl Keyspace {

@@ -184,7 +184,7 @@ impl Node {
             let scratch = Scratch::default();
             let call = Call::new(request, session.db, &scratch);
             let mut view = self.view(session, now);
-            let Some(mut decision) = decide(call, &mut view, host) else {
+            let Some(mut decision) = decide(call, &mut view, &|key| host.may_read(key)) else {
                 let lsn = self.run_on_host(session, request, host, Some(&mut budget), out);
                 dependency.lsn = dependency.lsn.max(lsn);
                 continue;

@@ -139,7 +139,7 @@ impl Node {
         let scratch = Scratch::default();
         let call = Call::new(request, session.db, &scratch);
         let mut view = self.view(session, attempt.now);
-        let Some(mut decision) = decide(call, &mut view, host) else {
+        let Some(mut decision) = decide(call, &mut view, &|key| host.may_read(key)) else {
             return Ok(self.run_on_host(session, request, host, None, out));
         };
         if needs_load(&decision.reply) {

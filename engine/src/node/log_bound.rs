@@ -12,7 +12,6 @@ use idem_protocol::command::{self, CommandId, Flags};
 use idem_protocol::idem;
 use idem_protocol::wal::RECORD_HEADER_BYTES;
 
-use super::host::NoHost;
 use crate::decide::call::Call;
 use crate::decide::decide;
 use crate::decision::Scratch;
@@ -73,7 +72,7 @@ pub(super) fn log_bound(transaction: &Transaction, view: &mut View<'_>) -> LogBo
 fn dry_run(call: Call<'_>, view: &mut View<'_>, db: &mut u8) -> bool {
     // The copy has a lifetime short enough for a reply that borrows from `call`.
     let mut inner = view.clone();
-    let effects = decide(call, &mut inner, &NoHost)
+    let effects = decide(call, &mut inner, &|_| false)
         .map(|decision| decision.effects)
         .unwrap_or_default();
     view.add_dependency(inner.dependency());

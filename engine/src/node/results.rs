@@ -4,7 +4,7 @@ use idem_protocol::command::{self, CommandId};
 use idem_protocol::results::Spill;
 use idem_protocol::{Deadline, UnixMs};
 
-use super::{NoHost, Node};
+use super::Node;
 use crate::decide::call::Call;
 use crate::decide::limits::reply_bytes_max;
 use crate::decide::{decide, reads_strings};
@@ -119,7 +119,7 @@ impl Node {
         let decision = decide(
             Call::new(request, session.db, &scratch),
             &mut self.view(session, now),
-            &NoHost,
+            &|_| false,
         )?;
         match decision.effects.session? {
             SessionChange::Select(db) => Some(db),

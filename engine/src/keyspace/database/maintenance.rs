@@ -3,9 +3,9 @@
 use super::Database;
 use crate::keyspace::arena::Handle;
 use crate::keyspace::entry::DefragStep;
+use crate::keyspace::expired::ExpiryWatch;
 use crate::keyspace::hasher::KeyHasher;
 use crate::keyspace::lazy_free::LazyFree;
-use crate::keyspace::pending::ExpiryWatch;
 use crate::keyspace::wheel::{SlotId, Step, Wheel};
 
 const INDEX_IS_EXACT: &str = "each handle in a wheel belongs to one entry, which is in the table";
