@@ -93,16 +93,21 @@ fn the_saved_help_text_is_current() {
 }
 
 #[test]
-fn a_quick_run_rejects_strict_and_write_docs() {
-    for flag in ["--strict", "--write-docs"] {
-        let output = Command::new(env!("CARGO_BIN_EXE_bench"))
-            .args(["--quick", flag])
-            .output()
-            .expect("the benchmark starts");
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            !output.status.success() && stderr.contains(flag),
-            "{flag}: {stderr}"
-        );
-    }
+fn the_part_abandoned_runs() {
+    let (report, _) = quick_run("abandoned");
+    assert!(report.contains("### Finding abandoned operations"), "{report}");
+}
+
+#[test]
+fn a_quick_run_rejects_strict() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
+    let output = command
+        .args(["--quick", "--strict"])
+        .output()
+        .expect("the benchmark starts");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        !output.status.success() && stderr.contains("--strict"),
+        "{stderr}"
+    );
 }

@@ -19,7 +19,8 @@ pub(crate) fn run(arguments: &[OsString]) -> Result<(), Failure> {
     }
     // Cargo unifies features per invocation. Building the benchmark separately keeps its features out of the server.
     let [idemd, walctl] = build(&["--release"], &["idem-server", "walctl"], ["idemd", "walctl"])?;
-    build(&["--release"], &["idem-gateway"], ["idem-gateway"])?;
+    let clients = ["idem-gateway", "idemctl"];
+    build(&["--release"], &clients, clients)?;
     let [bench] = build(&["--release"], &["idem-testsuite"], ["bench"])?;
     let status = Command::new(bench)
         .args(arguments)

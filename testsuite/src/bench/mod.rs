@@ -21,6 +21,7 @@
 //!
 //! Tuning of either server beyond making them comparable.
 
+pub mod abandoned;
 pub mod capacity;
 pub mod cluster;
 mod convert;
@@ -69,6 +70,9 @@ pub fn run(
     }
     if let Some(cores) = testbed.cores {
         pin::pin_to(cores.generator)?;
+    }
+    if options.only.names("abandoned") {
+        results.searches = abandoned::measure(testbed, options)?;
     }
     for round in 0..options.rounds {
         if options.only.part("rates") {

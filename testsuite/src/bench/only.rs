@@ -8,7 +8,7 @@ use super::wire::Phase;
 use crate::process::Policy;
 
 /// Every valid word, with its kind.
-const WORDS: [(&str, Kind); 20] = [
+const WORDS: [(&str, Kind); 21] = [
     ("rates", Kind::Part),
     ("latency", Kind::Part),
     ("insert", Kind::Part),
@@ -19,6 +19,7 @@ const WORDS: [(&str, Kind); 20] = [
     ("clients", Kind::Part),
     ("capacity", Kind::Part),
     ("outages", Kind::Part),
+    ("abandoned", Kind::Part),
     ("always", Kind::Policy),
     ("everysec", Kind::Policy),
     ("c1", Kind::Connections),
@@ -64,7 +65,7 @@ impl Filter {
         self.has(Kind::Part, word)
     }
 
-    /// Whether the filter has this word. Only then do `capacity`, `outages` and `clients` run. They need gigabytes of disk,
+    /// Whether the filter has this word. Only then do `capacity`, `abandoned`, `outages` and `clients` run. They need gigabytes of disk,
     /// mounts, and other languages.
     pub fn names(&self, word: &str) -> bool {
         self.0.contains(&word)

@@ -11,7 +11,7 @@ pub struct Options {
     pub rounds: usize,
     /// Pending records for memory, pauses, recovery, snapshots and full copies.
     pub records: u64,
-    /// Completed operations for the part `capacity`.
+    /// Completed operations for the parts `capacity` and `abandoned`.
     pub operations: u64,
     /// The size of their results; at least 16.
     pub result_bytes: usize,

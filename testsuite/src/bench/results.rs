@@ -1,5 +1,6 @@
 //! The results of a benchmark run.
 
+use super::abandoned::Search;
 use super::capacity::Capacity;
 use super::cluster::callers::CallerGap;
 use super::cluster::gaps::Gap;
@@ -33,4 +34,6 @@ pub struct Results {
     pub proxyings: Vec<Proxying>,
     /// Part `capacity`.
     pub capacities: Vec<Capacity>,
+    /// Part `abandoned`, by size.
+    pub searches: Vec<Search>,
 }

@@ -19,8 +19,9 @@ use idem_testsuite::require::is_installed;
 
 const EXAMPLES: &str = "\
 Examples:
-  cargo xtask bench                                        all parts except capacity, outages and clients
+  cargo xtask bench                                        the parts that need no special set-up
   cargo xtask bench --only capacity                        results on disk, beside PostgreSQL
+  cargo xtask bench --only abandoned --operations 10000000 idemctl among ten million records
   cargo xtask bench --only rates,always,c50 --rounds 7     the phases with 50 connections
   cargo xtask bench --load begin --conns 50 --depth 16 --seconds 10 --addr 127.0.0.1:6379
                                                            one phase, for a profiler";
@@ -35,16 +36,16 @@ struct Flags {
     /// Number of pending records for the parts insert, snapshot and replication.
     #[arg(long, default_value_t = 1_000_000)]
     records: u64,
-    /// Number of completed operations for the part capacity.
+    /// Number of completed operations for the parts capacity and abandoned.
     #[arg(long, value_name = "N", default_value_t = 3_000_000, value_parser = clap::value_parser!(u64).range(100..=1 << 32))]
     operations: u64,
     /// Size of their results in bytes.
     #[arg(long, value_name = "N", default_value_t = 1024, value_parser = clap::value_parser!(u16).range(16..))]
     result_bytes: u16,
     /// Run a few hundred operations, only to check that the benchmark works.
-    #[arg(long, conflicts_with_all = ["strict", "write_docs"])]
+    #[arg(long, conflicts_with = "strict")]
     quick: bool,
-    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, gateway, clients, capacity, outages; always, everysec;
+    /// Comma-separated filter: rates, latency, insert, snapshot, replication, cluster, gateway, clients, capacity, abandoned, outages; always, everysec;
     /// c1, c50; d1, d16; begin, probe, complete, replay. Words of one kind combine with OR, kinds with AND.
     #[arg(long, value_name = "WORDS", value_parser = Filter::parse, default_value = "", hide_default_value = true)]
     only: Filter,
@@ -54,9 +55,6 @@ struct Flags {
     /// Also write the report to this file after each round.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Write the report into docs/internals/benchmarks.md.
-    #[arg(long)]
-    write_docs: bool,
     /// Exit with 1 when a performance target is missed.
     #[arg(long)]
     strict: bool,
@@ -108,7 +106,7 @@ fn main() -> ExitCode {
 }
 
 fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
-    if !flags.only.names("capacity") {
+    if !flags.only.names("capacity") && !flags.only.names("abandoned") {
         require_redis(&flags.redis)?;
     }
     let here = std::env::current_exe().map_err(Failure::io("looking for this program"))?;
@@ -168,10 +166,6 @@ fn compare(flags: &Flags) -> Result<ExitCode, Failure> {
     })?;
     let report = render(&results);
     println!("{report}");
-    if flags.write_docs {
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/benchmarks.md");
-        report::docs::write(&page, &report)?;
-    }
     let missed = targets::all(&results).iter().any(targets::Target::is_missed);
     Ok(if flags.strict && missed {
         ExitCode::FAILURE

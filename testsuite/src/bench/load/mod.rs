@@ -161,6 +161,20 @@ impl Connection {
 }
 
 impl Connections {
+    /// Selects a database on all connections.
+    pub(super) fn select(&mut self, db: u8) -> Result<(), Failure> {
+        for Connection { stream, .. } in &mut self.all {
+            let mut reply = [0; 5];
+            let sent = stream.write_all(format!("SELECT {db}\r\n").as_bytes());
+            sent.and_then(|()| stream.read_exact(&mut reply))
+                .map_err(Failure::io("selecting a database"))?;
+            if reply != *b"+OK\r\n" {
+                return Err(Failure::new("SELECT has failed"));
+            }
+        }
+        Ok(())
+    }
+
     /// Opens `connections` connections.
     pub fn open(address: SocketAddr, dialect: &Dialect, connections: usize) -> Result<Connections, Failure> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)

@@ -1,8 +1,8 @@
-//! Renders the results as Markdown, for both the terminal and `docs/internals/benchmarks.md`.
+//! Renders the results as Markdown.
 
+mod abandoned;
 mod capacity;
 mod cluster;
-pub mod docs;
 mod gateway;
 mod numbers;
 mod parts;
@@ -46,6 +46,7 @@ fn measurements(machine: &[(&'static str, String)], results: &Results) -> String
         cluster::callers(&results.caller_gaps),
         gateway::render(&results.proxyings),
         capacity::render(&results.capacities),
+        abandoned::render(&results.searches),
     ]
     .concat()
 }

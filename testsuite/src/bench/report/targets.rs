@@ -77,6 +77,10 @@ pub fn all(results: &Results) -> Vec<Target> {
         targets.retain(|target| target.ok.is_some());
         targets.extend(super::capacity::targets(&results.capacities));
     }
+    if let Some(largest) = results.searches.last() {
+        targets.retain(|target| target.ok.is_some());
+        targets.extend(super::abandoned::targets(largest));
+    }
     targets
 }
 
