@@ -58,3 +58,33 @@ pub(crate) enum NodesCommand {
     /// Remove a voter. It can return only with an empty directory.
     Remove(cmd::nodes::RemoveArgs),
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    #[test]
+    fn the_manual_lists_the_commands() {
+        let cli = super::Cli::command();
+        let leaves = cli
+            .get_subcommands()
+            .flat_map(|command| match command.has_subcommands() {
+                true => command
+                    .get_subcommands()
+                    .map(|leaf| (format!("{command} {leaf}"), leaf))
+                    .collect(),
+                false => vec![(command.to_string(), command)],
+            });
+        let rows = leaves.map(|(name, command)| {
+            let arguments: String = command
+                .get_positionals()
+                .map(|arg| format!(" {}", arg.get_value_names().unwrap()[0]))
+                .collect();
+            [
+                format!("`idemctl {name}{arguments}`"),
+                command.get_about().unwrap().to_string(),
+            ]
+        });
+        idem_testsuite::docs::check_table("reference/idemctl.md", "commands", ["command", "purpose"], rows);
+    }
+}

@@ -25,6 +25,7 @@ mod cli;
 mod cmd;
 mod console;
 mod deployment;
+mod dialer;
 mod exit;
 mod health;
 mod operation;

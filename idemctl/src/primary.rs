@@ -6,7 +6,8 @@ use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{self, Cmd, FromRedisValue, RedisError, RedisResult};
 use tokio::time::Instant;
 
-use crate::deployment::{Deployment, describe};
+use crate::deployment::Deployment;
+use crate::dialer::describe;
 use crate::exit::{Error, Result};
 use crate::survey::Survey;
 
@@ -101,7 +102,7 @@ impl Primary {
         let session = match &mut self.session {
             Some(session) => session,
             None => {
-                let connection = self.deployment.connect(address, RESPONSE_TIMEOUT).await?;
+                let connection = self.deployment.dialer.connect(address, RESPONSE_TIMEOUT).await?;
                 self.session.insert(Session { connection, db: 0 })
             }
         };

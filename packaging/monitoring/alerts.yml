@@ -92,7 +92,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot read stored results, so their keys get IOERR."
-          description: List the keys with `walctl verify`, then follow "A key gets IOERR" in docs/reference/server.md.
+          description: List the keys with `walctl verify`, then follow "A key gets IOERR" in docs/guides/runbook.md.
 
       - alert: IdemDamageFound
         expr: increase(idem_damaged_files_found_total[1h]) > 0 or idem_damaged_files > 0

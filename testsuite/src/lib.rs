@@ -34,6 +34,7 @@ pub mod certificates;
 pub mod clients;
 pub mod cluster;
 pub mod contract;
+pub mod docs;
 pub mod env;
 pub mod faults;
 pub mod files;

@@ -25,6 +25,7 @@ mod pubsub;
 mod redis_cases;
 mod redis_random;
 mod redis_table;
+mod reference;
 mod replication;
 mod restore;
 mod results;

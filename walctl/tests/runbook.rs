@@ -5,7 +5,7 @@
 //! * Absolute paths are mapped into a temporary directory.
 //! * `<!-- log: torn, clean at /backup/idemd -->` installs fixtures for the next block. Without such a comment, a block
 //!   continues with the files of the previous one.
-//! * The `sh` block needs a server. `testsuite/tests/clients/runbook.rs` runs it.
+//! * The `sh` block needs a server. `idemctl/tests/idemctl/incident.rs` runs it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -26,7 +26,7 @@ pub(crate) struct Options {
     /// The backend: http://HOST:PORT or https://HOST:PORT
     #[arg(long, value_name = "URL", value_parser = values::origin)]
     pub(crate) upstream: Uri,
-    /// The idemd server: redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS. Repeat it for each node of a cluster
+    /// The idemd server: redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS. Repeat it for each node of a cluster. Other local users can read flags, so put a password into the file
     #[arg(long, value_name = "URL", required = true)]
     pub(crate) store: Vec<String>,
     /// The store is the cluster with this name
@@ -51,10 +51,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "yes|no", default_value = "no", action = ArgAction::Set, num_args = 0..=1,
           default_missing_value = "yes", value_parser = values::switch)]
     pub(crate) require_key: bool,
-    /// Pass requests for these paths through, with or without a key. `*` matches any text. May be repeated
+    /// Pass requests for these paths through, with or without a key. `*` matches any text. A path with dot segments or encoded separators is never skipped. May be repeated
     #[arg(long, value_name = "PATTERN", value_parser = values::pattern)]
     pub(crate) skip: Vec<String>,
-    /// Free the key after these statuses of the backend, which must mean that the request had no effect; `none` for no status
+    /// Free the key after these statuses of the backend (300 to 499, 503), which must mean that the request had no effect; `none` for no status
     #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "401,403,429", value_parser = values::release_status)]
     pub(crate) release_status: Vec<Option<StatusCode>>,
     /// Ask this URL about the outcome of an abandoned operation
@@ -87,10 +87,10 @@ pub(crate) struct Options {
     /// Connecting may take this long, and at most half of response-timeout-ms and of hold-ms
     #[arg(long = "connect-timeout-ms", value_name = "MS", default_value = "5000", value_parser = milliseconds(1))]
     connect_timeout: Duration,
-    /// Close idle connections to the backend after this time. It must be shorter than the backend's own
+    /// Close idle connections to the backend after this time. It must be shorter than the backend's own; 0 opens one for each request
     #[arg(long = "upstream-idle-ms", value_name = "MS", default_value = "1000", value_parser = milliseconds(0))]
     pub(crate) upstream_idle: Duration,
-    /// A client has this long to send headers or a covered body, and may be idle this long
+    /// A client has this long to send headers or a covered body, and may be idle this long. Keep it above the idle timeout of a load balancer in front
     #[arg(long = "client-timeout-ms", value_name = "MS", default_value = "75000", value_parser = milliseconds(1))]
     pub(crate) client_timeout: Duration,
     /// After SIGTERM, wait this long for running requests
@@ -105,7 +105,7 @@ pub(crate) struct Options {
     /// The most covered requests in flight; further ones get 503
     #[arg(long, value_name = "N", default_value = "1024")]
     pub(crate) max_detached: usize,
-    /// The most client connections; further ones wait
+    /// The most client connections; further ones wait. An HTTP/2 connection has at most 100 requests at a time
     #[arg(long, value_name = "N", default_value = "10000", value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub(crate) max_connections: u32,
     /// The number of threads that serve requests [default: one per core]
@@ -161,4 +161,36 @@ fn profile() -> impl TypedValueParser<Value = Profile> {
             Profile::Standard
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    #[test]
+    fn the_manual_lists_the_options() {
+        let command = super::Options::command();
+        let options = command
+            .get_arguments()
+            .filter(|arg| !["config", "generate"].contains(&arg.get_id().as_str()));
+        let rows = options.map(|arg| {
+            let help = arg.get_help().unwrap().to_string();
+            let (help, default) = match (help.split_once(" [default: "), arg.get_default_values()) {
+                (Some((help, default)), _) => (help, default.trim_end_matches(']').into()),
+                (None, [default, ..]) => (&*help, default.to_string_lossy()),
+                (None, []) => (&*help, if arg.is_required_set() { "required" } else { "" }.into()),
+            };
+            [
+                format!("`{}`", arg.get_long().unwrap()),
+                default.into_owned(),
+                help.to_owned(),
+            ]
+        });
+        idem_testsuite::docs::check_table(
+            "reference/options.md",
+            "idem-gateway",
+            ["option", "default", "meaning"],
+            rows,
+        );
+    }
 }

@@ -1,7 +1,7 @@
 //! What each failure of the backend means for the key, and how `--resolve-url` settles it.
 
 use idem_testsuite::nodes::reserve_port;
-use idem_testsuite::require::{is_installed, skip};
+use idem_testsuite::process::{binaries, program};
 use idem_testsuite::wait::wait_until;
 use serde_json::{Value, json};
 
@@ -253,10 +253,7 @@ fn the_resolve_url_decides_about_an_abandoned_operation() {
 }
 
 #[test]
-fn an_operator_resolves_an_operation_with_the_documented_functions() {
-    if !is_installed("python3") {
-        return skip("resolving by hand", "python3 is missing");
-    }
+fn an_operator_resolves_an_operation_with_idemctl() {
     let (backend, store) = (Scripted::start(), store());
     let (gateway, request) = (
         Gateway::start(&store, backend.address, ""),
@@ -267,34 +264,24 @@ fn an_operator_resolves_an_operation_with_the_documented_functions() {
         .0
         .header("idempotency-operation")
         .unwrap();
-    let (key, mut client) = (store.ask("KEYS *").replace(['[', ']'], ""), store.client());
-    let record = client.ask(&format!("IDEM {key} INSPECT"));
-    let [fingerprint, owner] =
-        ["fingerprint", "owner"].map(|name| record.entry(name.as_bytes()).unwrap().as_bytes().unwrap());
-    let (_, functions) = include_str!("../../../docs/guides/gateway.md")
-        .split_once("```python\n")
-        .unwrap();
-    let script = format!(
-        "{}\nimport sys; sys.stdout.buffer.write(operation(b'{key}', b'{}').encode() + result(201, b'text/plain', b'paid'))",
-        functions.split("```").next().unwrap(),
-        fingerprint.escape_ascii()
+    let (key, address) = (
+        store.ask("KEYS *").replace(['[', ']'], ""),
+        store.address.to_string(),
     );
-    let output = std::process::Command::new("python3")
-        .args(["-c", &script])
-        .output()
-        .unwrap()
-        .stdout;
-    assert_eq!(output[..64], *operation.as_bytes());
-    client
-        .call(&[
-            b"IDEM",
-            key.as_bytes(),
-            b"COMPLETE",
-            fingerprint,
-            owner,
-            &output[64..],
-        ])
-        .unwrap();
+    let idemctl = |name: &str, flags: &str| {
+        let mut command = std::process::Command::new(binaries::idemctl());
+        program::run(
+            command.args([name, &address, &key]).args(flags.split(' ')),
+            b"paid",
+        )
+        .stdout
+    };
+    assert!(idemctl("inspect", "--json").contains(&format!("\"gateway_id\":\"{operation}\"")));
+    let resolved = idemctl(
+        "resolve",
+        "--force --completed - --http-status 201 --content-type text/plain",
+    );
+    assert!(resolved.starts_with("completed"), "{resolved}");
     let replay = gateway.call(&request);
     assert_eq!(
         (

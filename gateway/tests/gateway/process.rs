@@ -110,22 +110,8 @@ fn flags_override_the_example_file() {
 }
 
 #[test]
-fn the_docs_name_every_option() {
-    let (docs, output) = (include_str!("../../../docs/guides/gateway.md"), |flags| {
-        String::from_utf8(command(flags).output().unwrap().stdout).unwrap()
-    });
-    let help = output("--help");
-    let options = Vec::from_iter(
-        help.lines()
-            .filter_map(|line| line.trim().strip_prefix("--")?.split(' ').next()),
-    );
-    assert!(options.len() > 30, "{help}");
-    for name in options {
-        assert!(
-            docs.contains(&format!("`{name}`")) || docs.contains(&format!("--{name}")),
-            "docs/guides/gateway.md lacks {name}"
-        );
-    }
+fn the_binary_generates_its_man_page_and_completions() {
+    let output = |flags| String::from_utf8(command(flags).output().unwrap().stdout).unwrap();
     assert!(output("--generate man").contains(".TH idem-gateway 1"));
     assert!(output("--generate completions-bash").contains("--resolve-url"));
 }

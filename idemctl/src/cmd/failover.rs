@@ -4,7 +4,8 @@ use idem_client::redis;
 use serde_json::json;
 
 use super::nodes::{change, cluster_with_primary};
-use crate::deployment::{Deployment, Target, host_and_port};
+use crate::deployment::{Deployment, Target};
+use crate::dialer::host_and_port;
 use crate::exit::{Error, Exit, Result};
 use crate::output::Output;
 use crate::survey::Survey;

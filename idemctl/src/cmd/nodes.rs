@@ -5,7 +5,8 @@ use std::time::Duration;
 use idem_client::redis::{self, Cmd};
 use serde_json::json;
 
-use crate::deployment::{Deployment, Target, describe, is_denied, normalize};
+use crate::deployment::{Deployment, Target};
+use crate::dialer::{describe, is_denied, normalize};
 use crate::exit::{Error, Exit, Result};
 use crate::output::{Output, note};
 use crate::survey::Survey;
@@ -110,6 +111,7 @@ pub(super) async fn cluster_with_primary(deployment: &mut Deployment) -> Result<
 pub(super) async fn change(deployment: &Deployment, address: &str, command: &Cmd) -> Result<()> {
     let failed = |error| Error::new(format!("{address}: {}", describe(&error)));
     let mut connection = deployment
+        .dialer
         .connect(address, CHANGE_TIMEOUT)
         .await
         .map_err(failed)?;

@@ -18,27 +18,35 @@ pub(crate) struct Args {
     /// Return when everything is healthy.
     #[arg(long)]
     wait: bool,
+    /// Ignore abandoned operations, for example during a rolling upgrade.
+    #[arg(long)]
+    nodes_only: bool,
     #[command(flatten)]
     target: Target,
 }
 
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let mut deployment = Deployment::new(&args.target)?;
+    let judge = |survey: &Survey, arguments: &str| {
+        let mut status = Status::of(survey, arguments);
+        status.ignore(|problem| args.nodes_only && problem.kind == "abandoned");
+        status
+    };
     let survey = if args.wait {
-        wait(&mut deployment).await?
+        wait(&mut deployment, |survey| judge(survey, "")).await?
     } else {
         deployment.survey().await?
     };
-    let status = Status::of(&survey, &deployment.arguments(&survey));
+    let status = judge(&survey, &deployment.arguments(&survey));
     out.print(&status, &status)?;
     Ok(Exit::fine_if(status.is_healthy()))
 }
 
 /// The first healthy survey, or one more after `--timeout`.
-async fn wait(deployment: &mut Deployment) -> Result<Survey> {
+async fn wait(deployment: &mut Deployment, judge: impl Fn(&Survey) -> Status) -> Result<Survey> {
     let mut reported = Vec::new();
     let check = |survey: Survey| {
-        let problems = Status::of(&survey, "").problems.into_iter();
+        let problems = judge(&survey).problems.into_iter();
         let mut kinds: Vec<_> = problems
             .filter(|problem| problem.severity > Severity::Notice)
             .map(|problem| problem.kind)

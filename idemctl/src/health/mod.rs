@@ -66,11 +66,7 @@ impl Status {
             }
         }
         Status {
-            health: match problems.first().map(|problem| problem.severity) {
-                None | Some(Severity::Notice) => "healthy",
-                Some(Severity::Warning) => "degraded",
-                Some(Severity::Critical) => "critical",
-            },
+            health: health(&problems),
             cluster: survey.cluster.clone(),
             primary: primary.map(|(node, _)| node.address.clone()),
             nodes,
@@ -85,8 +81,21 @@ impl Status {
         }
     }
 
+    pub(crate) fn ignore(&mut self, is_ignored: impl Fn(&Problem) -> bool) {
+        self.problems.retain(|problem| !is_ignored(problem));
+        self.health = health(&self.problems);
+    }
+
     pub(crate) fn is_healthy(&self) -> bool {
         self.health == "healthy"
+    }
+}
+
+fn health(problems: &[Problem]) -> &'static str {
+    match problems.iter().map(|problem| problem.severity).max() {
+        None | Some(Severity::Notice) => "healthy",
+        Some(Severity::Warning) => "degraded",
+        Some(Severity::Critical) => "critical",
     }
 }
 

@@ -286,7 +286,7 @@ fn of_state(node: &Node, info: &Info, arguments: &str) -> Option<Problem> {
             let link = info.get("master_link_error").map(|error| format!(" Its link is down: {error}."));
             let cause = format!("The node is copying or catching up.{}", link.unwrap_or_default());
             problem(Warning, "syncing", cause, "Wait, and stop no other node meanwhile.")
-                .with_command(format!("idemctl status {arguments} --wait"))
+                .with_command(format!("idemctl status {arguments} --wait --nodes-only"))
         }
         "conflict" => problem(
             Critical,

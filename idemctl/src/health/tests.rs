@@ -2,6 +2,9 @@
 
 use std::path::Path;
 
+use idem_cluster::role::ClusterState;
+use idem_testsuite::docs::check_table;
+
 use super::Status;
 use crate::survey::{Answer, Info, Survey, Voter};
 
@@ -109,6 +112,10 @@ fn cases() -> Vec<(String, Status)> {
         ("paused", on_primary("cluster_state:paused")),
         (
             "syncing",
+            status(CLUSTER, &[WITHOUT_C, "", "cluster_state:syncing"]),
+        ),
+        (
+            "syncing-without-link",
             status(
                 CLUSTER,
                 &[
@@ -184,25 +191,41 @@ fn the_output_matches_the_golden_files() {
     }
 }
 
+/// Each state and health of a cluster node is a problem, and the manual has its cause and next step.
 #[test]
-fn every_unhealthy_state_in_the_manual_is_a_problem() {
-    let manual = include_str!("../../../docs/guides/cluster.md");
+fn the_manual_lists_every_unhealthy_state() {
+    let table = include_str!("../../../docs/internals/failover.md")
+        .lines()
+        .skip_while(|line| !line.starts_with("| health |"));
+    let healths: Vec<&str> = table
+        .skip(2)
+        .map_while(|row| row.strip_prefix("| `")?.split('`').next())
+        .collect();
+    assert!(healths.len() >= 9, "{healths:?}");
+    let states = ClusterState::ALL.map(ClusterState::name);
+    let words = states
+        .into_iter()
+        .chain(["waits-for-member"])
+        .chain(healths.into_iter().filter(|word| !states.contains(word)));
     let cases = cases();
-    for header in ["| `cluster_state` |", "| health |"] {
-        let rows = manual
-            .lines()
-            .skip_while(|line| !line.starts_with(header))
-            .skip(2);
-        let words: Vec<&str> = rows
-            .map_while(|row| row.strip_prefix("| `")?.split('`').next())
-            .collect();
-        assert!(words.len() >= 7, "{header}");
-        for word in words.into_iter().filter(|word| *word != "ok") {
-            let (_, status) = cases.iter().find(|(name, _)| name == word).expect(word);
-            assert!(
-                !status.is_healthy() && status.nodes.iter().any(|node| node.state == word),
-                "{word}"
-            );
-        }
-    }
+    let rows = words.filter(|word| *word != "ok").map(|word| {
+        let (_, status) = cases.iter().find(|(name, _)| name == word).expect(word);
+        let kind = word.replace("waits-for-member", "electing");
+        let problem = status
+            .problems
+            .iter()
+            .find(|problem| problem.kind == kind)
+            .expect(word);
+        assert!(
+            !status.is_healthy() && status.nodes.iter().any(|node| node.state == kind),
+            "{word}"
+        );
+        [format!("`{kind}`"), problem.cause.clone(), problem.next.clone()]
+    });
+    check_table(
+        "guides/cluster.md",
+        "problems",
+        ["state", "cause", "next step"],
+        rows,
+    );
 }

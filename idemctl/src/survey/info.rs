@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::deployment::join;
+use crate::dialer::join;
 use crate::output::escaped;
 
 /// The fields of INFO.

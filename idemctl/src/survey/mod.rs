@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use idem_client::redis::{self, RedisResult};
 
 pub(crate) use self::info::{Info, Voter};
-use crate::deployment::{CONNECT_TIMEOUT, Deployment, describe, is_denied};
+use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, is_denied};
 use crate::exit::{Error, Result};
 
 /// A survey connects to at most this many addresses.
@@ -60,13 +60,13 @@ pub(crate) struct Survey {
 
 /// Asks `addresses`, and then the voters and primaries that they name.
 pub(crate) async fn take(
-    deployment: &Deployment,
+    dialer: &Dialer,
     mut addresses: Vec<String>,
 ) -> std::result::Result<Survey, Unreachable> {
     let (mut answers, mut asked, mut is_permanent) = (Vec::<Answer>::new(), BTreeSet::new(), false);
     while !addresses.is_empty() {
         addresses.retain(|address| asked.len() < ADDRESSES_MAX && asked.insert(address.clone()));
-        let replies = join_all(addresses.iter().map(|address| ask(deployment, address))).await;
+        let replies = join_all(addresses.iter().map(|address| ask(dialer, address))).await;
         for (address, reply) in std::mem::take(&mut addresses).into_iter().zip(replies) {
             let (info, voters) = match reply {
                 Ok((info, voters)) if info.is("server_name", "idemd") => (Ok(info), voters),
@@ -100,8 +100,8 @@ pub(crate) async fn take(
     })
 }
 
-async fn ask(deployment: &Deployment, address: &str) -> RedisResult<(Info, Vec<Voter>)> {
-    let mut connection = deployment.connect(address, CONNECT_TIMEOUT).await?;
+async fn ask(dialer: &Dialer, address: &str) -> RedisResult<(Info, Vec<Voter>)> {
+    let mut connection = dialer.connect(address, CONNECT_TIMEOUT).await?;
     let info = Info::parse(&redis::cmd("INFO").query_async::<String>(&mut connection).await?);
     if !info.is_cluster_node() || info.is_loading() {
         return Ok((info, Vec::new()));

@@ -94,6 +94,8 @@ async function main(browser) {
   await search("payments:never");
   await sees("dialog dd", "missing");
   await page.keyboard.press("Escape");
+  await page.locator("#key").clear();
+  await page.locator("#key").blur();
 
   // Abandoned operations appear, and go after the commands that the page offers.
   const keys = ["payments:order-48213", "payments:order-48219", "payments:refund-7730"];

@@ -52,6 +52,11 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     });
     check(&operate(status, other), 2, "warning: abandoned");
     check(
+        &operate("idemctl status $ADDR --wait --nodes-only", other),
+        0,
+        "healthy",
+    );
+    check(
         &operate("idemctl resolve $ADDR payments:7 --keep 2d", other),
         0,
         "kept",

@@ -126,7 +126,7 @@ options! {
     "witness" "YES|NO", default "no", IMMUTABLE
         => witness: bool as Switch;
 
-    /// The primary of a cluster removes a member that is late by this many milliseconds
+    /// The primary of a cluster removes a member that is late by this many milliseconds (200 to 600000)
     "member-timeout-ms" "MS", default "1000", MUTABLE
         => member_timeout_ms: u64 as CLUSTER_TIMEOUT_MS;
 

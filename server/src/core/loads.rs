@@ -88,7 +88,7 @@ async fn read(shared: &Shared, loads: Vec<Load>) -> Vec<(Load, Option<Vec<u8>>)>
         {
             core.state.client_log.write(ClientLine::ResultFailed, Instant::now(), || {
                 let peers = String::from_iter(fetched.failures.iter().map(|failure| format!("; {failure}")));
-                tracing::error!("cannot read a stored result: {error}{peers}; its key gets IOERR. Act now: see \"A key gets IOERR\" in operations.md");
+                tracing::error!("cannot read a stored result: {error}{peers}; its key gets IOERR. Act now: see \"A key gets IOERR\" in runbook.md");
             });
         }
         (load, value.ok())

@@ -58,7 +58,7 @@ fn check(damage: impl Fn(&Path) -> Vec<u32>) {
     let replica = Node::replica(node.address, all_on_disk());
     assert_eq!(replica.ask("REPLICAOF NO ONE"), "OK");
     assert_eq!(unreadable(&mut replica.client(), 0..OPERATIONS), affected);
-    // docs/reference/server.md stores a result again in this way.
+    // docs/guides/runbook.md stores a result again in this way.
     let (mut client, n) = (replica.client(), *affected.first().unwrap());
     let count = send(
         &mut client,

@@ -56,7 +56,9 @@ function pair(name, value, attributes = {}) {
 }
 
 function command(text) {
-  const [code, button] = [element("code", {}, text), element("button", { type: "button", "aria-live": "polite" }, "Copy")];
+  // A line breaks between words, and not after the dashes of a flag.
+  const code = element("code", {}, ...text.split(/( )/).map((word) => (word === " " ? word : element("span", {}, word))));
+  const button = element("button", { type: "button", "aria-live": "polite" }, "Copy");
   button.addEventListener("click", async () => {
     getSelection().selectAllChildren(code);
     button.textContent = await navigator.clipboard.writeText(text).then(() => "Copied", () => "Ctrl+C");

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use idem_testsuite::certificates::Authority;
 use idem_testsuite::cluster::Cluster;
+use idem_testsuite::docs::check_table;
 use idem_testsuite::require::{is_installed, skip};
 use idem_testsuite::testdir::TestDir;
 use serde_json::{Value, json};
@@ -15,7 +16,6 @@ use super::probe::{Probe, parse, with_certificate};
 
 const ALERTS: &str = include_str!("../../../../packaging/monitoring/alerts.yml");
 const DASHBOARD: &str = include_str!("../../../../packaging/monitoring/dashboard.json");
-const MANUAL: &str = include_str!("../../../../docs/guides/monitoring.md");
 
 /// The words of PromQL, of templates and of Prometheus itself. Any other word must be a metric or one of its labels.
 const BUILT_IN: &str = "and or unless on by sum min max rate increase min_over_time avg_over_time histogram_quantile time label_values \
@@ -117,17 +117,39 @@ fn the_files_name_only_what_a_cluster_exports() {
         assert!(unknown_name(wrong, &series).is_some(), "{wrong}");
     }
 
-    let lines = pages.iter().flat_map(|page| page.lines());
-    let exported: BTreeSet<&str> = lines
-        .filter_map(|line| words(line.strip_prefix("# TYPE ")?).next())
-        .collect();
-    let rows = MANUAL.lines().filter(|line| line.starts_with('|'));
-    let documented: BTreeSet<&str> = rows
-        .flat_map(words)
-        .filter(|word| word.starts_with("idem_"))
-        .collect();
-    assert_eq!(exported, documented);
+    let helps = pages
+        .iter()
+        .flat_map(|page| page.lines())
+        .filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' '));
+    let rows = helps
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .map(|(name, help)| describe(name, help, &series));
+    check_table("reference/metrics.md", "metrics", ["metric", "meaning"], rows);
     check_syntax(dir.path(), &pages, &dashboard);
+}
+
+/// A metric's row in the manual, with the values of its label if they are fixed.
+fn describe(name: &str, help: &str, series: &BTreeSet<String>) -> [String; 2] {
+    let prefix = format!("{name}{{");
+    let labels: Vec<_> = series
+        .iter()
+        .filter_map(|one| one.strip_prefix(&prefix)?.split_once('='))
+        .collect();
+    match labels.first() {
+        None => [format!("`{name}`"), help.to_owned()],
+        Some((label @ ("address" | "version"), _)) => [format!("`{name}{{{label}}}`"), help.to_owned()],
+        Some((label, _)) => {
+            let values: Vec<_> = labels
+                .iter()
+                .map(|(_, value)| value.trim_end_matches('}').replace('"', "`"))
+                .collect();
+            [
+                format!("`{name}{{{label}}}`"),
+                format!("{}: {}.", help.trim_end_matches('.'), values.join(", ")),
+            ]
+        }
+    }
 }
 
 fn check_syntax(dir: &Path, pages: &[String], dashboard: &Value) {

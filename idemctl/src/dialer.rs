@@ -1,0 +1,179 @@
+//! Addresses, connections with the login and TLS, and their errors.
+
+use std::path::Path;
+use std::time::Duration;
+
+use idem_cli::ConnectArgs;
+use idem_client::redis::aio::MultiplexedConnection;
+use idem_client::redis::{
+    AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, ErrorKind, IntoConnectionInfo,
+    RedisConnectionInfo, RedisError, RedisResult, TlsCertificates,
+};
+
+use crate::exit::{Error, Result};
+use crate::output::escaped;
+
+const PORT_DEFAULT: u16 = 6379;
+/// A silent node delays each survey by this long.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone)]
+pub(crate) struct Dialer {
+    login: RedisConnectionInfo,
+    tls: Option<TlsCertificates>,
+}
+
+impl Dialer {
+    /// Reads the password and the certificates, and checks that they fit `addresses`.
+    pub(crate) fn new(args: &ConnectArgs, addresses: &[String]) -> Result<Dialer> {
+        let mut login = RedisConnectionInfo::default().set_skip_set_lib_name();
+        let password = args.password().map_err(Error::new)?;
+        if !password.is_empty() {
+            login = login.set_password(password);
+        }
+        if let Some(user) = &args.user {
+            login = login.set_username(user);
+        }
+        let dialer = Dialer {
+            login,
+            tls: args.tls.then(|| certificates(args)).transpose()?,
+        };
+        for address in addresses {
+            dialer
+                .client(address)
+                .map_err(Error::context("--tls needs HOST:PORT and valid PEM files"))?;
+        }
+        Ok(dialer)
+    }
+
+    pub(crate) async fn connect(
+        &self,
+        address: &str,
+        response_timeout: Duration,
+    ) -> RedisResult<MultiplexedConnection> {
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(CONNECT_TIMEOUT))
+            .set_response_timeout(Some(response_timeout));
+        self.client(address)?
+            .get_multiplexed_async_connection_with_config(&config)
+            .await
+    }
+
+    fn client(&self, address: &str) -> RedisResult<Client> {
+        let address = match split(address) {
+            _ if address.starts_with('/') => ConnectionAddr::Unix(address.into()),
+            Some((host, port)) if self.tls.is_some() => ConnectionAddr::TcpTls {
+                host: host.to_owned(),
+                port,
+                insecure: false,
+                tls_params: None,
+            },
+            Some((host, port)) => ConnectionAddr::Tcp(host.to_owned(), port),
+            None => return Err((ErrorKind::InvalidClientConfig, "the address is not HOST:PORT").into()),
+        };
+        let info = address
+            .into_connection_info()?
+            .set_redis_settings(self.login.clone());
+        match &self.tls {
+            Some(certificates) => Client::build_with_tls(info, certificates.clone()),
+            None => Client::open(info),
+        }
+    }
+}
+
+fn split(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    let host = match host.strip_prefix('[') {
+        Some(rest) => rest.strip_suffix(']')?,
+        None => Some(host).filter(|host| !host.contains(':'))?,
+    };
+    let is_host = |letter: char| letter.is_ascii_alphanumeric() || ".-_:%".contains(letter);
+    let port = port.parse().ok().filter(|port| *port > 0)?;
+    (!host.is_empty() && host.chars().all(is_host)).then_some((host, port))
+}
+
+pub(crate) fn join(host: &str, port: impl std::fmt::Display) -> String {
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
+}
+
+/// Adds the default port. The error does not quote the text, which could be a URL with a password.
+pub(crate) fn normalize(address: &str, argument: &str) -> Result<String> {
+    if address.starts_with('/') {
+        return Ok(address.to_owned());
+    }
+    let with_port = format!("{address}:{PORT_DEFAULT}");
+    let (host, port) = split(address).or_else(|| split(&with_port)).ok_or_else(|| {
+        Error::new(format!("{argument} must be HOST:PORT with a port of 1 to 65535, and not a URL; write an IPv6 host in brackets"))
+    })?;
+    Ok(join(host, port))
+}
+
+/// The host and the port of an address from a server.
+pub(crate) fn host_and_port(address: &str) -> Result<(&str, u16)> {
+    split(address).ok_or_else(|| Error::new(format!("{address} is not HOST:PORT")))
+}
+
+fn certificates(args: &ConnectArgs) -> Result<TlsCertificates> {
+    let read = |path: Option<&Path>| {
+        let bytes = path.map(|path| std::fs::read(path).map_err(Error::context(path.display())));
+        bytes.transpose()
+    };
+    let identity = read(args.cert.as_deref())?.zip(read(args.key.as_deref())?);
+    Ok(TlsCertificates {
+        root_cert: read(args.cacert.as_deref())?,
+        client_tls: identity.map(|(client_cert, client_key)| ClientTlsConfig {
+            client_cert,
+            client_key,
+        }),
+    })
+}
+
+/// Whether the login or the user's rules caused the error. A retry does not help then.
+pub(crate) fn is_denied(error: &RedisError) -> bool {
+    error.kind() == ErrorKind::AuthenticationFailed
+        || matches!(error.code(), Some("NOAUTH" | "WRONGPASS" | "NOPERM"))
+}
+
+/// The error as safe text, with advice where it is known.
+pub(crate) fn describe(error: &RedisError) -> String {
+    match (error.code(), error.detail()) {
+        (Some("NOAUTH"), _) => {
+            "the server needs a login; pass --user, and set REDISCLI_AUTH or pass --password-file".into()
+        }
+        _ if error.kind() == ErrorKind::AuthenticationFailed => {
+            "the server rejects the user or the password".into()
+        }
+        (Some(code), Some(detail)) => escaped(format!("{code} {detail}")),
+        _ if error.is_timeout() => "no reply in time".into(),
+        _ => escaped(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::normalize;
+
+    #[test]
+    fn addresses_get_the_default_port_and_urls_are_rejected() {
+        for (text, expected) in [
+            ("a", Some("a:6379")),
+            ("a.b:1", Some("a.b:1")),
+            ("[::1]", Some("[::1]:6379")),
+            ("[::1]:7", Some("[::1]:7")),
+            ("/run/idemd.sock", Some("/run/idemd.sock")),
+            ("", None),
+            (":1", None),
+            ("a:0", None),
+            ("a:65536", None),
+            ("::1", None),
+            ("redis://a:1", None),
+            ("user:secret@a:1", None),
+        ] {
+            assert_eq!(normalize(text, "ADDR").ok().as_deref(), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Keeps the generated tables of the manuals equal to the code.
+
+use std::fs::File;
+use std::io::{Read, Seek, Write};
+use std::path::Path;
+
+/// Asserts that `docs/PAGE` has this table after `<!-- generated: NAME -->`. With `IDEM_BLESS=1`, writes it there.
+#[track_caller]
+pub fn check_table<const N: usize>(
+    page: &str,
+    name: &str,
+    header: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) {
+    let line =
+        |cells: [String; N]| format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "));
+    let table = line(header.map(String::from))
+        + &"|---".repeat(N)
+        + "|\n"
+        + &rows.into_iter().map(line).collect::<String>();
+    let is_blessing = crate::env::number("IDEM_BLESS", 0) == 1;
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page);
+    let mut file = File::options()
+        .read(true)
+        .write(is_blessing)
+        .open(path)
+        .expect("the page exists");
+    // Two tests can share a page.
+    file.lock().expect("the page can be locked");
+    let mut text = String::new();
+    file.read_to_string(&mut text).expect("the page is UTF-8");
+    let marker = format!("<!-- generated: {name} -->\n");
+    let begin = text.find(&marker).expect("the page has the marker") + marker.len();
+    let end = begin + text[begin..].find("<!-- end -->").expect("the table has an end");
+    if !is_blessing {
+        assert!(
+            text[begin..end] == table,
+            "docs/{page} is outdated; IDEM_BLESS=1 writes this table:\n{table}"
+        );
+        return;
+    }
+    text.replace_range(begin..end, &table);
+    let written = file
+        .set_len(0)
+        .and_then(|()| file.rewind())
+        .and_then(|()| file.write_all(text.as_bytes()));
+    written.expect("the page is writable");
+}
