@@ -144,7 +144,8 @@ cluster() {
     for n in 2 3; do cp "$work"/1/root/{users.acl,cluster.secret} "$work/$n/root/"; done
     for n in 1 2 3; do on $n "$(block addresses); SELF=10.0.0.$n; $(block node)"; done
     on 1 "$(block addresses; block connect; block drill)" | tee "$work/drill.log"
-    prints $'completed\nreceipt\nOK' cat "$work/drill.log"
+    prints receipt cat "$work/drill.log"
+    prints "10.0.0.1:6380 is the primary of epoch" cat "$work/drill.log"
     for n in 2 3 1; do
         on $n "$(block backup; block upgrade); systemctl reload idemd"
         wait_until in_network curl --noproxy '*' -sSf "http://10.0.0.$n:9379/readyz"
