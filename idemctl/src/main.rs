@@ -22,9 +22,11 @@
 #![forbid(unsafe_code)]
 
 mod cli;
+mod cluster;
 mod cmd;
 mod console;
 mod deployment;
+mod description;
 mod dialer;
 mod exit;
 mod health;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use idem_client::Inspection;
 use idem_client::redis::aio::MultiplexedConnection;
 use idem_client::redis::{self, Cmd, FromRedisValue, RedisError, RedisResult};
 use tokio::time::Instant;
@@ -9,6 +10,7 @@ use tokio::time::Instant;
 use crate::deployment::Deployment;
 use crate::dialer::describe;
 use crate::exit::{Error, Result};
+use crate::operation::{Operation, idem};
 use crate::survey::Survey;
 
 /// Longer than a failover, so that a slow reply is rarely given up.
@@ -30,6 +32,16 @@ impl Session {
             self.db = db;
         }
         command.query_async(&mut self.connection).await
+    }
+
+    /// The operation under `key`, if it has a record.
+    pub(crate) async fn inspect(&mut self, db: u8, key: &[u8]) -> RedisResult<Option<Operation>> {
+        let record: Option<Inspection> = self.query(db, &idem(key, "INSPECT")).await?;
+        Ok(record.map(|record| Operation {
+            db,
+            key: key.to_vec(),
+            record,
+        }))
     }
 }
 

@@ -3,7 +3,7 @@
 use idem_client::redis;
 use serde_json::json;
 
-use super::nodes::{change, cluster_with_primary};
+use crate::cluster::{change, cluster_with_primary};
 use crate::deployment::{Deployment, Target};
 use crate::dialer::host_and_port;
 use crate::exit::{Error, Exit, Result};

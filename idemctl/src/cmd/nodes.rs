@@ -1,18 +1,14 @@
 //! `idemctl nodes add` and `idemctl nodes remove`.
 
-use std::time::Duration;
-
-use idem_client::redis::{self, Cmd};
+use idem_client::redis;
 use serde_json::json;
 
+use crate::cluster::{change, cluster_with_primary};
 use crate::deployment::{Deployment, Target};
-use crate::dialer::{describe, is_denied, normalize};
+use crate::dialer::normalize;
 use crate::exit::{Error, Exit, Result};
 use crate::output::{Output, note};
 use crate::survey::Survey;
-
-/// The server answers a change of the voters within 30 seconds.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(35);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AddArgs {
@@ -88,38 +84,4 @@ pub(crate) async fn remove(args: RemoveArgs, out: Output) -> Result<Exit> {
     let text = format!("{address} is removed, and {voters} voters remain; stop its process");
     out.print(&json!({ "removed": address, "id": id, "voters": voters }), text)?;
     Ok(Exit::Fine)
-}
-
-/// A survey with a primary. Fails at once if no node answers, or if the primary is not a cluster node.
-pub(super) async fn cluster_with_primary(deployment: &mut Deployment) -> Result<Survey> {
-    let mut survey = deployment.survey().await?;
-    if survey.primary().is_none() {
-        let with_primary = |survey: Survey| survey.require_primary().map(drop).map(|()| survey.clone());
-        survey = deployment
-            .wait_for(Some(deployment.patience()), with_primary)
-            .await?;
-    }
-    if !survey.require_primary()?.1.is_cluster_node() {
-        return Err(Error::new(
-            "the server is not a cluster node; outside a cluster, use REPLICAOF",
-        ));
-    }
-    Ok(survey)
-}
-
-/// Sends a change once. After a lost reply, the caller's next surveys show the outcome.
-pub(super) async fn change(deployment: &Deployment, address: &str, command: &Cmd) -> Result<()> {
-    let failed = |error| Error::new(format!("{address}: {}", describe(&error)));
-    let mut connection = deployment
-        .dialer
-        .connect(address, CHANGE_TIMEOUT)
-        .await
-        .map_err(failed)?;
-    match command.exec_async(&mut connection).await {
-        Err(error) if is_denied(&error) => Err(failed(error)),
-        Err(error) if error.code().is_some() => {
-            Err(Error::unresolved(format!("{address}: {}", describe(&error))))
-        }
-        _ => Ok(()),
-    }
 }

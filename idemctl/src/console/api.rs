@@ -7,8 +7,8 @@ use idem_protocol::escape::unescape;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use crate::cmd::inspect::describe;
 use crate::deployment::Deployment;
+use crate::description::describe;
 use crate::exit::{Error, Result};
 use crate::health::Status;
 use crate::operation::{Operation, db_flag, is_http};

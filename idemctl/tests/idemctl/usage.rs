@@ -122,6 +122,7 @@ fn the_server_has_every_info_field_that_idemctl_reads() {
         "survey/info.rs",
         "cmd/failover.rs",
         "cmd/nodes.rs",
+        "console/api.rs",
     ] {
         let source =
             fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(file)).unwrap();

@@ -9,13 +9,13 @@ use std::path::PathBuf;
 use clap::ArgGroup;
 use futures_util::StreamExt;
 use idem_cli::parse::{self, Bytes};
-use idem_client::{Inspection, RETENTION_CEILING, redis};
+use idem_client::{RETENTION_CEILING, redis};
 use serde::Serialize;
 
 use self::ask::Program;
 use crate::deployment::{Deployment, Target};
 use crate::exit::{Error, Exit, Result};
-use crate::operation::{Name, Operation, db_flag, idem};
+use crate::operation::{Name, Operation, db_flag};
 use crate::output::{Output, counted, duration, key_word, note};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
@@ -263,12 +263,9 @@ async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
 }
 
 async fn inspect(primary: &mut Primary, db: u8, key: &[u8]) -> Result<Option<Operation>> {
-    let record: Option<Inspection> = primary.query(db, &idem(key, "INSPECT")).await?;
-    Ok(record.map(|record| Operation {
-        db,
-        key: key.to_vec(),
-        record,
-    }))
+    primary
+        .retry(async |session| session.inspect(db, key).await)
+        .await
 }
 
 /// Each command is safe to repeat after a lost reply.
