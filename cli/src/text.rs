@@ -1,7 +1,7 @@
 //! Formatting of bytes and times.
 //!
 //! Text output also escapes invisible and bidirectional characters. Otherwise a key could imitate another key or hide
-//! the rest of its line. JSON leaves these characters unchanged. The command line accepts both forms.
+//! the rest of its line. The `Serialize` form leaves these characters unchanged. The command line accepts both forms.
 
 use std::fmt;
 

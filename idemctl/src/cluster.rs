@@ -12,9 +12,9 @@ use crate::survey::Survey;
 /// The server answers a change of the voters within 30 seconds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(35);
 
-/// A survey with a primary. Fails at once if no node answers, or if the primary is not a cluster node.
+/// A survey with a primary. Fails if no node answers, or if the primary is not a cluster node.
 pub(crate) async fn cluster_with_primary(deployment: &mut Deployment) -> Result<Survey> {
-    let mut survey = deployment.survey().await?;
+    let mut survey = deployment.reach().await?;
     if survey.primary().is_none() {
         let with_primary = |survey: Survey| survey.require_primary().map(drop).map(|()| survey.clone());
         survey = deployment

@@ -77,6 +77,17 @@ impl Deployment {
         Ok(survey)
     }
 
+    /// Like [`Deployment::survey`], but waits for a slow node. A refused connection or login fails at once.
+    pub(crate) async fn reach(&mut self) -> Result<Survey> {
+        let began = tokio::time::Instant::now();
+        loop {
+            match self.survey().await {
+                Err(no) if no.has_timed_out && !no.is_permanent && began.elapsed() < self.patience() => {}
+                other => return Ok(other?),
+            }
+        }
+    }
+
     /// Repeats the survey until `check` accepts one, or returns its last objection after `limit`.
     pub(crate) async fn wait_for<T>(
         &mut self,

@@ -9,7 +9,8 @@
 //!
 //! # Invariants
 //!
-//! * idemctl is an ordinary client. The server decides every change, by the owner token that idemctl has read.
+//! * idemctl is an ordinary client. COMPLETE and ABORT carry the owner token that idemctl has read, so the server
+//!   rejects an answer about an older attempt.
 //! * Keys, results and all text from a server or a program are escaped before they are printed or served.
 //! * The password goes only to the given addresses, to their voters and to their primaries. A replica can announce any
 //!   address, so idemctl never connects to one that it was not given.

@@ -53,9 +53,9 @@ pub(crate) struct Primary {
 }
 
 impl Primary {
-    /// Waits for a primary, but fails at once if no node answers.
+    /// Waits for a primary, but fails at once if all nodes refuse the connection.
     pub(crate) async fn find(mut deployment: Deployment) -> Result<Primary> {
-        let survey = deployment.survey().await?;
+        let survey = deployment.reach().await?;
         let address = survey.primary().map(|(node, _)| node.dialed.clone());
         Ok(Primary::at(deployment, address))
     }

@@ -12,8 +12,8 @@ use crate::operation::Operation;
 use crate::primary::{Primary, Session};
 use crate::survey::Info;
 
-/// The entries per step. Other clients wait for one step at a time.
-const STEP_ENTRIES: u32 = 10_000;
+/// The entries per step. Other clients wait for one step at a time, and each step costs a round trip.
+const STEP_ENTRIES: u32 = 2500;
 /// Escaping can double a prefix, and the server accepts patterns of 1024 bytes.
 const PATTERN_PREFIX_BYTES_MAX: usize = 500;
 /// The progress bar appears after this long, and only on a terminal.

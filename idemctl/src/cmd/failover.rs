@@ -25,7 +25,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let mut deployment = Deployment::new(&args.target)?;
     let survey = if args.force {
-        deployment.survey().await?
+        deployment.reach().await?
     } else {
         cluster_with_primary(&mut deployment).await?
     };

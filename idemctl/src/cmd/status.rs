@@ -35,7 +35,7 @@ pub(crate) async fn run(args: Args, out: Output) -> Result<Exit> {
     let survey = if args.wait {
         wait(&mut deployment, |survey| judge(survey, "")).await?
     } else {
-        deployment.survey().await?
+        deployment.reach().await?
     };
     let status = judge(&survey, &deployment.arguments(&survey));
     out.print(&status, &status)?;

@@ -34,8 +34,8 @@ pub(super) struct Api {
 impl Api {
     /// Fails if no node answers, so that a wrong address or password shows in the terminal.
     pub(super) async fn new(mut deployment: Deployment) -> Result<Api> {
+        let survey = deployment.reach().await?;
         deployment.timeout.get_or_insert(PATIENCE);
-        let survey = deployment.survey().await?;
         Ok(Api {
             last: RefCell::new((deployment, survey)),
             scanning: Mutex::new(()),
@@ -120,19 +120,17 @@ impl Api {
 
 /// The totals from which the page computes its charts. `process` changes when they restart.
 fn counters(info: &Info) -> Value {
-    let mut counters = json!({ "process": info.get("run_id"), "now_ms": info.now_ms() });
-    for name in [
-        "idem_acquired",
-        "idem_replayed",
-        "idem_pending",
-        "idem_conflict",
-        "idem_abandoned",
-        "wal_syncs",
-        "wal_sync_usec_total",
-    ] {
-        counters[name] = info.number(name).into();
-    }
-    counters
+    json!({
+        "process": info.get("run_id"),
+        "now_ms": info.now_ms(),
+        "idem_acquired": info.number("idem_acquired"),
+        "idem_replayed": info.number("idem_replayed"),
+        "idem_pending": info.number("idem_pending"),
+        "idem_conflict": info.number("idem_conflict"),
+        "idem_abandoned": info.number("idem_abandoned"),
+        "wal_syncs": info.number("wal_syncs"),
+        "wal_sync_usec_total": info.number("wal_sync_usec_total"),
+    })
 }
 
 /// Each way to resolve an abandoned operation, after its condition.

@@ -28,6 +28,8 @@ pub(crate) struct Answer {
 pub(crate) struct Unreachable {
     /// A node has rejected the login, or is not idemd.
     pub(crate) is_permanent: bool,
+    /// A node has neither answered nor refused the connection. It may only be busy.
+    pub(crate) has_timed_out: bool,
     reasons: Vec<String>,
 }
 
@@ -63,7 +65,8 @@ pub(crate) async fn take(
     dialer: &Dialer,
     mut addresses: Vec<String>,
 ) -> std::result::Result<Survey, Unreachable> {
-    let (mut answers, mut asked, mut is_permanent) = (Vec::<Answer>::new(), BTreeSet::new(), false);
+    let (mut answers, mut asked) = (Vec::<Answer>::new(), BTreeSet::new());
+    let (mut is_permanent, mut has_timed_out) = (false, false);
     while !addresses.is_empty() {
         addresses.retain(|address| asked.len() < ADDRESSES_MAX && asked.insert(address.clone()));
         let replies = join_all(addresses.iter().map(|address| ask(dialer, address))).await;
@@ -76,6 +79,7 @@ pub(crate) async fn take(
                 }
                 Err(error) => {
                     is_permanent |= is_denied(&error);
+                    has_timed_out |= error.is_timeout();
                     (Err(describe(&error)), Vec::new())
                 }
             };
@@ -96,6 +100,7 @@ pub(crate) async fn take(
         .filter_map(|answer| Some(format!("{}: {}", answer.address, answer.info.err()?)));
     Err(Unreachable {
         is_permanent,
+        has_timed_out,
         reasons: reasons.collect(),
     })
 }

@@ -107,7 +107,7 @@ async function main(browser) {
   await redis.call("IDEM", HOSTILE, "BEGIN", "f", HOSTILE, DAY_MS, "HOLD", 1);
   await page.locator("#abandoned button", { hasText: HOSTILE_TEXT }).press("Enter");
   await page.locator("dialog .command", { hasText: "--abort" }).getByRole("button").press("Enter");
-  await sees("dialog button", "Copied");
+  while (!(await page.evaluate(() => navigator.clipboard.readText())).includes("--abort")) await sleep(20);
   await checkLayout(page, "hostile-key");
   assert.match(await paste(), /^aborted/);
   assert.equal(await redis.exists(HOSTILE), 0);

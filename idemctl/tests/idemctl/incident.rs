@@ -17,7 +17,8 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     }
     let provider = format!(
         "order=$(cat); [ -z \"$REDISCLI_AUTH\" ] || exit 1\n\
-         [ $order != 25 ] || kill -9 {}\n\
+         [ $order != 25 ] || {{ kill -9 {}; touch killed; }}\n\
+         [ $order != 48 ] || until [ -e killed ]; do sleep 0.02; done\n\
          if [ $((order % 2)) = 0 ]; then echo done; printf %s $order; else echo not-done; fi",
         cluster[old].server().pid()
     );
@@ -48,9 +49,12 @@ fn three_commands_of_the_runbook_resolve_fifty_operations_through_a_failover() {
     let [other, _] = cluster.others(old);
     // On a busy machine, a node can miss one survey.
     wait_until("status reports the operations", || {
-        operate(status, other).stdout.contains("50 pending, 50 abandoned")
+        let output = operate(status, other);
+        output.code == Some(2)
+            && ["50 pending, 50 abandoned", "warning: abandoned"]
+                .iter()
+                .all(|text| output.stdout.contains(text))
     });
-    check(&operate(status, other), 2, "warning: abandoned");
     check(
         &operate("idemctl status $ADDR --wait --nodes-only", other),
         0,

@@ -23,7 +23,11 @@ fn each_action_changes_only_an_abandoned_or_forced_operation() {
         node.ask("FLUSHALL; IDEM running BEGIN f o 600000 HOLD 500000; IDEM unheld BEGIN f o 600000");
         node.ask("IDEM done BEGIN f o 600000; IDEM done COMPLETE f o first");
         abandon(&node, ["dead"]);
-        let before = node.info("wal_lsn");
+        let records = || {
+            ["running", "unheld", "done", "dead"]
+                .map(|key| node.ask(&format!("GET {key}; PEXPIRETIME {key}")))
+        };
+        let before = records();
         for (key, code, text) in [
             ("running", 2, "pass --force"),
             ("unheld", 2, "pass --force"),
@@ -38,7 +42,7 @@ fn each_action_changes_only_an_abandoned_or_forced_operation() {
                 text,
             );
         }
-        assert_eq!(node.info("wal_lsn"), before, "{action}");
+        assert_eq!(records(), before, "{action}");
         for key in ["dead", "running --force", "unheld --force"] {
             check(&idemctl(&node, &format!("resolve ADDR {key} {action}")), 0, word);
         }
@@ -60,6 +64,11 @@ fn a_repeat_is_harmless_and_keep_never_shortens() {
         &idemctl(&node, "resolve ADDR --prefix '' --keep 90d"),
         0,
         "1 kept",
+    );
+    check(
+        &idemctl(&node, "resolve ADDR k --completed - < /dev/null"),
+        1,
+        "stdin is empty",
     );
     check(
         &idemctl(&node, "resolve ADDR k --completed - < other"),
@@ -169,6 +178,12 @@ fn only_a_clear_answer_resolves_an_operation() {
         &idemctl(&node, "resolve ADDR --prefix op: --ask ./absent"),
         1,
         "cannot start ./absent",
+    );
+    // The program would answer `not-done` for the rest of these keys.
+    check(
+        &idemctl(&node, "resolve ADDR --prefix op:n --ask ./ask"),
+        2,
+        "2 unknown",
     );
     let output = idemctl(&node, "resolve ADDR --prefix op: --ask ./ask --json");
     check(&output, 2, "10 abandoned operations");

@@ -5,6 +5,7 @@ use std::path::Path;
 use idem_testsuite::cluster::Cluster;
 use idem_testsuite::nodes::{Node, options};
 use idem_testsuite::site::Site;
+use idem_testsuite::wait::wait_until;
 
 use crate::support::{check, idemctl};
 
@@ -82,6 +83,27 @@ fn each_documented_user_gets_what_its_rules_allow() {
         0,
         "receipt",
     );
+}
+
+#[test]
+fn the_timeout_also_covers_the_first_contact() {
+    // Two connections get no reply, as from a busy server. The third one is refused.
+    let (node, slow) = (
+        Node::new("stopped", options()),
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let arguments = format!("status {} --timeout 60s", slow.local_addr().unwrap());
+    std::thread::scope(|scope| {
+        let running = scope.spawn(|| idemctl(&node, &arguments));
+        slow.set_nonblocking(true).unwrap();
+        let mut silent = Vec::new();
+        wait_until("idemctl tries again", || {
+            silent.extend(slow.accept());
+            silent.len() == 2
+        });
+        drop(slow);
+        check(&running.join().unwrap(), 1, "Connection refused");
+    });
 }
 
 /// The password of `replica` must not be enough to collect the operator's password.

@@ -64,9 +64,17 @@ pub fn measure(testbed: &Testbed, options: &Options) -> Result<Vec<Search>, Fail
             stop,
         })?;
         done = operations;
+        // Without results on disk, a count of zero reads would prove nothing.
+        let filled = Instant::now();
         while info(&mut client, "rdb_bgsave_in_progress")? > 0.0
-            || info(&mut client, "idem_abandoned_records")? < 50.0
+            || info(&mut client, "idem_abandoned_records")? < ABANDONED as f64
+            || info(&mut client, "results_on_disk")? == 0.0
         {
+            if filled.elapsed() > TIMEOUT {
+                return Err(Failure::new(
+                    "the server has not spilled, or has not counted the abandoned records",
+                ));
+            }
             std::thread::sleep(Duration::from_millis(20));
         }
         let (cpu, began) = (server.cpu()?, Instant::now());

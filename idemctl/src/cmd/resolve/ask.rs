@@ -34,6 +34,14 @@ pub(super) struct Program<'a> {
 impl Program<'_> {
     /// Fails only if the program cannot start.
     pub(super) async fn ask(&self, operation: &Operation) -> Result<Decision> {
+        // With the prefix `order:1`, the program would answer for the order 23, and idemctl would abort `order:123`.
+        let (prefix, rest) = operation.key.split_at(self.prefix_bytes);
+        if [prefix.last(), rest.first()]
+            .iter()
+            .all(|byte| byte.is_some_and(u8::is_ascii_alphanumeric))
+        {
+            return Ok(Err("--prefix ends inside a word of the key, and the program would get only the rest; pass the executor's prefix, or '' for whole keys".into()));
+        }
         // Clients choose the keys, so a key never reaches a shell or a command line.
         let child = Command::new(self.path)
             .env_remove(PASSWORD_VARIABLE)
@@ -45,7 +53,7 @@ impl Program<'_> {
             .kill_on_drop(true)
             .spawn()
             .map_err(Error::context(format!("cannot start {}", self.path.display())))?;
-        let ran = tokio::time::timeout(TIMEOUT, exchange(child, &operation.key[self.prefix_bytes..])).await;
+        let ran = tokio::time::timeout(TIMEOUT, exchange(child, rest)).await;
         Ok(match ran {
             Err(_) => Err(format!(
                 "the program has not finished within {} seconds",

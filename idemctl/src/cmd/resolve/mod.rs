@@ -71,7 +71,7 @@ pub(crate) struct Args {
     /// Ask this program about each operation.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "operation")]
     ask: Option<PathBuf>,
-    /// Accept results from PROGRAM that are not JSON, for another codec.
+    /// Accept results that are not JSON, for another codec.
     #[arg(long)]
     raw: bool,
     /// Print what would happen, and change nothing.
@@ -107,8 +107,8 @@ enum Action {
 struct Outcome {
     /// One word.
     outcome: &'static str,
-    /// Whether the operation needs no further attention.
-    #[serde(rename = "resolved")]
+    /// Whether the command has done what was asked. It decides the exit code.
+    #[serde(skip)]
     is_resolved: bool,
     detail: Option<String>,
 }
@@ -174,8 +174,12 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
             let response = args
                 .http_status
                 .map(|status| (status, args.content_type.as_deref()));
-            let result = result::encode(key, result::read(path)?, response).map_err(Error::new)?;
-            Action::Complete(result)
+            let bytes = result::read(path)?;
+            // A command that has failed leaves its pipe empty.
+            if bytes.is_empty() && path.as_os_str() == "-" && response.is_none() && !args.raw {
+                return Err(Error::new("stdin is empty; pass --raw to store an empty result"));
+            }
+            Action::Complete(result::encode(key, bytes, response).map_err(Error::new)?)
         }
         (None, Some(ms)) => Action::Keep { ms },
         (None, None) => Action::Abort,
@@ -284,6 +288,7 @@ async fn apply(
         ),
         Action::Abort => (operation.as_owner("ABORT"), "aborted", "would-abort"),
         Action::Keep { ms } => (
+            // PEXPIRE takes no owner, so it can also extend a newer attempt. A later deadline never causes a second run.
             redis::cmd("PEXPIRE").arg((key, *ms, "GT")).clone(),
             "kept",
             "would-keep",
@@ -295,11 +300,10 @@ async fn apply(
     if primary.query::<bool>(db, &command).await? && !matches!(action, Action::Keep { .. }) {
         return Ok(Outcome::resolved(done));
     }
-    let same_attempt = inspect(primary, db, key)
-        .await?
-        .filter(|now| now.record.owner == operation.record.owner);
+    let now = inspect(primary, db, key).await?;
+    let same_attempt = now.filter(|now| now.record.owner == operation.record.owner);
     Ok(match (same_attempt, action) {
-        (Some(now), Action::Keep { .. }) => Outcome {
+        (Some(now), Action::Keep { .. }) if !now.is_completed() => Outcome {
             detail: Some(format!("expires in {}", duration(now.ttl_ms()))),
             ..Outcome::resolved(done)
         },

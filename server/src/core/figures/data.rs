@@ -152,7 +152,7 @@ pub(super) fn wal(page: &mut Page, state: &State, node: &Node) {
     page.field("wal_last_snapshot_lsn", snapshot);
     page.value(end.get().saturating_sub(snapshot.get()))
         .gauge("idem_snapshot_replay_bytes", "Log after the newest snapshot.");
-    // The metrics thread measures the disk itself.
+    // The metrics thread measures the disk itself. A local file system answers from memory, also while its disk hangs.
     if page.is_info()
         && let Some((available, size)) = disk::space(&state.config.options().dir)
     {
