@@ -18,15 +18,22 @@ fn world() -> World {
 
 /// One step. Returns the next cursor and the keys.
 fn scan_step(world: &mut World, cursor: &str, options: &str) -> (String, Vec<String>) {
-    let text = |value: &Value| String::from_utf8(value.as_bytes().unwrap().to_vec()).unwrap();
-    let reply = world.line(&format!("IDEMSCAN {cursor} {options}")).reply.unwrap();
-    let [cursor, found] = reply.as_items().unwrap() else {
+    let text = |value: &Value| {
+        String::from_utf8(value.as_bytes().expect("a reply of IDEMSCAN").to_vec())
+            .expect("a reply of IDEMSCAN")
+    };
+    let reply = world
+        .line(&format!("IDEMSCAN {cursor} {options}"))
+        .reply
+        .expect("a reply of IDEMSCAN");
+    let [cursor, found] = reply.as_items().expect("a reply of IDEMSCAN") else {
         panic!("{reply:?}");
     };
-    let keys = found.as_items().unwrap().iter();
+    let keys = found.as_items().expect("a reply of IDEMSCAN").iter();
     (
         text(cursor),
-        keys.map(|found| text(found.entry(b"key").unwrap())).collect(),
+        keys.map(|found| text(found.entry(b"key").expect("a reply of IDEMSCAN")))
+            .collect(),
     )
 }
 
