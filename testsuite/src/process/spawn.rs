@@ -1,8 +1,10 @@
 //! Starts `idemd`, waits for its ready line, and kills it on drop.
 
 use std::ffi::{OsStr, OsString};
-use std::io::Read;
+use std::fs::File;
+use std::io::{ErrorKind, Read};
 use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -10,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use idem_transport::Tls;
+use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::Signal;
 
 use super::client::{Client, ClientError};
@@ -403,27 +406,43 @@ impl Idemd {
 /// A pipe that is read to its end by a thread.
 #[derive(Debug)]
 struct Captured {
-    bytes: Arc<Mutex<Vec<u8>>>,
+    pipe: Arc<Pipe>,
     end: Mutex<Receiver<()>>,
 }
 
+#[derive(Debug)]
+struct Pipe {
+    /// Does not block.
+    file: File,
+    bytes: Mutex<Vec<u8>>,
+}
+
+impl Pipe {
+    /// Takes everything that was written so far. Returns false at the end of the pipe.
+    fn drain(&self) -> bool {
+        let mut bytes = self.bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        matches!((&self.file).read_to_end(&mut bytes), Err(error) if error.kind() == ErrorKind::WouldBlock)
+    }
+}
+
 impl Captured {
-    fn new(mut pipe: impl Read + Send + 'static) -> Captured {
-        let bytes = Arc::new(Mutex::new(Vec::new()));
-        let shared = Arc::clone(&bytes);
+    fn new(source: impl Into<OwnedFd>) -> Captured {
+        let file = File::from(source.into());
+        rustix::io::ioctl_fionbio(&file, true).expect("a pipe can be non-blocking");
+        let pipe = Arc::new(Pipe {
+            file,
+            bytes: Mutex::default(),
+        });
+        let shared = Arc::clone(&pipe);
         let (at_end, end) = channel();
         std::thread::spawn(move || {
-            let mut buffer = [0; 4096];
-            while let Ok(count @ 1..) = pipe.read(&mut buffer) {
-                shared
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .extend_from_slice(&buffer[..count]);
+            while shared.drain() {
+                let _ = poll(&mut [PollFd::new(&shared.file, PollFlags::IN)], None);
             }
             drop(at_end);
         });
         Captured {
-            bytes,
+            pipe,
             end: Mutex::new(end),
         }
     }
@@ -441,7 +460,9 @@ impl Captured {
         self.text()
     }
 
+    /// Includes every line that was written before the call, even if the thread is late.
     fn text(&self) -> String {
-        String::from_utf8_lossy(&self.bytes.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
+        self.pipe.drain();
+        String::from_utf8_lossy(&self.pipe.bytes.lock().unwrap_or_else(PoisonError::into_inner)).into_owned()
     }
 }
