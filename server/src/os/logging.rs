@@ -1,7 +1,7 @@
 //! The server logs to stderr, as text or JSON. Only the ready line goes to stdout.
 //!
 //! ERROR means that an operator must act. WARN means that an operator may have to act. INFO describes a healthy server.
-//! The server never logs keys, values or tokens.
+//! The server never logs values or tokens. Only `core/pending.rs` logs keys.
 
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;

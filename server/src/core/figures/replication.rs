@@ -56,6 +56,10 @@ pub(super) fn replication(page: &mut Page, state: &State, node: &Node) {
     if node.is_replica() && page.is_info() {
         replica(page, state, own_offset);
     }
+    if let Some(lag) = replica_lag(state, node) {
+        page.field_as("replica_lag_ms", lag, |lag| lag.as_millis())
+            .gauge("idem_replica_lag_seconds", "Age of this replica's data.");
+    }
     replicas(page, machine, node);
     let progress = machine.is_paused().then_some("failover-in-progress");
     page.field("master_failover_state", progress.unwrap_or("no-failover"));
@@ -86,10 +90,6 @@ fn own_role(page: &mut Page, state: &State, node: &Node) {
             "idem_replica_link_up",
             "1 while this replica follows its primary.",
         );
-    }
-    if let Some(lag) = replica_lag(state, node) {
-        page.field_as("replica_lag_ms", lag, |lag| lag.as_millis())
-            .gauge("idem_replica_lag_seconds", "Age of this replica's data.");
     }
 }
 
