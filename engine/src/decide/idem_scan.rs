@@ -1,7 +1,7 @@
 //! `IDEMSCAN cursor [MATCH pattern] [COUNT count] [ABANDONED]`.
 //!
 //! The cursor has the guarantees of SCAN's. A step reads whole partitions until it has examined `count` entries, and stops
-//! earlier once it has found `count` records. Pending records are never spilled, so no step reads a result file.
+//! earlier once it has found `count` records or [`KEY_BYTES_MAX`]. Pending records are never spilled, so no step reads a result file.
 
 use idem_protocol::command::args::parse_u64;
 use idem_protocol::command::errors;
@@ -13,6 +13,9 @@ use super::scan::{Filter, filter, step};
 use crate::keyspace::{PendingRef, cursor_of, position_of};
 use crate::view::View;
 
+/// A step ends once it has found keys of this many bytes.
+const KEY_BYTES_MAX: usize = 1 << 20;
+
 pub(super) fn decide<'c: 'k, 'k>(
     call: Call<'c>,
     view: &mut View<'k>,
@@ -21,23 +24,25 @@ pub(super) fn decide<'c: 'k, 'k>(
     let cursor = parse_u64(call.arg(1)).ok_or_else(errors::invalid_cursor)?;
     let filter = filter(call, 2)?;
     let (mut next, mut examined) = (position_of(cursor), 0);
-    let (mut found, mut last_position) = (Vec::new(), None);
+    let (mut found, mut key_bytes, mut last_position) = (Vec::new(), 0, None);
     while let Some(position) = next.filter(|_| examined < filter.count) {
         let part = view.pending_part(call.db, position);
         (next, examined) = (part.next, examined + part.examined);
         for pending in part.records {
-            // The permission comes before the cursor, which would otherwise reveal hidden keys.
-            if !(filter.matches(pending.key) && may_read(pending.key) && is_wanted(pending, &filter, view)) {
+            // The permission comes first. The cursor and the time of a match would otherwise reveal hidden keys.
+            if !(may_read(pending.key) && filter.matches(pending.key) && is_wanted(pending, &filter, view)) {
                 continue;
             }
             // A cursor cannot point between two records with one position.
-            if found.len() >= filter.count && last_position != Some(pending.position) {
+            if (found.len() >= filter.count || key_bytes >= KEY_BYTES_MAX)
+                && last_position != Some(pending.position)
+            {
                 return Ok(step(cursor_of(pending.position), Reply::Array(found)));
             }
             let mut fields = vec![(Reply::text("key"), Reply::Bulk(pending.key))];
             fields.extend(inspection(pending.record, pending.deadline, view.now()));
             found.push(Reply::Map(fields));
-            last_position = Some(pending.position);
+            (key_bytes, last_position) = (key_bytes + pending.key.len(), Some(pending.position));
         }
     }
     Ok(step(next.map_or(0, cursor_of), Reply::Array(found)))

@@ -13,6 +13,9 @@ use super::table::Hashed;
 /// An empty partition counts as this many entries, so that a step over many of them stays short.
 const EXAMINED_MIN: usize = 16;
 
+/// A run reports an expiry only when it removes the record. A restart repeats the reports of this long, so that it loses none.
+const REPORT_DELAY_MS_MAX: u64 = 5000;
+
 /// A pending record with a deadline. It may have expired.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PendingRef<'k> {
@@ -66,9 +69,9 @@ impl Keyspace {
         u64::from(super::slot::upper(self.key_hash(key))) << 32
     }
 
-    /// From now on, collects the pending records that expire with a deadline after `time`.
-    pub(crate) fn watch_expiries_after(&mut self, time: UnixMs) {
-        self.expiry_watch.after = Some(time);
+    /// From now on, collects the pending records that expire, unless the run that ended at `stop` has surely reported them.
+    pub(crate) fn watch_expiries_since_stop(&mut self, stop: UnixMs) {
+        self.expiry_watch.after = Some(UnixMs::new(stop.get().saturating_sub(REPORT_DELAY_MS_MAX)));
     }
 
     /// The records that were collected since the last call.

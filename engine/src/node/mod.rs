@@ -190,7 +190,7 @@ impl Node {
             self.recovered_end
         );
         self.barrier.reopen(end, log_time.max(self.recovered_time));
-        self.keyspace.watch_expiries_after(self.recovered_time);
+        self.keyspace.watch_expiries_since_stop(self.recovered_time);
         self.epoch = epoch;
         self.opened_at = self.barrier.log_time();
         self.last_clock_record = (end, UnixMs::ZERO);

@@ -93,6 +93,16 @@ fn a_scan_that_reveals_the_end_of_a_hold_logs_the_time() {
 }
 
 #[test]
+fn a_step_returns_about_a_mebibyte_of_keys() {
+    let mut world = world();
+    for number in 0..40 {
+        world.line(&format!("IDEM {number:060000} BEGIN f o 5000"));
+    }
+    assert_eq!(scan_step(&mut world, "0", "COUNT 10000").1.len(), 18);
+    assert_eq!(scan(&mut world, "COUNT 10000", |_| {}).len(), 40);
+}
+
+#[test]
 fn a_scan_waits_for_the_records_that_it_reveals() {
     let mut world = world();
     for line in ["IDEM k BEGIN f a 5000", "IDEM k COMPLETE f a r"] {
@@ -147,14 +157,18 @@ fn a_pass_is_spread_over_many_ticks_and_a_resolved_record_leaves_the_count_at_on
 }
 
 #[test]
-fn a_restart_reports_only_the_expiries_of_its_downtime() {
+fn a_restart_reports_the_expiries_of_its_downtime_and_of_the_last_moments() {
     let mut world = world();
-    world.line("IDEM before BEGIN f o 1000");
-    world.line("IDEM during BEGIN f o 9000");
+    world.line("IDEM early BEGIN f o 1000");
+    world.line("IDEM late BEGIN f o 9000");
+    world.line("IDEM during BEGIN f o 15000");
     run_for(&mut world, 2000);
-    assert_eq!(world.node.take_expired_pending().keys[0].bytes, b"before");
-    for expected in [&[b"during"][..], &[]] {
-        world.now += 10_000;
+    assert_eq!(world.node.take_expired_pending().keys[0].bytes, b"early");
+    // No tick has seen this expiry, but the log's time has passed it.
+    world.now += 7001;
+    world.line("SET other write");
+    for expected in [&[&b"late"[..], b"during"][..], &[]] {
+        world.now += 20_000;
         check_in(&mut world, "!restart");
         run_for(&mut world, 1000);
         let keys = world.node.take_expired_pending().keys;
