@@ -83,7 +83,9 @@ impl Description {
             "completed" => "a retry gets the stored result",
             "abandoned" => "its worker has died or hangs, and its work may have taken effect",
             "pending" => "a worker has begun it and has not completed it",
-            _ => "the operation was never begun, was aborted or has expired, so a retry runs it",
+            _ => {
+                "the operation was never begun, was aborted or has expired, so a retry runs it; check the key's prefix and database"
+            }
         };
         let mut rows = vec![
             ("key", key_word(&self.key) + &db_flag(self.db)),

@@ -106,7 +106,8 @@ pub(crate) fn normalize(address: &str, argument: &str) -> Result<String> {
         return Ok(address.to_owned());
     }
     let with_port = format!("{address}:{PORT_DEFAULT}");
-    let (host, port) = split(address).or_else(|| split(&with_port)).ok_or_else(|| {
+    let is_bare_port = address.parse::<u32>().is_ok();
+    let (host, port) = split(address).or_else(|| split(&with_port)).filter(|_| !is_bare_port).ok_or_else(|| {
         Error::new(format!("{argument} must be HOST:PORT with a port of 1 to 65535, and not a URL; write an IPv6 host in brackets"))
     })?;
     Ok(join(host, port))
@@ -145,7 +146,10 @@ pub(crate) fn describe(error: &RedisError) -> String {
             "the server needs a login; pass --user, and set REDISCLI_AUTH or pass --password-file".into()
         }
         _ if error.kind() == ErrorKind::AuthenticationFailed => {
-            "the server rejects the user or the password".into()
+            "the server rejects the user or the password; without --user, the user is `default`".into()
+        }
+        _ if error.kind() == ErrorKind::Parse => {
+            "the reply is incomplete or not RESP; check the port and --tls".into()
         }
         (Some(code), Some(detail)) => escaped(format!("{code} {detail}")),
         _ if error.is_timeout() => "no reply in time".into(),
@@ -167,6 +171,7 @@ mod tests {
             ("/run/idemd.sock", Some("/run/idemd.sock")),
             ("", None),
             (":1", None),
+            ("7002", None),
             ("a:0", None),
             ("a:65536", None),
             ("::1", None),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idem_client::Inspection;
 use idem_client::redis::aio::MultiplexedConnection;
-use idem_client::redis::{self, Cmd, FromRedisValue, RedisError, RedisResult};
+use idem_client::redis::{self, Cmd, ErrorKind, FromRedisValue, RedisError, RedisResult};
 use tokio::time::Instant;
 
 use crate::deployment::Deployment;
@@ -125,5 +125,7 @@ impl Primary {
 fn may_end_with_failover(error: &RedisError) -> bool {
     error.is_io_error()
         || error.is_connection_dropped()
+        // The connection has ended within a reply.
+        || error.kind() == ErrorKind::Parse
         || matches!(error.code(), Some("READONLY" | "NOREPLICAS" | "LOADING"))
 }

@@ -49,14 +49,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} has {{ $value }} operations whose workers died or outlived their hold."
-          description: Run `idemctl pending ADDR --abandoned`, ask the provider for each outcome, and run `idemctl resolve`.
+          description: Run `idemctl status ADDR --user operator`, and follow "Operations are stuck" in runbook.md.
 
       - alert: IdemAbandonedOperationsExpireSoon
         expr: min by (job) (idem_abandoned_time_left_seconds) < 3600
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} has an abandoned operation that can run again in {{ $value | humanizeDuration }}."
-          description: Resolve it now, or gain time with `idemctl resolve ADDR --prefix PREFIX --keep 1d`.
+          description: Resolve it now, or gain time with `idemctl resolve ADDR --user operator --prefix '' --keep 1d`.
 
       # Records that expire during a downtime are counted before the first scrape, so `increase` can miss them.
       - alert: IdemPendingOperationsExpired

@@ -10,7 +10,7 @@ use std::net::Ipv4Addr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
@@ -120,6 +120,12 @@ async fn respond<B>(guard: &Guard, api: &Api, request: Request<B>) -> Response<S
     };
     let mut response = Response::new(body);
     *response.status_mut() = status;
+    // A client without the token must not keep one of the connections.
+    if status == StatusCode::FORBIDDEN {
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
+    }
     for (name, value) in guard::HEADERS {
         response
             .headers_mut()

@@ -57,9 +57,11 @@ impl Status {
             match nodes.iter_mut().find(|node| node.address == replica.address) {
                 Some(node) => node.lag_bytes = lag_bytes,
                 None => nodes.push(NodeRow {
+                    state: state(&replica.address, &problems)
+                        .unwrap_or(if replica.is_copying { "syncing" } else { "ok" })
+                        .to_owned(),
                     address: replica.address,
                     role: "replica",
-                    state: if replica.is_copying { "syncing" } else { "ok" }.to_owned(),
                     lag_bytes,
                     ..NodeRow::default()
                 }),
@@ -99,9 +101,13 @@ fn health(problems: &[Problem]) -> &'static str {
     }
 }
 
+/// The word of a node's first problem.
+fn state(address: &String, problems: &[Problem]) -> Option<&'static str> {
+    let is_own = |problem: &&Problem| problem.severity > Severity::Notice && problem.nodes.contains(address);
+    problems.iter().find(is_own).map(|problem| problem.kind)
+}
+
 fn row(node: &Node, problems: &[Problem]) -> NodeRow {
-    let is_own =
-        |problem: &&Problem| problem.severity > Severity::Notice && problem.nodes.contains(&node.address);
     let info = node.info.as_ref().ok();
     let loaded = info.filter(|info| !info.is_loading());
     let number = |name| loaded.map(|info| info.number(name));
@@ -114,11 +120,7 @@ fn row(node: &Node, problems: &[Problem]) -> NodeRow {
             Some(_) => "replica",
             None => "unknown",
         },
-        state: problems
-            .iter()
-            .find(is_own)
-            .map_or("ok", |problem| problem.kind)
-            .to_owned(),
+        state: state(&node.address, problems).unwrap_or("ok").to_owned(),
         lag_bytes: None,
         memory_bytes: number("used_memory"),
         memory_limit_bytes: number("maxmemory").filter(|bytes| *bytes > 0),

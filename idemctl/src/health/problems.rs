@@ -5,7 +5,7 @@
 use serde::{Serialize, Serializer};
 
 use crate::output::{counted, duration, shell_word, size};
-use crate::survey::{Info, Node, Survey};
+use crate::survey::{Info, Node, Replica, Survey};
 use Severity::{Critical, Notice, Warning};
 
 /// An abandoned operation with less time left is critical.
@@ -95,7 +95,15 @@ pub(super) fn find(survey: &Survey, arguments: &str) -> Vec<Problem> {
 
 fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
     let mut problems = match &survey.primaries()[..] {
-        [(_, primary)] => of_operations(primary, arguments),
+        [(_, primary)] => {
+            let mut problems = of_operations(primary, arguments);
+            problems.extend(
+                primary
+                    .replicas()
+                    .filter_map(|replica| of_other_replica(replica, survey)),
+            );
+            problems
+        }
         [] => {
             let next = if survey.cluster.is_some() {
                 "Fix the problems of the nodes. A primary needs a majority of the voters, including a member."
@@ -135,6 +143,27 @@ fn of_deployment(survey: &Survey, arguments: &str) -> Vec<Problem> {
     problems
 }
 
+/// The problem of a replica that only the primary knows.
+fn of_other_replica(replica: Replica, survey: &Survey) -> Option<Problem> {
+    let is_surveyed = survey.nodes.iter().any(|node| node.address == replica.address);
+    (!is_surveyed && !replica.is_copying && replica.silent_ms > LAG_MS_MAX).then(|| {
+        let cause = format!(
+            "The primary has not heard this replica for {}.",
+            duration(replica.silent_ms)
+        );
+        let silent = problem(
+            Warning,
+            "silent",
+            cause,
+            "Check its process and its network, and do not promote it meanwhile.",
+        );
+        Problem {
+            nodes: vec![replica.address],
+            ..silent
+        }
+    })
+}
+
 fn of_operations(primary: &Info, arguments: &str) -> Vec<Problem> {
     let mut problems = Vec::new();
     let (abandoned, expired) = (
@@ -160,7 +189,7 @@ fn of_operations(primary: &Info, arguments: &str) -> Vec<Problem> {
             problem(severity, "abandoned", cause, next)
                 .with_command(format!("idemctl pending {arguments} --abandoned"))
                 .with_command(format!(
-                    "idemctl resolve {arguments} --prefix PREFIX --ask PROGRAM"
+                    "idemctl resolve {arguments} --prefix PREFIX --ask PROGRAM --dry-run"
                 )),
         );
     }

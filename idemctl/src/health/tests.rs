@@ -136,6 +136,7 @@ fn cases() -> Vec<(String, Status)> {
             "removed",
             status(CLUSTER, &[WITHOUT_C, "", "cluster_state:removed"]),
         ),
+        ("replica-silent", status("", &[&format!("{WITHOUT_C},lag=7")])),
         ("single", status("", &[WITHOUT_C])),
         (
             "single-stalled",

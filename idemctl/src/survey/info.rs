@@ -16,6 +16,8 @@ pub(crate) struct Replica {
     pub(crate) is_copying: bool,
     /// The log that the replica has not acknowledged.
     pub(crate) lag_bytes: u64,
+    /// The time since the replica's last message, in whole seconds.
+    pub(crate) silent_ms: u64,
 }
 
 impl Info {
@@ -79,6 +81,10 @@ impl Info {
                 Some(Replica {
                     address: join(part("ip=")?, part("port=")?),
                     is_copying: part("state=")? != "online",
+                    silent_ms: part("lag=")
+                        .and_then(|seconds| seconds.parse().ok())
+                        .unwrap_or(0u64)
+                        .saturating_mul(1000),
                     lag_bytes: self
                         .number("master_repl_offset")
                         .saturating_sub(part("offset=")?.parse().ok()?),

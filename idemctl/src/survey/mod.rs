@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use idem_client::redis::{self, RedisResult};
 
-pub(crate) use self::info::{Info, Voter};
+pub(crate) use self::info::{Info, Replica, Voter};
 use crate::dialer::{CONNECT_TIMEOUT, Dialer, describe, is_denied};
 use crate::exit::{Error, Result};
 

@@ -83,6 +83,18 @@ fn only_a_get_with_the_token_from_the_own_origin_is_answered() {
             "{request}"
         );
     }
+    let mut stream = TcpStream::connect(host).unwrap();
+    stream
+        .write_all("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n".repeat(2).as_bytes())
+        .unwrap();
+    let mut refusals = Vec::new();
+    let _ = stream.read_to_end(&mut refusals);
+    assert_eq!(
+        String::from_utf8_lossy(&refusals)
+            .matches("403 Forbidden")
+            .count(),
+        1
+    );
     for (query, text) in [
         ("key=a%5Cq", "backslash"),
         ("key=k&db=256", "0 to 255"),

@@ -45,7 +45,7 @@ fn the_list_has_all_databases_nearest_deadline_first_and_reads_no_result() {
     check(&idemctl(&node, "inspect ADDR done"), 0, "result       r");
 }
 
-/// A cursor means nothing to another process. The proxy cuts the connection at the second step.
+/// A cursor means nothing to another process. The proxy cuts the connection before one reply, and within another.
 #[test]
 fn a_scan_starts_again_on_a_new_connection() {
     let node = Node::primary(options());
@@ -68,7 +68,10 @@ fn a_scan_starts_again_on_a_new_connection() {
                 if text.contains("IDEMSCAN") {
                     steps.send(text.contains("IDEMSCAN\r\n$1\r\n0\r\n")).unwrap();
                     count += 1;
-                    if count == 2 {
+                    if count == 4 {
+                        client.write_all(b"*2\r\n$1\r\n").unwrap();
+                    }
+                    if count == 2 || count == 4 {
                         break;
                     }
                 }
@@ -83,7 +86,7 @@ fn a_scan_starts_again_on_a_new_connection() {
         "40 pending operations",
     );
     assert_eq!(
-        seen.try_iter().take(4).collect::<Vec<_>>(),
-        [true, false, true, false]
+        seen.try_iter().take(6).collect::<Vec<_>>(),
+        [true, false, true, false, true, false]
     );
 }

@@ -2,8 +2,10 @@ use std::fs;
 
 use idem_protocol::escape::escape;
 use idem_testsuite::nodes::{Node, options};
+use idem_testsuite::process::program;
+use idem_testsuite::require::{is_installed, skip};
 
-use crate::support::{HOSTILE, abandon, begin, check, idemctl, install, json_lines};
+use crate::support::{HOSTILE, abandon, begin, check, idemctl, install, json_lines, shell};
 
 fn server() -> Node {
     let node = Node::primary(options());
@@ -107,12 +109,12 @@ fn hostile_keys_and_results_pass_through_unchanged_and_print_harmlessly() {
         );
     }
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./fail"),
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./fail --raw"),
         2,
         "8 unknown",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./babble"),
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./babble --raw"),
         2,
         "8 unknown",
     );
@@ -180,10 +182,17 @@ fn only_a_clear_answer_resolves_an_operation() {
         "cannot start ./absent",
     );
     // The program would answer `not-done` for the rest of these keys.
+    for prefix in ["op", "op:n"] {
+        check(
+            &idemctl(&node, &format!("resolve ADDR --prefix {prefix} --ask ./ask")),
+            1,
+            "end with a separator",
+        );
+    }
     check(
-        &idemctl(&node, "resolve ADDR --prefix op:n --ask ./ask"),
-        2,
-        "2 unknown",
+        &idemctl(&node, "resolve ADDR --prefix 'op:*' --keep 1d"),
+        0,
+        "excludes 11 abandoned operations",
     );
     let output = idemctl(&node, "resolve ADDR --prefix op: --ask ./ask --json");
     check(&output, 2, "10 abandoned operations");
@@ -198,41 +207,90 @@ fn only_a_clear_answer_resolves_an_operation() {
     assert_eq!(node.info("idem_pending_records"), "10");
 }
 
+/// A shell reads `a:b:1\n` and `a:b:\01` as `a:b:1`.
+#[test]
+fn a_program_gets_the_whole_key_whatever_the_prefix_and_never_a_lookalike() {
+    let node = server();
+    let long = format!("a:b:{}", "1".repeat(200_000));
+    abandon(&node, ["a:b:1", "a:b:1\n", "a:b:\x001", &long]);
+    install(
+        &node.dir.path().join("ask"),
+        "echo done; printf '\"%s\"' $IDEM_KEY",
+    );
+    for prefix in ["''", "a:", "a:b:"] {
+        let output = idemctl(
+            &node,
+            &format!("resolve ADDR --prefix {prefix} --ask ./ask --dry-run"),
+        );
+        check(&output, 2, "3 unknown, 1 would-complete");
+    }
+    check(
+        &idemctl(&node, "resolve ADDR --prefix a: --ask ./ask"),
+        2,
+        "1 completed",
+    );
+    assert_eq!(begin(&node, b"a:b:1").1, b"\"a:b:1\"");
+}
+
+#[test]
+fn a_person_must_confirm_a_result_that_is_not_json() {
+    if !is_installed("script") {
+        return skip("the test in a terminal", "the program `script` is missing");
+    }
+    let node = server();
+    abandon(&node, ["k"]);
+    for (flag, code, text) in [("", 1, "pass --raw"), ("--raw", 0, "completed")] {
+        let line = format!(
+            "script -qec 'idemctl resolve {} k --completed other {flag}' /dev/null",
+            node.address
+        );
+        check(&program::run(shell(node.dir.path()).arg(line), b""), code, text);
+    }
+}
+
 /// The program itself changes the record between idemctl's scan and its command.
 #[test]
 fn an_answer_about_one_attempt_never_touches_another() {
     for (answer, change, code, outcome, state) in [
         (
             "not-done",
-            "IDEM k ABORT f old; IDEM k BEGIN f new 600000",
+            "IDEM k: ABORT f old; IDEM k: BEGIN f new 600000",
             0,
-            "aborted",
+            "replaced",
             "pending",
         ),
         (
             "done\n1",
-            "IDEM k ABORT f old; IDEM k BEGIN f new 600000",
+            "IDEM k: ABORT f old; IDEM k: BEGIN f new 600000",
             2,
-            "missing",
+            "replaced",
             "pending",
         ),
-        ("not-done", "IDEM k COMPLETE f old 2", 2, "unchanged", "completed"),
-        ("done\n1", "IDEM k COMPLETE f old 2", 2, "unchanged", "completed"),
+        ("not-done", "IDEM k: ABORT f old", 0, "aborted", "missing"),
+        ("done\n1", "IDEM k: ABORT f old", 2, "missing", "missing"),
+        (
+            "not-done",
+            "IDEM k: COMPLETE f old 2",
+            2,
+            "unchanged",
+            "completed",
+        ),
+        ("done\n1", "IDEM k: COMPLETE f old 2", 2, "unchanged", "completed"),
     ] {
         let node = server();
-        node.ask("IDEM k BEGIN f old 600000 HOLD 1");
+        node.ask("IDEM k: BEGIN f old 600000 HOLD 1");
         abandon(&node, ["timer"]);
         let script = format!("touch asked; until [ -e changed ]; do sleep 0.02; done; echo '{answer}'");
         install(&node.dir.path().join("ask"), &script);
         std::thread::scope(|scope| {
-            let resolving = scope.spawn(|| idemctl(&node, "resolve ADDR --prefix k --ask ./ask"));
+            let resolving = scope.spawn(|| idemctl(&node, "resolve ADDR --prefix k: --ask ./ask"));
             idem_testsuite::wait::wait_until("the program runs", || node.dir.path().join("asked").exists());
             node.ask(change);
             fs::write(node.dir.path().join("changed"), "").unwrap();
             check(&resolving.join().unwrap(), code, outcome);
         });
         assert_eq!(
-            json_lines(&idemctl(&node, "inspect ADDR k --json"))[0]["state"],
+            json_lines(&idemctl(&node, "inspect ADDR k: --json"))[0]["state"],
             state
         );
     }

@@ -1,6 +1,8 @@
 //! Asks the operator's program whether an operation has taken effect.
 
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -20,13 +22,14 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const FIRST_LINE_BYTES_MAX: usize = 1024;
 const STDOUT_BYTES_MAX: usize = FIRST_LINE_BYTES_MAX + 1 + RESULT_BYTES_MAX + 1;
 const STDERR_BYTES_MAX: usize = 500;
+const VARIABLE_BYTES_MAX: usize = 4096;
 
 /// An action, or the reason why the outcome stays unknown.
 type Decision = std::result::Result<Action, String>;
 
 pub(super) struct Program<'a> {
     pub(super) path: &'a Path,
-    /// The program gets each key without this many bytes, as a `resolve_abandoned` callback does.
+    /// stdin has each key without this many bytes, as a `resolve_abandoned` callback does.
     pub(super) prefix_bytes: usize,
     pub(super) accepts_raw: bool,
 }
@@ -34,17 +37,18 @@ pub(super) struct Program<'a> {
 impl Program<'_> {
     /// Fails only if the program cannot start.
     pub(super) async fn ask(&self, operation: &Operation) -> Result<Decision> {
-        // With the prefix `order:1`, the program would answer for the order 23, and idemctl would abort `order:123`.
-        let (prefix, rest) = operation.key.split_at(self.prefix_bytes);
-        if [prefix.last(), rest.first()]
-            .iter()
-            .all(|byte| byte.is_some_and(u8::is_ascii_alphanumeric))
-        {
-            return Ok(Err("--prefix ends inside a word of the key, and the program would get only the rest; pass the executor's prefix, or '' for whole keys".into()));
+        // A shell drops NUL and a final newline, so the program would answer for another key.
+        let key = &operation.key[..];
+        let is_plain = key.len() <= VARIABLE_BYTES_MAX && !key.iter().any(u8::is_ascii_control);
+        if !is_plain && !self.accepts_raw {
+            return Ok(Err(format!(
+                "the key has control characters or more than {VARIABLE_BYTES_MAX} bytes; pass --raw if the program reads binary keys from stdin"
+            )));
         }
         // Clients choose the keys, so a key never reaches a shell or a command line.
         let child = Command::new(self.path)
             .env_remove(PASSWORD_VARIABLE)
+            .env("IDEM_KEY", OsStr::from_bytes(if is_plain { key } else { b"" }))
             .env("IDEM_DB", operation.db.to_string())
             .env("IDEM_OPERATION", operation.gateway_id().unwrap_or_default())
             .stdin(Stdio::piped())
@@ -53,7 +57,7 @@ impl Program<'_> {
             .kill_on_drop(true)
             .spawn()
             .map_err(Error::context(format!("cannot start {}", self.path.display())))?;
-        let ran = tokio::time::timeout(TIMEOUT, exchange(child, rest)).await;
+        let ran = tokio::time::timeout(TIMEOUT, exchange(child, &key[self.prefix_bytes..])).await;
         Ok(match ran {
             Err(_) => Err(format!(
                 "the program has not finished within {} seconds",

@@ -4,6 +4,7 @@ mod ask;
 mod result;
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use clap::ArgGroup;
@@ -20,12 +21,16 @@ use crate::output::{Output, counted, duration, key_word, note};
 use crate::primary::Primary;
 use crate::scan::{Query, scan};
 
+const USAGE: &str = "\
+idemctl resolve <ADDR> <KEY> <--completed <FILE>|--abort|--keep <DURATION>> [OPTIONS]
+       idemctl resolve <ADDR> --prefix <PREFIX> <--ask <PROGRAM>|--keep <DURATION>> [OPTIONS]";
+
 const HELP: &str = "\
 Ask the other system first whether the work took effect. A stored result is final. An abort does not stop the old \
 worker, so abort only if that worker can no longer act, or if the provider deduplicates by key.
 
-PROGRAM runs once per abandoned operation, eight at a time. It reads the key without the prefix on stdin, and finds the \
-database in IDEM_DB. For a key of the gateway, IDEM_OPERATION has the header Idempotency-Operation. It exits with 0 \
+PROGRAM runs once per abandoned operation, eight at a time. IDEM_KEY has the whole key, and IDEM_DB its \
+database. stdin has the key without --prefix. For a key of the gateway, IDEM_OPERATION has the header Idempotency-Operation. It exits with 0 \
 within 30 seconds, and its first line decides:
   done                       complete; the bytes after this line are the result
   done STATUS [CONTENT-TYPE] the same for an HTTP key; the bytes are the body
@@ -35,7 +40,7 @@ within 30 seconds, and its first line decides:
 Examples:
   idemctl resolve 10.0.0.1:6379 order:42 --completed receipt.json
   idemctl resolve 10.0.0.1:6379 order:43 --abort
-  idemctl resolve 10.0.0.1:6379 --prefix order: --ask ./ask-provider
+  idemctl resolve 10.0.0.1:6379 --prefix order: --ask ./ask-provider --dry-run
   idemctl resolve 10.0.0.1:6379 --prefix order: --keep 1d";
 
 const PROGRAMS_AT_ONCE: usize = 8;
@@ -43,7 +48,7 @@ const PROGRAMS_AT_ONCE: usize = 8;
 const OPERATIONS_MAX: usize = 1_000_000;
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = HELP)]
+#[command(after_help = HELP, override_usage = USAGE)]
 #[command(group(ArgGroup::new("which").required(true).args(["operation", "prefix"])))]
 #[command(group(ArgGroup::new("action").required(true).args(["completed", "abort", "keep", "ask"])))]
 pub(crate) struct Args {
@@ -65,13 +70,13 @@ pub(crate) struct Args {
     /// Act on KEY although it has no hold, or its hold has not ended.
     #[arg(long, conflicts_with = "prefix")]
     force: bool,
-    /// Act on all abandoned operations with this prefix. For --ask, pass exactly the executor's prefix.
+    /// Act on all abandoned operations with this prefix. It is not a pattern.
     #[arg(long, value_parser = parse::bytes(), allow_hyphen_values = true)]
     prefix: Option<Bytes>,
     /// Ask this program about each operation.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "operation")]
     ask: Option<PathBuf>,
-    /// Accept results that are not JSON, for another codec.
+    /// Accept results that are not JSON, for another codec. Also give binary keys to PROGRAM.
     #[arg(long)]
     raw: bool,
     /// Print what would happen, and change nothing.
@@ -179,7 +184,16 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
             if bytes.is_empty() && path.as_os_str() == "-" && response.is_none() && !args.raw {
                 return Err(Error::new("stdin is empty; pass --raw to store an empty result"));
             }
-            Action::Complete(result::encode(key, bytes, response).map_err(Error::new)?)
+            let result = result::encode(key, bytes, response).map_err(Error::new)?;
+            // A person gets a second chance. A script may store any bytes, and gets a warning.
+            if !args.raw && !result::is_readable(key, &result) {
+                let problem = "the result is not JSON, so an executor needs another codec to read it";
+                if std::io::stderr().is_terminal() {
+                    return Err(Error::new(format!("{problem}; quote a string, or pass --raw")));
+                }
+                note(problem);
+            }
+            Action::Complete(result)
         }
         (None, Some(ms)) => Action::Keep { ms },
         (None, None) => Action::Abort,
@@ -206,14 +220,16 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
         Some(operation) => apply(&mut primary, &operation, &action, args.dry_run).await?,
     };
     outcome.print(db, key, out)?;
-    if matches!(&action, Action::Complete(result) if outcome.is_resolved && !args.raw && !result::is_readable(key, result))
-    {
-        note("the result is not JSON, so an executor needs another codec to read it");
-    }
     Ok(Exit::fine_if(outcome.is_resolved))
 }
 
 async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
+    // With the prefix `order:1`, stdin would have `23`, and the answer for that order would abort `order:123`.
+    if args.ask.is_some() && prefix.last().is_some_and(u8::is_ascii_alphanumeric) {
+        return Err(Error::new(
+            "with --ask, --prefix must be empty or end with a separator, such as `order:`",
+        ));
+    }
     let mut primary = Primary::find(Deployment::new(&args.target)?).await?;
     let query = Query {
         db: args.db,
@@ -223,6 +239,23 @@ async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
         shows_progress: true,
     };
     let found = scan(&mut primary, &query).await?;
+    if found.total == 0 && !prefix.is_empty() {
+        let others = scan(
+            &mut primary,
+            &Query {
+                prefix: b"",
+                limit: 1,
+                ..query
+            },
+        )
+        .await?;
+        if let Some(other) = others.operations.first() {
+            let (count, example) = (counted(others.total, "abandoned operation"), key_word(&other.key));
+            note(format!(
+                "--prefix is not a pattern, and it excludes {count}, such as {example}"
+            ));
+        }
+    }
     let program = args.ask.as_deref().map(|path| Program {
         path,
         prefix_bytes: prefix.len(),
@@ -301,8 +334,15 @@ async fn apply(
         return Ok(Outcome::resolved(done));
     }
     let now = inspect(primary, db, key).await?;
-    let same_attempt = now.filter(|now| now.record.owner == operation.record.owner);
-    Ok(match (same_attempt, action) {
+    Ok(match (now, action) {
+        // The key is not free. Only after an abort is a new attempt what the operator has wanted.
+        (Some(now), _) if now.record.owner != operation.record.owner => Outcome {
+            is_resolved: matches!(action, Action::Abort) && now.state() != "abandoned",
+            ..Outcome::unresolved(
+                "replaced",
+                format!("a newer attempt has the key, and is {}", now.state()),
+            )
+        },
         (Some(now), Action::Keep { .. }) if !now.is_completed() => Outcome {
             detail: Some(format!("expires in {}", duration(now.ttl_ms()))),
             ..Outcome::resolved(done)

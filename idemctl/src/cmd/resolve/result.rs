@@ -21,7 +21,10 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
     };
     let mut bytes = Vec::new();
     let read = source.and_then(|source| source.take(RESULT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    read.map(|_| bytes).map_err(Error::context(path.display()))
+    read.map(|_| bytes).map_err(Error::context(format!(
+        "--completed takes a file, or - for stdin; cannot read {}",
+        path.display()
+    )))
 }
 
 /// The result for `key`. With a status and a content type, `bytes` is the body of a response.

@@ -168,6 +168,7 @@ function drawList() {
   });
   const rest = total > operations.length ? `These are the ${operations.length} of ${whole(total)} that expire first.` : "";
   setText(byId("abandoned-note"), error ?? rest);
+  setText(byId("abandoned-title"), total > 1 ? `${whole(total)} abandoned operations` : "Abandoned operations");
   byId("abandoned-section").hidden = !total && !error;
 }
 
