@@ -70,7 +70,7 @@ fn a_repeat_is_harmless_and_keep_never_shortens() {
     check(
         &idemctl(&node, "resolve ADDR k --completed - < /dev/null"),
         1,
-        "stdin is empty",
+        "input is empty",
     );
     check(
         &idemctl(&node, "resolve ADDR k --completed - < other"),
@@ -109,27 +109,30 @@ fn hostile_keys_and_results_pass_through_unchanged_and_print_harmlessly() {
         );
     }
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./fail --raw"),
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./fail --binary-keys"),
         2,
         "8 unknown",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./babble --raw"),
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./babble --binary-keys"),
         2,
         "8 unknown",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo"),
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo --binary-keys"),
         2,
         "not JSON",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo --raw --dry-run"),
+        &idemctl(
+            &node,
+            "resolve ADDR --prefix - --ask ./echo --binary-keys --raw --dry-run",
+        ),
         0,
         "8 would-complete",
     );
     check(
-        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo --raw"),
+        &idemctl(&node, "resolve ADDR --prefix - --ask ./echo --binary-keys --raw"),
         0,
         "8 completed",
     );
@@ -182,7 +185,7 @@ fn only_a_clear_answer_resolves_an_operation() {
         "cannot start ./absent",
     );
     // The program would answer `not-done` for the rest of these keys.
-    for prefix in ["op", "op:n"] {
+    for prefix in ["op", "op:n", "opé"] {
         check(
             &idemctl(&node, &format!("resolve ADDR --prefix {prefix} --ask ./ask")),
             1,
@@ -220,7 +223,7 @@ fn a_program_gets_the_whole_key_whatever_the_prefix_and_never_a_lookalike() {
     for prefix in ["''", "a:", "a:b:"] {
         let output = idemctl(
             &node,
-            &format!("resolve ADDR --prefix {prefix} --ask ./ask --dry-run"),
+            &format!("resolve ADDR --prefix {prefix} --ask ./ask --raw --dry-run"),
         );
         check(&output, 2, "3 unknown, 1 would-complete");
     }
@@ -313,6 +316,12 @@ fn an_http_key_gets_only_a_response_that_the_layer_can_replay() {
             text,
         );
     }
+    let arguments = "idem:http:v1:a --completed /dev/null --http-status 200";
+    check(
+        &idemctl(&node, &format!("resolve ADDR {arguments}")),
+        1,
+        "input is empty",
+    );
     let arguments = "idem:http:v1:a --completed result --http-status 201 --content-type application/json";
     check(
         &idemctl(&node, &format!("resolve ADDR {arguments}")),

@@ -102,7 +102,7 @@ fn the_timeout_also_covers_the_first_contact() {
             silent.len() == 2
         });
         drop(slow);
-        check(&running.join().unwrap(), 1, "Connection refused");
+        check(&running.join().unwrap(), 1, "cannot connect");
     });
 }
 

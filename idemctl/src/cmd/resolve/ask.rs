@@ -32,6 +32,7 @@ pub(super) struct Program<'a> {
     /// stdin has each key without this many bytes, as a `resolve_abandoned` callback does.
     pub(super) prefix_bytes: usize,
     pub(super) accepts_raw: bool,
+    pub(super) reads_binary_keys: bool,
 }
 
 impl Program<'_> {
@@ -39,16 +40,17 @@ impl Program<'_> {
     pub(super) async fn ask(&self, operation: &Operation) -> Result<Decision> {
         // A shell drops NUL and a final newline, so the program would answer for another key.
         let key = &operation.key[..];
-        let is_plain = key.len() <= VARIABLE_BYTES_MAX && !key.iter().any(u8::is_ascii_control);
-        if !is_plain && !self.accepts_raw {
+        let is_plain = key.len() <= VARIABLE_BYTES_MAX && !key.contains(&0) && !key.ends_with(b"\n");
+        if !is_plain && !self.reads_binary_keys {
             return Ok(Err(format!(
-                "the key has control characters or more than {VARIABLE_BYTES_MAX} bytes; pass --raw if the program reads binary keys from stdin"
+                "the key has a NUL, a final newline or over {VARIABLE_BYTES_MAX} bytes; pass --binary-keys if the program reads stdin exactly"
             )));
         }
         // Clients choose the keys, so a key never reaches a shell or a command line.
         let child = Command::new(self.path)
             .env_remove(PASSWORD_VARIABLE)
-            .env("IDEM_KEY", OsStr::from_bytes(if is_plain { key } else { b"" }))
+            .env_remove("IDEM_KEY")
+            .envs(is_plain.then(|| ("IDEM_KEY", OsStr::from_bytes(key))))
             .env("IDEM_DB", operation.db.to_string())
             .env("IDEM_OPERATION", operation.gateway_id().unwrap_or_default())
             .stdin(Stdio::piped())

@@ -76,9 +76,12 @@ pub(crate) struct Args {
     /// Ask this program about each operation.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "operation")]
     ask: Option<PathBuf>,
-    /// Accept results that are not JSON, for another codec. Also give binary keys to PROGRAM.
+    /// Accept results that are not JSON, for another codec.
     #[arg(long)]
     raw: bool,
+    /// Also ask about keys that a shell would change, and about long keys. They are only on stdin.
+    #[arg(long, requires = "ask")]
+    binary_keys: bool,
     /// Print what would happen, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -181,8 +184,12 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
                 .map(|status| (status, args.content_type.as_deref()));
             let bytes = result::read(path)?;
             // A command that has failed leaves its pipe empty.
-            if bytes.is_empty() && path.as_os_str() == "-" && response.is_none() && !args.raw {
-                return Err(Error::new("stdin is empty; pass --raw to store an empty result"));
+            let is_pipe = path.as_os_str() == "-" || !path.is_file();
+            if bytes.is_empty() && is_pipe && !args.raw && !matches!(args.http_status, Some(204 | 205 | 304))
+            {
+                return Err(Error::new(
+                    "the input is empty; pass --raw to store an empty result",
+                ));
             }
             let result = result::encode(key, bytes, response).map_err(Error::new)?;
             // A person gets a second chance. A script may store any bytes, and gets a warning.
@@ -225,7 +232,11 @@ async fn resolve_one(args: &Args, key: &[u8], out: Output) -> Result<Exit> {
 
 async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
     // With the prefix `order:1`, stdin would have `23`, and the answer for that order would abort `order:123`.
-    if args.ask.is_some() && prefix.last().is_some_and(u8::is_ascii_alphanumeric) {
+    if args.ask.is_some()
+        && prefix
+            .last()
+            .is_some_and(|byte| byte.is_ascii_alphanumeric() || !byte.is_ascii())
+    {
         return Err(Error::new(
             "with --ask, --prefix must be empty or end with a separator, such as `order:`",
         ));
@@ -260,6 +271,7 @@ async fn resolve_all(args: &Args, prefix: &[u8], out: Output) -> Result<Exit> {
         path,
         prefix_bytes: prefix.len(),
         accepts_raw: args.raw,
+        reads_binary_keys: args.binary_keys,
     });
     let decide = async |operation| match (&program, args.keep) {
         (Some(program), _) => (operation, program.ask(operation).await),
