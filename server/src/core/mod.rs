@@ -172,13 +172,6 @@ impl Core {
                 .is_some_and(|backend| backend.commit.is_free())
     }
 
-    /// The age of the unfinished log write, or zero.
-    pub(crate) fn write_wait(&self) -> Duration {
-        self.backend
-            .as_ref()
-            .map_or(Duration::ZERO, |backend| backend.commit.busy_for())
-    }
-
     /// Schedules a timer for the end of the current pause.
     pub(crate) fn start_pause_timer(&mut self) {
         let left = self.state.pause.until().map(|until| {

@@ -26,7 +26,7 @@ pub(super) fn readiness(core: &Core) -> Readiness {
         }
         Phase::Stopping => return Err("stopping: the server is shutting down"),
     }
-    if core.write_wait() > WRITE_WAIT_MAX {
+    if core.state.stats.write_wait() > WRITE_WAIT_MAX {
         return Err("disk: a log write does not finish");
     }
     if let Some(cluster) = core.state.role.cluster() {

@@ -228,7 +228,13 @@ impl Stats {
         self.log_stalled = is_stalled;
     }
 
-    /// Records the age of the unfinished log write, or zero.
+    /// The age of the unfinished log write at the last tick, or zero. Readiness, INFO and the metrics all read this
+    /// sample, so they agree.
+    pub(crate) fn write_wait(&self) -> Duration {
+        self.write_wait
+    }
+
+    /// Sets [`Stats::write_wait`].
     pub(crate) fn set_write_wait(&mut self, age: Duration) {
         self.write_wait = age;
     }
